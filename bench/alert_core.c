@@ -37,7 +37,7 @@ struct fleet {
     size_t n;
 };
 
-static void make_fleet(struct fleet *f, struct arena *a, const struct alert_world *w, size_t n,
+static void make_fleet(struct fleet *f, struct arena *a, const struct alert_fixture *w, size_t n,
                        size_t groups)
 {
     f->n = n;
@@ -69,28 +69,28 @@ static void make_fleet(struct fleet *f, struct arena *a, const struct alert_worl
             .annotations = labels_normalize(an, 3),
             .generator_url =
                 STR("http://prometheus.example.com/graph?g0.expr=rate%28errors%29&g0.tab=1"),
-            .starts_at = alert_world_wall(w),
+            .starts_at = alert_fixture_wall(w),
         };
         f->alerts[i] = (struct dispatch_alert){ .spec = &f->specs[i] };
     }
 }
 
 /* Posts all alerts in batches. Returns the total seconds and records the longest step. */
-static double post_all(struct alert_world *w, struct fleet *f, double *longest)
+static double post_all(struct alert_fixture *w, struct fleet *f, double *longest)
 {
     double total = 0;
     *longest = 0;
     for (size_t i = 0; i < f->n; i += BATCH) {
         size_t n = f->n - i < BATCH ? f->n - i : BATCH;
         for (size_t k = 0; k < n; k++) {
-            f->specs[i + k].updated_at = alert_world_wall(w);
-            f->specs[i + k].ends_at = alert_world_at(w, 3600 * 1000);
+            f->specs[i + k].updated_at = alert_fixture_wall(w);
+            f->specs[i + k].ends_at = alert_fixture_at(w, 3600 * 1000);
         }
         struct dispatch_event ev = { .kind = DISPATCH_ALERTS,
                                      .alerts = f->alerts + i,
                                      .alerts_count = n };
         struct meter watch = meter_start();
-        alert_world_step(w, &ev);
+        alert_fixture_step(w, &ev);
         double s = meter_seconds(watch);
         total += s;
         *longest = s > *longest ? s : *longest;
@@ -99,14 +99,14 @@ static double post_all(struct alert_world *w, struct fleet *f, double *longest)
 }
 
 /* Steps the dispatcher until no work is due, and records the longest step. */
-static double settle(struct alert_world *w, double *longest, size_t *steps)
+static double settle(struct alert_fixture *w, double *longest, size_t *steps)
 {
     double total = 0;
     *longest = 0;
     *steps = 0;
     while (!mono_before(w->now, dispatch_deadline(w->d))) {
         struct meter watch = meter_start();
-        dispatch_step(w->d, w->now, alert_world_wall(w), NULL, &w->out);
+        dispatch_step(w->d, w->now, alert_fixture_wall(w), NULL, &w->out);
         double s = meter_seconds(watch);
         total += s;
         *longest = s > *longest ? s : *longest;
@@ -128,19 +128,19 @@ static size_t heap_bytes(void)
     return m.uordblks + m.hblkhd;
 }
 
-static void add_silences(struct alert_world *w, size_t n)
+static void add_silences(struct alert_fixture *w, size_t n)
 {
     char text[64];
     struct meter watch = meter_start();
     for (size_t i = 0; i < n; i++) {
         (void)snprintf(text, sizeof text, "alertname=HighErrorRate%zu,pod=api-7c9f6d5b8-%06zu",
                        i % 100, i * 7);
-        alert_world_silence(w, text, 0, 3600 * 1000);
+        alert_fixture_silence(w, text, 0, 3600 * 1000);
     }
     printf("%zu silences created: %.2f us each\n", n, meter_seconds(watch) * 1e6 / (double)n);
 }
 
-static void measure_queries(struct alert_world *w)
+static void measure_queries(struct alert_fixture *w)
 {
     struct str ids[8];
     size_t hits = 0, n = 0;
@@ -150,7 +150,7 @@ static void measure_queries(struct alert_world *w)
     struct meter watch = meter_start();
     for (uint32_t i = 0; n < 20000 && (s = alert_store_next(w->alerts, &i)) != NULL; n++) {
         arena_reset(&arena);
-        hits += silence_store_match(w->silences, alert_world_wall(w),
+        hits += silence_store_match(w->silences, alert_fixture_wall(w),
                                     alert_labels(s->value, &arena), ids, 8);
     }
     printf("silences matched from scratch: %.2f us a label set (%zu hits)\n",
@@ -158,10 +158,10 @@ static void measure_queries(struct alert_world *w)
     arena_deinit(&arena);
 }
 
-static void measure_view(struct alert_world *w, const char *what, bool groups)
+static void measure_view(struct alert_fixture *w, const char *what, bool groups)
 {
     struct meter watch = meter_start();
-    struct dispatch_view *v = dispatch_view(w->d, alert_world_wall(w), groups);
+    struct dispatch_view *v = dispatch_view(w->d, alert_fixture_wall(w), groups);
     double make = meter_seconds(watch);
     watch = meter_start();
     size_t alerts = v->alerts_count;
@@ -175,13 +175,13 @@ int main(int argc, char **argv)
     if ((argc > 1 && !num_parse_u64(str_c(argv[1]), 10, &alerts)) ||
         (argc > 2 && !num_parse_u64(str_c(argv[2]), 10, &groups)))
         return 2;
-    struct alert_world w;
+    struct alert_fixture w;
     struct fleet f;
     struct arena a;
     double longest, total;
     size_t steps;
     arena_init(&a, ARENA_NO_LIMIT);
-    alert_world_init(&w, 1);
+    alert_fixture_init(&w, 1);
     static const char *const config =
         "route:\n  receiver: r\n  group_by: [alertname]\n  group_wait: 10s\n  routes:\n"
         "  - matchers: ['team=\"team-1\"']\n    continue: true\n"
@@ -189,7 +189,7 @@ int main(int argc, char **argv)
         "['severity=\"info\"'], "
         "equal: [alertname, cluster]}\n"
         "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n";
-    alert_world_configure(&w, config);
+    alert_fixture_configure(&w, config);
     make_fleet(&f, &a, &w, (size_t)alerts, (size_t)groups);
     size_t before = heap_bytes();
     total = post_all(&w, &f, &longest);
@@ -213,17 +213,17 @@ int main(int argc, char **argv)
     measure_queries(&w);
     measure_view(&w, "of alerts, first", false);
     w.now = mono_add(w.now, 10);
-    alert_world_post(&w, "alertname=X", 3600 * 1000);
+    alert_fixture_post(&w, "alertname=X", 3600 * 1000);
     measure_view(&w, "of alerts", false);
-    alert_world_post(&w, "alertname=Y", 3600 * 1000);
+    alert_fixture_post(&w, "alertname=Y", 3600 * 1000);
     measure_view(&w, "with groups", true);
     struct meter watch = meter_start();
-    alert_world_configure(&w, config);
+    alert_fixture_configure(&w, config);
     printf("reload, first step: %.2f ms\n", meter_seconds(watch) * 1e3);
     total = settle(&w, &longest, &steps);
     printf("reload: %.1f ms in %zu steps, the longest %.2f ms\n", total * 1e3, steps,
            longest * 1e3);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
     mem_free(f.specs);
     mem_free(f.alerts);
     arena_deinit(&a);

@@ -65,14 +65,14 @@ def batches(n, size, ends):
 
 
 def start(binary, kind, config, extra=()):
-    folder = scratch()
-    path = alertmanager_config(folder, config)
+    directory = scratch()
+    path = alertmanager_config(directory, config)
     return Peer(
         binary,
         kind,
         [
             f"--config.file={path}",
-            "--storage.path={folder}/data",
+            "--storage.path={directory}/data",
             "--web.listen-address=127.0.0.1:{port}",
             "--cluster.listen-address=",
             "--log.level=error",

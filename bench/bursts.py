@@ -11,7 +11,7 @@ import threading
 import time
 from collections import Counter
 
-import mesh
+import cluster as cluster_bench
 from harness import Peer, scratch
 
 CONFIG = """
@@ -29,7 +29,7 @@ class Receiver:
     """
 
     def __init__(self):
-        self.fired, self.resolved, self.last, self.fails_until, self.refused = (
+        self.fired, self.resolved, self.last, self.fails_until, self.rejected = (
             Counter(),
             Counter(),
             0.0,
@@ -53,7 +53,7 @@ class Receiver:
                     if len(rest) < length:
                         return
                     self.data = rest[length:]
-                    self.transport.write(receiver.hear(rest[:length]))
+                    self.transport.write(receiver.receive(rest[:length]))
 
         async def serve():
             server = await asyncio.get_running_loop().create_server(
@@ -66,9 +66,9 @@ class Receiver:
         threading.Thread(target=lambda: asyncio.run(serve()), daemon=True).start()
         started.wait()
 
-    def hear(self, body):
+    def receive(self, body):
         if time.monotonic() < self.fails_until:
-            self.refused += 1
+            self.rejected += 1
             return b"HTTP/1.1 500 Down\r\nContent-Length: 0\r\n\r\n"
         message = json.loads(body)
         (self.fired if message["status"] == "firing" else self.resolved)[message["groupKey"]] += 1
@@ -80,10 +80,10 @@ class Cluster:
     """Three tocsin nodes, named in position order. The first may be unable to reach the receiver."""
 
     def __init__(self, binary, receiver, cut):
-        ports, self.nodes = [mesh.gossip_port() for _ in range(3)], []
+        ports, self.nodes = [cluster_bench.gossip_port() for _ in range(3)], []
         for i, gossip in enumerate(ports):
-            folder = scratch()
-            config = os.path.join(folder, "config.yml")
+            directory = scratch()
+            config = os.path.join(directory, "config.yml")
             with open(config, "w", encoding="utf-8") as f:
                 f.write(CONFIG % (1 if cut and i == 0 else receiver.port))
             self.nodes.append(
@@ -92,7 +92,7 @@ class Cluster:
                     "tocsin",
                     [
                         f"--config.file={config}",
-                        f"--storage.path={folder}",
+                        f"--storage.path={directory}",
                         "--web.listen-address=127.0.0.1:{port}",
                         f"--cluster.listen-address=127.0.0.1:{gossip}",
                         f"--cluster.peer-name={'abc'[i]}",
@@ -104,7 +104,7 @@ class Cluster:
                 )
             )
         self.kind = "tocsin"
-        mesh.Cluster.agree(self)
+        cluster_bench.Cluster.agree(self)
 
     def stop(self):
         for node in self.nodes:
@@ -144,11 +144,11 @@ def suspicions(node):
 
 
 def post(cluster, names, ends):
-    stamp = mesh.stamp(time.time() - 5)
+    stamp = cluster_bench.stamp(time.time() - 5)
     body = [
         json.dumps(
             [
-                {"labels": {"alertname": n}, "startsAt": stamp, "endsAt": mesh.stamp(ends)}
+                {"labels": {"alertname": n}, "startsAt": stamp, "endsAt": cluster_bench.stamp(ends)}
                 for n in names[at : at + 1000]
             ]
         )
@@ -165,7 +165,7 @@ def post(cluster, names, ends):
 
 
 def wait_for(seen, count, seconds):
-    mesh.until(lambda: len(seen) >= count, seconds, 0.05)
+    cluster_bench.until(lambda: len(seen) >= count, seconds, 0.05)
 
 
 def failures(cluster, reason):
@@ -181,7 +181,7 @@ def burst(binary, groups, fails=0, cut=False):
     receiver = Receiver()
     cluster = Cluster(binary, receiver, cut)
     names = [f"g{i}" for i in range(groups)]
-    before, wire = [turns(n) for n in cluster.nodes], mesh.gossip_bytes(cluster)
+    before, wire = [turns(n) for n in cluster.nodes], cluster_bench.gossip_bytes(cluster)
     if fails:
         receiver.fails_until = time.monotonic() + 10 + fails
     posted = time.monotonic()
@@ -189,7 +189,7 @@ def burst(binary, groups, fails=0, cut=False):
     due = max(posted + 10, receiver.fails_until)
     wait_for(receiver.fired, groups, 10 + fails + 150)
     late, busy = receiver.last - due, time.monotonic() - posted
-    wire = (mesh.gossip_bytes(cluster) - wire) / 3 / busy
+    wire = (cluster_bench.gossip_bytes(cluster) - wire) / 3 / busy
     post(cluster, names, time.time() - 1)
     wait_for(receiver.resolved, groups, 120)
     after = [turns(n) for n in cluster.nodes]  # what follows is idle
@@ -203,7 +203,7 @@ def burst(binary, groups, fails=0, cut=False):
         *(max(lag(a, b, loop) for a, b in zip(before, after)) for loop in LOOPS),
         sum(suspicions(n) for n in cluster.nodes),
         wire / 1000,
-        sum(mesh.metric(n, "tocsin_lease_request_timeouts_total") for n in cluster.nodes),
+        sum(cluster_bench.metric(n, "tocsin_lease_request_timeouts_total") for n in cluster.nodes),
         failures(cluster, "contextDeadlineExceeded"),
     ]
     cluster.stop()

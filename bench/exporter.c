@@ -24,7 +24,7 @@ struct page {
     struct buf text;
     size_t *values; /* The end offsets of the values that change. */
     size_t n;
-    uint64_t answers;
+    uint64_t responses;
 };
 
 static struct page *pages;
@@ -71,7 +71,7 @@ static bool send_all(int fd, struct str s)
     return true;
 }
 
-static bool answer(int fd)
+static bool respond(int fd)
 {
     char request[8192], head[160];
     struct sockaddr_in own = { 0 };
@@ -86,7 +86,7 @@ static bool answer(int fd)
         snprintf(head, sizeof head, "HTTP/1.1 200 OK\r\nContent-Length: 20\r\n\r\n%020llu",
                  (unsigned long long)served);
     } else if (target < targets) {
-        if (pages[target].answers++)
+        if (pages[target].responses++)
             change(&pages[target]);
         served += series;
         body = buf_view(&pages[target].text);
@@ -110,7 +110,7 @@ static void serve(int listener)
         for (int i = 0; i < n; i++) {
             int fd = events[i].data.fd;
             if (fd != listener) {
-                if (!answer(fd))
+                if (!respond(fd))
                     close(fd);
                 continue;
             }

@@ -24,24 +24,24 @@ def free_port():
 
 def scratch():
     """Returns a temporary directory that is removed when the benchmark exits."""
-    folder = tempfile.mkdtemp(prefix="tocsin-bench-")
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return folder
+    directory = tempfile.mkdtemp(prefix="tocsin-bench-")
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    return directory
 
 
 class Peer:
     """One server under measurement. `kind` is am, prom or tocsin."""
 
     def __init__(self, binary, name, argv, ready="/-/ready", wait=60):
-        self.name, self.folder = name, scratch()
+        self.name, self.directory = name, scratch()
         self.port = free_port()
-        text = [a.format(folder=self.folder, port=self.port) for a in argv]
-        self.log = open(os.path.join(self.folder, "log"), "wb")
-        started, tell = os.pipe()
+        text = [a.format(directory=self.directory, port=self.port) for a in argv]
+        self.log = open(os.path.join(self.directory, "log"), "wb")
+        started, notify_fd = os.pipe()
 
         def before_exec():
             ctypes.CDLL(None).prctl(1, signal.SIGKILL)
-            os.write(tell, struct.pack("d", time.monotonic()))
+            os.write(notify_fd, struct.pack("d", time.monotonic()))
 
         self.p = subprocess.Popen(
             [binary, *text],
@@ -52,7 +52,7 @@ class Peer:
         )
         self.started = struct.unpack("d", os.read(started, 8))[0]
         os.close(started)
-        os.close(tell)
+        os.close(notify_fd)
         self.ready_ms = None
         end = time.monotonic() + wait
         while time.monotonic() < end:
@@ -76,10 +76,10 @@ class Peer:
     def call(self, method, path, body=None):
         headers = {"Content-Type": "application/json"} if body is not None else {}
         self.connection.request(method, path, body=body, headers=headers)
-        answer = self.connection.getresponse()
-        data = answer.read()
-        if answer.status >= 300:
-            raise SystemExit(f"{self.name}: {method} {path}: {answer.status} {data[:200]!r}")
+        response = self.connection.getresponse()
+        data = response.read()
+        if response.status >= 300:
+            raise SystemExit(f"{self.name}: {method} {path}: {response.status} {data[:200]!r}")
         return data
 
     def cpu(self):
@@ -117,7 +117,7 @@ class Peer:
             self.p.kill()
             self.p.wait()
         self.log.close()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
 
 def timed(f, rounds):
@@ -131,8 +131,8 @@ def timed(f, rounds):
     return statistics.median(took)
 
 
-def alertmanager_config(folder, text):
-    path = os.path.join(folder, "config.yml")
+def alertmanager_config(directory, text):
+    path = os.path.join(directory, "config.yml")
     with open(path, "w", encoding="utf-8") as f:
         f.write(text)
     return path

@@ -19,15 +19,15 @@ START = 1740787200  # midnight
 ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
 
-def backfill(tocsinctl, folder):
+def backfill(tocsinctl, directory):
     subprocess.run(
         [
             tocsinctl,
             "tsdb",
             "create-blocks-from",
             "openmetrics",
-            folder + "/page",
-            folder + "/blocks",
+            directory + "/page",
+            directory + "/blocks",
         ],
         check=True,
         stdout=subprocess.DEVNULL,
@@ -36,8 +36,8 @@ def backfill(tocsinctl, folder):
 
 def make_blocks(tocsinctl, days, series):
     """Creates the two-hour blocks of one server."""
-    folder, chance = scratch(), random.Random(1)
-    page = os.path.join(folder, "page")
+    directory, chance = scratch(), random.Random(1)
+    page = os.path.join(directory, "page")
     growth = [chance.randrange(100) for _ in range(9973)]
     for day in range(days):
         start = START + day * 24 * HOUR
@@ -51,15 +51,15 @@ def make_blocks(tocsinctl, days, series):
                 name = f'm_total{{instance="i{n % 50}",job="bench",n="{n}"}}'
                 f.write("".join([f"{name} {v + n * t % 7} {t}\n" for t, v in times]))
             f.write("# EOF\n")
-        backfill(tocsinctl, folder)
+        backfill(tocsinctl, directory)
     os.unlink(page)
-    return blocks_in(folder)
+    return blocks_in(directory)
 
 
 def make_wide_blocks(tocsinctl, targets):
     """Creates enough blocks for one compaction, from targets with 1,000 series each."""
-    folder = scratch()
-    with open(folder + "/page", "w", encoding="ascii") as f:
+    directory = scratch()
+    with open(directory + "/page", "w", encoding="ascii") as f:
         for t in range(START, START + 10 * HOUR, 2 * HOUR):
             f.writelines(
                 f'm{n % 100}{{code="{n // 100}",instance="i{target}",job="bench"}} 1 {t}\n'
@@ -67,15 +67,15 @@ def make_wide_blocks(tocsinctl, targets):
                 for n in range(1000)
             )
         f.write("# EOF\n")
-    backfill(tocsinctl, folder)
-    return blocks_in(folder)
+    backfill(tocsinctl, directory)
+    return blocks_in(directory)
 
 
-def blocks_in(folder):
+def blocks_in(directory):
     return [
-        os.path.join(folder, "blocks", b)
-        for b in sorted(os.listdir(folder + "/blocks"))
-        if os.path.exists(f"{folder}/blocks/{b}/meta.json")
+        os.path.join(directory, "blocks", b)
+        for b in sorted(os.listdir(directory + "/blocks"))
+        if os.path.exists(f"{directory}/blocks/{b}/meta.json")
     ]
 
 
@@ -170,7 +170,7 @@ def starting(binary, blocks, servers):
     return figures
 
 
-def asking(binary, blocks, days):
+def query_benchmark(binary, blocks, days):
     """Returns the duration of a query over all data, and the CPU seconds of the store gateway and
     querier.
     """
@@ -204,7 +204,7 @@ def run(opt):
     both = opt.thanos, os.path.join(opt.bin, "tocsin")
     servers = -(-many // len(blocks))
     started = [starting(binary, blocks, servers) for binary in both]
-    asked = [asking(binary, blocks, days) for binary in both]
+    requested = [query_benchmark(binary, blocks, days) for binary in both]
     compacted = [compacting(binary, blocks) for binary in both]
     smaller = [compacting(binary, blocks[: len(blocks) // 5]) for binary in both]
     by_width = []
@@ -231,8 +231,8 @@ def run(opt):
                 "2 s",
             ),
             ("resident then", started[0][1], started[1][1], "MiB", False, "200 MiB"),
-            ("query over everything", asked[0][0], asked[1][0], "s", False, "5x"),
-            ("its CPU, store and querier", asked[0][1], asked[1][1], "s", False, ""),
+            ("query over everything", requested[0][0], requested[1][0], "s", False, "5x"),
+            ("its CPU, store and querier", requested[0][1], requested[1][1], "s", False, ""),
             (
                 "compacting and downsampling, CPU",
                 compacted[0][0],

@@ -81,7 +81,7 @@ TEMPLATES = [
     ),
     ("list of alerts", '{{ template "__text_alert_list" $.Alerts }}'),
 ]
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 
 def requests_in(data):
@@ -98,7 +98,7 @@ def requests_in(data):
         done, data = done + 1, data[head + 4 + size :]
 
 
-def sink(listener, delay, heard, opened, last):
+def sink(listener, delay, received, opened, last):
     """Responds to each request after `delay` seconds. Counts requests and connections, and records
     the time of the last request.
     """
@@ -125,38 +125,38 @@ def sink(listener, delay, heard, opened, last):
             done, rest[fd] = requests_in(rest[fd] + data)
             if done:
                 last.value = time.time()
-                heard.value += done
+                received.value += done
                 if delay:
                     waiting.append((time.monotonic() + delay, fd, done))
                 else:
-                    open_sockets[fd].sendall(ANSWER * done)
+                    open_sockets[fd].sendall(RESPONSE * done)
         while waiting and waiting[0][0] <= time.monotonic():
             _, fd, done = waiting.pop(0)
             if fd in open_sockets:
-                open_sockets[fd].sendall(ANSWER * done)
+                open_sockets[fd].sendall(RESPONSE * done)
 
 
 class Sink:
     def __init__(self, delay=0.0):
         listener = socket.create_server(("127.0.0.1", 0), backlog=4096)
         self.port = listener.getsockname()[1]
-        self.heard, self.opened, self.last = (
+        self.received, self.opened, self.last = (
             multiprocessing.Value("q", 0),
             multiprocessing.Value("q", 0),
             multiprocessing.Value("d", 0.0),
         )
         self.p = multiprocessing.Process(
-            target=sink, args=(listener, delay, self.heard, self.opened, self.last), daemon=True
+            target=sink, args=(listener, delay, self.received, self.opened, self.last), daemon=True
         )
         self.p.start()
         listener.close()
 
     def wait(self, count, seconds=120, pause=0.0005):
         end = time.monotonic() + seconds
-        while self.heard.value < count and time.monotonic() < end:
+        while self.received.value < count and time.monotonic() < end:
             time.sleep(pause)
-        if self.heard.value != count:
-            print(f"  {self.heard.value} notifications where {count} were expected")
+        if self.received.value != count:
+            print(f"  {self.received.value} notifications where {count} were expected")
 
     def stop(self):
         self.p.terminate()
@@ -190,7 +190,7 @@ def start(binary, kind, config, *flags):
         kind,
         [
             f"--config.file={alertmanager_config(scratch(), config)}",
-            "--storage.path={folder}/data",
+            "--storage.path={directory}/data",
             "--web.listen-address=127.0.0.1:{port}",
             "--cluster.listen-address=",
             "--log.level=error",
@@ -212,13 +212,13 @@ def side_by_side(binary, variants, groups):
     hook = Sink()
     config = CONFIG.replace("group_wait: 1s", "group_wait: 0s") % (hook.port, hook.port)
     peers = [start(binary, "tocsin", config, *flags) for flags in variants]
-    before, told = [peer.cpu() for peer in peers], 0
+    before, notified = [peer.cpu() for peer in peers], 0
     for at in range(0, groups, BURST):
         body = alerts("Burst", range(at, at + BURST))
         for peer in random.sample(peers, len(peers)):
             peer.call("POST", "/api/v2/alerts", body)
-            told += BURST
-            hook.wait(told, pause=0.01)
+            notified += BURST
+            hook.wait(notified, pause=0.01)
     time.sleep(0.3)  # the history is written a moment later
     spent = [peer.cpu() - cpu for peer, cpu in zip(peers, before)]
     for one in (*peers, hook):
@@ -290,11 +290,11 @@ def measure(binary, kind, groups):
     }
 
 
-def rendering(argv, folder, body):
+def rendering(argv, directory, body):
     """Returns the CPU microseconds for one rendering of `body` by a command, averaged over one run
     and excluding startup.
     """
-    data = os.path.join(folder, "data.json")
+    data = os.path.join(directory, "data.json")
     with open(data, "w", encoding="utf-8") as f:
         json.dump(RENDERED, f)
 
@@ -355,14 +355,14 @@ def run(opt):
         ],
     )
     history_share(os.path.join(opt.bin, "tocsin"), groups, 9 if opt.quick else 21)
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         show(
             "one rendering of Debian's default templates, by amtool and by tocsinctl",
             [
                 (
                     name,
                     *(
-                        rendering([program], folder, body)
+                        rendering([program], directory, body)
                         for program in ("amtool", os.path.join(opt.bin, "tocsinctl"))
                     ),
                     "us",

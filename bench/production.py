@@ -399,8 +399,13 @@ Target = collections.namedtuple("Target", "pool host labels page")
 class Cluster:
     """All targets, each on its own loopback address, and their file_sd_configs files."""
 
-    def __init__(self, opt, folder):
-        self.opt, self.folder, self.values, self.random = opt, folder, Values(), random.Random(2)
+    def __init__(self, opt, directory):
+        self.opt, self.directory, self.values, self.random = (
+            opt,
+            directory,
+            Values(),
+            random.Random(2),
+        )
         self.targets, self.served = [], collections.Counter()
         self.nodes = [f"node-{i}" for i in range(opt.nodes)]
         self.pods = [
@@ -493,8 +498,8 @@ class Cluster:
             for t in self.targets
             if t.pool == pool
         ]
-        (self.folder / "targets.tmp").write_text(json.dumps(groups))
-        (self.folder / "targets.tmp").rename(self.folder / f"{pool}.json")
+        (self.directory / "targets.tmp").write_text(json.dumps(groups))
+        (self.directory / "targets.tmp").rename(self.directory / f"{pool}.json")
 
     def uses_tls(self, pool):
         return pool != "app" and not self.opt.plain
@@ -508,7 +513,7 @@ class Cluster:
                 "metrics_path": "/" + scraper,
                 "honor_labels": True,
                 "honor_timestamps": False,
-                "file_sd_configs": [{"files": [str(self.folder / f"{pool}.json")]}],
+                "file_sd_configs": [{"files": [str(self.directory / f"{pool}.json")]}],
                 "metric_relabel_configs": [
                     {"action": "drop", "source_labels": source, "regex": regex}
                     for source, regex in DROPS.get(pool, ())
@@ -528,7 +533,7 @@ class Cluster:
         self.state.replace(self.state_rows())
         self.write_targets("app")
 
-    async def answer(self, target, reader, writer):
+    async def respond(self, target, reader, writer):
         try:
             while True:
                 request = await reader.readuntil(b"\r\n\r\n")
@@ -548,7 +553,7 @@ class Cluster:
             writer.close()
 
     async def serve(self):
-        key, certificate = self.folder / "key.pem", self.folder / "certificate.pem"
+        key, certificate = self.directory / "key.pem", self.directory / "certificate.pem"
         subprocess.run(
             [
                 "openssl",
@@ -571,7 +576,7 @@ class Cluster:
         context.load_cert_chain(certificate, key)
         for target in self.targets:
             await asyncio.start_server(
-                functools.partial(self.answer, target),
+                functools.partial(self.respond, target),
                 target.host,
                 self.opt.port,
                 ssl=context if self.uses_tls(target.pool) else None,
@@ -761,12 +766,12 @@ def panel_queries(source, node):
             yield from panel_queries(source, child)
 
 
-def load_workload(folder):
+def load_workload(directory):
     """Rule files, PrometheusRule objects, and Grafana dashboards as JSON files or in ConfigMaps."""
     groups, queries = [], []
-    for path in sorted(folder.glob("*.json")):
+    for path in sorted(directory.glob("*.json")):
         queries += panel_queries(path.name, json.loads(path.read_text()))
-    for path in sorted(folder.glob("*.y*ml")):
+    for path in sorted(directory.glob("*.y*ml")):
         import yaml
 
         for document in filter(
@@ -802,11 +807,11 @@ class Server:
 
     EVALUATIONS = "prometheus_rule_evaluations_total"
 
-    def __init__(self, name, port, opt, folder):
+    def __init__(self, name, port, opt, directory):
         self.name, self.port, self.rules_port, self.opt = name, port, port, opt
-        self.folder, self.processes = folder / name, []
+        self.directory, self.processes = directory / name, []
         self.combined = opt.combined and name == "tocsin"
-        self.folder.mkdir()
+        self.directory.mkdir()
 
     def commands(self):
         alerting = ["--storage.path=alerts", "--cluster.listen-address="] if self.combined else []
@@ -826,22 +831,22 @@ class Server:
         timing = dict.fromkeys(
             ("scrape_interval", "scrape_timeout", "evaluation_interval"), f"{self.opt.interval}s"
         )
-        (self.folder / "rules.yml").write_text(json.dumps({"groups": groups}))
+        (self.directory / "rules.yml").write_text(json.dumps({"groups": groups}))
         config = {"global": timing, "rule_files": ["rules.yml"], "scrape_configs": scrape_configs}
         if self.combined:
             config.update(
                 route={"receiver": "none", "group_by": ["namespace"]}, receivers=[{"name": "none"}]
             )
-        (self.folder / "config.yml").write_text(json.dumps(config))
+        (self.directory / "config.yml").write_text(json.dumps(config))
         for process in self.processes:
             process.send_signal(signal.SIGHUP)
 
     def start(self):
         die_with_parent = functools.partial(ctypes.CDLL(None).prctl, 1, signal.SIGKILL)
-        with open(self.folder / "log", "a") as log:
+        with open(self.directory / "log", "a") as log:
             self.processes = [
                 subprocess.Popen(
-                    command, cwd=self.folder, stdout=log, stderr=log, preexec_fn=die_with_parent
+                    command, cwd=self.directory, stdout=log, stderr=log, preexec_fn=die_with_parent
                 )
                 for command in self.commands()
             ]
@@ -858,7 +863,7 @@ class Server:
                 pass
             time.sleep(0.5)
         raise RuntimeError(
-            f"{self.name} did not start: {(self.folder / 'log').read_text()[-1000:]}"
+            f"{self.name} did not start: {(self.directory / 'log').read_text()[-1000:]}"
         )
 
     def stop(self, how=signal.SIGTERM):
@@ -1198,7 +1203,7 @@ def options():
         parser.error("--victoria-metrics and --vmalert must be given together")
     if opt.seconds % opt.interval:
         parser.error("--seconds must be a multiple of --interval")
-    if any(folder and not folder.is_dir() for folder in (opt.pages, opt.rules)):
+    if any(directory and not directory.is_dir() for directory in (opt.pages, opt.rules)):
         parser.error("--pages and --rules must be directories")
     return opt
 
@@ -1211,19 +1216,19 @@ def main():
         loaded_groups, loaded_queries = load_workload(opt.rules)
         groups, queries = loaded_groups or groups, loaded_queries or queries
     with tempfile.TemporaryDirectory(prefix="production-") as scratch:
-        folder = (opt.keep or pathlib.Path(scratch)).resolve()
-        folder.mkdir(parents=True, exist_ok=not opt.keep)
+        directory = (opt.keep or pathlib.Path(scratch)).resolve()
+        directory.mkdir(parents=True, exist_ok=not opt.keep)
         servers = [
-            Server("tocsin", opt.port + 1, opt, folder),
-            Server("prometheus", opt.port + 2, opt, folder),
+            Server("tocsin", opt.port + 1, opt, directory),
+            Server("prometheus", opt.port + 2, opt, directory),
         ]
         if opt.victoria_metrics:
-            servers.append(VictoriaMetrics("victoria", opt.port + 3, opt, folder))
-        benchmark = Benchmark(opt, Cluster(opt, folder), servers)
+            servers.append(VictoriaMetrics("victoria", opt.port + 3, opt, directory))
+        benchmark = Benchmark(opt, Cluster(opt, directory), servers)
         try:
             cpu, rss = benchmark.run(groups, queries)
         finally:
-            (folder / "figures.json").write_text(json.dumps(benchmark.figures))
+            (directory / "figures.json").write_text(json.dumps(benchmark.figures))
             for server in servers:
                 server.stop(signal.SIGKILL)
     if benchmark.problems:

@@ -185,8 +185,8 @@ def series(r, instances):
             yield name, base(i, "node"), gauge(r, middle, swing)
 
 
-def blocks(folder, instances, promtool):
-    text, data = os.path.join(folder, "in.om"), os.path.join(folder, "data")
+def blocks(directory, instances, promtool):
+    text, data = os.path.join(directory, "in.om"), os.path.join(directory, "data")
     stamps = [f" {t}\n" for t in range(END - SECONDS, END, STEP)]
     count, last = 0, None
     with open(text, "w", encoding="ascii") as f:
@@ -210,10 +210,10 @@ def blocks(folder, instances, promtool):
 # ---- measuring ----
 
 
-def start(binary, name, folder, data):
-    own = os.path.join(folder, name)
+def start(binary, name, directory, data):
+    own = os.path.join(directory, name)
     shutil.copytree(data, own)
-    config = os.path.join(folder, "prometheus.yml")
+    config = os.path.join(directory, "prometheus.yml")
     with open(config, "w", encoding="ascii") as f:
         f.write("scrape_configs: []\n")
     return Peer(
@@ -282,16 +282,16 @@ def encoding(peer, query):
 
 
 def run(opt):
-    folder = scratch()
+    directory = scratch()
     try:
         data, count = blocks(
-            folder,
+            directory,
             6 if opt.quick else 20,
             os.path.join(os.path.dirname(opt.prometheus), "promtool"),
         )
         peers = [
-            start(opt.prometheus, "prometheus", folder, data),
-            start(os.path.join(opt.bin, "tocsin"), "tocsin", folder, data),
+            start(opt.prometheus, "prometheus", directory, data),
+            start(os.path.join(opt.bin, "tocsin"), "tocsin", directory, data),
         ]
         found = measure(peers, 3 if opt.quick else 5)
         rows = []
@@ -332,4 +332,4 @@ def run(opt):
         for p in peers:
             p.stop()
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)

@@ -25,13 +25,14 @@ SENDING = (
 
 
 def server(binary, name):
-    folder = scratch()
-    with open(os.path.join(folder, "prometheus.yml"), "w", encoding="ascii") as f:
+    directory = scratch()
+    with open(os.path.join(directory, "prometheus.yml"), "w", encoding="ascii") as f:
         f.write("global: {}\n")
     return Peer(
         binary,
         name,
-        ARGV + [f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data"],
+        ARGV
+        + [f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/data"],
     )
 
 

@@ -161,11 +161,11 @@ static struct rule_spec rule_of(struct arena *a, bool is_alert, int i, int targe
                                .annotations = { &summary, is_alert } };
 }
 
-static size_t told;
-static void count_told(void *arg, const struct alert_spec *alerts, size_t n)
+static size_t reported;
+static void count_reported(void *arg, const struct alert_spec *alerts, size_t n)
 {
     (void)arg, (void)alerts;
-    told += n;
+    reported += n;
 }
 
 static void scrape(struct storage *st, struct line *lines, size_t n, int64_t t, struct rng *r)
@@ -231,8 +231,8 @@ int main(int argc, char **argv)
             return 1;
         }
     }
-    const struct alert_sink sink = { .send = count_told };
-    const struct rule_env world = {
+    const struct alert_sink sink = { .send = count_reported };
+    const struct rule_env fixture = {
         .storage = st, .sink = &sink, .external_url = STR("http://p"), .resend_ms = 60000
     };
     int64_t t = START_MS;
@@ -245,7 +245,7 @@ int main(int argc, char **argv)
         for (int g = 0; g < GROUPS; g++) {
             double before = cpu();
             rule_group_evaluate(
-                groups[g], &world,
+                groups[g], &fixture,
                 &(struct rule_tick){ .at = t * RULE_NS_PER_MS, .now = t * RULE_NS_PER_MS });
             if (round >= 2) {
                 rules_s += cpu() - before;
@@ -256,7 +256,7 @@ int main(int argc, char **argv)
     (void)printf("series %zu\nrule_us %.1f\nrecording_us %.1f\nalerting_us %.1f\ntold %zu\n", n,
                  rules_s * 1e6 / (rounds * GROUPS * RULES),
                  kinds_s[0] * 1e6 / (rounds * GROUPS * RULES / 2),
-                 kinds_s[1] * 1e6 / (rounds * GROUPS * RULES / 2), told);
+                 kinds_s[1] * 1e6 / (rounds * GROUPS * RULES / 2), reported);
     for (int g = 0; g < GROUPS; g++)
         rule_group_release(groups[g]);
     tsdb_close(db);

@@ -196,8 +196,8 @@ def instant_queries(peer):
 
 def measure(binary, name, exporter, targets, seconds):
     """Returns (CPU us per rule, evaluation us per rule, MiB, CPU ms of the instant queries)."""
-    folder = scratch()
-    path, config = os.path.join(folder, "rules.yml"), os.path.join(folder, "prometheus.yml")
+    directory = scratch()
+    path, config = os.path.join(directory, "rules.yml"), os.path.join(directory, "prometheus.yml")
     with open(path, "w", encoding="ascii") as f:
         f.write("groups: []\n")
     with open(config, "w", encoding="ascii") as f:
@@ -215,7 +215,7 @@ def measure(binary, name, exporter, targets, seconds):
         name,
         [
             f"--config.file={config}",
-            f"--storage.tsdb.path={folder}/data",
+            f"--storage.tsdb.path={directory}/data",
             "--web.enable-lifecycle",
             "--web.listen-address=127.0.0.1:{port}",
             "--log.level=error",

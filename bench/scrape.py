@@ -38,8 +38,8 @@ class Exporter:
         )
 
     def served(self):
-        with urllib.request.urlopen(f"http://127.1.0.1:{self.port}/stats", timeout=30) as answer:
-            return int(answer.read())
+        with urllib.request.urlopen(f"http://127.1.0.1:{self.port}/stats", timeout=30) as response:
+            return int(response.read())
 
     def wait(self, samples):
         end = time.monotonic() + 60
@@ -58,8 +58,8 @@ class Exporter:
 
 
 def server(binary, name, exporter, targets, interval, more=""):
-    folder = scratch()
-    config = os.path.join(folder, "prometheus.yml")
+    directory = scratch()
+    config = os.path.join(directory, "prometheus.yml")
     names = ", ".join(
         f"'127.1.{(i + 1) >> 8}.{(i + 1) & 255}:{exporter.port}'" for i in range(targets)
     )
@@ -71,7 +71,7 @@ def server(binary, name, exporter, targets, interval, more=""):
             name,
             [
                 f"-promscrape.config={config}",
-                f"-remoteWrite.tmpDataPath={folder}/data",
+                f"-remoteWrite.tmpDataPath={directory}/data",
                 "-loggerLevel=ERROR",
                 f"-remoteWrite.url=http://127.0.0.1:{free_port()}/",
                 "-httpListenAddr=127.0.0.1:{port}",
@@ -83,7 +83,7 @@ def server(binary, name, exporter, targets, interval, more=""):
         name,
         [
             f"--config.file={config}",
-            f"--storage.tsdb.path={folder}/data",
+            f"--storage.tsdb.path={directory}/data",
             "--log.level=error",
             "--web.listen-address=127.0.0.1:{port}",
         ],
@@ -150,10 +150,10 @@ def run(opt):
         ["ninja", "--quiet", "-C", opt.bin, "bench_exporter", "bench_scrape_page"], check=True
     )
     if opt.only in "pages":
-        folder = scratch()
+        directory = scratch()
         print("\nPages of 2,000 series, tocsin alone", flush=True)
-        subprocess.run([os.path.join(opt.bin, "bench", "bench_scrape_page"), folder], check=True)
-        shutil.rmtree(folder)
+        subprocess.run([os.path.join(opt.bin, "bench", "bench_scrape_page"), directory], check=True)
+        shutil.rmtree(directory)
     if opt.only in "steady":
         theirs = steady(opt.prometheus, "prometheus", opt)
         ours = steady(os.path.join(opt.bin, "tocsin"), "tocsin", opt)

@@ -62,7 +62,7 @@ struct bench {
     struct label labels[TARGETS][2];
     char instances[TARGETS][32];
     struct scrape_cache caches[TARGETS];
-    struct scrape_appender intake;
+    struct scrape_appender scrape_append;
     wall_ms t;
 };
 
@@ -80,9 +80,9 @@ static void scrape(struct bench *b, struct appender *a, int target, int page)
                                            .t_max = INT64_MAX };
     struct err err = { 0 };
     enum scrape_append_state state = SCRAPE_APPEND_MORE;
-    scrape_append_begin(&b->intake, &p);
+    scrape_append_begin(&b->scrape_append, &p);
     while (state == SCRAPE_APPEND_MORE)
-        state = scrape_append_step(&b->intake, 10000, &err);
+        state = scrape_append_step(&b->scrape_append, 10000, &err);
     if (state != SCRAPE_APPEND_DONE) {
         fprintf(stderr, "scrape_page: %s\n", err.text);
         exit(1);
@@ -115,7 +115,7 @@ static void show(const char *name, double seconds, size_t bytes, double samples)
 
 static void parse(struct bench *b, int target, int page)
 {
-    struct expfmt_parser *p = &b->intake.parser;
+    struct expfmt_parser *p = &b->scrape_append.parser;
     enum expfmt_entry entry;
     struct err err = { 0 };
     expfmt_parser_init(p, EXPFMT_SYNTAX_TEXT, buf_view(&b->pages[page][target]));
@@ -140,7 +140,7 @@ int main(int argc, char **argv)
     struct bench *b = MEM_NEW(struct bench);
     double known = 1e9, fresh = 1e9, text = 1e9;
     size_t bytes = 0;
-    scrape_append_init(&b->intake, 11);
+    scrape_append_init(&b->scrape_append, 11);
     for (int t = 0; t < TARGETS; t++) {
         snprintf(b->instances[t], sizeof b->instances[t], "host%d:9100", t);
         b->labels[t][0] = (struct label){ STR("instance"), str_c(b->instances[t]) };

@@ -357,7 +357,7 @@ static void put_series(struct bench *b, struct client *c, size_t i, int64_t t)
 
 static void post(struct client *c)
 {
-    char answer[4096];
+    char response[4096];
     buf_reset(&c->body);
     snappy_encode(buf_view(&c->message), &c->body);
     buf_reset(&c->request);
@@ -375,10 +375,10 @@ static void post(struct client *c)
     }
 
     /* The 204 response arrives in a single read. */
-    ssize_t n = read(c->fd, answer, sizeof answer - 1);
-    if (n < 12 || memcmp(answer + 9, "204", 3) != 0) {
-        answer[n > 0 ? n : 0] = 0;
-        fprintf(stderr, "send: %s\n", answer);
+    ssize_t n = read(c->fd, response, sizeof response - 1);
+    if (n < 12 || memcmp(response + 9, "204", 3) != 0) {
+        response[n > 0 ? n : 0] = 0;
+        fprintf(stderr, "send: %s\n", response);
         exit(1);
     }
 }

@@ -16,7 +16,7 @@ import time
 from harness import Peer, scratch, show
 
 FLAGS = [
-    "--config.file={folder}/prometheus.yml",
+    "--config.file={directory}/prometheus.yml",
     "--storage.tsdb.retention.time=100y",
     "--web.listen-address=127.0.0.1:{port}",
     "--log.level=error",
@@ -36,18 +36,21 @@ def figures(program, *words):
 
 
 def server(binary, name, data, *flags, wait=600):
-    folder = scratch()
-    with open(os.path.join(folder, "prometheus.yml"), "w", encoding="ascii") as f:
+    directory = scratch()
+    with open(os.path.join(directory, "prometheus.yml"), "w", encoding="ascii") as f:
         f.write("global: {}\n")
-    argv = [a.replace("{folder}", folder) for a in FLAGS] + [f"--storage.tsdb.path={data}", *flags]
+    argv = [a.replace("{directory}", directory) for a in FLAGS] + [
+        f"--storage.tsdb.path={data}",
+        *flags,
+    ]
     peer = Peer(binary, name, argv, wait=wait)
-    shutil.rmtree(folder)
+    shutil.rmtree(directory)
     return peer
 
 
-def tree_bytes(folder):
+def tree_bytes(directory):
     return sum(
-        os.path.getsize(os.path.join(d, f)) for d, _, files in os.walk(folder) for f in files
+        os.path.getsize(os.path.join(d, f)) for d, _, files in os.walk(directory) for f in files
     )
 
 

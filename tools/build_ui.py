@@ -103,15 +103,15 @@ def licences(args):
         if package.get("dev")
     )
     text = []
-    for folder, _, names in sorted(os.walk(os.path.join(args.modules, "node_modules"))):
-        where = os.path.relpath(folder, os.path.join(args.modules, "node_modules"))
+    for directory, _, names in sorted(os.walk(os.path.join(args.modules, "node_modules"))):
+        where = os.path.relpath(directory, os.path.join(args.modules, "node_modules"))
         for name in sorted(names):
             if name.upper().startswith(("LICENSE", "LICENCE")) and not (where + os.sep).startswith(
                 checks
             ):
                 text.append(
                     f"==== {where} ====\n"
-                    + open(os.path.join(folder, name), encoding="utf-8", errors="replace").read()
+                    + open(os.path.join(directory, name), encoding="utf-8", errors="replace").read()
                 )
     return "\n".join(text).encode()
 

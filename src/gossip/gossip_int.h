@@ -344,7 +344,7 @@ void members_alive(struct gossip *g, const struct msg_alive *m);
 void members_suspect(struct gossip *g, const struct msg_failure *m);
 void members_dead(struct gossip *g, const struct msg_failure *m);
 /* Records that a connection to addr was refused, which means that the process there has exited. */
-void members_refused(struct gossip *g, struct gossip_addr addr);
+void members_rejected(struct gossip *g, struct gossip_addr addr);
 /* Appends the node list of a push/pull, which has g->nodes_count entries. */
 void members_encode(const struct gossip *g, struct buf *out);
 /* Returns whether every live node, known or in the list, understands the protocol versions that all nodes use. If not, *why is a

@@ -62,7 +62,7 @@ const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);
 #define PAUSE_MS 1000 /* A timer that is this late indicates that the process was suspended. */
 
 struct io_command {
-    struct mail mail;
+    struct mailbox_message envelope;
 
     /* The event's strings are stored after the struct, or in `state`. The message owns the keyring.
      */
@@ -446,10 +446,10 @@ static void command_free(struct io_command *m)
     mem_free(m);
 }
 
-static void on_command(void *arg, struct mail *mail)
+static void on_command(void *arg, struct mailbox_message *envelope)
 {
     struct gossip_io *io = arg;
-    struct io_command *m = container_of(mail, struct io_command, mail);
+    struct io_command *m = container_of(envelope, struct io_command, envelope);
     if (!io->closing && m->client) {
         transport_set_tls(io->transport, m->client, m->server);
     } else if (!io->closing) { /* I3 */
@@ -475,7 +475,7 @@ static struct io_command *command_new(struct gossip_event ev)
 
 static bool post(struct gossip_io *io, struct io_command *m)
 {
-    if (mailbox_post(io->mailbox, &m->mail))
+    if (mailbox_post(io->mailbox, &m->envelope))
         return true;
     command_free(m);
     return false;
@@ -499,7 +499,8 @@ void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *sta
     m->event.bytes = buf_view(state);
     m->state = *state;
     *state = (struct buf){ 0 };
-    if (!mailbox_post_response(io->mailbox, &m->mail)) /* I2: this fails only during shutdown. */
+    if (!mailbox_post_response(io->mailbox,
+                               &m->envelope)) /* I2: this fails only during shutdown. */
         command_free(m);
 }
 
@@ -517,7 +518,7 @@ bool gossip_io_set_keyring(struct gossip_io *io, struct gossip_keyring *keyring)
 {
     struct io_command *m =
         command_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
-    if (mailbox_post(io->mailbox, &m->mail))
+    if (mailbox_post(io->mailbox, &m->envelope))
         return true;
     mem_free(m); /* The caller keeps ownership of the keyring. */
     return false;

@@ -442,7 +442,7 @@ void members_dead(struct gossip *g, const struct msg_failure *m)
     apply_message(g, str_eq(m->from, m->node) ? GOSSIP_GONE : GOSSIP_DEAD, m);
 }
 
-void members_refused(struct gossip *g, struct gossip_addr addr)
+void members_rejected(struct gossip *g, struct gossip_addr addr)
 {
     for (size_t i = 0; i < g->nodes_count; i++) {
         struct node *n = g->nodes[i];

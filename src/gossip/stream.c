@@ -697,5 +697,5 @@ void stream_handle_refused(struct gossip *g, uint64_t id, struct str why)
         return;
     struct gossip_addr addr = s->addr;
     stream_handle_closed(g, id, why);
-    members_refused(g, addr);
+    members_rejected(g, addr);
 }

@@ -167,7 +167,7 @@ static enum phase phase_of(const struct rule_alert *a)
  * return. If the group skipped evaluations, the alert may have been absent since the first. */
 static rule_time absent_since(const struct rule_alert *a, const struct rule_tick *tick)
 {
-    return phase_of(a) == PHASE_KEPT ? a->keep_firing_since : tick->at - tick->slept_ns;
+    return phase_of(a) == PHASE_KEPT ? a->keep_firing_since : tick->at - tick->suspended_ns;
 }
 
 /* The transition function. Returns the phase that an alert has after this evaluation, given

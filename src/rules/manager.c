@@ -157,7 +157,7 @@ static bool start_evaluation(struct schedule *s, bool has_peers, rule_time now,
 
     *out = (struct rule_work){ .group = s->group, .tick = { .at = s->at, .now = now } };
     if (s->working && s->suspended_intervals) {
-        out->tick.slept_ns = (s->suspended_intervals - 1) * interval;
+        out->tick.suspended_ns = (s->suspended_intervals - 1) * interval;
         s->suspended_intervals = 0;
     }
     return s->working;

@@ -150,7 +150,7 @@ struct rule_tick {
 
     /* In a cluster, the time since the first evaluation that was missed while the process was
      * suspended. An alert that is absent now may have been absent for this long. */
-    int64_t slept_ns;
+    int64_t suspended_ns;
 };
 
 /* ---- Groups ---- */

@@ -8,7 +8,8 @@
 
 #include "model/sample.h"
 
-static const struct append_options in_order = { .discard_out_of_order = true, .is_vital = true };
+static const struct append_options in_order = { .discard_out_of_order = true,
+                                                .is_essential = true };
 
 bool writer_begin(struct rule_writer *w, struct rule_eval *e, struct err *err)
 {

@@ -366,7 +366,7 @@ static size_t append_fast_path(struct scrape_appender *in, size_t limit)
 
     limit =
         limit < in->appended_max - in->appended ? limit : (size_t)(in->appended_max - in->appended);
-    a->options.may_be_refused = true;
+    a->options.may_be_rejected = true;
     for (struct scrape_cache_entry *cached;
          n < limit && (cached = cache_expected(&in->walk)) && cached->kind == CACHE_ENTRY_SERIES &&
          cached->seen != round;
@@ -382,7 +382,7 @@ static size_t append_fast_path(struct scrape_appender *in, size_t limit)
         cache_advance(&in->walk, cached);
     }
 
-    a->options.may_be_refused = false;
+    a->options.may_be_rejected = false;
     in->counts.scraped += n;
     in->counts.kept += n;
     in->appended += n;

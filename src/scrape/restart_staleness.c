@@ -72,7 +72,7 @@ void restart_staleness_mark(struct storage *st, const struct scrape_append_rules
             scan_series(q, ups, up, false, last, last, NULL) == NEVER &&
             storage_appender(
                 st,
-                &(struct append_options){ .discard_out_of_order = true, .may_be_refused = true },
+                &(struct append_options){ .discard_out_of_order = true, .may_be_rejected = true },
                 &a, &ignored))
             scan_series(q, (struct matchers){ ups.v + 1, ups.n - 1 }, up, false, last, t, a);
         querier_close(q);

@@ -250,7 +250,7 @@ static void append_report(struct scrape *s, enum report which, wall_ms t, double
         ls = series_of_report(s->target->visible, report_names[which], &sh->memory);
 
         /* Report series come last in the batch, so the option affects no other samples. */
-        s->appender->options.is_vital = true;
+        s->appender->options.is_essential = true;
 
         /* Storage rejects the sample if the target has returned and written newer ones. */
         append_sample(s->appender, &s->reports[which], &ls, t, v);
@@ -934,17 +934,17 @@ static void scrape_change(struct shard *sh, struct target *t, struct scrape_job 
 
 enum shard_command { COMMAND_START, COMMAND_CHANGE, COMMAND_STOP };
 struct command_message {
-    struct mail mail;
+    struct mailbox_message envelope;
     enum shard_command order;
     struct target *target;  /* The message owns a reference. */
     struct scrape_job *job; /* The message owns a reference. May be NULL. */
     bool mark;
 };
 
-static void deliver(void *arg, struct mail *m)
+static void deliver(void *arg, struct mailbox_message *m)
 {
     struct shard *sh = arg;
-    struct command_message *o = container_of(m, struct command_message, mail);
+    struct command_message *o = container_of(m, struct command_message, envelope);
     switch (o->order) {
     case COMMAND_START:
         scrape_start(sh, target_retain(o->target), o->job);
@@ -972,7 +972,7 @@ static void post(struct scraper *sc, enum shard_command command, struct target *
                                    .mark = mark_stale };
 
     /* The mailbox is closed because the process is shutting down. */
-    if (!mailbox_post_response(sh->mailbox, &o->mail)) {
+    if (!mailbox_post_response(sh->mailbox, &o->envelope)) {
         target_release(o->target);
         scrape_job_release(o->job);
         mem_free(o);

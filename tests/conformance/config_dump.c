@@ -7,11 +7,11 @@
 
 #include <stdio.h>
 
-#define FOLDER "/folder/of/the/file"
+#define DIRECTORY "/folder/of/the/file"
 
 static bool dump(struct str text, struct buf *out, struct err *err)
 {
-    struct config_options options = { .path = STR(FOLDER "/am.yml"), .fs = fs_posix() };
+    struct config_options options = { .path = STR(DIRECTORY "/am.yml"), .fs = fs_posix() };
     struct config *c = NULL;
     struct buf shown = { 0 };
     if (!config_load(text, &options, &c, NULL, err))
@@ -19,8 +19,8 @@ static bool dump(struct str text, struct buf *out, struct err *err)
     config_dump(c, &shown);
     config_release(c);
     struct str rest = buf_view(&shown);
-    for (size_t at; (at = str_find(rest, STR(FOLDER))) != STR_NPOS;
-         rest = str_from(rest, at + strlen(FOLDER))) {
+    for (size_t at; (at = str_find(rest, STR(DIRECTORY))) != STR_NPOS;
+         rest = str_from(rest, at + strlen(DIRECTORY))) {
         buf_str(out, str_sub(rest, 0, at));
         buf_c(out, "<dir>"); /* The recordings use this placeholder. */
     }
@@ -73,7 +73,7 @@ static bool dump_shown(struct str shown, struct buf *again, struct err *err)
     size_t at;
     while ((at = str_find(shown, STR("<dir>"))) != STR_NPOS) {
         buf_str(&text, str_sub(shown, 0, at));
-        buf_c(&text, FOLDER);
+        buf_c(&text, DIRECTORY);
         shown = str_from(shown, at + strlen("<dir>"));
     }
     buf_str(&text, shown);

@@ -29,7 +29,7 @@ static void run(const json_t *value, size_t line, void *arg)
 {
     (void)line;
     (void)arg;
-    struct str file = cases_get_str(value, "file"), gist = cases_get_str(value, "error_gist");
+    struct str file = cases_get_str(value, "file"), summary = cases_get_str(value, "error_gist");
     bool valid = cases_get_bool(value, "valid", false);
     char path[512];
     struct buf text = { 0 };
@@ -38,8 +38,8 @@ static void run(const json_t *value, size_t line, void *arg)
     if (!cases_read(path, &text))
         return;
     bool ok = load(buf_view(&text), str_c(path), &err);
-    bool carried = !gist.n || str_contains(err_text(&err), gist);
-    if (!valid && gist.n) {
+    bool carried = !summary.n || str_contains(err_text(&err), summary);
+    if (!valid && summary.n) {
         gists++;
         gists_carried += !ok && carried;
     }
@@ -47,7 +47,7 @@ static void run(const json_t *value, size_t line, void *arg)
         cases_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
                    ok ? "was taken" : err.text);
     else if (!ok && !carried)
-        cases_fail(path, "says \"%s\", not \"%.*s\"", err.text, STR_ARG(gist));
+        cases_fail(path, "says \"%s\", not \"%.*s\"", err.text, STR_ARG(summary));
     else
         cases_pass();
     buf_deinit(&text);

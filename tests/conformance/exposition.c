@@ -180,7 +180,7 @@ static bool same_metadata(struct parsed *p, const json_t *want, const char **why
     return true;
 }
 
-static const char *judge(const json_t *c, struct parsed *p, bool ok, const struct err *err)
+static const char *check(const json_t *c, struct parsed *p, bool ok, const struct err *err)
 {
     const json_t *expected = json_object_get(c, "expected"),
                  *samples = json_object_get(expected, "samples");
@@ -260,7 +260,7 @@ static void run_case(const json_t *c, size_t line, void *arg)
             cases_fail(name.p, "no base64");
         arena_init(&a, ARENA_NO_LIMIT);
         bool ok = parse(syntax, config != NULL, buf_view(&body), &a, &p, &err);
-        const char *why = judge(c, &p, ok, &err);
+        const char *why = check(c, &p, ok, &err);
         if (why)
             cases_fail(name.p, "%s", why);
         else

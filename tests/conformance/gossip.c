@@ -30,7 +30,7 @@ static bool wrong(const char *fmt, ...)
     return false;
 }
 
-static void verdict(const char *what)
+static void outcome(const char *what)
 {
     if (why[0] == '\0')
         cases_pass();
@@ -357,7 +357,7 @@ static bool is_sound(const json_t *want)
     return inner == NULL || is_sound(inner);
 }
 
-static void check_damaged(struct str packet)
+static void check_corrupted(struct str packet)
 {
     struct str plain;
     struct packet_parts parts = { 0 };
@@ -420,7 +420,7 @@ static void run_packets(void)
                 (void)check_packet(buf_view(&file), json_object_get(e, "decoded"));
             else
                 (void)wrong("file and hex differ");
-            verdict(path);
+            outcome(path);
         }
         buf_deinit(&file);
         buf_deinit(&hex);
@@ -438,7 +438,7 @@ static void run_udp(const json_t *value, size_t line, void *arg)
         (void)check_packet(buf_view(&packet), json_object_get(value, "decoded"));
     else
         (void)wrong("bad hex");
-    verdict(what);
+    outcome(what);
     buf_deinit(&packet);
 }
 
@@ -473,7 +473,7 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
         }
         packet_parts_deinit(&parts);
     }
-    verdict(what);
+    outcome(what);
     buf_deinit(&packet);
 }
 
@@ -526,7 +526,7 @@ static void check_direction(const char *what, const char *side, struct str bytes
         (void)(bytes.n == 0 || wrong("should be empty"));
     else
         (void)check_stream(bytes, want, accepted);
-    verdict(name);
+    outcome(name);
 }
 
 static void run_tcp(const json_t *value, size_t line, void *arg)
@@ -549,7 +549,7 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
 
 /* Checks that a request which Alertmanager rejects or ignores is rejected or incomplete for the
  * same reason. */
-static void check_refusal(const char *what, struct str request, const json_t *response)
+static void check_rejection(const char *what, struct str request, const json_t *response)
 {
     struct stream_reader r;
     enum stream_result result = read_stream(&r, &plain_seal, request, SIZE_MAX / 2, true);
@@ -561,7 +561,7 @@ static void check_refusal(const char *what, struct str request, const json_t *re
     else
         (void)(result == STREAM_BAD || result == STREAM_MORE || result == STREAM_LABEL ||
                wrong("is taken"));
-    verdict(what);
+    outcome(what);
     stream_reader_deinit(&r);
 }
 
@@ -573,8 +573,7 @@ static void run_streams(void)
     json_array_foreach (index, i, e) {
         char name[128], path[256];
         struct buf request = { 0 }, response = { 0 };
-        const json_t *want = json_object_get(e, "request"),
-                     *answer = json_object_get(e, "response");
+        const json_t *want = json_object_get(e, "request"), *reply = json_object_get(e, "response");
         bool peer = json_object_get(e, "request_hex") != NULL, ok;
         snprintf(name, sizeof name, "%s", json_string_value(json_object_get(e, "name")));
         if (peer) {
@@ -589,11 +588,11 @@ static void run_streams(void)
         if (ok) {
             reencode = !peer;
             if (json_object_get(want, "undecodable"))
-                check_refusal(name, buf_view(&request), answer);
+                check_rejection(name, buf_view(&request), reply);
             else
                 check_direction(name, "request", buf_view(&request), want, true);
             reencode = true;
-            check_direction(name, "response", buf_view(&response), answer, false);
+            check_direction(name, "response", buf_view(&response), reply, false);
         }
         buf_deinit(&request);
         buf_deinit(&response);
@@ -617,7 +616,7 @@ static void run_large_state(void)
                wrong("plain bytes differ"));
         stream_seal(&plain_seal, &scratch, &again, buf_view(&plain), false);
         (void)same_bytes("large push/pull", &again, buf_view(&response));
-        verdict("pushpull-large");
+        outcome("pushpull-large");
         buf_deinit(&again);
         stream_reader_deinit(&r);
     }
@@ -643,7 +642,7 @@ static void run_lzw(const json_t *value, size_t line, void *arg)
         lzw_encode(buf_view(&plain), &got);
         (void)same_bytes("LZW", &got, buf_view(&packed));
     }
-    verdict(what);
+    outcome(what);
     buf_deinit(&plain);
     buf_deinit(&packed);
     buf_deinit(&got);
@@ -680,7 +679,7 @@ static void run_frame(const json_t *value, size_t line, void *arg)
         if (again.n > 0)
             (void)same_bytes("frame", &again, buf_view(&frame));
         if (packet && json_object_get(value, "msg") && !is_sound(json_object_get(value, "msg"))) {
-            check_damaged(f.msg);
+            check_corrupted(f.msg);
         } else if (packet && json_object_get(value, "msg")) {
             bool canonical = str_eq(cases_get_str(value, "dir"), STR("from-alertmanager"));
             reencode = canonical;
@@ -688,7 +687,7 @@ static void run_frame(const json_t *value, size_t line, void *arg)
             reencode = true;
         }
     }
-    verdict(what);
+    outcome(what);
     buf_deinit(&frame);
     buf_deinit(&msg);
     buf_deinit(&again);
@@ -797,7 +796,7 @@ static void run_encryption(void)
         } else {
             (void)wrong("bad hex");
         }
-        verdict(what);
+        outcome(what);
         buf_deinit(&key);
         buf_deinit(&nonce);
         buf_deinit(&plain);

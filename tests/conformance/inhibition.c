@@ -15,7 +15,7 @@ static char *make_config(const json_t *rules)
     return text;
 }
 
-static struct labels read_labels(struct alert_world *w, const json_t *object)
+static struct labels read_labels(struct alert_fixture *w, const json_t *object)
 {
     size_t n = json_object_size(object), i = 0;
     struct label *v = arena_alloc_array(&w->arena, n, sizeof *v);
@@ -27,7 +27,7 @@ static struct labels read_labels(struct alert_world *w, const json_t *object)
     return labels_normalize(v, n);
 }
 
-static void post(struct alert_world *w, const json_t *alert)
+static void post(struct alert_fixture *w, const json_t *alert)
 {
     struct str ends = cases_get_str(alert, "ends");
     int64_t ends_ms = 300000;
@@ -38,16 +38,16 @@ static void post(struct alert_world *w, const json_t *alert)
     struct alert_spec spec = {
         .labels = read_labels(w, json_object_get(alert, "labels")),
         .generator_url = STR_EMPTY,
-        .starts_at = alert_world_at(w, -1000),
-        .ends_at = alert_world_at(w, ends_ms),
-        .updated_at = alert_world_wall(w),
+        .starts_at = alert_fixture_at(w, -1000),
+        .ends_at = alert_fixture_at(w, ends_ms),
+        .updated_at = alert_fixture_wall(w),
     };
     struct dispatch_alert a = { .spec = &spec };
-    alert_world_step(
+    alert_fixture_step(
         w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
-static void add_silence(struct alert_world *w, const json_t *silence)
+static void add_silence(struct alert_fixture *w, const json_t *silence)
 {
     json_t *matchers = json_object_get(silence, "matchers"), *m;
     struct matcher v[16] = { 0 };
@@ -60,14 +60,14 @@ static void add_silence(struct alert_world *w, const json_t *silence)
     struct silence_spec spec = { .id = STR_EMPTY,
                                  .sets = &set,
                                  .sets_count = 1,
-                                 .starts_at = alert_world_wall(w),
-                                 .ends_at = alert_world_at(w, 3600000),
+                                 .starts_at = alert_fixture_wall(w),
+                                 .ends_at = alert_fixture_at(w, 3600000),
                                  .created_by = STR("x"),
                                  .comment = STR("x") };
     struct silence_changes changes;
     char id[SILENCE_ID_TEXT];
     struct err err = { 0 };
-    if (!silence_store_set(w->silences, alert_world_wall(w), &spec, &w->rng, id, &changes, &err))
+    if (!silence_store_set(w->silences, alert_fixture_wall(w), &spec, &w->rng, id, &changes, &err))
         cases_fail("silence", "%.*s", STR_ARG(err_text(&err)));
     silence_store_apply(w->silences, &changes);
     silence_changes_deinit(&changes);
@@ -99,17 +99,17 @@ static void run_case(const json_t *value, size_t line, void *arg)
     json_t *expected = json_object_get(value, "expected"), *item;
     if (!expected) /* The record is a remark, not a case. */
         return;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     char *config = make_config(json_object_get(value, "inhibit_rules"));
-    alert_world_configure(&w, config);
+    alert_fixture_configure(&w, config);
     size_t i;
     json_array_foreach (json_object_get(value, "alerts"), i, item)
         post(&w, item);
     if (json_object_get(value, "silence"))
         add_silence(&w, json_object_get(value, "silence"));
-    alert_world_run(&w, 10);
-    struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
+    alert_fixture_run(&w, 10);
+    struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), false);
     bool ok = true;
     json_array_foreach (expected, i, item) {
         struct labels ls = read_labels(&w, json_object_get(item, "labels"));
@@ -124,7 +124,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
     if (ok)
         cases_pass();
     dispatch_view_release(v);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
     free(config);
 }
 

@@ -58,11 +58,11 @@ static void check_role(const json_t *expected, const char *role, enum k8s_resour
         struct str key = str_from(source, str_find_byte(source, '/') + 1);
         const struct k8s_object *o = map_get(stores->of[resource], key);
         struct arena a;
-        struct group_builder draft;
+        struct group_builder builder;
         struct err err = { 0 };
         arena_init(&a, ARENA_NO_LIMIT);
-        const struct target_group *g = o && k8s_targets(resource, o, stores, &a, &draft)
-                                           ? group_builder_finish(&draft, &err)
+        const struct target_group *g = o && k8s_targets(resource, o, stores, &a, &builder)
+                                           ? group_builder_finish(&builder, &err)
                                            : NULL;
         if (g && same_group(g, want))
             cases_pass();

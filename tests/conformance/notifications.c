@@ -342,7 +342,7 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
 /* ---- driving ---- */
 
 /* Returns a success response for cases that do not record one. */
-static struct str good_answer(const struct receiver_type *row, int step)
+static struct str good_response(const struct receiver_type *row, int step)
 {
     if (row == &wechat_type)
         return step == 0 ? STR("{\"errcode\":0,\"access_token\":\"TOKEN123\"}")
@@ -354,16 +354,16 @@ static struct str good_answer(const struct receiver_type *row, int step)
     return row == &rocketchat_type ? STR("{\"success\":true}") : STR_EMPTY;
 }
 
-static struct send_response *answer_of(struct fixture *f, const struct receiver_type *row, int step,
-                                       const json_t *want)
+static struct send_response *respond_of(struct fixture *f, const struct receiver_type *row,
+                                        int step, const json_t *want)
 {
     struct send_response *res = ARENA_NEW(&f->arena, struct send_response);
-    const json_t *answer = json_object_get(want, "server_answer");
+    const json_t *response = json_object_get(want, "server_answer");
     res->arrived = true;
     res->status = 200;
-    res->body = good_answer(row, step);
-    if (answer) {
-        char *text = json_dumps(answer, JSON_ENCODE_ANY);
+    res->body = good_response(row, step);
+    if (response) {
+        char *text = json_dumps(response, JSON_ENCODE_ANY);
         res->body = arena_str(&f->arena, str_c(text));
         free(text);
     }
@@ -375,23 +375,23 @@ static void run_requests(struct fixture *f, const char *what, struct send_attemp
 {
     struct send_error why = { 0 };
     struct send_request next = { 0 };
-    enum send_outcome verdict = at->type->step(at, NULL, &next, &why);
+    enum send_outcome outcome = at->type->step(at, NULL, &next, &why);
     char name[256];
     for (size_t i = 0; i < json_array_size(wants); i++) {
         const json_t *want = json_array_get(wants, i);
         snprintf(name, sizeof name, "%s request %zu", what, i);
-        if (verdict != SEND_REQUEST) {
-            cases_fail(name, "no request: verdict %d, %s", (int)verdict, why.err.text);
+        if (outcome != SEND_REQUEST) {
+            cases_fail(name, "no request: verdict %d, %s", (int)outcome, why.err.text);
             return;
         }
         compare(f, name, &next, want);
         bool token = str_contains(next.url, STR("gettoken"));
-        struct send_response *res = answer_of(f, at->type, token ? 0 : 1, want);
+        struct send_response *res = respond_of(f, at->type, token ? 0 : 1, want);
         next = (struct send_request){ 0 };
-        verdict = at->type->step(at, res, &next, &why);
+        outcome = at->type->step(at, res, &next, &why);
     }
-    if (verdict != SEND_DONE)
-        cases_fail(what, "verdict %d at the end, %s %.*s", (int)verdict, why.err.text,
+    if (outcome != SEND_DONE)
+        cases_fail(what, "verdict %d at the end, %s %.*s", (int)outcome, why.err.text,
                    STR_ARG(next.url));
 }
 
@@ -400,9 +400,9 @@ static void run_mail(struct fixture *f, const char *what, struct send_attempt *a
 {
     struct send_error why = { 0 };
     struct send_request next = { 0 };
-    enum send_outcome verdict = at->type->step(at, NULL, &next, &why);
-    if (verdict != SEND_REQUEST || !next.smtp)
-        cases_fail(what, "verdict %d, %s", (int)verdict, why.err.text);
+    enum send_outcome outcome = at->type->step(at, NULL, &next, &why);
+    if (outcome != SEND_REQUEST || !next.smtp)
+        cases_fail(what, "verdict %d, %s", (int)outcome, why.err.text);
     else
         compare_mail(f, what, next.smtp, json_array_get(wants, 0));
 }

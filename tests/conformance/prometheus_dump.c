@@ -5,19 +5,19 @@
 
 #include <stdlib.h>
 
-#define FOLDER "/etc/prometheus"
+#define DIRECTORY "/etc/prometheus"
 
 /* Removes the directory from the text. Apart from the directory, the dump has the configured values
  * where the recording has placeholders. */
-static struct str without_folder(struct str text, struct buf *out)
+static struct str without_directory(struct str text, struct buf *out)
 {
     while (text.n) {
-        size_t at = str_find(text, STR(FOLDER "/"));
+        size_t at = str_find(text, STR(DIRECTORY "/"));
         buf_str(out, str_sub(text, 0, at));
         if (at == STR_NPOS)
             break;
         buf_c(out, "<dir>/");
-        text = str_from(text, at + sizeof FOLDER);
+        text = str_from(text, at + sizeof DIRECTORY);
     }
     return buf_view(out);
 }
@@ -27,8 +27,8 @@ static void run(const json_t *value, size_t line, void *arg)
     (void)line;
     if (!str_eq(cases_get_str(value, "path"), STR("/api/v1/status/config")))
         return;
-    const json_t *answer = json_object_get(json_object_get(value, "v3"), "json");
-    struct str want = cases_get_str(json_object_get(answer, "data"), "yaml");
+    const json_t *response = json_object_get(json_object_get(value, "v3"), "json");
+    struct str want = cases_get_str(json_object_get(response, "data"), "yaml");
     cases_check_str("status/config", *(const struct str *)arg, want);
 }
 
@@ -37,14 +37,14 @@ int main(void)
     cases_begin("prometheus_dump");
     json_t *setup = cases_json("prometheus/live_setup.json");
     char *text = json_dumps(json_object_get(setup, "prometheus_yml"), 0);
-    const struct config_options options = { .path = STR(FOLDER "/prometheus.yml") };
+    const struct config_options options = { .path = STR(DIRECTORY "/prometheus.yml") };
     const struct tsdb_retention_config retention = { .time_ms = { true, INT64_C(15) * 86400000 } };
     struct config *c = NULL;
     struct buf dump = { 0 }, shown = { 0 };
     struct err err = { 0 };
     if (config_load(str_c(text), &options, &c, NULL, &err)) {
         config_prometheus_dump(c, &retention, &dump);
-        struct str got = without_folder(buf_view(&dump), &shown);
+        struct str got = without_directory(buf_view(&dump), &shown);
         cases_jsonl("prometheus/live.jsonl", run, &got);
         config_release(c);
     } else {

@@ -10,13 +10,13 @@
 
 static size_t gists, gists_carried;
 
-static void judge(const json_t *value, const char *path, bool ok, struct str says)
+static void check(const json_t *value, const char *path, bool ok, struct str message)
 {
-    struct str gist = cases_get_str(value, "error_gist");
+    struct str summary = cases_get_str(value, "error_gist");
     bool valid = cases_get_bool(value, "valid", false);
-    if (!valid && !ok && gist.n) {
+    if (!valid && !ok && summary.n) {
         gists++;
-        gists_carried += str_contains(says, gist);
+        gists_carried += str_contains(message, summary);
     }
     if (ok == valid)
         cases_pass();
@@ -24,7 +24,7 @@ static void judge(const json_t *value, const char *path, bool ok, struct str say
         cases_fail(path, "%s, but %s", valid ? "is valid" : "is invalid",
                    ok ? "was taken" : "was refused");
     if (ok != valid)
-        printf("  %.*s\n", STR_ARG(says));
+        printf("  %.*s\n", STR_ARG(message));
 }
 
 static bool read_case(const json_t *value, char path[512], struct buf *text)
@@ -46,7 +46,7 @@ static void run_config(const json_t *value, size_t line, void *arg)
                                                 .fs = fs_posix(),
                                                 .tsdb_path_given = true };
         bool ok = config_load(buf_view(&text), &options, &c, NULL, &err);
-        judge(value, path, ok, err_text(&err));
+        check(value, path, ok, err_text(&err));
         if (ok)
             config_release(c);
     }
@@ -56,7 +56,7 @@ static void run_config(const json_t *value, size_t line, void *arg)
 static void run_rules(const json_t *value, size_t line, void *arg)
 {
     char path[512];
-    struct buf text = { 0 }, says = { 0 };
+    struct buf text = { 0 }, message = { 0 };
     struct rule_file f;
     bool legacy = str_eq(cases_get_str(value, "name_validation_scheme"), STR("legacy"));
     const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8 };
@@ -65,12 +65,12 @@ static void run_rules(const json_t *value, size_t line, void *arg)
     if (read_case(value, path, &text)) {
         bool ok = rule_file_parse(&f, buf_view(&text), &options);
         for (size_t i = 0; i < f.errors_count; i++)
-            buf_printf(&says, "%.*s\n", STR_ARG(f.errors[i]));
-        judge(value, path, ok, buf_view(&says));
+            buf_printf(&message, "%.*s\n", STR_ARG(f.errors[i]));
+        check(value, path, ok, buf_view(&message));
         rule_file_deinit(&f);
     }
     buf_deinit(&text);
-    buf_deinit(&says);
+    buf_deinit(&message);
 }
 
 int main(void)

@@ -64,7 +64,7 @@ static struct labels read_labels(struct arena *a, const json_t *object)
     return labels_normalize(v, n);
 }
 
-static void judge(struct arena *a, const json_t *value, const struct rules *rules)
+static void check(struct arena *a, const json_t *value, const struct rules *rules)
 {
     struct str id = cases_get_str(value, "id");
     const char *what = arena_cstr(a, id);
@@ -103,7 +103,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
     for (size_t i = 0; ok && i < json_array_size(list); i++)
         ok = read_rule(&a, json_array_get(list, i), &rules, &err);
     if (ok)
-        judge(&a, value, &rules);
+        check(&a, value, &rules);
     else
         cases_fail(arena_cstr(&a, cases_get_str(value, "id")), "%s", err.text);
     for (size_t i = 0; i < rules.n; i++)

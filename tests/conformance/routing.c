@@ -76,13 +76,13 @@ static void run_case(const json_t *value, size_t line, void *arg)
     struct labels ls;
     struct err err = { 0 };
     struct buf got = { 0 };
-    bool refused = !parse_labels(&a, json_object_get(value, "args"), &ls, &err);
+    bool rejected = !parse_labels(&a, json_object_get(value, "args"), &ls, &err);
     if (cases_get_int(value, "exit", 0) != 0) {
-        if (refused)
+        if (rejected)
             cases_pass();
         else
             cases_fail(what, "labels were accepted");
-    } else if (refused) {
+    } else if (rejected) {
         cases_fail(what, "labels were refused: %.*s", STR_ARG(err_text(&err)));
     } else {
         route_print_match(&got, l.tree, ls);

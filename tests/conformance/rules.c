@@ -15,7 +15,7 @@ struct run {
     struct storage *store;
     struct rule_group *groups[GROUPS_MAX];
     size_t groups_count;
-    struct rule_env world;
+    struct rule_env fixture;
     struct script_line series[GROUPS_MAX * 4];
     size_t series_count;
     int64_t step_ms;
@@ -26,7 +26,7 @@ static void run_begin(struct run *r)
     *r = (struct run){ .step_ms = STEP_MS };
     arena_init(&r->arena, ARENA_NO_LIMIT);
     r->store = memory_storage_new();
-    r->world = (struct rule_env){ .storage = r->store, .resend_ms = 60000 };
+    r->fixture = (struct rule_env){ .storage = r->store, .resend_ms = 60000 };
 }
 static void run_end(struct run *r)
 {
@@ -143,7 +143,7 @@ static void evaluate(struct run *r, size_t step)
             put(r, r->series[i].labels, t_ms, r->series[i].v[step].v);
     const struct rule_tick turn = { .at = t_ms * RULE_NS_PER_MS, .now = t_ms * RULE_NS_PER_MS };
     for (size_t i = 0; i < r->groups_count; i++)
-        rule_group_evaluate(r->groups[i], &r->world, &turn);
+        rule_group_evaluate(r->groups[i], &r->fixture, &turn);
 }
 
 /* ---- actual results ---- */
@@ -324,9 +324,10 @@ static void template_case(const json_t *value, size_t line, void *arg)
     struct err err = { 0 };
     run_begin(&r);
     const char *what = arena_cstr(&r.arena, cases_get_str(value, "id"));
-    r.world.external_url = cases_get_str(context, "external_url");
-    r.world.path_prefix = STR("/pfx");
-    r.world.external_labels = pairs_of(&r.arena, json_object_get(context, "external_labels"), NULL);
+    r.fixture.external_url = cases_get_str(context, "external_url");
+    r.fixture.path_prefix = STR("/pfx");
+    r.fixture.external_labels =
+        pairs_of(&r.arena, json_object_get(context, "external_labels"), NULL);
     const struct label annotation = { STR("t"), cases_get_str(value, "template") };
     const struct rule_spec rule = { .is_alert = true,
                                     .name = STR("A"),
@@ -394,8 +395,8 @@ static void restore_case(const json_t *value, size_t line, void *arg)
                                           .interval_ms = 1000,
                                           .query_offset_ms = RULE_OFFSET_DEFAULT,
                                           .restores = true };
-    r.world.grace_ms = cases_get_int(value, "grace_seconds", 0) * 1000;
-    r.world.outage_tolerance_ms = cases_get_int(value, "outage_tolerance_seconds", 0) * 1000;
+    r.fixture.grace_ms = cases_get_int(value, "grace_seconds", 0) * 1000;
+    r.fixture.outage_tolerance_ms = cases_get_int(value, "outage_tolerance_seconds", 0) * 1000;
     r.groups[r.groups_count++] = rule_group_new(&spec, &err);
     put(&r, (struct labels){ state, 2 }, cases_get_int(value, "last_sample_at", 0) * 1000,
         (double)cases_get_int(value, "stored_active_at", 0));
@@ -403,7 +404,7 @@ static void restore_case(const json_t *value, size_t line, void *arg)
     for (int64_t t = at - 1; t <= at; t++) {
         const struct rule_tick turn = { .at = t * RULE_NS_PER_SECOND,
                                         .now = t * RULE_NS_PER_SECOND };
-        rule_group_evaluate(r.groups[0], &r.world, &turn);
+        rule_group_evaluate(r.groups[0], &r.fixture, &turn);
     }
     rule_time got = RULE_NEVER;
     const struct rule_reader reader = { .arg = &got, .rule = see_active_at };

@@ -49,8 +49,8 @@ static bool read_data(struct arena *a, struct str name, struct render_data *data
 static void check_page(const char *what, struct str got, struct str want)
 {
     struct buf ours = { 0 }, theirs = { 0 };
-    page_told(got, &ours);
-    page_told(want, &theirs);
+    page_visible_text(got, &ours);
+    page_visible_text(want, &theirs);
     cases_check_str(what, buf_view(&ours), buf_view(&theirs));
     buf_deinit(&ours);
     buf_deinit(&theirs);

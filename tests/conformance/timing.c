@@ -16,7 +16,7 @@ static const double TOLERANCE_S = 0.3;
 
 struct replay {
     const json_t *doc;
-    struct alert_world w;
+    struct alert_fixture w;
 };
 
 /* The n-th recorded call of a case, or NULL. */
@@ -30,7 +30,7 @@ static const json_t *recorded(const struct replay *r, struct str name, size_t n)
     return NULL;
 }
 
-static size_t heard_before(const struct alert_world *w, struct str receiver)
+static size_t received_before(const struct alert_fixture *w, struct str receiver)
 {
     size_t n = 0;
     for (size_t i = 0; i < w->sent_count; i++)
@@ -38,10 +38,10 @@ static size_t heard_before(const struct alert_world *w, struct str receiver)
     return n;
 }
 
-static enum send_outcome answer(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome respond(void *arg, struct alert_fixture_sent *s, int64_t *delay_ms)
 {
     struct replay *r = arg;
-    const json_t *want = recorded(r, s->receiver, heard_before(&r->w, s->receiver));
+    const json_t *want = recorded(r, s->receiver, received_before(&r->w, s->receiver));
     int64_t status = cases_get_int(want, "answer", 200);
     *delay_ms = 2;
     return status < 300 ? SEND_DONE : status >= 500 ? SEND_RETRY : SEND_FAIL;
@@ -85,7 +85,7 @@ static void configure(struct replay *r)
                    STR_ARG(name), str_eq(name, STR("noresolved")) ? "false" : "true");
     }
     buf_str(&yaml, buf_view(&receivers));
-    alert_world_configure(&r->w, yaml.p);
+    alert_fixture_configure(&r->w, yaml.p);
     buf_deinit(&yaml);
     buf_deinit(&receivers);
     map_deinit(&seen);
@@ -98,11 +98,11 @@ static void post(struct replay *r, const json_t *item)
     struct str name = cases_get_str(item, "case"), n = cases_get_str(item, "n");
     (void)snprintf(labels, sizeof labels, "alertname=T,case=%.*s,n=%.*s", STR_ARG(name),
                    STR_ARG(n));
-    alert_world_post_at(&r->w, labels, offset_ms(cases_get_str(item, "startsAt")),
-                        offset_ms(cases_get_str(item, "endsAt")));
+    alert_fixture_post_at(&r->w, labels, offset_ms(cases_get_str(item, "startsAt")),
+                          offset_ms(cases_get_str(item, "endsAt")));
 }
 
-static bool same_content(const struct alert_world_sent *s, const json_t *want)
+static bool same_content(const struct alert_fixture_sent *s, const json_t *want)
 {
     const json_t *list = json_object_get(want, "alerts"), *pair;
     struct buf text = { 0 };
@@ -139,7 +139,7 @@ static void check_case(const struct replay *r, struct str name, double end)
     size_t n = 0;
     double before = 0;
     for (size_t i = 0; i < r->w.sent_count; i++) {
-        const struct alert_world_sent *s = &r->w.sent[i];
+        const struct alert_fixture_sent *s = &r->w.sent[i];
         if (!str_eq(s->receiver, name))
             continue;
         double at = (double)s->at_ms / 1000;
@@ -172,9 +172,9 @@ int main(void)
     struct replay r = { .doc = cases_json("alertmanager/timing.json") };
     if (!r.doc)
         return cases_finish();
-    alert_world_init(&r.w, 7);
-    r.w.answer = answer;
-    r.w.answer_arg = &r;
+    alert_fixture_init(&r.w, 7);
+    r.w.respond = respond;
+    r.w.respond_arg = &r;
     configure(&r);
     const json_t *item, *posted = json_object_get(r.doc, "posted"),
                         *received = json_object_get(r.doc, "received");
@@ -183,7 +183,7 @@ int main(void)
     json_array_foreach (posted, i, item) {
         double at = json_number_value(json_object_get(item, "at"));
         if (at > now)
-            alert_world_run(&r.w, (int64_t)lround((at - now) * 1000));
+            alert_fixture_run(&r.w, (int64_t)lround((at - now) * 1000));
         now = at;
         post(&r, item);
     }
@@ -191,7 +191,7 @@ int main(void)
         if (json_number_value(json_object_get(item, "at")) > end)
             end = json_number_value(json_object_get(item, "at"));
     end += 0.5;
-    alert_world_run(&r.w, (int64_t)lround((end - now) * 1000));
+    alert_fixture_run(&r.w, (int64_t)lround((end - now) * 1000));
     struct map seen = { 0 };
     json_array_foreach (posted, i, item) {
         struct str name = cases_get_str(item, "case");
@@ -199,7 +199,7 @@ int main(void)
             check_case(&r, name, end);
     }
     map_deinit(&seen);
-    alert_world_deinit(&r.w);
+    alert_fixture_deinit(&r.w);
     json_decref((json_t *)(uintptr_t)r.doc);
     return cases_finish();
 }

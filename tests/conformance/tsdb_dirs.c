@@ -239,7 +239,7 @@ static void compare_exemplars(const char *what, struct querier *q, const json_t 
                    json_array_size(want));
 }
 
-static void compare_answers(const char *what, struct tsdb *db, const char *expect_file)
+static void compare_responses(const char *what, struct tsdb *db, const char *expect_file)
 {
     struct buf text = { 0 };
     struct arena a;
@@ -299,7 +299,7 @@ static void run_fixture(const struct fixture *f)
                 compare_lines(f->archive, buf_view(&got), buf_view(&want));
         }
         if (f->expect)
-            compare_answers(f->archive, db, f->expect);
+            compare_responses(f->archive, db, f->expect);
         tsdb_close(db);
     }
     buf_deinit(&archive);
@@ -337,7 +337,7 @@ static void count_series(struct tsdb *db, size_t *series, size_t *samples)
     arena_deinit(&a);
 }
 
-static void damaged_case(const char *name, const json_t *c)
+static void corrupted_case(const char *name, const json_t *c)
 {
     struct err err = { 0 };
     struct buf what = { 0 };
@@ -398,7 +398,7 @@ int main(void)
     const char *name;
     json_t *c;
     json_object_foreach (cases, name, c)
-        damaged_case(name, c);
+        corrupted_case(name, c);
     json_decref(cases);
     if (!run("rm -rf '%s'", scratch))
         cases_fail(scratch, "cannot be removed");

@@ -407,7 +407,7 @@ def test_multiline_tables_match_amtool():
         ("silence",),
         ("-o", "extended", "silence"),
     ):
-        told = [
+        notified = [
             run(
                 [
                     program,
@@ -415,11 +415,13 @@ def test_multiline_tables_match_amtool():
                     f"--alertmanager.url=http://127.0.0.1:{server.port}",
                     *line,
                 ],
-                env={"HOME": server.folder},
+                env={"HOME": server.directory},
             )
             for program in ("amtool", TOCSINCTL)
         ]
-        assert told[0][0] == 0 and told[0] == told[1], f"{line}\n{told[0][1]}\n{told[1][1]}"
+        assert notified[0][0] == 0 and notified[0] == notified[1], (
+            f"{line}\n{notified[0][1]}\n{notified[1][1]}"
+        )
 
 
 def test_amtool_output_matches_against_both_servers():
@@ -516,12 +518,12 @@ class Recording:
             for row in rows
             for m in A_TIME.finditer("".join(re.findall(r'"updatedAt":"[^"]*"', row["stdout"])))
         )
-        self.folder = scratch()
-        self.program = os.path.join(self.folder, "amtool")
+        self.directory = scratch()
+        self.program = os.path.join(self.directory, "amtool")
         os.symlink(os.path.abspath(TOCSINCTL), self.program)
         config = next(row["stdin"] for row in rows if row["args"] == ["check-config"])
         for name, text in {**SESSION_FILES, "good.yml": config}.items():
-            with open(os.path.join(self.folder, name), "w", encoding="utf-8") as f:
+            with open(os.path.join(self.directory, name), "w", encoding="utf-8") as f:
                 f.write(text)
         self.server = Server(config)
         self.ours = time.time()
@@ -571,8 +573,8 @@ class Recording:
         code, out, err = run(
             [self.program, *argv],
             stdin=stdin,
-            env={"HOME": self.folder, "TZ": "UTC"},
-            cwd=self.folder,
+            env={"HOME": self.directory, "TZ": "UTC"},
+            cwd=self.directory,
         )
         err = NEWER_LINES.sub("", err)
         self.learn(row["stdout"], out)

@@ -24,13 +24,13 @@ pytestmark = pytest.mark.release
 SEND_EVERY, ALERT_TTL, GROUP_INTERVAL = 3, 30, 5
 # The notification deadline in seconds. The healthy replica may have to wait for both peers. An
 # alert that resolves sooner need not be notified.
-TOLD_WITHIN = 20
+NOTIFIED_WITHIN = 20
 # The seconds allowed for a silence to reach all replicas, and for the cluster to settle after the
 # last fault.
 SOON = 12
 TARGETS, TARGET_DOWN = (
     4,
-    TOLD_WITHIN + 10,
+    NOTIFIED_WITHIN + 10,
 )  # The targets fail in rotation. Two scrapes and two evaluations precede the alert.
 OF_REPLICAS = (
     "kill",
@@ -87,7 +87,7 @@ def plan(rng, seconds, kinds):
         skew = rng.choice((-1, 1)) * rng.randint(6, 60) if kind == "clock" else 0
         node = rng.choice(free) if kind in OF_REPLICAS else None
         busy[node] = end
-        busy[kind] = end + (TOLD_WITHIN if kind in OF_OTHERS else 0)
+        busy[kind] = end + (NOTIFIED_WITHIN if kind in OF_OTHERS else 0)
         faults.append(Fault(kind, node, at, end, skew))
     return faults
 
@@ -104,7 +104,7 @@ class Replica(NetNode):
     Two replicas keep their names across restarts, and one gets a new name.
     """
 
-    def __init__(self, world, index, disk, resolv, flags):
+    def __init__(self, fixture, index, disk, resolv, flags):
         self.disk, self.store, self.clock = disk, disk.path + "/store", Clock()
         flags = [
             f"--storage.tsdb.path={self.store}",
@@ -112,7 +112,7 @@ class Replica(NetNode):
             *flags,
         ] + [f"--cluster.peer-name=n{index}"] * (index < 2)
         super().__init__(
-            world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags
+            fixture, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags
         )
 
     def begin(self, wait=True, **_):
@@ -166,7 +166,7 @@ class Targets:
         )
 
 
-class World(NetCluster):
+class Fixture(NetCluster):
     """The replicas and their environment. Cleanup actions are registered with `afterwards`."""
 
     def __init__(self, seconds, afterwards):
@@ -199,7 +199,7 @@ class Load:
     """
 
     def __init__(self, cluster, rng):
-        self.cluster, self.rng, self.alerts, self.silences, self.refused = cluster, rng, [], {}, 0
+        self.cluster, self.rng, self.alerts, self.silences, self.rejected = cluster, rng, [], {}, 0
         self.samples = [
             [] for _ in cluster.nodes
         ]  # The timestamps of the samples that each replica has acknowledged, until verified.
@@ -225,7 +225,7 @@ class Load:
         while not self.ending:
             began = time.monotonic()
             try:
-                node.ask("POST", "/api/v2/alerts", list(self.current()))
+                node.send_request("POST", "/api/v2/alerts", list(self.current()))
             except (OSError, http.client.HTTPException, AssertionError):
                 pass  # Prometheus also retries.
             time.sleep(max(0.0, SEND_EVERY - (time.monotonic() - began)))
@@ -258,19 +258,19 @@ class Load:
 
     def mute(self):
         """Creates a silence on any replica that responds. Only acknowledged silences are recorded."""
-        tag = f"quiet{len(self.silences) + self.refused}"
+        tag = f"quiet{len(self.silences) + self.rejected}"
         try:
             self.silences[tag] = (
                 time.time(),
                 self.rng.choice(self.cluster.nodes).make_silence(tag),
             )
         except (OSError, http.client.HTTPException, AssertionError):
-            self.refused += 1
+            self.rejected += 1
 
     def go_on(self, seconds):
         rng, end = self.rng, time.time() + seconds
         while time.time() < end:
-            self.fire(rng.uniform(TOLD_WITHIN, TOLD_WITHIN + min(seconds, 120) / 3))
+            self.fire(rng.uniform(NOTIFIED_WITHIN, NOTIFIED_WITHIN + min(seconds, 120) / 3))
             if rng.random() < 0.1:
                 self.mute()
             known = [tag for tag, (at, _) in self.silences.items() if at + SOON < time.time()]
@@ -284,23 +284,23 @@ class Load:
         if not due:
             return
         query = f"/api/v1/query?query=written[{due[-1] - due[0] + 1}ms]&time={due[-1] / 1000}"
-        found = wait_for(f"{node.name} answers a query", lambda: node.ask("GET", query), 60, 0.1)[
-            "data"
-        ]["result"]
+        found = wait_for(
+            f"{node.name} answers a query", lambda: node.send_request("GET", query), 60, 0.1
+        )["data"]["result"]
         there = {round(at * 1000) for series in found for at, _ in series["values"]}
         del self.samples[node.index][: len(due)]
         self.samples_checked += len(due)
         self.samples_lost += [(node.name, t / 1000) for t in due if t not in there]
 
 
-class Trouble:
+class FaultInjector:
     """Executes a fault plan. Each kind of fault is a generator method that injects the fault,
     yields, and repairs it.
     """
 
-    def __init__(self, world, load, rng):
-        self.world, self.load, self.rng = world, load, rng
-        self.faults, self.outages, self.damaged, self.starts_refused = [], [], [], 0
+    def __init__(self, fixture, load, rng):
+        self.fixture, self.load, self.rng = fixture, load, rng
+        self.faults, self.outages, self.corrupted, self.starts_failed = [], [], [], 0
 
     def follow(self, faults):
         start, running = time.time(), {}
@@ -309,9 +309,9 @@ class Trouble:
         ):
             time.sleep(max(0.0, start + at - time.time()))
             if at == f.begin:
-                node = None if f.node is None else self.world.nodes[f.node]
+                node = None if f.node is None else self.fixture.nodes[f.node]
                 assert not node or node.alive(), (
-                    f"{node.name} ended by itself; damaged: {self.damaged[-3:]}\n{node.output()[-1500:]}"
+                    f"{node.name} ended by itself; damaged: {self.corrupted[-3:]}\n{node.output()[-1500:]}"
                 )
                 running[f] = time.time(), getattr(self, f.kind)(node, f)
                 if next(running[f][1], "cannot") == "cannot":
@@ -350,7 +350,7 @@ class Trouble:
             os.pwrite(
                 f.fileno(), bytes([os.pread(f.fileno(), 1, at)[0] ^ 1 << self.rng.randrange(8)]), at
             )
-        self.damaged.append((time.time(), path, at))
+        self.corrupted.append((time.time(), path, at))
         yield
         self.load.samples[node.index].clear()
         node.restart()
@@ -359,9 +359,9 @@ class Trouble:
             r"corrupted block (\w{26})|backfill checkpoint", "" if node.alive() else node.output()
         ):
             # Prometheus also fails to start in this case. The next steps are the operator's repair.
-            self.starts_refused += 1
-            for folder in [named[1]] if named[1] else ["wal", "chunks_head"]:
-                shutil.rmtree(f"{node.store}/{folder}")
+            self.starts_failed += 1
+            for directory in [named[1]] if named[1] else ["wal", "chunks_head"]:
+                shutil.rmtree(f"{node.store}/{directory}")
             node.restart()
 
     def pause(self, node, _):
@@ -370,13 +370,13 @@ class Trouble:
         node.signal(signal.SIGCONT)
 
     def dropping(self, node, packets):
-        self.world.net.rules(node.index, packets)
+        self.fixture.net.rules(node.index, packets)
         yield
-        self.world.net.rules(node.index)
+        self.fixture.net.rules(node.index)
 
     def cut(self, node, _):
         return self.dropping(
-            node, "ip saddr { %s }" % ", ".join(n.host for n in self.world.nodes if n is not node)
+            node, "ip saddr { %s }" % ", ".join(n.host for n in self.fixture.nodes if n is not node)
         )
 
     def loss(self, node, _):
@@ -402,26 +402,26 @@ class Trouble:
         node.clock.skew(0)
 
     def proxy(self, node, _):
-        self.world.sink.out_of_reach.add(node.index)
+        self.fixture.sink.out_of_reach.add(node.index)
         yield
-        self.world.sink.out_of_reach.remove(node.index)
+        self.fixture.sink.out_of_reach.remove(node.index)
 
     def receiver(self, *_):
-        self.world.sink.is_broken = True
+        self.fixture.sink.is_broken = True
         yield
-        self.world.sink.is_broken = False
+        self.fixture.sink.is_broken = False
 
     def bucket(self, *_):
-        self.world.bucket.away = True
+        self.fixture.bucket.away = True
         yield
-        self.world.bucket.away = False
+        self.fixture.bucket.away = False
 
     def target(self, *_):
-        name, began = self.world.targets.names[len(self.outages) % TARGETS], time.time()
-        self.world.targets.down.add(name)
+        name, began = self.fixture.targets.names[len(self.outages) % TARGETS], time.time()
+        self.fixture.targets.down.add(name)
         yield
         self.outages.append(Alert(name, began, time.time(), ""))
-        self.world.targets.down.remove(name)
+        self.fixture.targets.down.remove(name)
 
     def around(self, begin, end, nodes=None):
         """Returns the faults that could affect notifications at that time, on these replicas or
@@ -439,8 +439,8 @@ class Receiver(Sink):
     """A receiver that records the notifications it accepts."""
 
     def __init__(self, host):
-        self.told, self.is_broken, self.out_of_reach = [], False, set()
-        super().__init__(answer=self.take, host=host)
+        self.notified, self.is_broken, self.out_of_reach = [], False, set()
+        super().__init__(respond=self.take, host=host)
         self.server.RequestHandlerClass.protocol_version = (
             "HTTP/1.0"  # A keep-alive connection would bypass DNS.
         )
@@ -455,7 +455,7 @@ class Receiver(Sink):
             time.sleep(2)
             return 504
         rule = re.match(r"http://n(\d)/", message["alerts"][0]["generatorURL"])
-        self.told.append(
+        self.notified.append(
             Page(
                 time.time(),
                 message["groupLabels"]["alertname"],
@@ -467,7 +467,7 @@ class Receiver(Sink):
         return 200
 
 
-def why_twice(trouble, pages, first, second):
+def why_twice(fault, pages, first, second):
     """Explains a duplicate notification. The accepted causes are:
     - The sender of the first notification was halted during delivery.
     - A replica that notified about the alert between the two was partitioned.
@@ -477,18 +477,18 @@ def why_twice(trouble, pages, first, second):
     """
     if any(
         f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end
-        for f in trouble.faults
+        for f in fault.faults
     ):
         return [HALTED]
     between = [p for p in pages if first.at <= p.at <= second.at]
-    kinds = trouble.around(first.at, second.at, {p.node for p in between})
-    if first.seen_by is not None and "delay" in trouble.around(
+    kinds = fault.around(first.at, second.at, {p.node for p in between})
+    if first.seen_by is not None and "delay" in fault.around(
         first.at, second.at, {p.seen_by for p in between}
     ):
         kinds.append("delay")
     return next(
         ([k] for k in PARTITIONS if k in kinds),
-        ["no partition", *trouble.around(first.at - SOON, second.at)],
+        ["no partition", *fault.around(first.at - SOON, second.at)],
     )
 
 
@@ -501,7 +501,7 @@ def what_is_missed(a, pages, again):
     """Checks an alert that does not fire again before `again`. A firing notification may predate
     the alert, because a replica could not scrape.
     """
-    last_due = a.end - TOLD_WITHIN
+    last_due = a.end - NOTIFIED_WITHIN
     firing = [p.at for p in pages if p.status == "firing" and a.begin <= p.at < again]
     if not firing and not stands(pages, a.begin):
         return "firing"
@@ -514,24 +514,24 @@ def what_is_missed(a, pages, again):
     return "firing again" if taken_back and max(firing, default=0) < taken_back[-1] else None
 
 
-def judge(load, trouble, told):
+def check_outcome(load, fault, notified):
     """Returns the findings as {category: count or list of causes}."""
     by_alert = collections.defaultdict(list)
-    for page in told:
+    for page in notified:
         by_alert[page.name].append(page)
     out = {
         "alerts": 0,
-        "of these by rules": len(trouble.outages),
-        "notifications": len(told),
+        "of these by rules": len(fault.outages),
+        "notifications": len(notified),
         "missed": [],
         "doubled": [],
         "resolved too early": [],
         "told though silenced": [],
         "latest first page, s": 0.0,
     }
-    for a in load.alerts + trouble.outages:
+    for a in load.alerts + fault.outages:
         again = min(
-            (o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin),
+            (o.begin for o in fault.outages if o.name == a.name and o.begin > a.begin),
             default=math.inf,
         )
         firing, resolved = (
@@ -541,13 +541,13 @@ def judge(load, trouble, told):
         if a.tag:
             if firing:
                 out["told though silenced"].append(
-                    (a.name, trouble.around(a.begin - SOON, firing[0].at))
+                    (a.name, fault.around(a.begin - SOON, firing[0].at))
                 )
             continue
         out["alerts"] += 1
         if missed := what_is_missed(a, by_alert[a.name], again):
             out["missed"].append(
-                (a.name, missed, round(a.end - a.begin), trouble.around(a.begin, a.end + SOON))
+                (a.name, missed, round(a.end - a.begin), fault.around(a.begin, a.end + SOON))
             )
             continue
         if not stands(by_alert[a.name], a.begin):
@@ -556,18 +556,18 @@ def judge(load, trouble, told):
             )
         for pages in (firing, resolved):
             out["doubled"] += [
-                (a.name, why_twice(trouble, by_alert[a.name], *pair))
+                (a.name, why_twice(fault, by_alert[a.name], *pair))
                 for pair in itertools.pairwise(pages)
             ]
         if resolved and resolved[0].at < a.end:
-            out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0].at)))
+            out["resolved too early"].append((a.name, fault.around(a.begin, resolved[0].at)))
     return out
 
 
-def not_shipped(world, blocks):
+def not_shipped(fixture, blocks):
     def missing():
         return sorted(
-            b for b in blocks if not os.path.exists(f"{world.bucket.bucket()}/{b}/meta.json")
+            b for b in blocks if not os.path.exists(f"{fixture.bucket.bucket()}/{b}/meta.json")
         )
 
     with contextlib.suppress(AssertionError):
@@ -577,43 +577,43 @@ def not_shipped(world, blocks):
 
 def play(seconds, seed, kinds):
     with contextlib.ExitStack() as afterwards:
-        world = World(seconds, afterwards)
-        load = Load(world, random.Random(f"load {seed}"))
-        trouble = Trouble(world, load, random.Random(f"damage {seed}"))
+        fixture = Fixture(seconds, afterwards)
+        load = Load(fixture, random.Random(f"load {seed}"))
+        fault = FaultInjector(fixture, load, random.Random(f"damage {seed}"))
         story = {
-            "faults": trouble.faults,
-            "damaged": trouble.damaged,
+            "faults": fault.faults,
+            "damaged": fault.corrupted,
             "alerts": load.alerts,
-            "outages": trouble.outages,
+            "outages": fault.outages,
             "silences": load.silences,
             "samples lost": load.samples_lost,
-            "told": world.sink.told,
+            "told": fixture.sink.notified,
         }
         afterwards.callback(lambda: write_file("story.json", json.dumps(story)))
         people = threading.Thread(target=load.go_on, args=(seconds,), daemon=True)
         people.start()
-        trouble.follow(plan(random.Random(seed), seconds, kinds))
+        fault.follow(plan(random.Random(seed), seconds, kinds))
         people.join()
-        for node in world.nodes:
+        for node in fixture.nodes:
             wait_for(f"{node.name} answers", node.status, 30, 0.1)
-        world.wait_whole(deadline=60)
+        fixture.wait_whole(deadline=60)
         blocks = {
             b
-            for node in world.nodes
+            for node in fixture.nodes
             for b in node.blocks()
-            if not any(b in path for _, path, _ in trouble.damaged)
+            if not any(b in path for _, path, _ in fault.corrupted)
         }
-        last = max(a.end for a in load.alerts + trouble.outages + trouble.faults)
-        time.sleep(max(0.0, last - time.time()) + 2 * world.peer_timeout + GROUP_INTERVAL + SOON)
+        last = max(a.end for a in load.alerts + fault.outages + fault.faults)
+        time.sleep(max(0.0, last - time.time()) + 2 * fixture.peer_timeout + GROUP_INTERVAL + SOON)
         load.ending = True
-        result = judge(load, trouble, world.sink.told)
+        result = check_outcome(load, fault, fixture.sink.notified)
         kept = [
             {
                 s["id"]: s["matchers"]
-                for s in node.ask("GET", "/api/v2/silences")
+                for s in node.send_request("GET", "/api/v2/silences")
                 if s["status"]["state"] == "active"
             }
-            for node in world.nodes
+            for node in fixture.nodes
         ]
         result["silences"] = len(load.silences)
         result["silences lost"] = [
@@ -625,18 +625,18 @@ def play(seconds, seed, kinds):
                 for k in kept
             )
         ]
-        for node in world.nodes:
+        for node in fixture.nodes:
             load.look_for_samples(node)
         result["samples"] = load.samples_checked
         result["samples lost"] = [
-            (name, t, trouble.around(t - 1, t + 1)) for name, t in load.samples_lost
+            (name, t, fault.around(t - 1, t + 1)) for name, t in load.samples_lost
         ]
         result["blocks"], result["blocks not in the bucket"] = (
             len(blocks),
-            not_shipped(world, blocks),
+            not_shipped(fixture, blocks),
         )
-        result["starts refused for a damaged block or checkpoint"] = trouble.starts_refused
-        result["faults"] = dict(collections.Counter(f.kind for f in trouble.faults))
+        result["starts refused for a damaged block or checkpoint"] = fault.starts_failed
+        result["faults"] = dict(collections.Counter(f.kind for f in fault.faults))
         return result
 
 

@@ -53,22 +53,22 @@ class Cloud(S3):
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         if url.path.endswith("/token"):
             self.logins.append(dict(urllib.parse.parse_qsl(body.decode())))
-            request.answer(
+            request.respond(
                 200,
                 b'{"access_token": "t", "token_type": "Bearer", "expires_in": 3600}',
                 Content_Type="application/json",
             )
         elif not self.allows(request, url.path, query):
-            request.answer(
+            request.respond(
                 403, b"<Error><Code>Denied</Code><Message>Who are you?</Message></Error>"
             )
         elif request.command in ("PUT", "POST") and "Content-Length" not in request.headers:
-            request.answer(411)
+            request.respond(411)
         elif body and request.headers["Content-MD5"] != b64(hashlib.md5(body).digest()):
-            request.answer(400)
+            request.respond(400)
         elif self.busy:
             self.busy = False
-            request.answer(503)
+            request.respond(503)
         else:
             self.act(request, query, body)
 
@@ -89,13 +89,13 @@ class Cloud(S3):
 class Google(Cloud):
     def act(self, request, query, body):
         if "uploads" in query:
-            request.answer(
+            request.respond(
                 200,
                 b"<InitiateMultipartUploadResult><UploadId>a+b</UploadId></InitiateMultipartUploadResult>",
             )
         elif "partNumber" in query:
             self.parts[query["partNumber"]] = body
-            request.answer(200, ETag=query["partNumber"])
+            request.respond(200, ETag=query["partNumber"])
         elif query.get("uploadId") == "a+b":
             self.join(request, "ETag", body)
         else:
@@ -126,13 +126,13 @@ class Azure(Cloud):
     def act(self, request, query, body):
         self.made |= request.command == "PUT" and "restype" in query
         if not self.made:
-            request.answer(
+            request.respond(
                 404,
                 b"<Error><Code>ContainerNotFound</Code><Message>No container.</Message></Error>",
             )
         elif query.get("comp") == "block":
             self.parts[query["blockid"]] = body
-            request.answer(201)
+            request.respond(201)
         elif query.get("comp") == "blocklist":
             self.join(request, "Latest", body)
         else:
@@ -153,7 +153,7 @@ class Azure(Cloud):
             self.contents(n) if found[n] else f"<BlobPrefix><Name>{n}</Name></BlobPrefix>"
             for n in page
         )
-        request.answer(
+        request.respond(
             200,
             f"\ufeff<EnumerationResults><Blobs>{text}</Blobs><NextMarker>{page[-1] if more else ''}</NextMarker></EnumerationResults>".encode(),
         )
@@ -214,8 +214,8 @@ def ship_and_compact(cloud, bucket_flag):
         data + large, cloud.bucket() + large, shallow=False
     )
     for _ in ("compacts", "deletes"):
-        code, said = compact(bucket_flag)
-        assert code == 0, said
+        code, output = compact(bucket_flag)
+        assert code == 0, output
     assert any(m["compaction"]["level"] == 2 for m, _ in metas(cloud.bucket()))
     assert dump(cloud.bucket()) == before
 
@@ -238,21 +238,21 @@ def test_gcs_uses_one_token_per_process():
 
 def test_azure_shared_key_authenticates_and_creates_container():
     cloud = Azure()
-    code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
-    assert code == 1 and "Who are you?" in said, said
-    code, said = compact(
+    code, output = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
+    assert code == 1 and "Who are you?" in output, output
+    code, output = compact(
         azure_flag(cloud.address, "AccountKey=" + b64(KEY), storage_create_container=False)
     )
-    assert code == 1 and "ContainerNotFound" in said, said
+    assert code == 1 and "ContainerNotFound" in output, output
     ship_and_compact(cloud, azure_flag(cloud.address, "AccountKey=" + b64(KEY)))
 
 
 def test_azure_sas_is_sent_and_never_logged():
     signature = "SharedAccessSignature=sv=1&sig=s%2Bcret"
-    code, said = compact(azure_flag(Azure().address, signature))
-    assert code == 0, said
-    code, said = compact(azure_flag("127.0.0.1:1", signature, max_retries=1))
-    assert code == 1 and "refused" in said and "cret" not in said, said
+    code, output = compact(azure_flag(Azure().address, signature))
+    assert code == 0, output
+    code, output = compact(azure_flag("127.0.0.1:1", signature, max_retries=1))
+    assert code == 1 and "refused" in output and "cret" not in output, output
 
 
 def test_azure_application_authenticates_before_requests():
@@ -270,13 +270,13 @@ def test_azure_application_authenticates_before_requests():
         (cloud.address, "account.blob.core.windows.net"),
         ("127.0.0.1:1", "could not get a token"),
     ):
-        code, said = compact(
+        code, output = compact(
             application,
             AZURE_AUTHORITY_HOST="http://" + login,
             HTTPS_PROXY="http://127.0.0.1:1",
             NO_PROXY="",
         )
-        assert code == 1 and re.search(why + ".*refused", said) and "sesame" not in said, said
+        assert code == 1 and re.search(why + ".*refused", output) and "sesame" not in output, output
     assert [(x["client_secret"], x["scope"]) for x in cloud.logins] == [
         ("sesame", "https://storage.azure.com/.default")
     ], cloud.logins
@@ -290,14 +290,14 @@ class Keyed(S3):
         ):
             super().serve(request, body)
         else:
-            request.answer(403)
+            request.respond(403)
 
 
 def test_s3_uses_web_identity_or_reports_the_error():
     keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
     sts, refusing = (
-        Gate(answer=lambda _: (200, {}, keys)),
-        Gate(answer=lambda _: (403, {}, b"<Message>Not you.</Message>")),
+        Gate(respond=lambda _: (200, {}, keys)),
+        Gate(respond=lambda _: (403, {}, b"<Message>Not you.</Message>")),
     )
     env = {
         "AWS_ACCESS_KEY_ID": "",
@@ -314,7 +314,7 @@ def test_s3_uses_web_identity_or_reports_the_error():
         ("http://127.0.0.1:1", "refused"),
         ("", "sts.us-east-1.amazonaws.com"),
     ):
-        code, said = compact(
+        code, output = compact(
             flag(
                 "S3",
                 bucket="b",
@@ -325,13 +325,13 @@ def test_s3_uses_web_identity_or_reports_the_error():
             ),
             **env,
         )
-        assert code == bool(why) and why in said and "sesame" not in said, said
+        assert code == bool(why) and why in output and "sesame" not in output, output
     assert len(sts.passed) == 1
 
 
 class Endless(S3):
     def list(self, request, _query):
-        request.answer(
+        request.respond(
             200,
             b"<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken></ListBucketResult>",
         )
@@ -340,14 +340,14 @@ class Endless(S3):
 class Redirecting(S3):
     def serve(self, request, body):
         if request.command == "PUT":
-            request.answer(302, Location="/b/")
+            request.respond(302, Location="/b/")
         else:
             super().serve(request, body)
 
 
 def test_listing_that_does_not_advance_is_an_error():
-    code, said = compact("--objstore.config=" + Endless().config)
-    assert code == 1 and "same page" in said, said
+    code, output = compact("--objstore.config=" + Endless().config)
+    assert code == 1 and "same page" in output, output
 
 
 def test_redirected_upload_fails():

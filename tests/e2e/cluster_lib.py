@@ -27,8 +27,8 @@ class Clock:
     """An adjustable clock for a process that is started with `env`."""
 
     def __init__(self):
-        folder = scratch()
-        self.env = {"LD_PRELOAD": f"{folder}/skewed_clock.so", "SKEW_FILE": f"{folder}/skew"}
+        directory = scratch()
+        self.env = {"LD_PRELOAD": f"{directory}/skewed_clock.so", "SKEW_FILE": f"{directory}/skew"}
         subprocess.run(
             [
                 "cc",
@@ -82,7 +82,7 @@ class Node(Server):
         return self
 
     def restart(self, **more):
-        self.begin(storage=self.folder, port=self.port, **more)
+        self.begin(storage=self.directory, port=self.port, **more)
 
     def status(self):
         return get_json(self.port, "/api/v2/status", timeout=3)["cluster"]
@@ -136,7 +136,7 @@ class Cluster:
             for at in range(0, len(batch), 100):
                 post_alerts(node.port, *batch[at : at + 100])
 
-    def heard(self, status="firing"):
+    def received(self, status="firing"):
         return Counter(
             b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == status
         )
@@ -148,20 +148,20 @@ class Cluster:
         wanted = set(names)
         wait_for(
             f"all of {len(wanted)} are {status}",
-            lambda: wanted <= set(self.heard(status)),
+            lambda: wanted <= set(self.received(status)),
             deadline,
             0.1,
         )
         time.sleep(self.peer_timeout * (len(self.nodes) - 1) + 1 if quiet is None else quiet)
-        twice = {n: c for n, c in self.heard(status).items() if n in wanted and c > 1}
+        twice = {n: c for n, c in self.received(status).items() if n in wanted and c > 1}
         assert not twice, (
             f"{sum(twice.values()) - len(twice)} extra of {len(wanted)}: {list(twice)[:5]}"
         )
 
 
-def certificates(folder):
+def certificates(directory):
     def openssl(*args):
-        subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=folder)
+        subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=directory)
 
     openssl(
         "req",
@@ -180,7 +180,7 @@ def certificates(folder):
         "-subj",
         "/CN=cluster test",
     )
-    with open(os.path.join(folder, "ext"), "w", encoding="ascii") as f:
+    with open(os.path.join(directory, "ext"), "w", encoding="ascii") as f:
         f.write(
             "subjectAltName=IP:127.0.0.1,DNS:localhost\nextendedKeyUsage=serverAuth,clientAuth\n"
         )
@@ -215,7 +215,7 @@ def certificates(folder):
         "-extfile",
         "ext",
     )
-    path = os.path.join(folder, "tls.yml")
+    path = os.path.join(directory, "tls.yml")
     with open(path, "w", encoding="ascii") as f:
         f.write(
             "tls_server_config: {cert_file: node.crt, key_file: node.key, client_ca_file: ca.crt, "
@@ -225,11 +225,13 @@ def certificates(folder):
     return path
 
 
-def ssl_certificate(port, folder):
+def ssl_certificate(port, directory):
     """Returns the certificate that the gossip port presents, or None."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    context.load_cert_chain(os.path.join(folder, "node.crt"), os.path.join(folder, "node.key"))
+    context.load_cert_chain(
+        os.path.join(directory, "node.crt"), os.path.join(directory, "node.key")
+    )
     try:
         with (
             socket.create_connection(("127.0.0.1", port), timeout=2) as s,
@@ -240,8 +242,8 @@ def ssl_certificate(port, folder):
         return None
 
 
-def key_file(folder, *keys):
-    path = os.path.join(folder, f"keys{random.random()}")
+def key_file(directory, *keys):
+    path = os.path.join(directory, f"keys{random.random()}")
     with open(path, "wb") as f:
         f.write(b"".join(base64.b64encode(k) + b"\n" for k in keys))
     os.chmod(path, 0o600)

@@ -23,15 +23,15 @@ def test_partition_notifies_on_both_sides_and_heals():
             wait_for("the split is found out", lambda n=node, k=count: n.members() == k, 60, 0.2)
         alone, pair = c.nodes[0].make_silence("alone"), c.nodes[1].make_silence("pair")
         for node, comment in ((c.nodes[1], "older"), (c.nodes[0], "newer")):
-            node.ask(
+            node.send_request(
                 "POST",
                 "/api/v2/silences",
-                {**node.ask("GET", "/api/v2/silence/" + both), "comment": comment},
+                {**node.send_request("GET", "/api/v2/silence/" + both), "comment": comment},
             )
         names = [f"apart{i}" for i in range(20)]
         c.fire(names)
         wait_for(
-            "each is said by both sides", lambda: all(c.heard()[n] >= 2 for n in names), 60, 0.1
+            "each is said by both sides", lambda: all(c.received()[n] >= 2 for n in names), 60, 0.1
         )
         c.net.heal()
         c.wait_whole(deadline=60)
@@ -43,7 +43,9 @@ def test_partition_notifies_on_both_sides_and_heals():
             )
             wait_for(
                 "the newer change wins",
-                lambda n=node: n.ask("GET", "/api/v2/silence/" + both)["comment"] == "newer",
+                lambda n=node: (
+                    n.send_request("GET", "/api/v2/silence/" + both)["comment"] == "newer"
+                ),
                 15,
             )
         names = [f"together{i}" for i in range(20)]
@@ -90,8 +92,8 @@ def test_peer_dns_change_is_followed():
     c = NetCluster(3, start=False)
     try:
         addresses = [f"{NET}.99"]  # This address is unused.
-        asked = []
-        resolver = Resolver(f"{NET}.1", lambda name: asked.append(name) or addresses)
+        requested = []
+        resolver = Resolver(f"{NET}.1", lambda name: requested.append(name) or addresses)
         resolv = os.path.join(scratch(), "resolv.conf")
         with open(resolv, "w", encoding="ascii") as f:
             f.write(f"nameserver {NET}.1\noptions timeout:1 attempts:1\n")
@@ -102,8 +104,8 @@ def test_peer_dns_change_is_followed():
             wait_for(f"{node.name} answers", lambda n=node: n.members() == 1, 40, 0.1)
         addresses[:] = [n.host for n in c.nodes]
         c.wait_whole(deadline=60)
-        addresses[:], asked[:] = [], []
-        wait_for("each to have asked in vain, and again", lambda: len(asked) >= 12, 90, 0.2)
+        addresses[:], requested[:] = [], []
+        wait_for("each to have asked in vain, and again", lambda: len(requested) >= 12, 90, 0.2)
         assert [n.members() for n in c.nodes] == [3, 3, 3]
         resolver.close()
     finally:
@@ -130,7 +132,7 @@ def test_cancelled_request_is_not_delivered_after_partition():
             ]  # 02: SYN sent
 
         c.fire(["first"])
-        wait_for("a connection is kept", c.heard, 15, 0.1)
+        wait_for("a connection is kept", c.received, 15, 0.1)
         inside(
             "nft",
             f"add table ip out; add chain ip out c {{ type filter hook output priority 0; }}; add rule ip out c tcp dport {c.sink.port} drop",

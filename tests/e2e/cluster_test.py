@@ -16,7 +16,7 @@ def test_five_hundred_groups_are_notified_once_each():
     c.expect_once(names)
     c.fire(names, ends=time.time() - 0.1)
     c.expect_once(names, "resolved", quiet=2)
-    assert sum(c.heard().values()) == 500 and sum(c.heard("resolved").values()) == 500
+    assert sum(c.received().values()) == 500 and sum(c.received("resolved").values()) == 500
 
 
 @pytest.mark.quick
@@ -55,7 +55,7 @@ def test_alert_sent_to_only_one_node_is_notified():
     for name in names:
         c.fire([name], to=[chance.choice(c.nodes)], ends=time.time() - 0.1)
     c.expect_once(names, "resolved")
-    assert sum(c.heard().values()) == len(names)
+    assert sum(c.received().values()) == len(names)
 
 
 def test_rolling_restart_causes_no_duplicates():
@@ -99,7 +99,7 @@ def test_recovered_receiver_gets_each_group_once(first_dies=False):
         time.sleep(0.2)
         return 200
 
-    recovered, taken, sink = threading.Event(), [], Sink(answer=take)
+    recovered, taken, sink = threading.Event(), [], Sink(respond=take)
     sink.bodies = taken.copy
     c = Cluster("tocsin", "tocsin", "tocsin", sink=sink)
     names = [f"late{i}" for i in range(100)]
@@ -128,7 +128,7 @@ def test_slow_failures_on_two_replicas_do_not_starve_third():
 
     through = threading.Event()
     c = Cluster(
-        "tocsin", "tocsin", "tocsin", sink=Sink(answer=only_the_last_gets_through), peer_timeout=15
+        "tocsin", "tocsin", "tocsin", sink=Sink(respond=only_the_last_gets_through), peer_timeout=15
     )
     c.sink.server.handle_error = lambda *_: None
     last = max(c.nodes, key=lambda n: n.status()["name"])
@@ -149,10 +149,10 @@ def test_notification_is_resent_if_sender_dies_mid_request():
                 ).kill()
             return 200
 
-        c = Cluster(kind, kind, kind, sink=Sink(answer=kill_the_sender))
+        c = Cluster(kind, kind, kind, sink=Sink(respond=kill_the_sender))
         c.sink.server.handle_error = lambda *_: None
         c.fire(["page"])
-        wait_for(f"{kind}: it is told again", lambda: c.heard()["page"] == 2, 30, 0.1)
+        wait_for(f"{kind}: it is told again", lambda: c.received()["page"] == 2, 30, 0.1)
 
 
 def test_late_resolved_notification_is_followed_by_firing():
@@ -168,7 +168,7 @@ def test_late_resolved_notification_is_followed_by_firing():
             taken.append(json.loads(body)["status"])
             return 200
 
-        c = Cluster(kind, kind, sink=Sink(answer=take), peer_timeout=1, interval="1s")
+        c = Cluster(kind, kind, sink=Sink(respond=take), peer_timeout=1, interval="1s")
         c.sink.server.handle_error = lambda *_: None
         for n in (1, 2, 3):
             c.fire(["page"], ends=time.time() if n == 2 else None)
@@ -186,17 +186,17 @@ def test_late_response_does_not_suppress_next_firing():
     """The receiver gets all notifications in order, but responds to the first one late: after
     another replica has notified the resolution, when the alert fires again.
     """
-    answers = threading.Event()
+    responses = threading.Event()
     c = Cluster(
         "tocsin",
         "tocsin",
-        sink=Sink(answer=lambda n, *_: 200 if n or answers.wait(30) else 500),
+        sink=Sink(respond=lambda n, *_: 200 if n or responses.wait(30) else 500),
         peer_timeout=1,
         wait="2s",
         interval="1s",
     )
     c.fire(["page"])
-    wait_for("it is taken over", lambda: c.heard()["page"] == 2, 15, 0.05)
+    wait_for("it is taken over", lambda: c.received()["page"] == 2, 15, 0.05)
     c.fire(["page"], ends=time.time())
     wait_for(
         "its end is known to both",
@@ -208,7 +208,7 @@ def test_late_response_does_not_suppress_next_firing():
         0.05,
     )
     c.fire(["page"])
-    answers.set()
+    responses.set()
     wait_for("it is paged", lambda: c.sink.bodies()[-1]["status"] == "firing", 15, 0.1)
 
 
@@ -232,8 +232,8 @@ def test_silences_and_notifications_cross_a_mixed_cluster():
 
 
 def test_mixed_cluster_works_over_mutual_tls():
-    folder = scratch()
-    c = Cluster("am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(folder)}"])
+    directory = scratch()
+    c = Cluster("am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
     for node in c.nodes:
         wait_for(f"{node.name} has all", lambda n=node: set(ids) <= n.silences(), 10)
@@ -242,32 +242,36 @@ def test_mixed_cluster_works_over_mutual_tls():
 
 
 def test_new_certificate_is_used_without_restart():
-    folder = scratch()
-    c = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(folder)}"])
+    directory = scratch()
+    c = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
 
     def shown():
-        return ssl_certificate(c.nodes[0].gossip, folder)
+        return ssl_certificate(c.nodes[0].gossip, directory)
 
     before = shown()
-    certificates(folder)  # The CA changes too, so a node that kept the old one would be isolated.
+    certificates(
+        directory
+    )  # The CA changes too, so a node that kept the old one would be isolated.
     wait_for("the new one", lambda: shown() not in (None, before), 10)
     id = post_silence(c.nodes[0].port, silence({"tag": "renewed"}))
     wait_for("the other has it", lambda: id in c.nodes[1].silences(), 10)
 
 
 def test_shared_key_encrypts_and_wrong_key_is_rejected():
-    folder = scratch()
+    directory = scratch()
     right, other = os.urandom(32), os.urandom(16)
-    c = Cluster("tocsin", "tocsin", extra=[f"--cluster.secret-key-file={key_file(folder, right)}"])
+    c = Cluster(
+        "tocsin", "tocsin", extra=[f"--cluster.secret-key-file={key_file(directory, right)}"]
+    )
     sid = post_silence(c.nodes[0].port, silence({"tag": "x"}))
     wait_for("the other has it", lambda: sid in c.nodes[1].silences(), 10)
-    stranger = Node(c, 2, extra=[f"--cluster.secret-key-file={key_file(folder, other)}"])
+    untrusted = Node(c, 2, extra=[f"--cluster.secret-key-file={key_file(directory, other)}"])
     plain = Node(c, 3)
-    for node in (stranger, plain):
+    for node in (untrusted, plain):
         node.begin()
     time.sleep(4)
     assert c.nodes[0].members() == 2 and c.nodes[1].members() == 2
-    assert stranger.members() == 1 and plain.members() == 1
-    assert sid not in stranger.silences() | plain.silences()
-    refused = {k: v for k, v in samples(c.nodes[0].port).items() if "crypt" in k}
-    assert sum(refused.values()) > 0, refused
+    assert untrusted.members() == 1 and plain.members() == 1
+    assert sid not in untrusted.silences() | plain.silences()
+    rejected = {k: v for k, v in samples(c.nodes[0].port).items() if "crypt" in k}
+    assert sum(rejected.values()) > 0, rejected

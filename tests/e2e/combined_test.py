@@ -342,7 +342,7 @@ def test_server_warns_of_mistakes_that_upstream_accepts():
     ids=["slack", "slack_rejects", "discord", "webhook"],
 )
 def test_template_error_reaches_log_metric_and_alert_why(integration, fields, status, requests):
-    sink = Sink(answer=lambda *_: status)
+    sink = Sink(respond=lambda *_: status)
     fields = fields.replace("URL", f"'{sink.url}'").replace(
         "TEMPLATE", """'{{ template "nosuch" . }}'"""
     )

@@ -18,8 +18,8 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
     """Creates a bucket with two-hour blocks for each server."""
     bucket = scratch()
     for server in servers:
-        folder = scratch()
-        page = os.path.join(folder, "page")
+        directory = scratch()
+        page = os.path.join(directory, "page")
         with open(page, "w", encoding="utf-8") as f:
             f.write("# TYPE m gauge\n")
             for series in range(3):
@@ -27,11 +27,11 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
                     f.write(f'm{{n="{series}"}} {t % 9973 + series} {t}\n')
             f.write("# EOF\n")
         code, out, err = run(
-            [TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", page, folder + "/blocks"]
+            [TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", page, directory + "/blocks"]
         )
         assert code == 0, out + err
-        for name in os.listdir(folder + "/blocks"):
-            path = os.path.join(folder, "blocks", name)
+        for name in os.listdir(directory + "/blocks"):
+            path = os.path.join(directory, "blocks", name)
             if not os.path.exists(path + "/meta.json"):
                 continue
             with open(path + "/meta.json", encoding="utf-8") as f:
@@ -72,8 +72,8 @@ def metas(bucket):
                 yield json.load(f), os.path.exists(path + "/deletion-mark.json")
 
 
-def samples_of(folder):
-    code, out, err = run([TOCSINCTL, "tsdb", "dump", folder])
+def samples_of(directory):
+    code, out, err = run([TOCSINCTL, "tsdb", "dump", directory])
     assert code == 0, err
     return sorted(out.splitlines())
 
@@ -82,16 +82,16 @@ def dump(bucket, all_blocks=False, server=None):
     """Returns the sorted samples of the raw blocks that are not marked for deletion, for one server
     or all. Duplicates are kept.
     """
-    folder = scratch()
-    os.makedirs(folder + "/wal")
+    directory = scratch()
+    os.makedirs(directory + "/wal")
     for meta, marked in metas(bucket):
         if (
             (all_blocks or not marked)
             and not meta["thanos"]["downsample"]["resolution"]
             and server in (None, *meta["thanos"]["labels"].values())
         ):
-            os.symlink(os.path.join(bucket, meta["ulid"]), os.path.join(folder, meta["ulid"]))
-    return samples_of(folder)
+            os.symlink(os.path.join(bucket, meta["ulid"]), os.path.join(directory, meta["ulid"]))
+    return samples_of(directory)
 
 
 def test_kill_at_any_moment_loses_no_samples():

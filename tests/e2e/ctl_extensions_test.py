@@ -258,7 +258,7 @@ def test_backup_to_full_disk_fails():
 
 
 def test_long_operation_shows_progress():
-    url, folder = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
+    url, directory = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
     for text, verb, more, what in (
         (
@@ -267,11 +267,11 @@ def test_long_operation_shows_progress():
             url,
             "importing silences",
         ),
-        (samples, "tsdb create-blocks-from openmetrics", folder + "/blocks", "writing blocks"),
+        (samples, "tsdb create-blocks-from openmetrics", directory + "/blocks", "writing blocks"),
     ):
-        with open(folder + "/input", "w", encoding="ascii") as f:
+        with open(directory + "/input", "w", encoding="ascii") as f:
             f.write(text)
-        argv = [*verb.split(), folder + "/input", more]
+        argv = [*verb.split(), directory + "/input", more]
         shown = "".join(on_a_terminal(80, *argv))
         steps = [int(n) for n in re.findall(what + r": (\d+)%\r\x1b\[K", shown)]
         assert len(steps) >= 3 and steps == sorted(steps) and len(steps) == shown.count(what), shown

@@ -204,19 +204,19 @@ def words(line):
     return [w.replace("'", "") for w in re.findall(r"(?:[^\s']|'[^']*')+", line)]
 
 
-def folder_with_files():
-    folder = scratch()
+def directory_with_files():
+    directory = scratch()
     for name, text in FILES.items():
-        os.makedirs(os.path.dirname(os.path.join(folder, name)) or ".", exist_ok=True)
-        with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
+        os.makedirs(os.path.dirname(os.path.join(directory, name)) or ".", exist_ok=True)
+        with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
             f.write(text)
-    return folder
+    return directory
 
 
 def post(port, path, body):
-    status, _, answer = call(port, "POST", path, body)
-    assert status == 200, answer
-    return answer
+    status, _, response = call(port, "POST", path, body)
+    assert status == 200, response
+    return response
 
 
 def matcher(name, value, regex=False, equal=True):
@@ -258,7 +258,7 @@ def fill(port, base):
         ],
     )
     ids = []
-    for end, who, comment, matchers in (
+    for end, client_name, comment, matchers in (
         (3600, "ann", "known", [matcher("alertname", "Muted")]),
         (7200, "cid", "for db", [matcher("alertname", "Disk"), matcher("host", "db[5-9]", True)]),
     ):
@@ -266,7 +266,7 @@ def fill(port, base):
             "matchers": matchers,
             "startsAt": rfc3339(base),
             "endsAt": rfc3339(base + end),
-            "createdBy": who,
+            "createdBy": client_name,
             "comment": comment,
         }
         ids.append(json.loads(post(port, "/api/v2/silences", body))["silenceID"])
@@ -279,7 +279,7 @@ class Session:
     def __init__(self, program, base):
         self.program, self.base = program, base
         self.server = Server(CONFIG)
-        self.folder = folder_with_files()
+        self.directory = directory_with_files()
         self.ids = fill(self.server.port, base)
         self.seen = {}
 
@@ -322,8 +322,8 @@ class Session:
             argv = [f"--alertmanager.url=http://127.0.0.1:{self.server.port}"] + argv
         code, out, err = run(
             [self.program] + argv,
-            env={"HOME": self.folder, "TZ": "UTC", "USER": "tester"},
-            cwd=self.folder,
+            env={"HOME": self.directory, "TZ": "UTC", "USER": "tester"},
+            cwd=self.directory,
         )
         if line.startswith("silence add") and code == 0:
             self.ids.append(out.strip())
@@ -374,10 +374,10 @@ def test_json_output_matches_the_api():
         assert code == 0 and mine == theirs, f"{line}: {out}"
 
 
-def answered(body, *argv, status=200, **how):
+def responded(body, *argv, status=200, **how):
     """Runs a command against a server that returns this response to every request."""
     server = Gate(
-        answer=lambda _: (
+        respond=lambda _: (
             status,
             {},
             (body if isinstance(body, str) else json.dumps(body)).encode(),
@@ -387,12 +387,12 @@ def answered(body, *argv, status=200, **how):
 
 
 def ctl(s, *argv, **how):
-    env = {"HOME": s.folder, "TZ": "UTC"}
+    env = {"HOME": s.directory, "TZ": "UTC"}
     env.update(how.pop("env", {}))
     return run(
         [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.server.port}", *argv],
         env=env,
-        cwd=s.folder,
+        cwd=s.directory,
         **how,
     )
 
@@ -402,10 +402,10 @@ class SlowApi:
 
     def __init__(self, together):
         self.together, self.bodies, self.most = together, [], 0
-        self.sink = Sink(answer=self.answer)
+        self.sink = Sink(respond=self.respond)
         self.changed, self.waiting = threading.Condition(), 0
 
-    def answer(self, n, path, body):
+    def respond(self, n, path, body):
         with self.changed:
             self.bodies.append(json.loads(body))
             self.waiting += 1
@@ -417,7 +417,7 @@ class SlowApi:
 
 
 def test_import_concurrency_equals_worker_count():
-    folder, api = scratch(), SlowApi(8)
+    directory, api = scratch(), SlowApi(8)
     silences = [
         {
             "id": "",
@@ -429,7 +429,7 @@ def test_import_concurrency_equals_worker_count():
         }
         for i in range(20)
     ]
-    path = os.path.join(folder, "many.json")
+    path = os.path.join(directory, "many.json")
     with open(path, "w", encoding="utf-8") as f:
         json.dump(silences, f)
     done = run(
@@ -448,7 +448,7 @@ def test_import_concurrency_equals_worker_count():
 
 
 def test_import_reports_rejected_silences_and_adds_the_rest():
-    s, folder = Server(CONFIG), scratch()
+    s, directory = Server(CONFIG), scratch()
     good = {
         "comment": "c",
         "createdBy": "x",
@@ -461,7 +461,7 @@ def test_import_reports_rejected_silences_and_adds_the_rest():
         + [dict(good, id="") for _ in range(30)]
         + [dict(good, id="bad", matchers=[])]
     )
-    path = os.path.join(folder, "some.json")
+    path = os.path.join(directory, "some.json")
     with open(path, "w", encoding="utf-8") as f:
         json.dump(silences, f)
     code, out, err = run(
@@ -491,7 +491,7 @@ def test_preview_lists_muted_alerts_without_adding_silence():
 
 def test_watch_reports_new_changed_and_removed_alerts():
     s = Session(TOCSINCTL, int(time.time()))
-    log = os.path.join(s.folder, "watched")
+    log = os.path.join(s.directory, "watched")
     with open(log, "wb") as out:
         watcher = subprocess.Popen(
             [
@@ -505,7 +505,7 @@ def test_watch_reports_new_changed_and_removed_alerts():
             ],
             stdout=out,
             stderr=subprocess.DEVNULL,
-            env={"HOME": s.folder},
+            env={"HOME": s.directory},
         )
 
     def events():
@@ -578,7 +578,7 @@ def test_watch_fits_the_terminal():
         ],
         stdout=slave,
         stderr=subprocess.DEVNULL,
-        env={"HOME": s.folder},
+        env={"HOME": s.directory},
     ) as watcher:
         assert watcher.wait(20) == 0
     os.close(slave)
@@ -609,7 +609,7 @@ def test_cluster_watch_shows_members():
 
 def test_diff_lists_alerts_whose_routing_would_change():
     s = Session(TOCSINCTL, int(time.time()))
-    new = os.path.join(s.folder, "new.yml")
+    new = os.path.join(s.directory, "new.yml")
 
     def write(text):
         with open(new, "w", encoding="utf-8") as f:
@@ -716,8 +716,8 @@ def test_command_line_overrides_amtool_config_files():
 
 
 def test_invoked_as_amtool_behaves_as_amtool():
-    folder = scratch()
-    link = os.path.join(folder, "amtool")
+    directory = scratch()
+    link = os.path.join(directory, "amtool")
     os.symlink(os.path.abspath(TOCSINCTL), link)
     code, out, _ = run([link, "--version"])
     assert code == 0 and out.startswith("amtool, version "), out
@@ -759,12 +759,12 @@ def test_shells_complete_commands_flags_and_choices():
         code, script, _ = run([TOCSINCTL, f"--completion-script-{shell}"])
         assert code == 0 and "tocsinctl" in script and "%" not in script
     script = run([TOCSINCTL, "--completion-script-bash"])[1]
-    ask = (
+    send_request = (
         script
         + "\nCOMP_WORDS=('%s' config ro); COMP_CWORD=2; _tocsinctl_complete; echo \"${COMPREPLY[@]}\"\n"
         % TOCSINCTL
     )
-    code, out, err = run(["bash", "-c", ask])
+    code, out, err = run(["bash", "-c", send_request])
     assert code == 0 and out.strip() == "routes", out + err
 
 
@@ -782,33 +782,34 @@ echo completed
 
 def test_zsh_completion_works_sourced_and_from_directory():
     require_program("zsh")
-    folder = scratch()
+    directory = scratch()
     _, script, _ = run([TOCSINCTL, "--completion-script-zsh"])
-    with open(os.path.join(folder, "_tocsinctl"), "w", encoding="utf-8") as f:
+    with open(os.path.join(directory, "_tocsinctl"), "w", encoding="utf-8") as f:
         f.write(script)
     path = {
         "PATH": os.path.abspath(os.path.dirname(TOCSINCTL)) + ":" + os.environ["PATH"],
-        "HOME": folder,
+        "HOME": directory,
         "TERM": "xterm",
     }
     for begin in (
-        f"source {folder}/_tocsinctl",
-        f"fpath=({folder} $fpath); autoload -U compinit && compinit -u",
+        f"source {directory}/_tocsinctl",
+        f"fpath=({directory} $fpath); autoload -U compinit && compinit -u",
     ):
         code, out, err = run(["zsh", "-f", "-c", TYPED_INTO_ZSH % begin], env=path, timeout=20)
         assert code == 0 and out.strip() == "completed", out + err
 
 
 def test_feature_flags_select_the_matcher_parser():
-    folder = folder_with_files()
-    with open(os.path.join(folder, "quoted.yml"), "w", encoding="utf-8") as f:
+    directory = directory_with_files()
+    with open(os.path.join(directory, "quoted.yml"), "w", encoding="utf-8") as f:
         f.write(
             "route: {receiver: a, routes: [{receiver: a, matchers: ['\"a b\"=c']}]}\nreceivers: [{name: a}]\n"
         )
 
     def show(*flags):
         return run(
-            [TOCSINCTL, *flags, "config", "routes", "show", "--config.file=quoted.yml"], cwd=folder
+            [TOCSINCTL, *flags, "config", "routes", "show", "--config.file=quoted.yml"],
+            cwd=directory,
         )
 
     assert show()[0] == 0 and show("--enable-feature=utf8-strict-mode")[0] == 0
@@ -838,7 +839,7 @@ def test_version_mismatch_warns_once_for_other_releases():
 
 
 def test_password_in_both_file_and_url_is_rejected():
-    folder = scratch()
+    directory = scratch()
     made = subprocess.run(
         [
             "python3",
@@ -851,16 +852,16 @@ def test_password_in_both_file_and_url_is_rejected():
     )
     if made.returncode != 0 or not made.stdout.startswith("$2b$"):
         pytest.skip("no bcrypt in crypt()")
-    with open(os.path.join(folder, "web.yml"), "w", encoding="utf-8") as f:
+    with open(os.path.join(directory, "web.yml"), "w", encoding="utf-8") as f:
         f.write(f"basic_auth_users:\n  ann: {made.stdout.strip()}\n")
-    with open(os.path.join(folder, "http.yml"), "w", encoding="utf-8") as f:
+    with open(os.path.join(directory, "http.yml"), "w", encoding="utf-8") as f:
         f.write("basic_auth: {username: ann, password: secret}\n")
-    server = Server(CONFIG, extra=[f"--web.config.file={folder}/web.yml"], wait=False)
+    server = Server(CONFIG, extra=[f"--web.config.file={directory}/web.yml"], wait=False)
     url = f"127.0.0.1:{server.port}"
     wait_for(
         "the server asks for a password", lambda: call(server.port, "GET", "/-/ready")[0] == 401
     )
-    file_flag = f"--http.config.file={folder}/http.yml"
+    file_flag = f"--http.config.file={directory}/http.yml"
     assert run([TOCSINCTL, f"--alertmanager.url=http://{url}", "alert"])[0] == 1
     assert run([TOCSINCTL, f"--alertmanager.url=http://{url}", file_flag, "alert"])[0] == 0
     assert run([TOCSINCTL, f"--alertmanager.url=http://ann:secret@{url}", "alert"])[0] == 0
@@ -905,28 +906,28 @@ time_intervals: [{name: ever, time_intervals: [{years: ['2000:2999']}]}]
 
 
 def test_environment_proxy_applies_without_http_config():
-    proxy, folder = Gate(answer=lambda _: (200, {}, b"[]")), scratch()
+    proxy, directory = Gate(respond=lambda _: (200, {}, b"[]")), scratch()
     env = {"HTTP_PROXY": proxy.url(), "NO_PROXY": "", "http_proxy": "", "no_proxy": ""}
     program = [TOCSINCTL, "--alertmanager.url=http://0.0.0.0:1//a/../b/", "silence"]
     assert (
         run(program, env=env)[::2] == (0, "")
         and proxy.passed[-1].path == "http://0.0.0.0:1/b/api/v2/silences"
     )
-    for text, said in (
+    for text, output in (
         ("{}", "connection refused"),
         ("tls_config: {ca_file: lost}", "failed to create a new HTTP client"),
     ):
         code, _, err = run(
-            program + ["--http.config.file=" + write(folder + "/http.yml", text)], env=env
+            program + ["--http.config.file=" + write(directory + "/http.yml", text)], env=env
         )
-        assert code == 1 and said in err, err
+        assert code == 1 and output in err, err
 
 
 def test_non_api_response_is_an_error():
-    assert answered("<html>Sign in</html>", "-o", "json", "alert")[:2] == (1, "")
+    assert responded("<html>Sign in</html>", "-o", "json", "alert")[:2] == (1, "")
     assert (
         "[GET /alerts] getAlerts (status 404): no page"
-        in answered("no page", "alert", status=404)[2]
+        in responded("no page", "alert", status=404)[2]
     )
 
 
@@ -936,13 +937,13 @@ def test_tables_match_amtool_for_any_zone_and_bytes():
         "startsAt": "2024-07-01T12:00:00.000+02:00",
         "endsAt": "2040-01-01T12:00:00.000+02:00",
     }
-    _, out, _ = answered([alert], "alert", "-o", "extended", env={"TZ": "Europe/Prague"})
+    _, out, _ = responded([alert], "alert", "-o", "extended", env={"TZ": "Europe/Prague"})
     assert out.split("\n")[1:3] == [
         'a="x\0y',
         'z"    2024-07-01 12:00:00 +0200  2040-01-01 12:00:00 +0200      ',
     ], out
     order = ["[::1]:1", "10.0.0.9:9", "10.0.0.9:10", "10.0.0.10:1", "[fd00::9]:1", "[fd00::10]:1"]
-    _, out, _ = answered(
+    _, out, _ = responded(
         {"cluster": {"peers": [{"address": a, "name": "n"} for a in sorted(order)]}},
         "cluster",
         "-o",
@@ -953,16 +954,21 @@ def test_tables_match_amtool_for_any_zone_and_bytes():
 
 def test_config_file_is_read_as_amtool_and_not_by_promtool():
     s = Session(TOCSINCTL, int(time.time()))
-    os.makedirs(s.folder + "/.config/amtool")
+    os.makedirs(s.directory + "/.config/amtool")
     path = write(
-        s.folder + "/.config/amtool/config.yml",
+        s.directory + "/.config/amtool/config.yml",
         "require-comment: False\nconfig.file: bad.yml\nhttp.config.file: data.json\n",
     )
-    os.symlink(os.path.abspath(TOCSINCTL), s.folder + "/promtool")
+    os.symlink(os.path.abspath(TOCSINCTL), s.directory + "/promtool")
     assert (
         run(
-            [s.folder + "/promtool", "check", "healthy", f"--url=http://127.0.0.1:{s.server.port}"],
-            env={"HOME": s.folder},
+            [
+                s.directory + "/promtool",
+                "check",
+                "healthy",
+                f"--url=http://127.0.0.1:{s.server.port}",
+            ],
+            env={"HOME": s.directory},
         )[0]
         == 0
     )
@@ -990,7 +996,7 @@ def test_update_succeeds_before_it_reaches_next_replica():
     }
     for given in (UNKNOWN, "another"):
         replicas = Gate(
-            answer=lambda r: (
+            respond=lambda r: (
                 200 if r.method == "POST" or r.path.endswith(UNKNOWN) else 404,
                 {},
                 json.dumps({"silenceID": given} if r.method == "POST" else old).encode(),
@@ -1013,7 +1019,7 @@ def test_update_succeeds_before_it_reaches_next_replica():
 
 
 def test_change_prints_one_line_for_any_label_value():
-    _, out, _ = answered(
+    _, out, _ = responded(
         [{"labels": {"a": "x\ny"}, "fingerprint": "1"}], "alert", "watch", "--count=1"
     )
     assert out.endswith('a="x y"\n') and out.count("\n") == 1, out

@@ -46,13 +46,13 @@ def test_scheduled_silence_starts_and_ends_on_time():
     begins, ends = time.time() + 1.5, time.time() + 3
     silence_id = post_silence(server.port, silence({"zone": "x"}, starts=begins, ends=ends))
     while time.time() < ends + 0.5:
-        asked = time.time()
+        requested = time.time()
         state = get_json(server.port, "/api/v2/alerts")[0]["status"]["state"]
-        answered = time.time()
-        if answered < begins - 0.01 or asked > ends + 0.01:
-            assert state == "active", (asked - begins, silence_id)
-        if asked > begins + 0.01 and answered < ends - 0.01:
-            assert state == "suppressed", (asked - begins, silence_id)
+        responded = time.time()
+        if responded < begins - 0.01 or requested > ends + 0.01:
+            assert state == "active", (requested - begins, silence_id)
+        if requested > begins + 0.01 and responded < ends - 0.01:
+            assert state == "suppressed", (requested - begins, silence_id)
 
 
 def test_inhibition_and_its_end_show_immediately():

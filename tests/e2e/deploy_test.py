@@ -129,12 +129,12 @@ def with_keys():
 
 def keys_of(documents):
     """Writes the keys to a separate directory, as they would be mounted."""
-    folder = scratch()
-    os.chmod(folder, 0o755)
+    directory = scratch()
+    os.chmod(directory, 0o755)
     for name, value in only(documents, "Secret")["data"].items():
-        with open(os.path.join(folder, name), "wb") as f:
+        with open(os.path.join(directory, name), "wb") as f:
             f.write(base64.b64decode(value))
-    return folder
+    return directory
 
 
 def rendered(variant):
@@ -276,14 +276,14 @@ def test_ports_probes_and_volumes_are_consistent():
         if variant.endswith("single"):
             assert not peers and flags["cluster.listen-address"] == ""
         else:
-            mesh = int(flags["cluster.listen-address"].rpartition(":")[2])
-            assert {ports["mesh-tcp"], ports["mesh-udp"]} == {(mesh, "TCP"), (mesh, "UDP")}
+            gossip = int(flags["cluster.listen-address"].rpartition(":")[2])
+            assert {ports["mesh-tcp"], ports["mesh-udp"]} == {(gossip, "TCP"), (gossip, "UDP")}
             replicas, name = (
                 only(documents, "StatefulSet")["spec"]["replicas"],
                 only(documents, "StatefulSet")["metadata"]["name"],
             )
             assert peers == [
-                f"{name}-{i}.{headless['metadata']['name']}:{mesh}" for i in range(replicas)
+                f"{name}-{i}.{headless['metadata']['name']}:{gossip}" for i in range(replicas)
             ]
         pod = only(documents, "StatefulSet")["spec"]
         names = {v["name"] for v in pod["template"]["spec"]["volumes"]} | {
@@ -306,21 +306,21 @@ def test_ports_probes_and_volumes_are_consistent():
     for_each_variant(check)
 
 
-def start_with(arguments, config, answers, keys=""):
+def start_with(arguments, config, responses, keys=""):
     """Starts tocsin with these arguments, substituting local directories and addresses. `answers`
     lists the (port, path) pairs that must respond.
     """
-    folder = scratch()
-    with open(os.path.join(folder, "tocsin.yml"), "w", encoding="utf-8") as f:
+    directory = scratch()
+    with open(os.path.join(directory, "tocsin.yml"), "w", encoding="utf-8") as f:
         f.write(config)
     ports = {}
 
     def here(argument):
         argument = (
             argument.replace("/run/keys", keys)
-            .replace("/etc/tocsin", folder)
-            .replace("/var/lib/tocsin", folder)
-            .replace("/data", folder)
+            .replace("/etc/tocsin", directory)
+            .replace("/var/lib/tocsin", directory)
+            .replace("/data", directory)
         )
         argument = argument.replace("[$(POD_IP)]", "127.0.0.1")
 
@@ -331,8 +331,8 @@ def start_with(arguments, config, answers, keys=""):
             return argument
         return re.sub(r"(?:127\.0\.0\.1)?:(\d+)$", port, argument)
 
-    process = Process([TOCSIN] + [here(a) for a in arguments], name="deployed", cwd=folder)
-    for port, path in answers:
+    process = Process([TOCSIN] + [here(a) for a in arguments], name="deployed", cwd=directory)
+    for port, path in responses:
         wait_for(
             f"{path}",
             lambda path=path, port=port: call(ports[str(port)], "GET", path, timeout=2)[0] == 200,
@@ -346,14 +346,14 @@ def test_manifest_arguments_start_tocsin():
     def check(_, documents):
         one = container_of(documents)
         named = {p["name"]: p["containerPort"] for p in one["ports"]}
-        answers = [
+        responses = [
             (named[one[p]["httpGet"]["port"]], one[p]["httpGet"]["path"])
             for p in ("livenessProbe", "readinessProbe")
         ]
         start_with(
             one["args"],
             only(documents, "ConfigMap")["data"]["tocsin.yml"],
-            answers,
+            responses,
             keys_of(documents),
         )
 
@@ -382,19 +382,19 @@ def test_systemd_unit_is_valid():
 def test_unit_command_starts_and_notifies_systemd():
     assert re.search(r"^ExecStart=/usr/bin/tocsin \$ARGS$", unit_text(), re.M)
     places = dict(re.findall(r"(TOCSIN_\w+)=(\S+)", unit_text()))
-    folder = scratch()
+    directory = scratch()
     manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-    manager.bind(os.path.join(folder, "notify"))
+    manager.bind(os.path.join(directory, "notify"))
     manager.settimeout(20)
     shutil.copy(
-        os.path.join(ROOT, "config", "alertmanager.yml"), os.path.join(folder, "tocsin.yml")
+        os.path.join(ROOT, "config", "alertmanager.yml"), os.path.join(directory, "tocsin.yml")
     )
     places = {
-        k: v.replace("/etc/tocsin", folder).replace("/var/lib/tocsin", folder)
+        k: v.replace("/etc/tocsin", directory).replace("/var/lib/tocsin", directory)
         for k, v in places.items()
     }
     # The second case is the ARGS variable of Debian's Alertmanager.
-    for more in ([], [f"--storage.path={folder}/old"]):
+    for more in ([], [f"--storage.path={directory}/old"]):
         process = Process(
             [
                 TOCSIN,
@@ -402,27 +402,27 @@ def test_unit_command_starts_and_notifies_systemd():
                 "--cluster.listen-address=",
                 *more,
             ],
-            cwd=folder,
-            env={"NOTIFY_SOCKET": os.path.join(folder, "notify"), **places},
+            cwd=directory,
+            env={"NOTIFY_SOCKET": os.path.join(directory, "notify"), **places},
         )
         assert b"READY=1" in manager.recv(4096)
         assert process.stop() == 0
         assert b"STOPPING=1" in manager.recv(4096)
-    assert {"alerts", "old"} <= set(os.listdir(folder))
+    assert {"alerts", "old"} <= set(os.listdir(directory))
 
 
 def test_package_contains_the_expected_files():
     for tool in ("cpack", "dpkg-deb", "dpkg-shlibdeps"):
         require_program(tool)
-    folder = scratch()
+    directory = scratch()
     code, out, err = run(
-        ["cpack", "--config", os.path.join(BIN, "CPackConfig.cmake"), "-G", "DEB", "-B", folder],
+        ["cpack", "--config", os.path.join(BIN, "CPackConfig.cmake"), "-G", "DEB", "-B", directory],
         timeout=300,
     )
     assert code == 0, out[-2000:] + err[-2000:]
-    packages = [f for f in os.listdir(folder) if f.endswith(".deb")]
+    packages = [f for f in os.listdir(directory) if f.endswith(".deb")]
     assert len(packages) == 1 and re.fullmatch(r"tocsin_[\d.]+_\w+\.deb", packages[0]), packages
-    package = os.path.join(folder, packages[0])
+    package = os.path.join(directory, packages[0])
     field = lambda name: run(["dpkg-deb", "--field", package, name])[1].strip()
     assert field("Package") == "tocsin" and field("Maintainer") and field("Description")
     for library in (
@@ -434,10 +434,10 @@ def test_package_contains_the_expected_files():
         "ca-certificates",
     ):
         assert library in field("Depends"), field("Depends")
-    root = os.path.join(folder, "root")
+    root = os.path.join(directory, "root")
     assert (
         run(["dpkg-deb", "-x", package, root])[0] == 0
-        and run(["dpkg-deb", "-e", package, os.path.join(folder, "control")])[0] == 0
+        and run(["dpkg-deb", "-e", package, os.path.join(directory, "control")])[0] == 0
     )
     for name in (
         "usr/bin/tocsin",
@@ -460,11 +460,11 @@ def test_package_contains_the_expected_files():
             assert page.readline().startswith(f".TH {program} 1")
         code, out, err = run([os.path.join(root, "usr/bin", program), "--version"])
         assert code == 0 and out.startswith(program), err
-    with open(os.path.join(folder, "control", "conffiles"), encoding="utf-8") as f:
+    with open(os.path.join(directory, "control", "conffiles"), encoding="utf-8") as f:
         assert f.read().split() == ["/etc/default/tocsin", "/etc/tocsin/tocsin.yml"]
     for script in ("postinst", "prerm"):
-        assert run(["sh", "-n", os.path.join(folder, "control", script)])[0] == 0
-        assert os.access(os.path.join(folder, "control", script), os.X_OK)
+        assert run(["sh", "-n", os.path.join(directory, "control", script)])[0] == 0
+        assert os.access(os.path.join(directory, "control", script), os.X_OK)
     assert (
         run(
             [
@@ -499,10 +499,10 @@ def stage(target):
 def image_tree():
     out = os.path.join(scratch(), "image")
     tools = ["busybox"] if shutil.which("busybox") else []
-    code, said, err = run(
+    code, output, err = run(
         [os.path.join(DEPLOY, "collect-libraries"), BIN, out, *tools], timeout=120
     )
-    assert code == 0 and "image: " in said, said + err
+    assert code == 0 and "image: " in output, output + err
     return out
 
 
@@ -562,9 +562,9 @@ def test_the_image_is_small():
         "libgcc_s",
     )
     sizes = {}
-    for folder, _, files in os.walk(image_tree()):
+    for directory, _, files in os.walk(image_tree()):
         for name in files:
-            status = os.lstat(os.path.join(folder, name))
+            status = os.lstat(os.path.join(directory, name))
             if not name.startswith(foreign):
                 sizes[status.st_ino] = status.st_size
     if os.path.exists("/etc/ssl/certs/ca-certificates.crt"):
@@ -605,11 +605,11 @@ def test_mixin_is_valid_and_uses_existing_metrics():
     known = {
         re.sub(r"_(bucket|sum|count)$", "", m) for m in re.findall(r"^(\w+)[{ ]", exposed, re.M)
     }
-    asked = {
+    requested = {
         re.sub(r"_(bucket|sum|count)$", "", m)
         for t in texts
         for m in re.findall(r"\b(?:tocsin|alertmanager|process)_[a-z_]+", t)
         if not re.search(rf"record: \S*{m}", t)
     }
-    assert len(asked) >= 8
-    assert asked <= known, f"nobody exposes {sorted(asked - known)}"
+    assert len(requested) >= 8
+    assert requested <= known, f"nobody exposes {sorted(requested - known)}"

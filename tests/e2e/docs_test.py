@@ -76,8 +76,8 @@ ISOLATED = [
 
 def pages():
     found = [os.path.join(ROOT, "README.md")]
-    for folder, _, files in os.walk(os.path.join(ROOT, "docs")):
-        found += sorted(os.path.join(folder, f) for f in files if f.endswith(".md"))
+    for directory, _, files in os.walk(os.path.join(ROOT, "docs")):
+        found += sorted(os.path.join(directory, f) for f in files if f.endswith(".md"))
     return found
 
 
@@ -98,13 +98,13 @@ def blocks(path, kind):
 
 def prepare():
     """Creates a directory that looks like the repository after a build."""
-    folder = scratch()
-    os.makedirs(os.path.join(folder, "build"))
-    os.symlink(BIN, os.path.join(folder, "build", "release"))
+    directory = scratch()
+    os.makedirs(os.path.join(directory, "build"))
+    os.symlink(BIN, os.path.join(directory, "build", "release"))
     for name in ("config", "deploy"):
-        shutil.copytree(os.path.join(ROOT, name), os.path.join(folder, name))
-    os.makedirs(os.path.join(folder, "home"))
-    return folder
+        shutil.copytree(os.path.join(ROOT, name), os.path.join(directory, name))
+    os.makedirs(os.path.join(directory, "home"))
+    return directory
 
 
 def run_page(path, then=""):
@@ -122,15 +122,15 @@ def run_page(path, then=""):
         + then
         + "\nexec 2>&-\nkill $(jobs -p) || true\n"
     )
-    folder = prepare()
-    with open(os.path.join(folder, "page.sh"), "w", encoding="utf-8") as f:
+    directory = prepare()
+    with open(os.path.join(directory, "page.sh"), "w", encoding="utf-8") as f:
         f.write(script)
-    env = {"HOME": os.path.join(folder, "home"), "PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
-    with open(os.path.join(folder, "output"), "w+b") as out:
+    env = {"HOME": os.path.join(directory, "home"), "PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
+    with open(os.path.join(directory, "output"), "w+b") as out:
         try:
             code = subprocess.run(
                 ISOLATED + ["bash", "-c", "ip link set lo up && exec bash -x page.sh"],
-                cwd=folder,
+                cwd=directory,
                 env=env,
                 stdin=subprocess.DEVNULL,
                 stdout=out,
@@ -206,7 +206,7 @@ def test_ignored_settings_are_documented_as_differences():
 
 
 def test_ignored_settings_warn_with_line_number():
-    folder = scratch()
+    directory = scratch()
     sections = {
         "tracing": "{endpoint: localhost:1}",
         "scrape_configs": "[]",
@@ -217,38 +217,38 @@ def test_ignored_settings_warn_with_line_number():
         "otlp": "{}",
         "runtime": "{}",
     }
-    path = os.path.join(folder, "all.yml")
+    path = os.path.join(directory, "all.yml")
     with open(path, "w", encoding="utf-8") as f:
         f.write(
             "".join(f"{k}: {v}\n" for k, v in sections.items())
             + "route: {receiver: r}\nreceivers: [{name: r}]\n"
         )
-    with open(os.path.join(folder, "web.yml"), "w", encoding="utf-8") as f:
+    with open(os.path.join(directory, "web.yml"), "w", encoding="utf-8") as f:
         f.write("http_server_config:\n  http2: true\n")
     code, out, log = run(
         [
             TOCSIN,
             "--config.check",
             "--config.file=" + path,
-            f"--web.config.file={folder}/web.yml",
+            f"--web.config.file={directory}/web.yml",
             "--enable-feature=event-recorder",
             "--web.page-title=x",
         ]
     )
     assert code == 0 and "Prometheus component: yes" in out, out + log
-    _, out, said = run([TOCSINCTL, "check-config", path])
+    _, out, output = run([TOCSINCTL, "check-config", path])
     assert "SUCCESS" in out
     for line, name in enumerate(sections, 1):
         times = name in ("tracing", "runtime")
         assert log.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + log
-        assert said.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + said
+        assert output.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + output
     assert "file=" in log and "line=2" in log and "HTTP/2 is not served" in log, log
     assert log.count("flag=web.page-title\n") == 1 and "Event recorder enabled" in log, log
     code, _, err = run(
         [
             TOCSIN,
             "--config.file=" + path,
-            f"--storage.path={folder}/d",
+            f"--storage.path={directory}/d",
             "--cluster.listen-address=",
             "--web.listen-address=vsock://:1",
         ]
@@ -289,10 +289,10 @@ def test_api_page_lists_present_and_missing_paths_correctly():
         path = re.sub(r"\{id\}", "11111111-2222-4333-8444-555555555555", path).replace(
             "{name}", "job"
         )
-        answers = {call(both.port, method, path)[::2] for method in ("GET", "POST")}
+        responses = {call(both.port, method, path)[::2] for method in ("GET", "POST")}
         return any(
             code not in (404, 405) or (code == 404 and b"page not found" not in body)
-            for code, body in answers
+            for code, body in responses
         )
 
     rows = re.findall(
@@ -338,8 +338,8 @@ def test_documented_layout_matches_the_source_tree():
     directories = {entry.name for entry in os.scandir(os.path.join(ROOT, "src")) if entry.is_dir()}
     assert set(re.findall(r"^\| \[`(\w+)`\]\(src/", page, re.M)) == directories
     sources = [
-        os.path.join(folder, f)
-        for folder, _, files in os.walk(os.path.join(ROOT, "src"))
+        os.path.join(directory, f)
+        for directory, _, files in os.walk(os.path.join(ROOT, "src"))
         for f in files
         if f.endswith(".c")
     ]

@@ -121,16 +121,18 @@ def running(workload):
 
 def fire(kube, *names):
     for pod in kube.pods:
-        pod.ask("POST", "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names])
-    wait_for(f"{names} are heard", lambda: set(names) <= set(kube.heard()), 120)
+        pod.send_request(
+            "POST", "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names]
+        )
+    wait_for(f"{names} are heard", lambda: set(names) <= set(kube.received()), 120)
     for pod in kube.pods:
         wait_for(
             f"{pod.name} knows of it",
             lambda pod=pod: any(
                 s["step"] == "sent" and s["ok"]
-                for s in pod.ask("GET", f"/api/v2/tocsin/why?filter=alertname={names[-1]}")[0][
-                    "steps"
-                ]
+                for s in pod.send_request(
+                    "GET", f"/api/v2/tocsin/why?filter=alertname={names[-1]}"
+                )[0]["steps"]
             ),
             120,
             0.1,
@@ -140,8 +142,8 @@ def fire(kube, *names):
 def reload_all(kube, text, status):
     kube.put(kube.workload.config, text)
     for pod in kube.pods:
-        answer = call(kube.workload.port, "POST", "/-/reload", host=pod.address)
-        assert answer[0] == status and (status == 200 or b"nobody" in answer[2]), answer
+        response = call(kube.workload.port, "POST", "/-/reload", host=pod.address)
+        assert response[0] == status and (status == 200 or b"nobody" in response[2]), response
 
 
 def life_of_a_cluster(workload):
@@ -164,7 +166,7 @@ def life_of_a_cluster(workload):
         kube.pods[0].execute("sh", "-c", EXEC_PROBE % workload.port)
         reload_all(kube, "route: {receiver: nobody}\n", 500)
         reload_all(kube, kube.config + "- name: added\n", 200)
-        assert all(len(pod.ask("GET", "/api/v2/receivers")) == 2 for pod in kube.pods)
+        assert all(len(pod.send_request("GET", "/api/v2/receivers")) == 2 for pod in kube.pods)
         for pod in reversed(kube.pods):
             pod.stop()
             pod.start()
@@ -174,11 +176,13 @@ def life_of_a_cluster(workload):
         fire(kube, "first", "second")
         for pod in kube.pods:
             wait_for(
-                "the silence stays", lambda pod=pod: pod.ask("GET", f"/api/v2/silence/{kept}"), 120
+                "the silence stays",
+                lambda pod=pod: pod.send_request("GET", f"/api/v2/silence/{kept}"),
+                120,
             )
         for pod in kube.pods:
             pod.stop()
-        assert kube.heard() == {"first": 1, "second": 1}, kube.heard()
+        assert kube.received() == {"first": 1, "second": 1}, kube.received()
         pod.start(read_only=True)  # No probe passes, so a rolling update stops.
         assert pod.process.p.wait(120) == 1 and "read-only file system" in pod.process.output(), (
             pod.process.output()
@@ -210,18 +214,18 @@ def test_operator_and_chart_prometheus_pods_run():
                 120,
                 0.3,
             )
-            pod.ask("POST", "/-/reload")
+            pod.send_request("POST", "/-/reload")
             pod.stop()
 
 
 def test_each_image_runs_standalone():
-    for said, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
+    for output, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
         version = run([TOCSIN, "--version"])[1].split()[2]
-        assert f'image.version="{version}"' in said["LABEL"]
+        assert f'image.version="{version}"' in output["LABEL"]
         with running(
             Workload(
-                json.loads(said["ENTRYPOINT"]) + json.loads(said["CMD"]),
-                said["VOLUME"],
+                json.loads(output["ENTRYPOINT"]) + json.loads(output["CMD"]),
+                output["VOLUME"],
                 port=port,
                 fs_group=False,
             )

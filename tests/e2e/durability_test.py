@@ -20,7 +20,7 @@ receivers:
   webhook_configs: [{url: "%s", send_resolved: true}]
 """
 QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
-FAR = 2_000_000_000
+FAR_FUTURE = 2_000_000_000
 
 
 def active_names(port):
@@ -53,26 +53,26 @@ def write_until_it_breaks(port, ledger, seed):
     rng = random.Random(seed)
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
 
-    def ask(method, path, body=None):
+    def send_request(method, path, body=None):
         connection.request(
             method,
             path,
             json.dumps(body) if body is not None else None,
             {"Content-Type": "application/json"} if body is not None else {},
         )
-        answer = connection.getresponse()
-        return answer.status, answer.read()
+        response = connection.getresponse()
+        return response.status, response.read()
 
     def put_silence(mine):
         n = ledger.next()
-        body = silence({"n": "x"}, comment=f"c{n}", starts=FAR - 86400, ends=FAR + n)
+        body = silence({"n": "x"}, comment=f"c{n}", starts=FAR_FUTURE - 86400, ends=FAR_FUTURE + n)
         if mine and rng.random() < 0.3:
             body["id"] = rng.choice(mine)
             with ledger.lock:
                 ledger.doubtful[body["id"]] = (body["comment"], body["endsAt"])
-        status, answer = ask("POST", "/api/v2/silences", body)
+        status, response = send_request("POST", "/api/v2/silences", body)
         if status == 200:
-            name = json.loads(answer)["silenceID"]
+            name = json.loads(response)["silenceID"]
             with ledger.lock:
                 ledger.silences[name] = (body["comment"], body["endsAt"])
                 ledger.doubtful.pop(body.get("id"), None)
@@ -83,7 +83,7 @@ def write_until_it_breaks(port, ledger, seed):
         name = mine.pop(rng.randrange(len(mine)))
         with ledger.lock:
             ledger.doubtful[name] = None
-        if ask("DELETE", "/api/v2/silence/" + name)[0] == 200:
+        if send_request("DELETE", "/api/v2/silence/" + name)[0] == 200:
             with ledger.lock:
                 ledger.silences[name] = None
                 ledger.doubtful.pop(name, None)
@@ -94,14 +94,14 @@ def write_until_it_breaks(port, ledger, seed):
             alert(
                 f"a{n}-{i}" if rng.random() < 0.7 else f"shared{i}-{seed}",
                 annotations={"n": f"{n}"},
-                ends=FAR,
+                ends=FAR_FUTURE,
             )
             for i in range(rng.randint(1, 5))
         ]
         with ledger.lock:
             for a in batch:
                 ledger.doubtful_alerts[a["labels"]["alertname"]] = a["annotations"]["n"]
-        if ask("POST", "/api/v2/alerts", batch)[0] == 200:
+        if send_request("POST", "/api/v2/alerts", batch)[0] == 200:
             with ledger.lock:
                 for a in batch:
                     ledger.alerts[a["labels"]["alertname"]] = a["annotations"]["n"]
@@ -154,12 +154,12 @@ def settle_alerts(ledger, port):
 
 
 def test_acknowledged_writes_survive_kill_9():
-    rng, ledger, folder = random.Random(20), Ledger(), scratch()
+    rng, ledger, directory = random.Random(20), Ledger(), scratch()
     for kill in range(200 if LONG_RUN else 25):
         # A short maintenance interval makes some kills interrupt journal compaction.
         server = Server(
             QUIET,
-            storage=folder,
+            storage=directory,
             extra=[f"--data.maintenance-interval={rng.choice(['60ms', '1h'])}"],
         )
         settle_silences(ledger, server.port)
@@ -180,7 +180,7 @@ def test_acknowledged_writes_survive_kill_9():
             l for l in server.output().splitlines() if "level=ERROR" in l or "corrupt" in l.lower()
         ]
         assert not problems, problems[:3]
-    server = Server(QUIET, storage=folder)
+    server = Server(QUIET, storage=directory)
     silences, alerts = settle_silences(ledger, server.port), settle_alerts(ledger, server.port)
     assert silences > 100 and alerts > 100, (
         f"the writers got nowhere: {silences} silences, {alerts} alerts"
@@ -195,7 +195,7 @@ def all_is_written(server):
     """Waits until the notification log is on disk. Records are written in order, and a silence is
     acknowledged only after its record is synced.
     """
-    post_silence(server.port, silence({"n": "barrier"}, comment="barrier", ends=FAR))
+    post_silence(server.port, silence({"n": "barrier"}, comment="barrier", ends=FAR_FUTURE))
 
 
 def test_alerts_are_restored_unchanged():
@@ -204,12 +204,12 @@ def test_alerts_are_restored_unchanged():
         started = time.time() - 100
         post_alerts(
             server.port,
-            alert("Kept", {"a": 'é\n"'}, {"text": "x" * 5000}, starts=started, ends=FAR),
+            alert("Kept", {"a": 'é\n"'}, {"text": "x" * 5000}, starts=started, ends=FAR_FUTURE),
             alert("Open"),
         )
         before = sorted(get_json(server.port, "/api/v2/alerts"), key=lambda a: a["fingerprint"])
         end(server)
-        again = Server(QUIET, storage=server.folder)
+        again = Server(QUIET, storage=server.directory)
         after = sorted(get_json(again.port, "/api/v2/alerts"), key=lambda a: a["fingerprint"])
         assert after == before, (before, after)
         again.kill()
@@ -226,11 +226,11 @@ def test_restart_notifies_at_once_only_if_route_changed():
         server = Server(
             config.replace("receiver: hook", "receiver: none"), extra=["--log.level=debug"]
         )
-        post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR))
+        post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR_FUTURE))
         wait_for("it goes nowhere", lambda: "flushing" in server.output())
         all_is_written(server)
         end(server)
-        server = Server(config, storage=server.folder)
+        server = Server(config, storage=server.directory)
         wait_for(
             "it is paged",
             lambda: (
@@ -239,7 +239,7 @@ def test_restart_notifies_at_once_only_if_route_changed():
             ),
             10,
         )
-        post_alerts(server.port, alert("Lost", {"n": "2"}, ends=FAR))
+        post_alerts(server.port, alert("Lost", {"n": "2"}, ends=FAR_FUTURE))
         wait_for(
             "and logged",
             lambda: (
@@ -251,8 +251,8 @@ def test_restart_notifies_at_once_only_if_route_changed():
         )
         all_is_written(server)
         end(server)
-        server = Server(config, storage=server.folder)
-        post_alerts(server.port, alert("Barrier", ends=FAR))
+        server = Server(config, storage=server.directory)
+        post_alerts(server.port, alert("Barrier", ends=FAR_FUTURE))
         wait_for("a later group is paged", lambda: len(sink.calls) >= 2)
         assert [b["groupLabels"]["alertname"] for b in sink.bodies()] == ["Lost", "Barrier"]
         server.kill()
@@ -268,7 +268,7 @@ def test_resolution_during_downtime_is_notified():
             server.port,
             alert("ByItself", ends=soon),
             alert("Returns", ends=soon),
-            alert("BySender", ends=FAR),
+            alert("BySender", ends=FAR_FUTURE),
         )
         wait_for("three firing calls", lambda: len(sink.calls) == 3)
         wait_for(
@@ -281,19 +281,21 @@ def test_resolution_during_downtime_is_notified():
         end(server)
         # Two alerts expire while the server is down.
         time.sleep(max(0.0, soon - time.time()) + 0.2)
-        again = Server(config, storage=server.folder)
+        again = Server(config, storage=server.directory)
         # The sender has the resolve timeout to resend them. One is resent and causes no
         # notification.
-        post_alerts(again.port, alert("BySender", ends=time.time() - 1), alert("Returns", ends=FAR))
+        post_alerts(
+            again.port, alert("BySender", ends=time.time() - 1), alert("Returns", ends=FAR_FUTURE)
+        )
         wait_for("two resolved calls", lambda: len(sink.calls) >= 5)
-        told = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
-        assert told == [
+        notified = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
+        assert notified == [
             ("firing", "ByItself"),
             ("firing", "BySender"),
             ("firing", "Returns"),
             ("resolved", "ByItself"),
             ("resolved", "BySender"),
-        ], told
+        ], notified
         again.kill()
 
 
@@ -313,7 +315,7 @@ def test_restart_with_1000_alerts_notifies_only_changes():
     all_is_written(server)
     server.kill()
     time.sleep(1)
-    again = Server(GROUPED % sink.url, storage=server.folder)
+    again = Server(GROUPED % sink.url, storage=server.directory)
     resolved = {17, 500, 999}
     for i in range(0, 1000, 100):
         post_alerts(
@@ -328,17 +330,17 @@ def test_restart_with_1000_alerts_notifies_only_changes():
     post_alerts(again.port, alert("New", {"instance": "new"}))
     expected = sorted([("resolved", f"A{n}") for n in resolved] + [("firing", "New")])
 
-    def told():
+    def notified():
         return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies()[1000:])
 
-    wait_for("what changed", lambda: len(told()) >= len(expected), 30)
+    wait_for("what changed", lambda: len(notified()) >= len(expected), 30)
     # Two more group intervals must pass without a notification. The marker's group is notified in
     # its third interval.
     post_alerts(again.port, alert("Marker", {"instance": "m"}))
     for change in ("first", "second"):
         post_alerts(again.port, alert("Marker", {"instance": "m"}, {"v": change}))
         time.sleep(1.2)
-    assert told() == sorted(expected + [("firing", "Marker")]), told()
+    assert notified() == sorted(expected + [("firing", "Marker")]), notified()
 
 
 # Data directories shared with Alertmanager
@@ -354,7 +356,7 @@ def test_data_directory_round_trips_with_alertmanager():
     def silence_of(port, comment):
         return post_silence(port, silence({"zone": comment}, comment=comment, ends=ends))
 
-    def told(*expected):
+    def notified(*expected):
         wait_for(f"{len(expected)} calls", lambda: len(sink.calls) >= len(expected))
         names = [b["groupLabels"]["alertname"] for b in sink.bodies()]
         assert names == list(expected), names
@@ -369,28 +371,28 @@ def test_data_directory_round_trips_with_alertmanager():
     gone = silence_of(peer.port, "expired")
     assert call(peer.port, "DELETE", "/api/v2/silence/" + gone)[0] == 200
     post_alerts(peer.port, alert("First"))
-    told("First")
+    notified("First")
     assert peer.stop() == 0
-    ours = Server(config, storage=peer.folder)
+    ours = Server(config, storage=peer.directory)
     assert comments(ours) == sorted(
         [(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]
     ), comments(ours)
     ids[silence_of(ours.port, "by-tocsin")] = "by-tocsin"
     post_alerts(ours.port, alert("First"), alert("Second"))
-    told("First", "Second")  # The first is in the notification log that Alertmanager wrote.
+    notified("First", "Second")  # The first is in the notification log that Alertmanager wrote.
     wait_for(
         "the second is logged",
         lambda: samples(ours.port)['alertmanager_notifications_total{integration="webhook"}'] == 1,
     )
     assert ours.stop() == 0
     back = Server(
-        config, storage=peer.folder, binary="prometheus-alertmanager", name="alertmanager"
+        config, storage=peer.directory, binary="prometheus-alertmanager", name="alertmanager"
     )
     assert comments(back) == sorted(
         [(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]
     ), comments(back)
     post_alerts(back.port, alert("First"), alert("Second"), alert("Third"))
-    told("First", "Second", "Third")
+    notified("First", "Second", "Third")
     assert back.stop() == 0
     code, out, err = run(["grep", "-ci", "error", back.log])
     assert code == 1, back.output()
@@ -406,24 +408,24 @@ def test_full_disk_is_reported_and_survived():
             GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"]
         )
         kept = [
-            post_silence(server.port, silence({"n": "kept"}, comment=f"kept{i}", ends=FAR))
+            post_silence(server.port, silence({"n": "kept"}, comment=f"kept{i}", ends=FAR_FUTURE))
             for i in range(5)
         ]
         disk.fill()
 
-        def refusal():
+        def rejection():
             status, _, body = call(
                 server.port,
                 "POST",
                 "/api/v2/silences",
-                silence({"n": "lost"}, comment="c" * 2000, ends=FAR),
+                silence({"n": "lost"}, comment="c" * 2000, ends=FAR_FUTURE),
             )
             if status == 200:
                 # The write fit into an allocated disk block, so it must be durable.
                 kept.append(json.loads(body)["silenceID"])
             return status >= 500 and body
 
-        body = wait_for("a silence is refused", refusal)
+        body = wait_for("a silence is refused", rejection)
         assert b"no space left on device" in body.lower(), body
         assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), (
             "a refused silence is in force"
@@ -455,7 +457,7 @@ def test_full_disk_is_reported_and_survived():
                 server.port,
                 "POST",
                 "/api/v2/silences",
-                silence({"n": "after"}, comment="after", ends=FAR),
+                silence({"n": "after"}, comment="after", ends=FAR_FUTURE),
             )
             return status == 200 and json.loads(body)["silenceID"]
 

@@ -22,13 +22,13 @@ class Post:
     """
 
     def __init__(
-        self, mechanisms="", tls=None, implicit=False, refuse=None, extensions=("8BITMIME",)
+        self, mechanisms="", tls=None, implicit=False, reject=None, extensions=("8BITMIME",)
     ):
-        self.mechanisms, self.tls, self.implicit, self.refuse = (
+        self.mechanisms, self.tls, self.implicit, self.reject = (
             mechanisms,
             tls,
             implicit,
-            refuse or {},
+            reject or {},
         )
         self.extensions = list(extensions)
         self.mails, self.sessions = [], []
@@ -62,22 +62,22 @@ class Post:
         state = {"verbs": [], "tls": self.implicit, "auth": None, "to": []}
         self.sessions.append(state)
 
-        async def say(text):
+        async def send_line(text):
             writer.write(text.encode() + b"\r\n")
             await writer.drain()
 
-        async def ask(challenge):
-            await say("334 " + base64.b64encode(challenge).decode())
+        async def send_request(challenge):
+            await send_line("334 " + base64.b64encode(challenge).decode())
             return base64.b64decode((await reader.readline()).strip())
 
-        await say("220 post.example ESMTP")
+        await send_line("220 post.example ESMTP")
         while line := await reader.readline():
             text = line.decode().rstrip("\r\n")
             verb, _, rest = text.partition(" ")
             verb = verb.upper()
             state["verbs"].append(text)
-            if verb in self.refuse:
-                await say(self.refuse[verb])
+            if verb in self.reject:
+                await send_line(self.reject[verb])
             elif verb in ("EHLO", "HELO"):
                 state["hello"] = rest
                 offer = list(self.extensions) if verb == "EHLO" else []
@@ -87,51 +87,51 @@ class Post:
                     offer.append("AUTH " + self.mechanisms)
                 lines = ["post.example", *offer]
                 for i, entry in enumerate(lines):
-                    await say(("250 " if i == len(lines) - 1 else "250-") + entry)
+                    await send_line(("250 " if i == len(lines) - 1 else "250-") + entry)
             elif verb == "STARTTLS":
-                await say("220 go ahead")
+                await send_line("220 go ahead")
                 await writer.start_tls(self.tls)
                 state["tls"] = True
             elif verb == "AUTH":
-                await self.authenticate(state, rest.split(" "), ask, say)
+                await self.authenticate(state, rest.split(" "), send_request, send_line)
             elif verb == "MAIL":
                 state["from"] = rest
-                await say("250 ok")
+                await send_line("250 ok")
             elif verb == "RCPT":
                 state["to"].append(rest)
-                await say("250 ok")
+                await send_line("250 ok")
             elif verb == "DATA":
-                await say("354 send it")
+                await send_line("354 send it")
                 message = b""
                 while (part := await reader.readline()) not in (b".\r\n", b""):
                     message += part[1:] if part.startswith(b".") else part
                 state["message"] = message
                 self.mails.append(state)
-                await say("250 queued")
+                await send_line("250 queued")
             elif verb == "QUIT":
-                await say("221 bye")
+                await send_line("221 bye")
                 return
             else:
-                await say("502 unknown")
+                await send_line("502 unknown")
 
     @staticmethod
-    async def authenticate(state, words, ask, say):
+    async def authenticate(state, words, send_request, send_line):
         mechanism, good = words[0], False
         if mechanism == "PLAIN":
-            got = base64.b64decode(words[1]) if len(words) > 1 else await ask(b"")
+            got = base64.b64decode(words[1]) if len(words) > 1 else await send_request(b"")
             good = got.split(b"\0")[1:] == [USER.encode(), PASSWORD.encode()]
             state["identity"] = got.split(b"\0")[0].decode()
         elif mechanism == "LOGIN":
-            good = (await ask(b"Username:"), await ask(b"Password:")) == (
+            good = (await send_request(b"Username:"), await send_request(b"Password:")) == (
                 USER.encode(),
                 PASSWORD.encode(),
             )
         elif mechanism == "CRAM-MD5":
             challenge = b"<1.2@post.example>"
             want = f"{USER} {hmac.new(SECRET.encode(), challenge, hashlib.md5).hexdigest()}"
-            good = await ask(challenge) == want.encode()
+            good = await send_request(challenge) == want.encode()
         state["auth"] = mechanism if good else "wrong " + mechanism
-        await say("235 welcome" if good else "535 who are you")
+        await send_line("235 welcome" if good else "535 who are you")
 
 
 def configuration(receivers):
@@ -336,10 +336,10 @@ def test_client_certificate_is_presented():
 
 
 def test_each_auth_mechanism_works():
-    folder = scratch()
+    directory = scratch()
     password, secret = (
-        write(os.path.join(folder, "password"), PASSWORD + "\n"),
-        write(os.path.join(folder, "secret"), SECRET),
+        write(os.path.join(directory, "password"), PASSWORD + "\n"),
+        write(os.path.join(directory, "secret"), SECRET),
     )
     posts = {
         "plain": Post("PLAIN"),
@@ -389,8 +389,8 @@ def test_rejections_are_reported_and_retried_as_upstream():
         "no starttls": Post(),
         "wrong password": Post("PLAIN"),
         "strange authority": Post(tls=server_tls(ca.issue("post"))),
-        "no mail": Post(refuse={"MAIL": "451 not now"}),
-        "no recipient": Post(refuse={"RCPT": "550 who"}),
+        "no mail": Post(reject={"MAIL": "451 not now"}),
+        "no recipient": Post(reject={"RCPT": "550 who"}),
         "no mechanism": Post("XOAUTH2"),
     }
     bodiless = Post()
@@ -406,7 +406,7 @@ def test_rejections_are_reported_and_retried_as_upstream():
     }
     good = Post()
     receivers["good"] = mail_to(good)
-    says = {
+    messages = {
         "no starttls": "does not advertise the STARTTLS extension",
         "wrong password": "535",
         "strange authority": "send STARTTLS command: tls: failed to verify certificate",
@@ -420,11 +420,11 @@ def test_rejections_are_reported_and_retried_as_upstream():
     post_alerts(server.port, alert("Mail"))
     wait_for("the good one", lambda: good.mails, 15)
 
-    def said():
+    def transcript():
         text = server.output()
         missing = [
             k
-            for k, v in says.items()
+            for k, v in messages.items()
             if not any(
                 v in line
                 and (f'receiver="{k}"' in line or f"receiver={k} " in line or f"{k}/email" in line)
@@ -434,23 +434,23 @@ def test_rejections_are_reported_and_retried_as_upstream():
         assert not missing, missing
         return True
 
-    wait_for("every refusal in the log", said, 20)
+    wait_for("every refusal in the log", transcript, 20)
     wait_for(
         "a second try of what may heal",
         lambda: all(len(p.sessions) >= 2 for p in posts.values()),
         15,
     )
     assert not any(p.mails for p in posts.values())
-    told = read(bodiless.mails[0])
+    notified = read(bodiless.mails[0])
     assert (
-        "FIRING:1" in told["Subject"]
-        and "execute html template" in next(told.iter_parts()).get_content()
-    ), told
+        "FIRING:1" in notified["Subject"]
+        and "execute html template" in next(notified.iter_parts()).get_content()
+    ), notified
     server.stop()
 
 
 def test_helo_when_ehlo_is_unknown():
-    post = Post(refuse={"EHLO": "502 what"})
+    post = Post(reject={"EHLO": "502 what"})
     sent = one_of_each({"old": mail_to(post)}, {"old": post})["old"]
     assert "HELO localhost" in sent["verbs"] and sent["from"] == "FROM:<am@example.org>", sent
 

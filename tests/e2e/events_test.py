@@ -36,7 +36,7 @@ def kind_of(event):
 
 
 def test_events_are_written_to_every_output():
-    pager, hook = Sink(), Sink(answer=lambda n, path, body: 500 if n == 0 else 200)
+    pager, hook = Sink(), Sink(respond=lambda n, path, body: 500 if n == 0 else 200)
     s = Server(
         CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"]
     )
@@ -44,12 +44,17 @@ def test_events_are_written_to_every_output():
     post_silence(s.port, silence({"alertname": "Silenced"}))
     post_alerts(s.port, *[alert(name) for name in ("Told", "Silenced", "Source", "Target")])
     wait_for("every kind in the file", lambda: KINDS <= {kind_of(e) for e in read_events(file)})
-    told = [e for e in read_events(file) if kind_of(e) == "notification"][0]["data"]["notification"]
-    assert {a["details"]["name"] for a in told["alerts"]} == {"Told", "Source"}, told
-    assert len(told["mutedAlerts"]) == 2 and told["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION", (
-        told
-    )
-    assert told["groupInfo"]["receiverName"] == "pager" and told["repeatInterval"] == "14400s", told
+    notified = [e for e in read_events(file) if kind_of(e) == "notification"][0]["data"][
+        "notification"
+    ]
+    assert {a["details"]["name"] for a in notified["alerts"]} == {"Told", "Source"}, notified
+    assert (
+        len(notified["mutedAlerts"]) == 2
+        and notified["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION"
+    ), notified
+    assert (
+        notified["groupInfo"]["receiverName"] == "pager" and notified["repeatInterval"] == "14400s"
+    ), notified
     os.rename(file, file + ".1")
     post_alerts(s.port, alert("Later"))
     wait_for("a file of that name again", lambda: "Later" in str(read_events(file)))
@@ -128,15 +133,15 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
         extra=["--enable-feature=event-recorder"],
     )
     post_alerts(s.port, alert("Told"))
-    told = []
+    notified = []
 
     def read(kind):
         message = kafka.read()
         if message:
             event = json.loads(message[1])
             assert message[0].decode() == event["instance"], message
-            told.append(kind_of(event))
-        return kind in told
+            notified.append(kind_of(event))
+        return kind in notified
 
     wait_for("the alert at Kafka", lambda: read("alertCreated"))
     s.stop()

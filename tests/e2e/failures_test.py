@@ -18,7 +18,7 @@ receivers:
 """
 
 
-def told(sink):
+def notified(sink):
     return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
 
 
@@ -29,7 +29,7 @@ def test_group_wait_continues_after_kill_9():
     post_alerts(server.port, alert("Waits", ends=fired + 3600))
     time.sleep(4)
     server.kill()
-    again = Server(GROUPED % ("6s", sink.url), storage=server.folder)
+    again = Server(GROUPED % ("6s", sink.url), storage=server.directory)
     wait_for("it is told", lambda: sink.calls, 10)
     took = time.time() - fired
     assert 5.5 < took < 9.9, (
@@ -43,7 +43,7 @@ def test_alerts_resolve_after_their_sender_dies():
     server = Server(GROUPED % ("0s", sink.url))
     post_alerts(server.port, alert("NamedAnEnd", ends=time.time() + 3), alert("NamedNone"))
     expected = sorted((s, n) for s in ("firing", "resolved") for n in ("NamedAnEnd", "NamedNone"))
-    wait_for("both are resolved", lambda: told(sink) == expected)
+    wait_for("both are resolved", lambda: notified(sink) == expected)
     assert server.stop() == 0
 
 
@@ -116,7 +116,7 @@ def test_replicas_with_different_configs_each_notify():
     hashes = {samples(n.port)["alertmanager_config_hash"] for n in c.nodes}
     assert len(hashes) == 2, hashes
     c.fire(["Twice"])
-    wait_for("each notifies", lambda: c.heard()["Twice"] == 2)
+    wait_for("each notifies", lambda: c.received()["Twice"] == 2)
 
 
 def test_data_directory_is_locked_by_one_process():
@@ -132,7 +132,7 @@ def test_data_directory_is_locked_by_one_process():
     )
     assert code == 1 and f"is in use by process {server.pid} on " in err, (code, err)
     server.kill()
-    assert Server(GROUPED % ("0s", "http://127.0.0.1:1"), storage=server.folder).stop() == 0
+    assert Server(GROUPED % ("0s", "http://127.0.0.1:1"), storage=server.directory).stop() == 0
 
 
 def test_unwritable_directory_fails_start_with_one_line():
@@ -164,7 +164,7 @@ def test_corrupt_snapshot_loses_only_corrupt_records():
             first = 2 if whole[0] & 0x80 else 1  # the length of the first record
             f.seek(first)
             f.write(b"\x07")  # An invalid field tag.
-    again = Server(GROUPED % ("0s", sink.url), storage=server.folder)
+    again = Server(GROUPED % ("0s", sink.url), storage=server.directory)
     there = {s["id"] for s in get_json(again.port, "/api/v2/silences")}
     assert len(there) == 4 and there < kept, there
     assert again.output().count("Snapshot is corrupt") == 2, again.output()

@@ -48,7 +48,7 @@ def role(name, *more):
     return process
 
 
-def ask(querier, query, t, **more):
+def send_request(querier, query, t, **more):
     return get_json(
         querier.port, "/api/v1/query?" + urllib.parse.urlencode({"query": query, "time": t, **more})
     )
@@ -65,13 +65,15 @@ def test_pair_is_deduplicated_and_missing_store_reported():
             "the store to be known", lambda: get_json(q.port, "/api/v1/stores")["data"].get(kind)
         )
         t = START + 3 * HOUR
-        found = ask(q, "m", t)["data"]["result"]
+        found = send_request(q, "m", t)["data"]["result"]
         assert [(r["metric"]["n"], float(r["value"][1])) for r in found] == [
             (str(n), t % 9973 + n) for n in range(3)
         ], found
         assert all("server" not in r["metric"] for r in found)
-        assert len(ask(q, "m", t, dedup="false")["data"]["result"]) == 6
-        counted = ask(q, 'count_over_time(m{n="0"}[4h])', START + 4 * HOUR - 1)["data"]["result"]
+        assert len(send_request(q, "m", t, dedup="false")["data"]["result"]) == 6
+        counted = send_request(q, 'count_over_time(m{n="0"}[4h])', START + 4 * HOUR - 1)["data"][
+            "result"
+        ]
         assert float(counted[0]["value"][1]) == 48, counted
         assert get_json(q.port, "/api/v1/label/server/values")["data"] == ["a", "b"]
     assert all(
@@ -87,7 +89,7 @@ def test_pair_is_deduplicated_and_missing_store_reported():
         if os.path.realpath(fd).endswith(("/index", "/000001"))
     ]
     store.kill()
-    wait_for("a warning", lambda: ask(querier, "m", START).get("warnings"))
+    wait_for("a warning", lambda: send_request(querier, "m", START).get("warnings"))
     assert get_json(above.port, "/api/v1/labels").get("warnings")
     status, _, body = call(
         querier.port, "GET", f"/api/v1/query?query=m&time={START}&partial_response=false"
@@ -110,7 +112,7 @@ def test_timed_out_store_is_not_awaited_again():
         lambda: get_json(querier.port, "/api/v1/stores")["data"].get("unknown"),
         deadline=40,
     )
-    assert "warnings" not in ask(querier, "m", START)
+    assert "warnings" not in send_request(querier, "m", START)
 
 
 def gateway(*more):
@@ -124,7 +126,7 @@ def querier_of(store, *more):
     return role("query", f"--endpoint-strict=127.0.0.1:{store.grpc}", *more)
 
 
-def is_refused(why, *flags):
+def is_rejected(why, *flags):
     code, out, err = run(
         [TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags]
     )
@@ -141,7 +143,7 @@ def test_endpoint_group_accepts_a_lookup_scheme():
     assert sorted(
         e["name"] for e in get_json(querier.port, "/api/v1/stores")["data"]["unknown"]
     ) == ["127.0.0.1:1", "127.0.0.1:2"]
-    is_refused("a strict endpoint is one address", "--endpoint-strict=dns+a:1")
+    is_rejected("a strict endpoint is one address", "--endpoint-strict=dns+a:1")
 
 
 def test_querier_honors_feature_flags_and_disabled_cors():
@@ -226,7 +228,7 @@ def test_tenant_sees_only_its_own_series():
             "result"
         ]
         assert not seen("labels", tenant="")
-    is_refused(
+    is_rejected(
         "not supported", "--query.enforce-tenancy", "--query.tenant-certificate-field=commonName"
     )
 
@@ -235,19 +237,19 @@ def test_request_over_the_limits_fails():
     querier = querier_of(
         gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96")
     )
-    for selector, complaint in (
+    for selector, error_text in (
         ('m{server="a"}', ""),
         ("m", "3 series"),
         ('m{n="0"}[3h]', ""),
         ('m{server="a"}[3h]', "96 samples"),
     ):
-        warnings = "".join(ask(querier, selector, START + 3 * HOUR).get("warnings", []))
-        assert complaint in warnings and bool(warnings) == bool(complaint), (selector, warnings)
+        warnings = "".join(send_request(querier, selector, START + 3 * HOUR).get("warnings", []))
+        assert error_text in warnings and bool(warnings) == bool(error_text), (selector, warnings)
 
 
 def certificate():
     """Creates a directory with private.key and a self-signed public.crt for 127.0.0.1."""
-    folder = scratch()
+    directory = scratch()
     run(
         [
             "openssl",
@@ -261,17 +263,17 @@ def certificate():
             "-addext",
             "subjectAltName=IP:127.0.0.1",
             "-keyout",
-            folder + "/private.key",
+            directory + "/private.key",
             "-out",
-            folder + "/public.crt",
+            directory + "/public.crt",
         ]
     )
-    return folder
+    return directory
 
 
 def test_tls_store_serves_only_trusted_clients():
-    folder = certificate()
-    cert, key = folder + "/public.crt", folder + "/private.key"
+    directory = certificate()
+    cert, key = directory + "/public.crt", directory + "/private.key"
     store = gateway(
         f"--grpc-server-tls-cert={cert}",
         f"--grpc-server-tls-key={key}",
@@ -282,15 +284,15 @@ def test_tls_store_serves_only_trusted_clients():
         [f"--grpc-client-tls-cert={cert}", f"--grpc-client-tls-key={key}"],
     )
     for flags, series in ((trusts, 0), (shows, 0), (trusts + shows, 6)):
-        answer = ask(querier_of(store, "--grpc-client-tls-secure", *flags), "m", START)
-        assert len(answer["data"]["result"]) == series, (flags, answer)
+        response = send_request(querier_of(store, "--grpc-client-tls-secure", *flags), "m", START)
+        assert len(response["data"]["result"]) == series, (flags, response)
     assert store.stop() == 0, store.output()
 
 
 def test_shards_partition_the_series():
     querier = querier_of(gateway())
     shards = [
-        ask(
+        send_request(
             querier,
             "sum by (n) (m)",
             START,
@@ -313,8 +315,12 @@ def test_only_selected_stores_are_queried_and_none_may_fail():
         "query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1"
     )
     for port, series, warned in (store.grpc, 6, False), (1, 0, True), (2, 0, False):
-        answer = ask(querier, "m", START, **{"storeMatch[]": f'{{__address__="127.0.0.1:{port}"}}'})
-        assert (len(answer["data"]["result"]), "warnings" in answer) == (series, warned), answer
+        response = send_request(
+            querier, "m", START, **{"storeMatch[]": f'{{__address__="127.0.0.1:{port}"}}'}
+        )
+        assert (len(response["data"]["result"]), "warnings" in response) == (series, warned), (
+            response
+        )
     for q, path, why in (
         (querier, "labels?", b"receive from 127.0.0.1:1"),
         (role("query"), "query?query=m&", b"no StoreAPI endpoints"),
@@ -361,9 +367,12 @@ def test_interval_dedup_has_no_gap_and_keeps_resets():
         replica_with("b", [(12, 12), (22, 22), (32, 32)]),
     )
     assert [
-        t - START for t, _ in ask(querier, "m[1m]", START + 50)["data"]["result"][0]["values"]
+        t - START
+        for t, _ in send_request(querier, "m[1m]", START + 50)["data"]["result"][0]["values"]
     ] == [10, 20, 32, 40]
-    assert ask(querier, "resets(m[1m])", START + 50)["data"]["result"][0]["value"][1] == "1"
+    assert (
+        send_request(querier, "resets(m[1m])", START + 50)["data"]["result"][0]["value"][1] == "1"
+    )
 
 
 def test_ended_series_disappears_from_deduplicated_pair():
@@ -375,15 +384,15 @@ def test_ended_series_disappears_from_deduplicated_pair():
         replica_with("b", [(12, 1), (22, marker)]),
     )
     assert (
-        ask(querier, "m", START + 15)["data"]["result"]
-        and not ask(querier, "m", START + 50)["data"]["result"]
+        send_request(querier, "m", START + 15)["data"]["result"]
+        and not send_request(querier, "m", START + 50)["data"]["result"]
     )
 
 
 def test_regex_dot_matches_newline():
-    assert ask(role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10)[
-        "data"
-    ]["result"]
+    assert send_request(
+        role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10
+    )["data"]["result"]
 
 
 def test_external_prefix_follows_route_prefix():
@@ -447,7 +456,7 @@ def test_exemplars_of_a_pair_are_merged():
 
 
 def test_grpc_reflection_responds_to_each_stream_request():
-    questions = (
+    queries = (
         field(7, ""),
         field(4, "thanos.info.Info.Info"),
         field(3, "store.proto"),
@@ -455,7 +464,7 @@ def test_grpc_reflection_responds_to_each_stream_request():
         field(4, "thanos.Stores"),
     )
     rest = grpc_call(
-        role("query"), "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", *questions
+        role("query"), "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", *queries
     )
     for wanted in (
         b"grpc.health.v1.Health",
@@ -483,8 +492,8 @@ def test_querier_finishes_running_queries_at_sigterm():
             lambda: run(["curl", "-s", f"127.0.0.1:{querier.port}/-/healthy"])[0] == 7,
         )
         running.sendall(form)
-        answer = running.makefile("rb").read()
-    assert b'"42"' in answer and querier.p.wait(20) == 0, (answer, querier.output())
+        response = running.makefile("rb").read()
+    assert b'"42"' in response and querier.p.wait(20) == 0, (response, querier.output())
 
 
 def test_stopping_server_does_not_serve_freed_rules():
@@ -512,12 +521,12 @@ def test_stopping_server_does_not_serve_freed_rules():
 
 
 def test_stores_are_discovered_from_files():
-    folder = scratch()
+    directory = scratch()
 
     def write(name, text):
-        with open(folder + "/new", "w", encoding="utf-8") as f:
+        with open(directory + "/new", "w", encoding="utf-8") as f:
             f.write(text)
-        os.rename(folder + "/new", f"{folder}/{name}")
+        os.rename(directory + "/new", f"{directory}/{name}")
 
     def ports():
         return sorted(
@@ -532,8 +541,8 @@ def test_stores_are_discovered_from_files():
     write("endpoints.yml", "endpoints: [{address: '127.0.0.1:2', strict: true}]")
     querier = role(
         "query",
-        f"--store.sd-files={folder}/*.json",
-        f"--endpoint.sd-config-file={folder}/endpoints.yml",
+        f"--store.sd-files={directory}/*.json",
+        f"--endpoint.sd-config-file={directory}/endpoints.yml",
         "--endpoint=127.0.0.1:3",
     )
     assert ports() == [1, 2, 3]
@@ -544,7 +553,7 @@ def test_stores_are_discovered_from_files():
     wait_for("the complaint", lambda: "b.json" in querier.output())
     assert ports() == [1, 3, 4, 5]
     assert querier.stop() == 0, querier.output()
-    is_refused(
+    is_rejected(
         "tls_config",
         "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {enabled: true}}}]",
     )
@@ -555,8 +564,8 @@ class Replica:
 
     def __init__(self, name, host, ports, peer):
         self.host, self.port = host, ports[0]
-        folder = scratch()
-        with open(folder + "/tocsin.yml", "w", encoding="utf-8") as f:
+        directory = scratch()
+        with open(directory + "/tocsin.yml", "w", encoding="utf-8") as f:
             f.write(f"""global: {{scrape_interval: 500ms, external_labels: {{cluster: c, replica: {name}}}}}
 route: {{receiver: r}}
 receivers: [{{name: r}}]
@@ -564,9 +573,9 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.po
 """)
         self.argv = [
             TOCSIN,
-            f"--config.file={folder}/tocsin.yml",
-            f"--storage.path={folder}/a",
-            f"--storage.tsdb.path={folder}/data",
+            f"--config.file={directory}/tocsin.yml",
+            f"--storage.path={directory}/a",
+            f"--storage.tsdb.path={directory}/data",
             f"--web.listen-address={host}:{self.port}",
             f"--grpc-address={host}:{ports[1]}",
             f"--cluster.listen-address={host}:{ports[2]}",

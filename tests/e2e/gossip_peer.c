@@ -26,7 +26,7 @@
 #define STATES_MAX 8
 
 static struct loop *loop;
-static struct gossip_io *mesh;
+static struct gossip_io *gossip;
 static struct buf input;
 static struct {
     struct str key;
@@ -60,7 +60,7 @@ static void on_need_state(void *arg, uint64_t tag, bool own)
     for (size_t i = 0; i < states_count; i++)
         if (own || !gossip_key_is_own(states[i].key))
             gossip_full_state_add(&state, states[i].key, buf_view(&states[i].data));
-    gossip_io_provide_state(mesh, tag, &state);
+    gossip_io_provide_state(gossip, tag, &state);
 }
 
 static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)
@@ -114,15 +114,15 @@ static void command(struct str line)
     (void)str_split(&rest, ' ', &verb);
     bool is_send = str_eq(verb, STR("send")) && str_split(&rest, ' ', &name);
     if (str_eq(verb, STR("leave"))) {
-        (void)gossip_io_leave(mesh);
+        (void)gossip_io_leave(gossip);
     } else if (str_eq(verb, STR("quit"))) {
         loop_stop(loop);
     } else if (!str_split(&rest, ' ', &key) || !hex_decode(rest, &bytes)) {
         printf("what? %.*s\n", STR_ARG(line));
     } else if (is_send) {
-        (void)gossip_io_send(mesh, name, key, buf_view(&bytes));
+        (void)gossip_io_send(gossip, name, key, buf_view(&bytes));
     } else if (str_eq(verb, STR("broadcast"))) {
-        (void)gossip_io_broadcast(mesh, key, buf_view(&bytes), false);
+        (void)gossip_io_broadcast(gossip, key, buf_view(&bytes), false);
     } else if (str_eq(verb, STR("state"))) {
         buf_str(state_of(key), buf_view(&bytes));
     }
@@ -211,7 +211,7 @@ int main(int argc, char **argv)
         else
             return 2;
     }
-    loop = loop_new("mesh");
+    loop = loop_new("gossip");
     struct fs *fs = fs_posix();
     if (key_file) {
         struct buf text = { 0 };
@@ -233,21 +233,21 @@ int main(int argc, char **argv)
                                           .view = on_view,
                                           .started = on_started,
                                           .left = on_left };
-    mesh = gossip_io_open(&o, &err);
-    if (!mesh)
+    gossip = gossip_io_open(&o, &err);
+    if (!gossip)
         fail(&err);
     (void)state_of(STR("nfl"));
     (void)state_of(STR("sil"));
     char text[GOSSIP_ADDR_TEXT_MAX];
-    printf("listening %.*s %s\n", STR_ARG(gossip_io_name(mesh)),
-           gossip_addr_text(gossip_io_advertised(mesh), text).p);
+    printf("listening %.*s %s\n", STR_ARG(gossip_io_name(gossip)),
+           gossip_addr_text(gossip_io_advertised(gossip), text).p);
     fflush(stdout);
     struct loop_poll *poll = loop_poll_new(loop, 0, on_input, NULL);
     loop_poll_set(poll, LOOP_READ);
-    gossip_io_start(mesh);
+    gossip_io_start(gossip);
     loop_run(loop);
     loop_poll_free(poll);
-    gossip_io_free(mesh);
+    gossip_io_free(gossip);
     if (o.tls_client) {
         tls_client_release(o.tls_client);
         tls_server_release(o.tls_server);

@@ -61,7 +61,7 @@ class Peer(Process):
         views = [line for _, line in list(self.lines) if line.startswith("view ")]
         return dict(w.split("=", 1) for w in views[-1].split()[3:]) if views else {}
 
-    def tell(self, *words):
+    def command(self, *words):
         self.p.stdin.write((" ".join(words) + "\n").encode())
         self.p.stdin.flush()
 
@@ -105,9 +105,9 @@ class Alertmanager(Server):
             "createdBy": "t",
             "comment": comment,
         }
-        status, _, answer = call(self.port, "POST", "/api/v2/silences", body)
-        assert status == 200, answer
-        return json.loads(answer)["silenceID"]
+        status, _, response = call(self.port, "POST", "/api/v2/silences", body)
+        assert status == 200, response
+        return json.loads(response)["silenceID"]
 
 
 def stamp(t):
@@ -127,8 +127,8 @@ def silence_record(id, comment="c", value="x"):
         + field(8, "t")
         + field(9, comment)
     )
-    mesh = field(1, silence) + field(2, stamp(now + 7200))
-    return varint(len(mesh)) + mesh
+    gossip = field(1, silence) + field(2, stamp(now + 7200))
+    return varint(len(gossip)) + gossip
 
 
 def uuid(n):
@@ -169,7 +169,7 @@ def test_silences_replicate_in_both_directions():
     id = am.silence()
     wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3)
     started = time.monotonic()
-    peer.tell("broadcast", "sil", silence_record(uuid(1)).hex())
+    peer.command("broadcast", "sil", silence_record(uuid(1)).hex())
     wait_for("our silence there", lambda: uuid(1) in am.silences(), 3)
     took = time.monotonic() - started
     assert took < 0.15, f"took {took:.3f} s: it waited for a tick"
@@ -185,7 +185,7 @@ def test_oversized_message_is_sent_over_tcp():
     wait_for(
         "its long silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3
     )
-    peer.tell("broadcast", "sil", silence_record(uuid(2), comment="z" * 100000).hex())
+    peer.command("broadcast", "sil", silence_record(uuid(2), comment="z" * 100000).hex())
     wait_for("our long silence there", lambda: uuid(2) in am.silences(), 3)
 
 
@@ -196,7 +196,7 @@ def test_burst_arrives_completely_and_promptly():
     wait_for("agreement", agree(am, peer), 10)
     started = time.monotonic()
     for i in range(3000):
-        peer.tell("broadcast", "sil", silence_record(uuid(1000 + i)).hex())
+        peer.command("broadcast", "sil", silence_record(uuid(1000 + i)).hex())
     wait_for("3000 silences", lambda: len(am.silences()) >= 3000, 10, every=0.1)
     assert time.monotonic() - started < 8
 
@@ -210,7 +210,9 @@ def test_joining_peer_receives_state_by_push_pull():
     wait_for("its state", lambda: any(len(d) > 30000 for d in peer.delivered("sil")), 5)
     late = Alertmanager(free_port())
     holder = Peer(free_port())
-    holder.tell("state", "sil", b"".join(silence_record(uuid(5000 + i)) for i in range(2000)).hex())
+    holder.command(
+        "state", "sil", b"".join(silence_record(uuid(5000 + i)) for i in range(2000)).hex()
+    )
     late.stop()
     late = Alertmanager(free_port(), peers=[holder.port])
     wait_for("our state there", lambda: len(late.silences()) == 2000, 10)
@@ -241,7 +243,7 @@ def test_alertmanager_detects_killed_and_leaving_tocsin():
     wait_for("agreement", agree(am, third, peer, leaver, count=4), 10)
     time.sleep(1)
     started = time.monotonic()
-    leaver.tell("leave")
+    leaver.command("leave")
     wait_for(
         "our good-bye there",
         lambda: leaver.node not in am.members() and leaver.node not in third.members(),
@@ -289,8 +291,8 @@ def test_alertmanager_has_no_queued_or_failed_messages():
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
     wait_for("agreement", agree(am, peer), 10)
-    peer.tell("broadcast", "tocsin.claim", "00")
-    peer.tell("broadcast", "sil", silence_record(uuid(9)).hex())
+    peer.command("broadcast", "tocsin.claim", "00")
+    peer.command("broadcast", "sil", silence_record(uuid(9)).hex())
     time.sleep(3)
     assert am.metric("alertmanager_cluster_health_score") == 0
     assert am.metric("alertmanager_cluster_failed_peers") == 0
@@ -301,9 +303,9 @@ def test_alertmanager_has_no_queued_or_failed_messages():
     assert peer.p.poll() is None
 
 
-def certificates(folder):
+def certificates(directory):
     def openssl(*args):
-        subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=folder)
+        subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=directory)
 
     openssl(
         "req",
@@ -322,7 +324,7 @@ def certificates(folder):
         "-subj",
         "/CN=test ca",
     )
-    with open(os.path.join(folder, "ext"), "w", encoding="utf-8") as f:
+    with open(os.path.join(directory, "ext"), "w", encoding="utf-8") as f:
         f.write("subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n")
     openssl(
         "req",
@@ -358,9 +360,9 @@ def certificates(folder):
 
 
 def test_gossip_works_over_tls():
-    folder = scratch()
-    certificates(folder)
-    tls = os.path.join(folder, "tls.yml")
+    directory = scratch()
+    certificates(directory)
+    tls = os.path.join(directory, "tls.yml")
     with open(tls, "w", encoding="utf-8") as f:
         f.write(
             "tls_server_config: {cert_file: node.crt, key_file: node.key, client_ca_file: ca.crt, "
@@ -369,11 +371,11 @@ def test_gossip_works_over_tls():
         )
     ours = [
         "--tls-cert",
-        f"{folder}/node.crt",
+        f"{directory}/node.crt",
         "--tls-key",
-        f"{folder}/node.key",
+        f"{directory}/node.key",
         "--tls-ca",
-        f"{folder}/ca.crt",
+        f"{directory}/ca.crt",
     ]
     g = free_port()
     am = Alertmanager(g, extra=[f"--cluster.tls-config={tls}"])
@@ -382,8 +384,8 @@ def test_gossip_works_over_tls():
     wait_for("agreement", agree(am, peer, friend, count=3), 15)
     id = am.silence()
     wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 5)
-    peer.tell("broadcast", "sil", silence_record(uuid(1)).hex())
-    peer.tell("broadcast", "sil", silence_record(uuid(2), comment="z" * 50000).hex())
+    peer.command("broadcast", "sil", silence_record(uuid(1)).hex())
+    peer.command("broadcast", "sil", silence_record(uuid(2), comment="z" * 50000).hex())
     wait_for("our silences there", lambda: {uuid(1), uuid(2)} <= set(am.silences()), 5)
     time.sleep(8)
     assert am.metric("alertmanager_cluster_health_score") == 0
@@ -412,40 +414,40 @@ def test_tocsin_keys_are_sent_only_to_tocsin_peers():
         ),
         5,
     )
-    a.tell("broadcast", "tocsin.claim", "c0ffee")
+    a.command("broadcast", "tocsin.claim", "c0ffee")
     wait_for("the claim", lambda: b.delivered("tocsin.claim") == [bytes.fromhex("c0ffee")], 3)
-    a.tell("send", b.node, "tocsin.alert", "00" * 30000)
+    a.command("send", b.node, "tocsin.alert", "00" * 30000)
     wait_for("the long one", lambda: any(len(d) == 30000 for d in b.delivered("tocsin.alert")), 3)
     for i in range(500):
-        a.tell("broadcast", "tocsin.alert", f"{i:04x}" * 20)
+        a.command("broadcast", "tocsin.alert", f"{i:04x}" * 20)
     wait_for("the burst", lambda: len(b.delivered("tocsin.alert")) == 501, 5)
 
 
 def test_wrong_label_or_key_cannot_join():
-    folder = scratch()
+    directory = scratch()
     keys = [base64.b64encode(bytes([n]) * 32).decode() for n in range(2)]
     for n, text in (("first", keys[0]), ("both", keys[1] + "\n" + keys[0]), ("other", keys[1])):
-        with open(os.path.join(folder, n), "w", encoding="utf-8") as f:
+        with open(os.path.join(directory, n), "w", encoding="utf-8") as f:
             f.write(f"# {n}\n{text}\n")
-    a = Peer(free_port(), "--label", "prod", "--key-file", f"{folder}/first")
+    a = Peer(free_port(), "--label", "prod", "--key-file", f"{directory}/first")
     b = Peer(
         free_port(),
         "--label",
         "prod",
         "--key-file",
-        f"{folder}/first",
+        f"{directory}/first",
         "--peer",
         f"127.0.0.1:{a.port}",
     )
     wait_for("agreement", agree(a, b), 5)
-    strangers = [
+    untrusted_peers = [
         Peer(free_port(), "--label", "prod", "--peer", f"127.0.0.1:{a.port}"),
         Peer(
             free_port(),
             "--label",
             "test",
             "--key-file",
-            f"{folder}/first",
+            f"{directory}/first",
             "--peer",
             f"127.0.0.1:{a.port}",
         ),
@@ -454,7 +456,7 @@ def test_wrong_label_or_key_cannot_join():
             "--label",
             "prod",
             "--key-file",
-            f"{folder}/other",
+            f"{directory}/other",
             "--peer",
             f"127.0.0.1:{a.port}",
         ),
@@ -464,15 +466,15 @@ def test_wrong_label_or_key_cannot_join():
         "--label",
         "prod",
         "--key-file",
-        f"{folder}/both",
+        f"{directory}/both",
         "--peer",
         f"127.0.0.1:{a.port}",
     )
-    a.tell("broadcast", "sil", silence_record(uuid(1)).hex())
+    a.command("broadcast", "sil", silence_record(uuid(1)).hex())
     wait_for("delivery", lambda: b.delivered("sil"), 3)
     time.sleep(2)
     assert set(a.members()) == {a.node, b.node}, a.members()
-    assert all(len(s.members()) == 1 for s in strangers)
+    assert all(len(s.members()) == 1 for s in untrusted_peers)
     assert rotating.p.poll() is None
 
 

@@ -25,7 +25,7 @@ import time
 import pytest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-_processes, _folders = [], []
+_processes, _directories = [], []
 _libc = ctypes.CDLL(None, use_errno=True)
 
 BIN = os.path.abspath(os.environ.get("TOCSIN_BIN") or os.path.join(ROOT, "build", "dev"))
@@ -78,9 +78,9 @@ def integer_setting(name, default):
 
 
 def scratch():
-    folder = tempfile.mkdtemp(prefix="tocsin-e2e-")
-    _folders.append(folder)
-    return folder
+    directory = tempfile.mkdtemp(prefix="tocsin-e2e-")
+    _directories.append(directory)
+    return directory
 
 
 def free_port():
@@ -177,8 +177,8 @@ def _clean():
             except subprocess.TimeoutExpired:
                 pass
     if not os.environ.get("TOCSIN_KEEP"):
-        for folder in _folders:
-            shutil.rmtree(folder, ignore_errors=True)
+        for directory in _directories:
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 atexit.register(_clean)
@@ -195,8 +195,8 @@ def call(port, method, path, body=None, headers=None, timeout=20, host="127.0.0.
         connection.request(
             method, path, body=body.encode() if isinstance(body, str) else body, headers=sent
         )
-        answer = connection.getresponse()
-        return answer.status, {k.lower(): v for k, v in answer.getheaders()}, answer.read()
+        response = connection.getresponse()
+        return response.status, {k.lower(): v for k, v in response.getheaders()}, response.read()
     finally:
         connection.close()
 
@@ -244,12 +244,12 @@ class Server(Process):
         preexec=None,
         pass_fds=(),
     ):
-        self.folder = storage or scratch()
-        self.config_path = os.path.join(self.folder, "config.yml")
+        self.directory = storage or scratch()
+        self.config_path = os.path.join(self.directory, "config.yml")
         with open(self.config_path, "w", encoding="utf-8") as f:
             f.write(config)
         self.port = port or free_port()
-        self.storage = os.path.join(self.folder, "data")
+        self.storage = os.path.join(self.directory, "data")
         argv = [
             binary or TOCSIN,
             f"--config.file={self.config_path}",
@@ -274,7 +274,7 @@ class Server(Process):
 class Sink:
     """A webhook receiver. `answer(n, path, body)` gives the status of the n-th call (default 200)."""
 
-    def __init__(self, answer=None, delay=0.0, host="127.0.0.1"):
+    def __init__(self, respond=None, delay=0.0, host="127.0.0.1"):
         self.calls, self.lock = [], threading.Lock()
         sink = self
 
@@ -288,7 +288,7 @@ class Sink:
                     sink.calls.append((time.time(), self.path, dict(self.headers), body))
                 if delay:
                     time.sleep(delay)
-                status = answer(n, self.path, body) if answer else 200
+                status = respond(n, self.path, body) if respond else 200
                 self.send_response(status)
                 self.send_header("Content-Length", "0")
                 self.end_headers()
@@ -352,9 +352,9 @@ def silence(matchers, comment="c", starts=None, ends=None, author="e2e"):
 
 
 def post_silence(port, body):
-    status, _, answer = call(port, "POST", "/api/v2/silences", body)
-    assert status == 200, (status, answer[:300])
-    return json.loads(answer)["silenceID"]
+    status, _, response = call(port, "POST", "/api/v2/silences", body)
+    assert status == 200, (status, response[:300])
+    return json.loads(response)["silenceID"]
 
 
 def rfc3339(t):

@@ -52,14 +52,14 @@ def rendered(shape, *more):
     """Renders a variant. kubectl rewrites helm's output in the YAML style that Reader parses."""
     if shape in OVERLAYS:
         return deploy_test.rendered(shape)
-    folder = scratch()
+    directory = scratch()
     for name, text in (
         ("all.yaml", helm("template", "t", CHART, *SHAPES[shape], *more)),
         ("kustomization.yaml", "resources: [all.yaml]\n"),
     ):
-        with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
+        with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
             f.write(text)
-    code, out, err = run(["kubectl", "kustomize", folder], env={"HOME": scratch()})
+    code, out, err = run(["kubectl", "kustomize", directory], env={"HOME": scratch()})
     assert code == 0, err
     return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
 
@@ -114,16 +114,16 @@ def test_defaults_are_not_merged_into_user_values():
 
 def start(container, files):
     """Runs the container's command with local directories and addresses until it is ready."""
-    ports, folder = {}, scratch()
+    ports, directory = {}, scratch()
     for path, text in files.items():
-        os.makedirs(os.path.dirname(folder + path), exist_ok=True)
-        with open(folder + path, "w", encoding="utf-8") as f:
+        os.makedirs(os.path.dirname(directory + path), exist_ok=True)
+        with open(directory + path, "w", encoding="utf-8") as f:
             f.write(text)
 
     def here(argument):
         argument = (
-            re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + folder + m[1], argument)
-            .replace("=/data", f"={folder}/data")
+            re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + directory + m[1], argument)
+            .replace("=/data", f"={directory}/data")
             .replace("[$(POD_IP)]", "127.0.0.1")
         )
         if "peer=" in argument or "endpoint=" in argument:
@@ -134,11 +134,11 @@ def start(container, files):
             argument,
         )
 
-    os.makedirs(folder + "/data", exist_ok=True)
+    os.makedirs(directory + "/data", exist_ok=True)
     process = Process(
         [TOCSIN, *(here(a) for a in container["args"])],
         name="pod",
-        cwd=folder,
+        cwd=directory,
         env={"POD_NAME": "t-tocsin-0"},
     )
     web = ports[next(p["containerPort"] for p in container["ports"] if p["name"] == "web")]

@@ -190,11 +190,11 @@ CONFIGS = 1000
 
 
 def test_check_config_and_reload_agree_on_broken_configs():
-    rng, folder = random.Random(1), scratch()
+    rng, directory = random.Random(1), scratch()
     texts = [mutated(RICH, rng) for _ in range(CONFIGS)]
     names = []
     for i, text in enumerate(texts):
-        names.append(os.path.join(folder, f"c{i}.yml"))
+        names.append(os.path.join(directory, f"c{i}.yml"))
         with open(names[-1], "w", encoding="utf-8", errors="surrogateescape") as f:
             f.write(text)
     verdicts = {}
@@ -220,12 +220,17 @@ def test_check_config_and_reload_agree_on_broken_configs():
         shutil.copy(name, server.config_path + ".new")
         os.rename(server.config_path + ".new", server.config_path)
         connection.request("POST", "/-/reload")
-        answer = connection.getresponse()
-        body = answer.read().decode("utf-8", "replace")
+        response = connection.getresponse()
+        body = response.read().decode("utf-8", "replace")
         if "a restart is required to change components" in body:
             continue
         good = verdicts[name].startswith("SUCCESS")
-        assert answer.status == (200 if good else 500), (name, answer.status, body, verdicts[name])
+        assert response.status == (200 if good else 500), (
+            name,
+            response.status,
+            body,
+            verdicts[name],
+        )
         assert good or body.startswith("failed to reload config: "), body
     connection.close()
     with open(server.config_path, "w", encoding="utf-8") as f:
@@ -427,26 +432,26 @@ class Talker:
             self.socket.close()
         self.socket = None
 
-    def ask(self, method, raw):
+    def send_request(self, method, raw):
         """Returns (status, body), or None if the connection was closed without a response."""
         if not self.socket:
             self.socket = socket.create_connection(("127.0.0.1", self.port), timeout=20)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.opened += 1
-        answer = http.client.HTTPResponse(self.socket, method=method)
+        response = http.client.HTTPResponse(self.socket, method=method)
         try:
             self.socket.sendall(raw)
         except (BrokenPipeError, ConnectionResetError):
             pass  # The server rejected the request early, but may still have responded.
         try:
-            answer.begin()
-            body = answer.read()
+            response.begin()
+            body = response.read()
         except (http.client.HTTPException, ConnectionResetError):
             self.close()
             return None
-        if answer.will_close:
+        if response.will_close:
             self.close()
-        return answer.status, body
+        return response.status, body
 
 
 def talk(port, seed, count, problems, figures):
@@ -455,18 +460,18 @@ def talk(port, seed, count, problems, figures):
     for i in range(count):
         method, raw = request_text(rng)
         try:
-            answer = talker.ask(method, raw)
+            response = talker.send_request(method, raw)
         except OSError as e:
             problems.append(f"{e}: {raw[:200]!r}")
             return
-        if answer is None:
+        if response is None:
             # The server may close a reused connection once, but must respond on a new one.
             if fresh:
                 problems.append(f"no answer to {raw[:200]!r}")
             fresh = True
             continue
         fresh = talker.socket is None
-        status, body = answer
+        status, body = response
         figures[status // 100] = figures.get(status // 100, 0) + 1
         silent = (
             method == "HEAD"
@@ -622,9 +627,9 @@ def test_misbehaving_clients_are_disconnected_within_20_s():
     began = time.monotonic()
     slowest = 0.0
     while any(t.is_alive() for t in threads):
-        asked = time.monotonic()
+        requested = time.monotonic()
         assert call(server.port, "GET", "/-/healthy", timeout=10)[0] == 200
-        slowest = max(slowest, time.monotonic() - asked)
+        slowest = max(slowest, time.monotonic() - requested)
         time.sleep(0.2)
         assert time.monotonic() - began < SECONDS + 15
     late = {name: round(s, 1) for name, s in took.items() if s > SECONDS}

@@ -28,18 +28,18 @@ def basic(user, password):
     return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
-class World:
+class Fixture:
     """The certificate authorities, certificates and secret files that all cases share."""
 
     def __init__(self):
-        self.folder = scratch()
+        self.directory = scratch()
         self.ca, self.client_ca = Authority("servers"), Authority("clients")
         self.pair = self.ca.issue("server")
         self.inside = self.ca.issue("inside", "DNS:hooks.inside.example")
         self.client = self.client_ca.issue("tocsin", "DNS:tocsin")
 
     def file(self, name, text):
-        return write(os.path.join(self.folder, name), text)
+        return write(os.path.join(self.directory, name), text)
 
 
 class Row:
@@ -82,8 +82,8 @@ def configuration(receivers):
 
 def drive(make_rows, env=None):
     """Sends each case twice from one server, to the paths /with and /without."""
-    world = World()
-    rows = make_rows(world)
+    fixture = Fixture()
+    rows = make_rows(fixture)
     receivers = []
     for row in rows:
         receivers.append(receiver(row.name, row.url + "with", row.merged()))
@@ -102,7 +102,7 @@ def drive(make_rows, env=None):
         wait_for("all rows", all_there, 25)
     except AssertionError:
         missing = [
-            f"{row.name} (refused: {row.gate.refused[:3]}, proxy: {row.proxy and row.proxy.refused[:3]})"
+            f"{row.name} (refused: {row.gate.rejected[:3]}, proxy: {row.proxy and row.proxy.rejected[:3]})"
             for row in rows
             if "with" not in paths(row)
         ]
@@ -254,7 +254,7 @@ def test_tls():
 
 
 def test_min_version_rejects_older_servers():
-    w = World()
+    w = Fixture()
     gate = Gate(tls=server_tls(w.pair, max_version=ssl.TLSVersion.TLSv1_2))
     server = Server(
         configuration(
@@ -266,13 +266,13 @@ def test_min_version_rejects_older_servers():
         )
     )
     post_alerts(server.port, alert("Old"))
-    wait_for("a refused handshake", lambda: gate.refused, 15)
+    wait_for("a refused handshake", lambda: gate.rejected, 15)
     assert not gate.passed
     server.stop()
 
 
 def test_http2_is_offered_unless_switched_off():
-    w = World()
+    w = Fixture()
     trusted = {"tls_config": {"ca_file": w.ca.crt}}
     off, on = (
         Gate(
@@ -292,9 +292,9 @@ def test_http2_is_offered_unless_switched_off():
     post_alerts(server.port, alert("Version"))
     wait_for("HTTP/1.1", lambda: off.passed, 15)
     wait_for(
-        "what this server cannot read", lambda: on.refused or "receiver=on" in server.output(), 15
+        "what this server cannot read", lambda: on.rejected or "receiver=on" in server.output(), 15
     )
-    assert not on.passed and not off.refused
+    assert not on.passed and not off.rejected
     server.stop()
 
 
@@ -436,7 +436,7 @@ def test_no_proxy_entry_with_other_port_does_not_match():
 
 
 def test_proxy_with_wrong_server_name_is_rejected():
-    w = World()
+    w = Fixture()
     gate = Gate(tls=server_tls(w.inside))
     proxy = Proxy(gate, tls=server_tls(w.pair))
     tls = {"tls_config": {"ca_file": w.ca.crt, "server_name": "hooks.inside.example"}}
@@ -484,7 +484,7 @@ def test_ca_certificates_are_read_from_the_environment():
     pair = ca.issue("server")
     for env in (
         {"SSL_CERT_FILE": ca.crt},
-        {"SSL_CERT_DIR": "/nowhere:" + ca.folder, "SSL_CERT_FILE": "/nowhere"},
+        {"SSL_CERT_DIR": "/nowhere:" + ca.directory, "SSL_CERT_FILE": "/nowhere"},
     ):
         drive(
             lambda w: [
@@ -502,7 +502,7 @@ def test_ca_certificates_are_read_from_the_environment():
 def test_redirects():
     def rows(_):
         target = Gate()
-        first = Gate(answer=lambda r: (307, {"Location": target.url("127.0.0.1", r.path)}, b""))
+        first = Gate(respond=lambda r: (307, {"Location": target.url("127.0.0.1", r.path)}, b""))
         return [
             Row(
                 "followed",
@@ -516,7 +516,7 @@ def test_redirects():
 
     drive(rows)
     target = Gate()
-    first = Gate(answer=lambda r: (307, {"Location": target.url()}, b""))
+    first = Gate(respond=lambda r: (307, {"Location": target.url()}, b""))
     server = Server(configuration([receiver("stay", first.url(), {"follow_redirects": False})]))
     post_alerts(server.port, alert("Redirect"))
     wait_for("the redirect", lambda: first.passed, 15)
@@ -534,7 +534,7 @@ def test_redirects():
 
 
 def test_credentials_do_not_cross_hosts():
-    w = World()
+    w = Fixture()
     secret = w.file("secret", "topsecret")
     configs = {
         "basic": {"basic_auth": {"username": "u", "password": "p"}},
@@ -551,7 +551,7 @@ def test_credentials_do_not_cross_hosts():
     for name, config in configs.items():
         for host in ("127.0.0.1", "localhost"):
             target = Gate()
-            first = Gate(answer=lambda r, t=target, h=host: (307, {"Location": t.url(h)}, b""))
+            first = Gate(respond=lambda r, t=target, h=host: (307, {"Location": t.url(h)}, b""))
             pairs[name, host] = (first, target)
             receivers.append(receiver(f"{name} to {host}", first.url("127.0.0.1"), config))
     server = Server(configuration(receivers))
@@ -577,13 +577,13 @@ def test_credentials_do_not_cross_hosts():
 class TokenServer(Gate):
     """An OAuth2 endpoint that issues a token if `judge(form, headers)` returns no error."""
 
-    def __init__(self, judge, tls=None):
+    def __init__(self, check_outcome, tls=None):
         self.given = []
 
         def check(r):
-            return judge(dict(urllib.parse.parse_qsl(r.body.decode())), r)
+            return check_outcome(dict(urllib.parse.parse_qsl(r.body.decode())), r)
 
-        def answer(_):
+        def respond(_):
             self.given.append(f"token{len(self.given)}")
             return (
                 200,
@@ -593,7 +593,7 @@ class TokenServer(Gate):
                 ).encode(),
             )
 
-        super().__init__(check=check, answer=answer, tls=tls)
+        super().__init__(check=check, respond=respond, tls=tls)
 
     def known(self, r):
         return (
@@ -605,10 +605,10 @@ class TokenServer(Gate):
 
 def verify_jwt(public, token, algorithm):
     head, claims, signature = token.split(".")
-    folder = scratch()
-    with open(os.path.join(folder, "sig"), "wb") as f:
+    directory = scratch()
+    with open(os.path.join(directory, "sig"), "wb") as f:
         f.write(b64url(signature))
-    with open(os.path.join(folder, "text"), "wb") as f:
+    with open(os.path.join(directory, "text"), "wb") as f:
         f.write(f"{head}.{claims}".encode())
     digest = {"RS256": "-sha256", "RS384": "-sha384", "RS512": "-sha512"}[algorithm]
     code, out, err = run(
@@ -619,8 +619,8 @@ def verify_jwt(public, token, algorithm):
             "-verify",
             public,
             "-signature",
-            os.path.join(folder, "sig"),
-            os.path.join(folder, "text"),
+            os.path.join(directory, "sig"),
+            os.path.join(directory, "text"),
         ]
     )
     return (
@@ -631,7 +631,7 @@ def verify_jwt(public, token, algorithm):
 def test_oauth2():
     def rows(w):
         secret = w.file("oauth", "s3cr&t\n")
-        rsa, public = os.path.join(w.folder, "rsa.key"), os.path.join(w.folder, "rsa.pub")
+        rsa, public = os.path.join(w.directory, "rsa.key"), os.path.join(w.directory, "rsa.pub")
         Authority.openssl("genrsa", "-out", rsa, "2048")
         Authority.openssl("rsa", "-in", rsa, "-pubout", "-out", public)
 
@@ -660,7 +660,7 @@ def test_oauth2():
             )
 
         def by_jwt(algorithm):
-            def judge(form, r):
+            def check_outcome(form, r):
                 if form.get("grant_type") != "urn:ietf:params:oauth:grant-type:jwt-bearer":
                     return f"form {form}"
                 head, claims = verify_jwt(public, form.get("assertion", ".."), algorithm)
@@ -681,7 +681,7 @@ def test_oauth2():
                     else f"claims {claims}"
                 )
 
-            return judge
+            return check_outcome
 
         def row(name, tokens, fields, base=None):
             return Row(
@@ -769,10 +769,12 @@ def test_oauth2():
 
 
 def test_changed_files_are_used_by_the_next_notification():
-    w = World()
+    w = Fixture()
     expected = {"password": "one", "token": "one", "header": "one"}
     files = {k: w.file(k, v) for k, v in expected.items()}
-    ca_file, crt, key = (os.path.join(w.folder, n) for n in ("ca.pem", "client.pem", "client.key"))
+    ca_file, crt, key = (
+        os.path.join(w.directory, n) for n in ("ca.pem", "client.pem", "client.key")
+    )
     (
         write(ca_file, text_of(w.ca.crt)),
         write(crt, text_of(w.client[0])),
@@ -822,7 +824,7 @@ def test_changed_files_are_used_by_the_next_notification():
     post_alerts(server.port, alert("Before"))
 
     def passed(n):
-        missing = {k: g.refused[:2] for k, g in gates.items() if len(g.passed) < n}
+        missing = {k: g.rejected[:2] for k, g in gates.items() if len(g.passed) < n}
         assert not missing, missing
         return True
 

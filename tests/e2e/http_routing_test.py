@@ -79,34 +79,34 @@ def plain(status, headers, body):
     return status, len(body) > 0
 
 
-def ask(port, method, target, headers, body=None):
+def send_request(port, method, target, headers, body=None):
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
     connection.request(method, target, body=body, headers=headers)
-    answer = connection.getresponse()
-    return answer.status, answer.headers, answer.read()
+    response = connection.getresponse()
+    return response.status, response.headers, response.read()
 
 
-def ask_ready(port):
+def request_ready(port):
     try:
-        return ask(port, "GET", PREFIX + "/-/ready", {})[0] == 200
+        return send_request(port, "GET", PREFIX + "/-/ready", {})[0] == 200
     except OSError:
         return False
 
 
 def check_phrasings(server, endpoints, peer):
     for method, path in endpoints:
-        want = plain(*ask(server.port, method, PREFIX + path + "?" + QUERY, {}))
+        want = plain(*send_request(server.port, method, PREFIX + path + "?" + QUERY, {}))
         assert want[0] < 300, (method, path, want)
         for name, (target, headers, body, due) in PHRASINGS.items():
-            asked = target(PREFIX + path)
-            status, got, data = ask(server.port, method, asked, headers, body)
+            requested = target(PREFIX + path)
+            status, got, data = send_request(server.port, method, requested, headers, body)
             case = (method, path, name, status, got.get("Location"))
             if due == "lead":
                 assert status in (307, 308) and got["Location"] == PREFIX + path + "?" + QUERY, case
             else:
                 assert plain(status, got, data) == want, case
             if peer and name != "an escaped letter":  # Upstream's /api/v2 does not decode escapes.
-                theirs = ask(peer.port, method, asked, headers, body)[0]
+                theirs = send_request(peer.port, method, requested, headers, body)[0]
                 assert theirs // 100 == status // 100, (*case, theirs)
 
 
@@ -117,13 +117,13 @@ def peer_of(name, debian, argv):
         return None
     peer = Process([binary, *argv], name=name)
     peer.port = int(argv[0].rsplit(":", 1)[1])
-    wait_for(name + " is ready", lambda: ask_ready(peer.port))
+    wait_for(name + " is ready", lambda: request_ready(peer.port))
     return peer
 
 
 def server_of(config, extra):
     server = Server(config, extra=extra, wait=False)
-    wait_for("tocsin is ready", lambda: ask_ready(server.port))
+    wait_for("tocsin is ready", lambda: request_ready(server.port))
     return server
 
 
@@ -160,7 +160,7 @@ def test_alertmanager_accepts_every_request_form():
         ("POST", {}, None, 422),
         ("POST", {"Content-Type": "text/plain"}, "[]", 415),
     ):
-        got = ask(server.port, method, PREFIX + "/api/v2/alerts", headers, body)
+        got = send_request(server.port, method, PREFIX + "/api/v2/alerts", headers, body)
         assert got[0] == status, (method, headers, body, got)
 
 
@@ -181,7 +181,7 @@ def test_prometheus_accepts_every_request_form():
     for name, (headers, body) in FORMS.items():
         for method, path in METRICS:
             if method != "GET" and "/api/" in path:
-                got = ask(server.port, method, PREFIX + path, headers, body)
+                got = send_request(server.port, method, PREFIX + path, headers, body)
                 assert got[0] < 300, (method, path, name, got)
 
 
@@ -277,4 +277,4 @@ def test_long_headers_on_reused_connection_force_a_new_one():
         with contextlib.suppress(ConnectionError):
             kept.request("GET", "/-/healthy" + target, headers=headers)
             raise AssertionError(kept.getresponse().status)
-        assert ask(server.port, "GET", "/-/healthy" + target, headers)[0] == 200
+        assert send_request(server.port, "GET", "/-/healthy" + target, headers)[0] == 200

@@ -63,7 +63,7 @@ def compiler_cache():
     """Returns the arguments that share the host's compiler cache with a build. Objects compiled
     under a base_dir are cache hits if the locale is the same.
     """
-    folder, size = (
+    directory, size = (
         must("ccache", "--get-config", key).strip() for key in ("cache_dir", "max_size")
     )
     variables = [
@@ -81,7 +81,7 @@ def compiler_cache():
         "/ccache", f'#!/bin/sh\n{shlex.join(["export", *variables])}\nexec /usr/bin/ccache "$@"\n'
     )
     os.chmod("/run/ccache", 0o755)
-    return [f"--volume={folder}:/ccache", "--volume=/run/ccache:/usr/local/bin/ccache:ro"]
+    return [f"--volume={directory}:/ccache", "--volume=/run/ccache:/usr/local/bin/ccache:ro"]
 
 
 @functools.cache
@@ -147,8 +147,8 @@ def container(tag, port, *options):
         yield execute
         podman("stop", "--time=60", name)
         assert podman("inspect", "--format={{.State.ExitCode}}", name) == "0\n"
-        said = run(["podman", "logs", name])[2]
-        assert "landlock=true seccomp=true" in said, said
+        output = run(["podman", "logs", name])[2]
+        assert "landlock=true seccomp=true" in output, output
     except AssertionError:
         print(run(["podman", "logs", name])[2][-2000:])
         raise
@@ -163,11 +163,11 @@ def test_dockerfile_builds_a_small_working_image():
         (image("tocsin"), 9093, "amtool"),
         (image("tocsin:prometheus", "--target=prometheus"), 9090, "promtool"),
     ):
-        said = json.loads(podman("inspect", tag))[0]
-        print(f"     {tag}: {said['Size'] / 1e6:.2f} MB")
+        output = json.loads(podman("inspect", tag))[0]
+        print(f"     {tag}: {output['Size'] / 1e6:.2f} MB")
         assert (
-            said["Size"] < IMAGE_BYTES_MAX
-            and said["Labels"]["org.opencontainers.image.revision"] == "0123abc"
+            output["Size"] < IMAGE_BYTES_MAX
+            and output["Labels"]["org.opencontainers.image.revision"] == "0123abc"
         )
         for user in ([], ["--user=1000:2000"]):
             with container(tag, port, *user) as execute:

@@ -25,14 +25,14 @@ def test_two_users_build_on_one_machine():
         bind(tmp, "/tmp")
 
     for user in (1001, 1002):
-        folder = f"{tmp}/{user}"
-        System(folder).write(
+        directory = f"{tmp}/{user}"
+        System(directory).write(
             "/CMakeLists.txt",
             "project(p NONE)\nadd_custom_target(tocsin)\nadd_custom_target(tocsinctl)\n",
         )
         for name in ("dev", "CMakePresets.json"):
-            shutil.copy(os.path.join(ROOT, name), folder)
-        run(["chown", "-R", user, folder])
+            shutil.copy(os.path.join(ROOT, name), directory)
+        run(["chown", "-R", user, directory])
         done = subprocess.run(
             [
                 "setpriv",
@@ -66,12 +66,12 @@ def test_host_with_only_public_address_gets_flag_hints():
         f"--config.file={ROOT}/config/alertmanager.yml",
         "--storage.path=" + scratch(),
     ]
-    code, _, said = run(argv)
+    code, _, output = run(argv)
     for flag, value in (
         ("--cluster.listen-address=", ""),
         ("--cluster.advertise-address=", "11.0.0.1:9094"),
     ):
-        assert code == 1 and flag in said, said
+        assert code == 1 and flag in output, output
         server = Process([*argv, flag + value])
         wait_for("it listens", lambda: "Listening on" in server.output(), 60)
         server.kill()
@@ -109,9 +109,9 @@ def test_package_installs_and_uninstalls(name):
 @pytest.mark.long
 def test_notifications_work_with_debian_13_libcurl():
     """This imitates a build on Debian 13: that system's loader prefers its own libraries."""
-    root, folder = fresh("debian_13", "libcurl3t64-gnutls").root, scratch()
+    root, directory = fresh("debian_13", "libcurl3t64-gnutls").root, scratch()
     libraries = f"{root}/usr/lib/{platform.machine()}-linux-gnu"
-    with open(folder + "/tocsin", "w", encoding="utf-8") as f:
+    with open(directory + "/tocsin", "w", encoding="utf-8") as f:
         f.write(
             f'#!/bin/sh\nexec "{libraries}"/ld-linux* --library-path "{libraries}" "{os.path.abspath(TOCSIN)}" "$@"\n'
         )
@@ -119,7 +119,7 @@ def test_notifications_work_with_debian_13_libcurl():
     for test in ("http_config_test.py", "email_test.py"):
         code, out, err = run(
             [sys.executable, "-m", "pytest", os.path.join(ROOT, "tests", "e2e", test)],
-            env={"TOCSIN_BIN": folder},
+            env={"TOCSIN_BIN": directory},
             timeout=900,
         )
         assert code == 0, [

@@ -26,7 +26,7 @@ def write(path, text):
     os.rename(path + ".new", path)
 
 
-def refused(port):
+def connection_refused(port):
     try:
         socket.create_connection(("127.0.0.1", port), timeout=2).close()
     except ConnectionRefusedError:
@@ -34,7 +34,7 @@ def refused(port):
     return False
 
 
-def read_answer(connection):
+def read_response(connection):
     out = b""
     while True:
         piece = connection.recv(65536)
@@ -62,12 +62,12 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
         4096
     )  # The worker loop has run since, so it is reading the other request.
     server.signal(signal.SIGTERM)
-    wait_for("the listener closes", lambda: refused(server.port), 5)
-    assert read_answer(idle) == b"", "an idle connection ends"
+    wait_for("the listener closes", lambda: connection_refused(server.port), 5)
+    assert read_response(idle) == b"", "an idle connection ends"
     running.sendall(body[5:])
-    answer = read_answer(running)
-    assert answer.startswith(b"HTTP/1.1 200 "), answer[:200]
-    assert b"Connection: close" in answer, answer[:200]
+    response = read_response(running)
+    assert response.startswith(b"HTTP/1.1 200 "), response[:200]
+    assert b"Connection: close" in response, response[:200]
     assert server.p.wait(20) == 0, server.output()[-800:]
     for line in ("Shutting down gracefully", "Received shutdown signal, exiting gracefully..."):
         assert line in server.output(), f"no line {line!r}"
@@ -81,7 +81,7 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
     assert not [
         f for f in files if "." in f and not f.startswith("journal.") and f != "tocsin.lock"
     ], f"left-over temporary files: {files}"
-    again = Server(QUIET, storage=server.folder)
+    again = Server(QUIET, storage=server.directory)
     assert [s["id"] for s in get_json(again.port, "/api/v2/silences")] == [kept]
     assert [a["labels"]["alertname"] for a in get_json(again.port, "/api/v2/alerts")] == ["Late"]
 
@@ -92,7 +92,7 @@ def test_attempt_in_flight_at_sigterm_completes_and_is_logged():
     post_alerts(server.port, alert("Slow"))
     wait_for("the attempt begins", lambda: sink.calls)
     assert server.stop() == 0, server.output()[-800:]
-    again = Server(CONFIG % sink.url, storage=server.folder)
+    again = Server(CONFIG % sink.url, storage=server.directory)
     post_alerts(again.port, alert("Slow"), alert("Marker"))
     wait_for(
         "the marker", lambda: any(b["groupLabels"]["alertname"] == "Marker" for b in sink.bodies())
@@ -115,7 +115,7 @@ def test_stalled_attempt_delays_exit_by_at_most_5_s():
     wait_for("the attempt begins", lambda: sink.calls)
     began = time.monotonic()
     server.signal(signal.SIGTERM)
-    wait_for("the listener closes", lambda: refused(server.port), 5)
+    wait_for("the listener closes", lambda: connection_refused(server.port), 5)
     write(server.config_path, QUIET)  # This is too late, because rule evaluation has stopped.
     assert server.p.wait(15) == 0 and "Loading configuration file" not in server.output(), (
         server.output()[-800:]
@@ -130,7 +130,7 @@ def test_second_sigterm_exits_immediately():
     post_alerts(server.port, alert("Hangs"))
     wait_for("the attempt begins", lambda: sink.calls)
     server.signal(signal.SIGTERM)
-    wait_for("the listener closes", lambda: refused(server.port), 5)
+    wait_for("the listener closes", lambda: connection_refused(server.port), 5)
     began = time.monotonic()
     server.signal(signal.SIGTERM)
     assert server.p.wait(3) == -signal.SIGTERM
@@ -225,19 +225,19 @@ def test_reload_and_check_reject_what_would_fail_at_start():
     """If the new query log cannot be opened, the old one is unchanged. Errors name the remote write
     endpoint.
     """
-    folder = scratch()
+    directory = scratch()
     data, log = (
-        [f"--storage.path={folder}/alerts", f"--storage.tsdb.path={folder}/metrics"],
-        f"{folder}/q.log",
+        [f"--storage.path={directory}/alerts", f"--storage.tsdb.path={directory}/metrics"],
+        f"{directory}/q.log",
     )
     server = Server(
         QUIET + f"global: {{query_log_file: {log}}}\n", extra=["--web.enable-lifecycle", data[1]]
     )
     lost = "tls_config: {ca_file: /nowhere/ca.pem}"
-    write(folder + "/jobs.yml", "scrape_configs:\n- {job_name: a, scrape_interval: 5x}\n")
+    write(directory + "/jobs.yml", "scrape_configs:\n- {job_name: a, scrape_interval: 5x}\n")
     for error, more in {
         f"{server.config_path}: line 3: global.scrape_interval: unknown unit": "global: {scrape_interval: 5x}",
-        f"{folder}/jobs.yml: line 2: scrape_configs[0].scrape_interval: unknown unit": f"scrape_config_files: [{folder}/jobs.yml]",
+        f"{directory}/jobs.yml: line 2: scrape_configs[0].scrape_interval: unknown unit": f"scrape_config_files: [{directory}/jobs.yml]",
         "can't create json log file: open /nowhere/q.log: no such file": "global: {query_log_file: /nowhere/q.log}",
         "scrape_failure_log_file: open /nowhere/s.log": "scrape_configs: [{job_name: a, scrape_failure_log_file: /nowhere/s.log}]",
         "alerting.alertmanagers[0]: open /nowhere/ca.pem": f"alerting: {{alertmanagers: [{{{lost}}}]}}",
@@ -255,11 +255,11 @@ def test_reload_and_check_reject_what_would_fail_at_start():
 
 
 def test_disk_percentage_limits_tsdb_size():
-    folder = scratch()
-    disk = os.statvfs(folder)
+    directory = scratch()
+    disk = os.statvfs(directory)
     server = Server(
         "storage: {tsdb: {retention: {percentage: 12.5}}}\n",
-        extra=[f"--storage.tsdb.path={folder}/data"],
+        extra=[f"--storage.tsdb.path={directory}/data"],
     )
     info = get_json(server.port, "/api/v1/status/runtimeinfo")["data"]
     assert info["storageRetention"] == "12.5%" and "." not in info["lastConfigTime"], info
@@ -342,12 +342,12 @@ def test_feature_flags_apply_and_unknown_ones_warn():
 
 
 def test_auto_reload_loads_a_changed_file():
-    folder = scratch()
-    rules, template = os.path.join(folder, "rules.yml"), os.path.join(folder, "t.tmpl")
+    directory = scratch()
+    rules, template = os.path.join(directory, "rules.yml"), os.path.join(directory, "t.tmpl")
     group = "groups: [{name: %s, rules: [{record: a, expr: '1'}]}]\n"
     write(rules, group % "old")
     write(template, '{{ define "x" }}old{{ end }}')
-    config = f"rule_files: [{folder}/*.yml]\ntemplates: [{folder}/*.tmpl]\n{QUIET}"
+    config = f"rule_files: [{directory}/*.yml]\ntemplates: [{directory}/*.tmpl]\n{QUIET}"
     for flags in (["--config.auto-reload"], ["--enable-feature=auto-reload-config"]):
         server = Server(
             config,
@@ -416,8 +416,8 @@ def test_reload_does_not_wait_for_tsdb_maintenance():
 
 def test_auto_reload_sees_changes_during_start_and_retries():
     """The web configuration is a FIFO, which stalls startup as a long WAL replay would."""
-    folder = scratch()
-    web, jobs = folder + "/web.yml", folder + "/jobs.yml"
+    directory = scratch()
+    web, jobs = directory + "/web.yml", directory + "/jobs.yml"
     os.mkfifo(web)
     server = Server(
         "{}\n",
@@ -426,7 +426,7 @@ def test_auto_reload_sees_changes_during_start_and_retries():
             "--config.auto-reload",
             "--config.auto-reload-interval=1s",
             f"--web.config.file={web}",
-            f"--storage.tsdb.path={folder}/data",
+            f"--storage.tsdb.path={directory}/data",
         ],
     )
     held = wait_for("the start is held", lambda: os.open(web, os.O_WRONLY | os.O_NONBLOCK))
@@ -610,7 +610,7 @@ def test_ipv6_and_both_families_are_served():
     assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
     # Another process may hold that port on IPv4, so try several ports.
     others = (int(listening(["[::1]:0"])[1][0].rpartition(":")[2]) for _ in range(3))
-    assert refused(int(port)) or any(refused(p) for p in others), (
+    assert connection_refused(int(port)) or any(connection_refused(p) for p in others), (
         "the listener of ::1 answers on IPv4"
     )
     host, _, port = both.rpartition(":")
@@ -735,7 +735,7 @@ def test_route_prefix_and_external_url_are_consistent():
                 *flags,
             ]
         )
-        wait_for("the listener", lambda: process.alive() and not refused(port))
+        wait_for("the listener", lambda: process.alive() and not connection_refused(port))
         return port
 
     port = start("--web.route-prefix=/alerts/")
@@ -791,26 +791,26 @@ def test_external_url_appears_in_notifications():
 def test_gets_over_the_limit_are_rejected_as_upstream():
     server = Server(QUIET, extra=["--web.get-concurrency=1"])
     post_alerts(server.port, *[alert(f"A{i}") for i in range(300)])
-    refusals, stop = [], threading.Event()
+    rejections, stop = [], threading.Event()
 
-    def ask():
+    def send_request():
         while not stop.is_set():
             status, _, body = call(server.port, "GET", "/api/v2/alerts")
             if status != 200:
-                refusals.append((status, body))
+                rejections.append((status, body))
                 stop.set()
 
-    threads = [threading.Thread(target=ask, daemon=True) for _ in range(8)]
+    threads = [threading.Thread(target=send_request, daemon=True) for _ in range(8)]
     for t in threads:
         t.start()
-    wait_for("a refusal", lambda: refusals, 30)
+    wait_for("a refusal", lambda: rejections, 30)
     stop.set()
     for t in threads:
         t.join(10)
-    assert refusals[0] == (
+    assert rejections[0] == (
         503,
         b"Limit of concurrent GET requests reached (1), try again later.\n\n",
-    ), refusals[0]
+    ), rejections[0]
     assert (
         samples(server.port)['alertmanager_http_concurrency_limit_exceeded_total{method="get"}']
         >= 1
@@ -830,30 +830,30 @@ def test_half_closing_clients_all_get_responses():
         f"Content-Length: {len(body)}\r\n\r\n{body}"
         for close in ("", "Connection: close\r\n")
     ]
-    answers = []
+    responses = []
 
-    def ask(text):
+    def send_request(text):
         with socket.create_connection(("127.0.0.1", server.port), timeout=20) as s:
             s.sendall(text.encode())
             s.shutdown(socket.SHUT_WR)
             got = b""
             while chunk := s.recv(65536):
                 got += chunk
-        answers.append(got[:15])
+        responses.append(got[:15])
 
-    def ask_many(text):
+    def send_many(text):
         for _ in range(25):
-            ask(text)
+            send_request(text)
 
     threads = [
-        threading.Thread(target=ask_many, args=(requests[i % 4],), daemon=True) for i in range(16)
+        threading.Thread(target=send_many, args=(requests[i % 4],), daemon=True) for i in range(16)
     ]
     for t in threads:
         t.start()
     for t in threads:
         t.join(60)
-    assert len(answers) == 400 and set(answers) == {b"HTTP/1.1 200 OK"}, {
-        a: answers.count(a) for a in set(answers)
+    assert len(responses) == 400 and set(responses) == {b"HTTP/1.1 200 OK"}, {
+        a: responses.count(a) for a in set(responses)
     }
 
 
@@ -902,8 +902,8 @@ def test_maximum_timeout_does_not_overflow():
 
 
 def test_every_unknown_feature_is_detected():
-    folder = scratch()
-    write(f"{folder}/c.yml", QUIET)
+    directory = scratch()
+    write(f"{directory}/c.yml", QUIET)
     code, _, err = run(
         [
             os.path.abspath(TOCSIN),
@@ -911,7 +911,7 @@ def test_every_unknown_feature_is_detected():
             "--config.file=c.yml",
             "--enable-feature=clasic-mode,",
         ],
-        cwd=folder,
+        cwd=directory,
     )
     assert code == 1 and "unknown option 'clasic-mode'" in err, (code, err)
 
@@ -1007,36 +1007,36 @@ def test_invalid_flags_exit_1_with_kingpin_messages():
 
 
 def test_argument_files_are_parsed_as_in_kingpin():
-    folder = scratch()
-    write(folder + "/alertmanager.yml", QUIET)
-    write(folder + "/outer", "# Windows wrote this\r\n \t\r\n--config.check\r\n@inner\r\n")
-    write(folder + "/inner", "--storage.path\nhere")
-    write(folder + "/ring", "@ring")
-    code, out, err = run([os.path.abspath(TOCSIN), "@outer"], cwd=folder)
+    directory = scratch()
+    write(directory + "/alertmanager.yml", QUIET)
+    write(directory + "/outer", "# Windows wrote this\r\n \t\r\n--config.check\r\n@inner\r\n")
+    write(directory + "/inner", "--storage.path\nhere")
+    write(directory + "/ring", "@ring")
+    code, out, err = run([os.path.abspath(TOCSIN), "@outer"], cwd=directory)
     assert code == 0 and "data: here\n" in out, out + err
     for words, text in (
         (["@ring"], "name itself"),
         (["@."], "failed to read"),
         (["--", "@outer"], "unexpected @outer"),
     ):
-        code, _, err = run([os.path.abspath(TOCSIN), "--config.check", *words], cwd=folder)
+        code, _, err = run([os.path.abspath(TOCSIN), "--config.check", *words], cwd=directory)
         assert code == 1 and text in err, (words, err)
 
 
 def test_config_check_reports_what_would_run():
-    folder = scratch()
-    good, bad = os.path.join(folder, "good.yml"), os.path.join(folder, "bad.yml")
+    directory = scratch()
+    good, bad = os.path.join(directory, "good.yml"), os.path.join(directory, "bad.yml")
     write(good, QUIET)
     write(bad, BAD)
     code, out, err = run(
-        [TOCSIN, "--config.check", f"--config.file={good}", f"--storage.path={folder}/data"]
+        [TOCSIN, "--config.check", f"--config.file={good}", f"--storage.path={directory}/data"]
     )
     assert (
         code == 0 and "Alertmanager component: yes" in out and "Prometheus component: no" in out
     ), (code, out, err)
-    assert not os.path.exists(f"{folder}/data"), "a check leaves nothing behind"
+    assert not os.path.exists(f"{directory}/data"), "a check leaves nothing behind"
     code, _, err = run(
-        [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={folder}/data"]
+        [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={directory}/data"]
     )
     assert code == 1 and 'undefined receiver \\"nobody\\" used in route' in err, (code, err)
     for flag in ("--web.config.file", "--cluster.tls-config", "--cluster.secret-key-file"):
@@ -1046,17 +1046,17 @@ def test_config_check_reports_what_would_run():
 
 
 def test_config_check_reports_files_of_another_user():
-    folder, program = scratch(), os.path.join(scratch(), "tocsin")
+    directory, program = scratch(), os.path.join(scratch(), "tocsin")
     if os.getuid() != 0:
         return  # Only root can switch users.
     shutil.copy(TOCSIN, program)
-    write(f"{folder}/c.yml", QUIET + "scrape_configs: []\n")
-    for path in (folder, os.path.dirname(program)):
+    write(f"{directory}/c.yml", QUIET + "scrape_configs: []\n")
+    for path in (directory, os.path.dirname(program)):
         os.chmod(path, 0o755)
-    for name, is_folder in (("silences", False), ("wal", True), ("lock", False)):
-        left = f"{folder}/{name}.data/{name}"
-        os.makedirs(left if is_folder else os.path.dirname(left))
-        if not is_folder:
+    for name, is_directory in (("silences", False), ("wal", True), ("lock", False)):
+        left = f"{directory}/{name}.data/{name}"
+        os.makedirs(left if is_directory else os.path.dirname(left))
+        if not is_directory:
             write(left, "")
         os.chmod(left, 0o700)
         os.chmod(os.path.dirname(left), 0o777)
@@ -1064,7 +1064,7 @@ def test_config_check_reports_files_of_another_user():
             [
                 program,
                 "--config.check",
-                f"--config.file={folder}/c.yml",
+                f"--config.file={directory}/c.yml",
                 f"--storage.path={os.path.dirname(left)}",
                 f"--storage.tsdb.path={os.path.dirname(left)}",
             ],
@@ -1091,9 +1091,9 @@ def test_other_users_files_allow_silences_and_keep_the_lock():
         "comment": "c",
     }
     assert call(first.port, "POST", "/api/v2/silences", silence)[0] == 200
-    for path in (first.folder, first.config_path, first.storage, os.path.dirname(program)):
+    for path in (first.directory, first.config_path, first.storage, os.path.dirname(program)):
         os.chmod(path, 0o777)
-    nobody = {"storage": first.folder, "binary": program, "preexec": lambda: os.setuid(65534)}
+    nobody = {"storage": first.directory, "binary": program, "preexec": lambda: os.setuid(65534)}
     second = Server(QUIET, wait=False, **nobody)
     assert second.p.wait(20) == 1 and "is in use by" in second.output(), second.output()
     first.kill()
@@ -1128,9 +1128,9 @@ def test_low_descriptor_limit_fails_start_with_error():
 
 
 def test_secrets_of_all_sections_are_checked_on_load():
-    folder = scratch()
-    write(f"{folder}/token", "t")
-    write(f"{folder}/jobs.yml", "scrape_configs: [{job_name: far, tls_config: {ca_file: lost}}]")
+    directory = scratch()
+    write(f"{directory}/token", "t")
+    write(f"{directory}/jobs.yml", "scrape_configs: [{job_name: far, tls_config: {ca_file: lost}}]")
     server = Server(
         """
 scrape_config_files: [jobs.yml]
@@ -1140,8 +1140,8 @@ scrape_configs:
 alerting: {alertmanagers: [{authorization: {credentials_file: lost}}]}
 remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
 """,
-        storage=folder,
-        extra=[f"--storage.tsdb.path={folder}/data"],
+        storage=directory,
+        extra=[f"--storage.tsdb.path={directory}/data"],
     )
     wait_for(
         "the line that scripts wait for",
@@ -1158,16 +1158,16 @@ remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
             TOCSIN,
             "--config.check",
             f"--config.file={server.config_path}",
-            f"--storage.tsdb.path={folder}/data",
+            f"--storage.tsdb.path={directory}/data",
         ]
     )
-    assert code == 0 and f"password_file: open {folder}/lost" in err, err
+    assert code == 0 and f"password_file: open {directory}/lost" in err, err
 
 
 def test_invalid_setup_fails_start_and_check_with_one_line():
-    folder = scratch()
-    os.symlink("nowhere/x", f"{folder}/link")
-    write(f"{folder}/c.yml", QUIET + "scrape_configs: []\n")
+    directory = scratch()
+    os.symlink("nowhere/x", f"{directory}/link")
+    write(f"{directory}/c.yml", QUIET + "scrape_configs: []\n")
     usual = {
         "config.file": "c.yml",
         "web.listen-address": "127.0.0.1:0",
@@ -1192,7 +1192,7 @@ def test_invalid_setup_fails_start_and_check_with_one_line():
                     *mode,
                     *(f"--{k}={v}" for k, v in {**usual, **flags}.items()),
                 ],
-                cwd=folder,
+                cwd=directory,
                 timeout=20,
             )
             assert (
@@ -1204,7 +1204,7 @@ def test_invalid_setup_fails_start_and_check_with_one_line():
 
 
 def test_roles_check_directory_at_start_and_log_as_thanos():
-    folder = scratch()
+    directory = scratch()
     for role in ("compact", "store"):
         code, _, err = run(
             [
@@ -1212,7 +1212,7 @@ def test_roles_check_directory_at_start_and_log_as_thanos():
                 role,
                 f"--data-dir={TOCSIN}",
                 "--http-address=127.0.0.1:0",
-                "--objstore.config={type: FILESYSTEM, config: {directory: %s}}" % folder,
+                "--objstore.config={type: FILESYSTEM, config: {directory: %s}}" % directory,
             ]
         )
         assert code == 1 and re.search(
@@ -1231,7 +1231,7 @@ def test_build_info_metric_names_the_commit():
 def test_scraping_metrics_during_failed_start_is_safe():
     first = Server(QUIET)
 
-    def ask(server):
+    def send_request(server):
         while server.alive():
             try:
                 call(server.port, "GET", "/metrics")
@@ -1239,7 +1239,7 @@ def test_scraping_metrics_during_failed_start_is_safe():
                 time.sleep(0.001)
 
     for storage, flags in 3 * [
-        (first.folder, []),
+        (first.directory, []),
         (None, [f"--grpc-address=127.0.0.1:{first.port}"]),
     ]:  # Each case makes one of the two components fail.
         server = Server(
@@ -1248,11 +1248,11 @@ def test_scraping_metrics_during_failed_start_is_safe():
             extra=[f"--storage.tsdb.path={scratch()}", *flags],
             wait=False,
         )
-        askers = [threading.Thread(target=ask, args=[server]) for _ in range(4)]
-        for asker in askers:
-            asker.start()
-        for asker in askers:
-            asker.join()
+        client_threads = [threading.Thread(target=send_request, args=[server]) for _ in range(4)]
+        for client_thread in client_threads:
+            client_thread.start()
+        for client_thread in client_threads:
+            client_thread.join()
         assert server.p.wait() == 1 and all(
             "level=" in line for line in server.output().splitlines()
         ), server.output()[:3000]
@@ -1269,16 +1269,16 @@ def test_port_in_use_fails_start():
 
 
 def test_config_check_fails_only_if_start_or_notify_would():
-    folder = scratch()
+    directory = scratch()
 
     def check(more, *flags):
-        write(f"{folder}/c.yml", "route: {receiver: r}\nreceivers:\n- name: r\n" + more)
+        write(f"{directory}/c.yml", "route: {receiver: r}\nreceivers:\n- name: r\n" + more)
         code, _, err = run(
             [
                 TOCSIN,
                 "--config.check",
-                f"--config.file={folder}/c.yml",
-                f"--storage.path={folder}/data",
+                f"--config.file={directory}/c.yml",
+                f"--storage.path={directory}/data",
                 *flags,
             ]
         )
@@ -1289,12 +1289,12 @@ def test_config_check_fails_only_if_start_or_notify_would():
         "- {name: unused, webhook_configs: [{url_file: /nowhere}]}",
         "--cluster.advertise-address=:9094",
     )
-    assert "webhook_configs[0].url_file" in check(f"  webhook_configs: [{{url_file: {folder}}}]")
+    assert "webhook_configs[0].url_file" in check(f"  webhook_configs: [{{url_file: {directory}}}]")
     assert "http_headers.a.files" in check(
         "  webhook_configs: [{url: 'http://h', http_config: {http_headers: {a: {files: [x]}}}}]"
     )
     write(
-        f"{folder}/tls.yml",
+        f"{directory}/tls.yml",
         "tls_server_config: {cert_file: lost.pem, key_file: lost.pem}\ntls_client_config: {}\n",
     )
     for flag in (
@@ -1303,11 +1303,11 @@ def test_config_check_fails_only_if_start_or_notify_would():
         "--cluster.listen-address=9094",
         "--cluster.peer=host",
         "--cluster.advertise-address=host:9094",
-        f"--cluster.tls-config={folder}/tls.yml",
+        f"--cluster.tls-config={directory}/tls.yml",
     ):
         assert "level=ERROR" in check("", flag), flag
     code, _, err = run(
-        [TOCSIN, "--config.check", f"--config.file={folder}/c.yml", f"--storage.path={TOCSIN}"]
+        [TOCSIN, "--config.check", f"--config.file={directory}/c.yml", f"--storage.path={TOCSIN}"]
     )
     assert code == 1 and "not a directory" in err, err
 

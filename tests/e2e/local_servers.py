@@ -30,10 +30,10 @@ def text_of(path):
 
 class Authority:
     def __init__(self, name):
-        self.folder = scratch()
+        self.directory = scratch()
         self.crt, self.key = (
-            os.path.join(self.folder, "ca.crt"),
-            os.path.join(self.folder, "ca.key"),
+            os.path.join(self.directory, "ca.crt"),
+            os.path.join(self.directory, "ca.key"),
         )
         self.openssl(
             "req",
@@ -61,7 +61,7 @@ class Authority:
     def issue(self, name, san="DNS:localhost,IP:127.0.0.1", usage=None):
         """Issues a certificate and returns the paths (certificate, key)."""
         crt, key, csr, ext = (
-            os.path.join(self.folder, name + s) for s in (".crt", ".key", ".csr", ".ext")
+            os.path.join(self.directory, name + s) for s in (".crt", ".key", ".csr", ".ext")
         )
         self.openssl(
             "req",
@@ -138,9 +138,9 @@ class Gate:
     answer(request) returns (status, headers, body) for an accepted request.
     """
 
-    def __init__(self, check=None, tls=None, answer=None):
-        self.check, self.tls, self.answer = check, tls, answer
-        self.passed, self.refused, self.lock = [], [], threading.Lock()
+    def __init__(self, check=None, tls=None, respond=None):
+        self.check, self.tls, self.respond = check, tls, respond
+        self.passed, self.rejected, self.lock = [], [], threading.Lock()
         gate = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -158,10 +158,12 @@ class Gate:
                 request = Request(self, body)
                 wrong = gate.check(request) if gate.check else None
                 with gate.lock:
-                    (gate.refused if wrong else gate.passed).append(wrong or request)
+                    (gate.rejected if wrong else gate.passed).append(wrong or request)
                 status, headers, out = 403, {}, str(wrong).encode()
                 if not wrong:
-                    status, headers, out = gate.answer(request) if gate.answer else (200, {}, b"ok")
+                    status, headers, out = (
+                        gate.respond(request) if gate.respond else (200, {}, b"ok")
+                    )
                 self.send_response(status)
                 for k, v in headers.items():
                     self.send_header(k, v)
@@ -184,7 +186,7 @@ class Gate:
                 import sys
 
                 with gate.lock:
-                    gate.refused.append(repr(sys.exc_info()[1]))
+                    gate.rejected.append(repr(sys.exc_info()[1]))
 
         self.server = Listener(("127.0.0.1", 0), Handler)
         self.port = self.server.server_address[1]
@@ -209,7 +211,7 @@ class Proxy(Gate):
     """
 
     def __init__(self, to, check=None, connect_check=None, tls=None):
-        super().__init__(check=check, tls=tls, answer=self.forward)
+        super().__init__(check=check, tls=tls, respond=self.forward)
         self.to, self.connect_check, self.tunnels = to, connect_check, []
 
     def forward(self, request):
@@ -221,16 +223,16 @@ class Proxy(Gate):
         }
         path = "/" + request.path.split("/", 3)[3]
         connection.request(request.method, path, body=request.body, headers=own)
-        answer = connection.getresponse()
-        body = answer.read()
+        response = connection.getresponse()
+        body = response.read()
         connection.close()
-        return answer.status, {}, body
+        return response.status, {}, body
 
     def tunnel(self, handler):
         wrong = self.connect_check(handler) if self.connect_check else None
         with self.lock:
             if wrong:
-                self.refused.append(wrong)
+                self.rejected.append(wrong)
             else:
                 self.tunnels.append(handler.path)
         handler.close_connection = True
@@ -242,7 +244,7 @@ class Proxy(Gate):
         handler.wfile.flush()
         import socket
 
-        near, far = (
+        near, endpoint = (
             handler.connection,
             socket.create_connection(("127.0.0.1", self.to.port), timeout=10),
         )
@@ -262,7 +264,7 @@ class Proxy(Gate):
                 except OSError:
                     pass
 
-        back = threading.Thread(target=pump, args=(far, near), daemon=True)
+        back = threading.Thread(target=pump, args=(endpoint, near), daemon=True)
         back.start()
-        pump(near, far)
+        pump(near, endpoint)
         back.join(5)

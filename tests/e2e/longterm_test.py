@@ -126,7 +126,7 @@ def points(n, start, end):
     return [(t, t % 9973 + n) for t in range(start, end, STEP)]
 
 
-class World:
+class Fixture:
     def __init__(self):
         self.s3, name_server = DeadlyS3(), f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
         self.servers, self.stores, self.queriers = (
@@ -142,15 +142,15 @@ class World:
         }
         Resolver(name_server, {"pod.monitoring.svc": ["127.0.0.1"], **services}.get)
         self.start = self.now = int(time.time()) // BLOCK * BLOCK - (HOURS + 2) * HOUR
-        self.answers, self.ends = [], threading.Event()
-        self.asker = threading.Thread(target=self.keep_asking, daemon=True)
+        self.responses, self.ends = [], threading.Event()
+        self.query_thread = threading.Thread(target=self.keep_querying, daemon=True)
         self.compactor.start("compact")
         self.deploy(self.servers, "prometheus", 9090)
         self.write(HOUR + 2 * STEP)  # From now on, a block is cut every two hours.
         self.deploy(self.servers, "sidecar", 10902)
         self.deploy(self.stores, "store", 10902)
         self.deploy(self.queriers, "query", 9090)
-        self.asker.start()
+        self.query_thread.start()
 
     def deploy(self, pods, container, port):
         for pod in pods:
@@ -184,27 +184,27 @@ class World:
             assert call(pod.ports[9090], "POST", "/api/v1/write", body)[0] == 204
         self.now += seconds
 
-    def ask(self, querier, end, store=None):
+    def send_request(self, querier, end, store=None):
         """Returns whether the result has exactly the samples before `end`, and whether it has
         warnings.
         """
         query = {"query": f"m[{end - self.start}s]", "time": end - 1}
         if store:
             query["storeMatch[]"] = f'{{__address__="127.0.0.1:{store.ports[10901]}"}}'
-        answer = get_json(
+        response = get_json(
             querier.ports[9090], "/api/v1/query?" + urllib.parse.urlencode(query), timeout=120
         )
-        found = [[(t, int(v)) for t, v in s["values"]] for s in answer["data"]["result"]]
-        return found == [points(n, self.start, end) for n in range(SERIES)], "warnings" in answer
+        found = [[(t, int(v)) for t, v in s["values"]] for s in response["data"]["result"]]
+        return found == [points(n, self.start, end) for n in range(SERIES)], "warnings" in response
 
-    def keep_asking(self):
+    def keep_querying(self):
         while not self.ends.wait(0.1):
-            whole, warned = self.ask(self.queriers[len(self.answers) % 2], self.now)
-            self.answers.append("whole" if whole else "partial" if warned else "wrong")
+            whole, warned = self.send_request(self.queriers[len(self.responses) % 2], self.now)
+            self.responses.append("whole" if whole else "partial" if warned else "wrong")
 
-    def await_answer(self, kind):
-        before = len(self.answers)
-        self.wait(f"an answer that is {kind}", lambda: kind in self.answers[before:])
+    def await_response(self, kind):
+        before = len(self.responses)
+        self.wait(f"an answer that is {kind}", lambda: kind in self.responses[before:])
 
     def settle(self):
         """Waits until the new block is uploaded and the store gateways have loaded it. In
@@ -213,9 +213,9 @@ class World:
         for querier, store in zip(self.queriers, self.stores):
             self.wait(
                 "the block in the gateways",
-                lambda q=querier, s=store: self.ask(q, self.now // BLOCK * BLOCK, s)[0],
+                lambda q=querier, s=store: self.send_request(q, self.now // BLOCK * BLOCK, s)[0],
             )
-        self.await_answer("whole")
+        self.await_response("whole")
 
     def pass_hours(self, hours):
         for _ in range(hours // 2):
@@ -225,7 +225,7 @@ class World:
 
 def test_no_samples_are_lost_and_partial_results_warn():
     need_own_mounts()
-    w = World()
+    w = Fixture()
     w.pass_hours(12)
 
     w.servers[0].containers["sidecar"].kill()  # It stays down longer than the retention.
@@ -237,8 +237,8 @@ def test_no_samples_are_lost_and_partial_results_warn():
     w.write(BLOCK)
     for pod in w.stores:  # They have no cached state and cannot reach the bucket.
         pod.start("store")
-    w.await_answer("partial")
-    w.wait("requests to a bucket that is away", lambda: w.s3.refused > 20)
+    w.await_response("partial")
+    w.wait("requests to a bucket that is away", lambda: w.s3.rejected > 20)
     w.s3.away = False
     w.settle()
     w.pass_hours(HOURS - 30)
@@ -246,7 +246,7 @@ def test_no_samples_are_lost_and_partial_results_warn():
     w.wait("the last kill", lambda: w.s3.kills == KILLS)
     assert all(samples(pod.ports[10902])["thanos_sidecar_prometheus_up"] == 1 for pod in w.servers)
     w.ends.set()
-    w.asker.join()
+    w.query_thread.join()
     w.compactor.containers["compact"].kill()
     code, out, err = run(
         [arg for arg in w.compactor.command("compact") if arg != "--wait"], timeout=120
@@ -254,9 +254,9 @@ def test_no_samples_are_lost_and_partial_results_warn():
     assert code == 0, out + err
     print(
         f"     {HOURS} hours, {w.s3.kills} kills; answers:",
-        ", ".join(f"{w.answers.count(kind)} {kind}" for kind in ("whole", "partial", "wrong")),
+        ", ".join(f"{w.responses.count(kind)} {kind}" for kind in ("whole", "partial", "wrong")),
     )
-    assert "wrong" not in w.answers
+    assert "wrong" not in w.responses
     end = w.start + HOURS * HOUR
     assert (
         set(dump(w.s3.bucket(), all_blocks=True))

@@ -11,7 +11,7 @@ import pytest
 
 from cloud_buckets_test import compact, flag
 from compact_test import HOUR, START, metas
-from global_view_test import ask, certificate, querier_of, role
+from global_view_test import send_request, certificate, querier_of, role
 from harness import TOCSINCTL, Process, free_port, require_program, run, scratch, wait_for
 from shipping_test import make_data, server
 
@@ -84,8 +84,8 @@ def there_and_back(tls, **more):
     )
     assert "-6&#34;</ETag>" in minio.curl()[1], shipper.output()  # The upload had six parts.
     for _ in ("compacts", "deletes"):
-        code, said = compact(bucket)
-        assert code == 0, said
+        code, output = compact(bucket)
+        assert code == 0, output
     assert (
         sum(
             not b["marks"]
@@ -93,7 +93,7 @@ def there_and_back(tls, **more):
         )
         == 3
     )
-    found = ask(
+    found = send_request(
         querier_of(role("store", bucket, f"--data-dir={scratch()}")),
         "m[12h]",
         START + 12 * HOUR - 1,
@@ -101,8 +101,8 @@ def there_and_back(tls, **more):
     assert [s["values"] for s in found] == [
         [[t, str(t % 9973 + n)] for t in range(START, START + 12 * HOUR, 300)] for n in range(3)
     ]
-    code, said = compact(flag("S3", **{**minio.config, "secret_key": "another"}, region=REGION))
-    assert code == 1 and "SignatureDoesNotMatch" in said, said
+    code, output = compact(flag("S3", **{**minio.config, "secret_key": "another"}, region=REGION))
+    assert code == 1 and "SignatureDoesNotMatch" in output, output
 
 
 def test_plain_http_with_region_discovery():

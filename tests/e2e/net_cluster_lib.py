@@ -48,21 +48,23 @@ class NetNode(Node):
             **kept,
         )
 
-    def ask(self, method, path, body=None):
-        status, _, answer = call(WEB, method, path, body, timeout=3, host=self.host)
-        assert status == 200, (self.name, path, status, answer[:200])
-        return json.loads(answer) if answer else None
+    def send_request(self, method, path, body=None):
+        status, _, response = call(WEB, method, path, body, timeout=3, host=self.host)
+        assert status == 200, (self.name, path, status, response[:200])
+        return json.loads(response) if response else None
 
     def status(self):
-        return self.ask("GET", "/api/v2/status")["cluster"]
+        return self.send_request("GET", "/api/v2/status")["cluster"]
 
     def silences(self, state="active"):
         return {
-            s["id"] for s in self.ask("GET", "/api/v2/silences") if s["status"]["state"] == state
+            s["id"]
+            for s in self.send_request("GET", "/api/v2/silences")
+            if s["status"]["state"] == state
         }
 
     def make_silence(self, tag):
-        return self.ask(
+        return self.send_request(
             "POST", "/api/v2/silences", silence({"tag": tag}, ends=time.time() + 30 * 86400)
         )["silenceID"]
 
@@ -86,7 +88,7 @@ class NetCluster(Cluster):
 
     def fire(self, names, to=None, ends=None):
         for node in to or self.nodes:
-            node.ask(
+            node.send_request(
                 "POST",
                 "/api/v2/alerts",
                 [alert(n, starts=time.time() - 1, ends=ends) for n in names],

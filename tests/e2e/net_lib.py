@@ -203,11 +203,11 @@ class Resolver:
             known = self.find(name)
             found = known if known and kind == (33 if isinstance(known[0], tuple) else 1) else []
             flags = 0x8583 if known is None else 0x8580
-            answer = q[:2] + struct.pack(">HHHHH", flags, 1, len(found), 0, 0) + q[12:end]
+            response = q[:2] + struct.pack(">HHHHH", flags, 1, len(found), 0, 0) + q[12:end]
             for a in found:
                 data = socket.inet_aton(a) if kind == 1 else self.service(*a)
-                answer += b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, 1, len(data)) + data
-            self.s.sendto(answer, peer)
+                response += b"\xc0\x0c" + struct.pack(">HHIH", kind, 1, 1, len(data)) + data
+            self.s.sendto(response, peer)
 
     def close(self):
         self.closed = True

@@ -74,8 +74,8 @@ def test_one_firing_and_one_resolved_call_with_complete_bodies():
         "the marker", lambda: any(x["groupLabels"]["alertname"] == "Marker" for x in sink.bodies())
     )
     time.sleep(1.5)
-    told = [(x["status"], x["groupLabels"]["alertname"]) for x in sink.bodies()]
-    assert told == [("firing", "Down"), ("resolved", "Down"), ("firing", "Marker")], told
+    notified = [(x["status"], x["groupLabels"]["alertname"]) for x in sink.bodies()]
+    assert notified == [("firing", "Down"), ("resolved", "Down"), ("firing", "Marker")], notified
     _, path, headers, _ = sink.calls[0]
     assert (
         path == "/"
@@ -135,7 +135,7 @@ def test_one_firing_and_one_resolved_call_with_complete_bodies():
 
 
 def test_recovered_receiver_gets_a_group_once():
-    sink = Sink(answer=lambda n, path, body: 500 if n < 3 else 200)
+    sink = Sink(respond=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
     wait_for("it is told", lambda: len(sink.calls) >= 4, 20)
@@ -157,7 +157,7 @@ def test_recovered_receiver_gets_a_group_once():
 def test_receiver_outage_ends_with_one_message_per_group():
     down = threading.Event()
     down.set()
-    sink = Sink(answer=lambda n, path, body: 503 if down.is_set() else 200)
+    sink = Sink(respond=lambda n, path, body: 503 if down.is_set() else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, *[alert(f"G{i}", {"to": "hook"}) for i in range(50)])
     wait_for("every group was tried", lambda: len({body for _, _, _, body in sink.calls}) >= 50, 20)
@@ -435,7 +435,7 @@ def test_dead_hosts_do_not_starve_other_receivers():
 
 
 def test_failing_group_does_not_delay_others_of_its_receiver():
-    sink = Sink(answer=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
+    sink = Sink(respond=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, alert("Bad", {"to": "hook"}))
     wait_for("it is tried twice", lambda: len(sink.calls) >= 2)
@@ -455,7 +455,7 @@ def test_failing_group_does_not_delay_others_of_its_receiver():
 
 def test_failed_notification_is_sent_by_the_next_flush():
     """A failure that is not retried within a flush is still retried at the next group interval."""
-    sink = Sink(answer=lambda n, path, body: 404 if n == 0 else 200)
+    sink = Sink(respond=lambda n, path, body: 404 if n == 0 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
     wait_for("the second try", lambda: len(sink.calls) >= 2)

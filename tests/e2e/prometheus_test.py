@@ -38,10 +38,10 @@ groups:
 
 
 def test_prometheus_alert_fires_and_resolves_once_each():
-    sink, folder, target = Sink(), scratch(), free_port()
+    sink, directory, target = Sink(), scratch(), free_port()
     server = Server(ALERT_CONFIG % sink.url)
-    rules = os.path.join(folder, "rules.yml")
-    config = os.path.join(folder, "prometheus.yml")
+    rules = os.path.join(directory, "rules.yml")
+    config = os.path.join(directory, "prometheus.yml")
     with open(rules, "w", encoding="utf-8") as f:
         f.write(RULES)
     with open(config, "w", encoding="utf-8") as f:
@@ -50,7 +50,7 @@ def test_prometheus_alert_fires_and_resolves_once_each():
         [
             "prometheus",
             f"--config.file={config}",
-            f"--storage.tsdb.path={folder}/data",
+            f"--storage.tsdb.path={directory}/data",
             f"--web.listen-address=127.0.0.1:{free_port()}",
             "--rules.alert.resend-delay=1s",
         ],

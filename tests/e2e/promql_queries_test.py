@@ -21,8 +21,8 @@ def prometheus_config(more=""):
 
 def blocks(lines):
     """Returns a data directory with blocks that promtool created from these OpenMetrics lines."""
-    folder = scratch()
-    text = os.path.join(folder, "in.om")
+    directory = scratch()
+    text = os.path.join(directory, "in.om")
     with open(text, "w", encoding="ascii") as f:
         f.writelines(lines)
         f.write("# EOF\n")
@@ -33,19 +33,19 @@ def blocks(lines):
             "create-blocks-from",
             "openmetrics",
             text,
-            os.path.join(folder, "data"),
+            os.path.join(directory, "data"),
         ],
         timeout=300,
     )
     assert code == 0, err
-    return os.path.join(folder, "data")
+    return os.path.join(directory, "data")
 
 
 class Store(Process):
     def __init__(self, data=None, config=None, extra=(), wait=True):
-        self.folder, self.port = scratch(), free_port()
-        self.data = data or os.path.join(self.folder, "data")
-        self.config = os.path.join(self.folder, "prometheus.yml")
+        self.directory, self.port = scratch(), free_port()
+        self.data = data or os.path.join(self.directory, "data")
+        self.config = os.path.join(self.directory, "prometheus.yml")
         with open(self.config, "w", encoding="utf-8") as f:
             f.write(config or prometheus_config())
         super().__init__(
@@ -62,7 +62,7 @@ class Store(Process):
         if wait:
             wait_for("ready", lambda: call(self.port, "GET", "/-/ready", timeout=2)[0] == 200, 30)
 
-    def ask(self, path, timeout=120, **params):
+    def send_request(self, path, timeout=120, **params):
         status, _, body = call(
             self.port,
             "POST",
@@ -190,7 +190,7 @@ def test_hostile_queries_stay_within_limits():
     series = 100000 if LONG_RUN else 20000
     data = blocks(["# TYPE x gauge\n"] + [f'x{{i="n{i}"}} {i} {BASE}\n' for i in range(series)])
     server = Store(data, extra=["--query.timeout=60s"])
-    server.ask("query", query="count(x)", time=BASE)
+    server.send_request("query", query="count(x)", time=BASE)
     before = server.memory_mib()
     lag = []
     stop = threading.Event()
@@ -208,11 +208,11 @@ def test_hostile_queries_stay_within_limits():
         for what, path, params, due in hostile():
             params.setdefault("time", BASE) if path == "query" else None
             started = time.monotonic()
-            status, answer = server.ask(path, **params)
+            status, response = server.send_request(path, **params)
             took = time.monotonic() - started
             assert server.alive(), what
-            assert status in due, (what, status, str(answer)[:300])
-            assert status == 200 or answer["error"], (what, answer)
+            assert status in due, (what, status, str(response)[:300])
+            assert status == 200 or response["error"], (what, response)
             assert took < 65, (what, took)
     finally:
         stop.set()
@@ -241,7 +241,7 @@ def a_slow_query(server, **params):
     return s
 
 
-def answer_of(s, timeout=60):
+def result_of(s, timeout=60):
     s.settimeout(timeout)
     got = b""
     while b"\r\n\r\n" not in got or not got.rstrip().endswith(b"}"):
@@ -274,11 +274,11 @@ def test_query_concurrency_limit_is_global():
     wait_for("who has gone leaves the queue", lambda: busy(server) == 2, 2)
     started = time.monotonic()
     for s in (first, second):
-        status, answer = answer_of(s)
-        assert status == 503 and answer["errorType"] == "timeout", answer
-        assert answer["error"] == "query timed out in expression evaluation", answer
+        status, response = result_of(s)
+        assert status == 503 and response["errorType"] == "timeout", response
+        assert response["error"] == "query timed out in expression evaluation", response
     assert time.monotonic() - started < 12
-    assert server.ask("query", query="1")[0] == 200
+    assert server.send_request("query", query="1")[0] == 200
     assert busy(server) == 0
 
 
@@ -287,11 +287,13 @@ def test_limits_come_from_the_flags():
         few_series(),
         extra=["--query.max-samples=100", "--query.lookback-delta=10s", "--query.timeout=1s"],
     )
-    status, answer = server.ask("query", query="x", time=BASE)
-    assert status == 422 and "would load too many samples" in answer["error"], answer
-    status, answer = server.ask("query", query='x{i="n1"}', time=BASE + 9)
-    assert len(answer["data"]["result"]) == 1, answer
-    assert server.ask("query", query='x{i="n1"}', time=BASE + 10)[1]["data"]["result"] == []
+    status, response = server.send_request("query", query="x", time=BASE)
+    assert status == 422 and "would load too many samples" in response["error"], response
+    status, response = server.send_request("query", query='x{i="n1"}', time=BASE + 9)
+    assert len(response["data"]["result"]) == 1, response
+    assert (
+        server.send_request("query", query='x{i="n1"}', time=BASE + 10)[1]["data"]["result"] == []
+    )
 
 
 def test_query_active_at_crash_is_logged_at_next_start():
@@ -309,16 +311,16 @@ def test_query_active_at_crash_is_logged_at_next_start():
 
 
 def test_queries_are_logged_to_the_configured_file():
-    folder = scratch()
-    log = os.path.join(folder, "q.log")
+    directory = scratch()
+    log = os.path.join(directory, "q.log")
     server = Store(
         few_series(),
         config=prometheus_config(f"query_log_file: {log}"),
         extra=["--web.enable-lifecycle"],
     )
-    server.ask("query", query='sum(x{i="n1"})', time=BASE)
-    server.ask("query_range", query="1", start=BASE, end=BASE + 60, step=15)
-    server.ask("query", query="x * on() x", time=BASE)
+    server.send_request("query", query='sum(x{i="n1"})', time=BASE)
+    server.send_request("query_range", query="1", start=BASE, end=BASE + 60, step=15)
+    server.send_request("query", query="x * on() x", time=BASE)
     lines = wait_for(
         "three lines",
         lambda: (
@@ -345,7 +347,7 @@ def test_queries_are_logged_to_the_configured_file():
     with open(server.config, "w", encoding="utf-8") as f:
         f.write(prometheus_config())
     assert call(server.port, "POST", "/-/reload")[0] == 200
-    server.ask("query", query="2")
+    server.send_request("query", query="2")
     assert samples(server.port)["prometheus_engine_query_log_enabled"] == 0
     assert len(open(log, encoding="utf-8").readlines()) == 3
 
@@ -360,14 +362,14 @@ def test_sample_statistics_match_upstream_per_step():
         ('sum(x{i="n1"}) + sum_over_time(x{i=~"n[12]"}[2m:1m])', 1 + 2 * 2),
         ('scalar(x{i="n1"} @ end())', 1),
     ):
-        _, answer = server.ask(
+        _, response = server.send_request(
             "query_range", query=query, start=BASE + 130, end=BASE + 150, step=10, stats="all"
         )
-        got = answer["data"]["stats"]["samples"]
+        got = response["data"]["stats"]["samples"]
         assert got["totalQueryableSamplesPerStep"] == [[BASE + t, each] for t in (130, 140, 150)], (
             query,
             got,
         )
         assert got["totalQueryableSamples"] == 3 * each, (query, got)
-    _, answer = server.ask("query", query="x", time=BASE, stats="true")
-    assert "totalQueryableSamplesPerStep" not in answer["data"]["stats"]["samples"]
+    _, response = server.send_request("query", query="x", time=BASE, stats="true")
+    assert "totalQueryableSamplesPerStep" not in response["data"]["stats"]["samples"]

@@ -419,7 +419,7 @@ class Generator:
 COMPARISON = re.compile("[<>]|[!=]=(?!~)")
 
 
-def ask(connection, path, params):
+def send_request(connection, path, params):
     connection.request(
         "POST",
         "/api/v1/" + path,
@@ -475,27 +475,27 @@ def difference(query, want, got):
 
 
 def test_random_queries_match_prometheus():
-    folder = scratch()
-    write_data(os.path.join(folder, "in.om"))
+    directory = scratch()
+    write_data(os.path.join(directory, "in.om"))
     code, _, err = run(
         [
             "promtool",
             "tsdb",
             "create-blocks-from",
             "openmetrics",
-            os.path.join(folder, "in.om"),
-            os.path.join(folder, "data"),
+            os.path.join(directory, "in.om"),
+            os.path.join(directory, "data"),
         ],
         timeout=120,
     )
     assert code == 0, err
-    config = os.path.join(folder, "prometheus.yml")
+    config = os.path.join(directory, "prometheus.yml")
     with open(config, "w", encoding="utf-8") as f:
         f.write("scrape_configs: []\n")
     connections = []
     for name, binary in (("prometheus", "prometheus"), ("tocsin", TOCSIN)):
-        own, port = os.path.join(folder, name), free_port()
-        shutil.copytree(os.path.join(folder, "data"), own)
+        own, port = os.path.join(directory, name), free_port()
+        shutil.copytree(os.path.join(directory, "data"), own)
         Process(
             [
                 binary,
@@ -511,7 +511,7 @@ def test_random_queries_match_prometheus():
     differ = errors = empty = 0
     for n in range(COUNT):
         path, params = Generator(SEED + n).query()
-        want, got = (ask(c, path, params) for c in connections)
+        want, got = (send_request(c, path, params) for c in connections)
         problem = difference(params["query"], want, got)
         errors += want["status"] != "success"
         empty += want["status"] == "success" and not want["data"]["result"]

@@ -63,7 +63,7 @@ check web-config nothing.yml
 """
 
 
-def folder():
+def directory():
     at = scratch()
     for name, text in FILES.items():
         with open(os.path.join(at, name), "w", encoding="utf-8") as f:
@@ -74,19 +74,19 @@ def folder():
 Done = collections.namedtuple("Done", "returncode stdout stderr")
 
 
-def ask(program, at, *words, stdin=None):
+def send_request(program, at, *words, stdin=None):
     return Done(*run([os.path.abspath(program), *words], cwd=at, stdin=stdin))
 
 
 def ctl(at, *words):
-    return ask(TOCSINCTL, at, *words)
+    return send_request(TOCSINCTL, at, *words)
 
 
 def test_output_matches_debian_promtool():
     peer = require_program("promtool")
-    at = folder()
+    at = directory()
     for line in COMMANDS.strip().splitlines():
-        want, got = ask(peer, at, *line.split()), ctl(at, *line.split())
+        want, got = send_request(peer, at, *line.split()), ctl(at, *line.split())
         lint = "--lint-fatal" in line  # The exit code is 3 since Prometheus 3.x.
         assert lint or want.returncode == got.returncode, (
             line,
@@ -99,7 +99,7 @@ def test_output_matches_debian_promtool():
 
 
 def test_lint_failure_has_its_own_exit_code():
-    at = folder()
+    at = directory()
     assert ctl(at, "check", "rules", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "--lint=all,none", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "twice.yml").returncode == 0
@@ -119,7 +119,7 @@ def test_lint_failure_has_its_own_exit_code():
 
 
 def test_failed_unit_tests_show_the_difference():
-    at = folder()
+    at = directory()
     got = ctl(at, "test", "--junit=out.xml", "rules", "test.yml")
     assert got.returncode == 1
     assert (
@@ -142,7 +142,7 @@ def test_failed_unit_tests_show_the_difference():
 
 
 def test_input_series_are_read_as_promtool_reads_them():
-    at = folder()
+    at = directory()
 
     def run_test(series, expected, *flags):
         test = {
@@ -181,7 +181,7 @@ def test_metrics_are_linted_and_counted():
         '# TYPE reqs counter\nreqs{aB="x"} 1\n# HELP h x\n# TYPE h histogram\nh_bucket{le="+Inf"} 2\nh_sum 3\nh_count 2\n'
         "# HELP disk_kilobytes x\ndisk_kilobytes 5\n"
     )
-    got = ask(TOCSINCTL, scratch(), "check", "metrics", "--extended", stdin=page)
+    got = send_request(TOCSINCTL, scratch(), "check", "metrics", "--extended", stdin=page)
     assert got.returncode == 3
     assert got.stderr.splitlines() == [
         "disk_kilobytes is measured in kilobytes; convert it to bytes",
@@ -200,7 +200,7 @@ def test_metrics_are_linted_and_counted():
 
 def test_exposition_is_parsed_as_by_pushgateway():
     at = scratch()
-    for page, says in (
+    for page, messages in (
         ("a 1", "1: unexpected end of input stream"),
         ("# HELP a x\n\n# HELP a y\n", '3: second HELP line for metric name "a"'),
         (
@@ -217,12 +217,12 @@ def test_exposition_is_parsed_as_by_pushgateway():
             "2: expected float as value for 'le' label, got \"x\"",
         ),
     ):
-        got = ask(TOCSINCTL, at, "check", "metrics", stdin=page)
+        got = send_request(TOCSINCTL, at, "check", "metrics", stdin=page)
         assert (got.returncode, got.stderr) == (
             1,
-            f"error while linting: text format parsing error in line {says}\n",
+            f"error while linting: text format parsing error in line {messages}\n",
         ), (page, got)
-    got = ask(
+    got = send_request(
         TOCSINCTL,
         at,
         "check",
@@ -245,7 +245,7 @@ class Api(http.server.BaseHTTPRequestHandler):
         {"metric": {"b": "1"}, "histograms": [[2, histogram]]},
     ]
 
-    def answer(self, status, body):
+    def respond(self, status, body):
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -253,10 +253,10 @@ class Api(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
-        self.answer(401 if self.path.startswith("/closed") else 405, "no\n")
+        self.respond(401 if self.path.startswith("/closed") else 405, "no\n")
 
     def do_GET(self):
-        self.answer(
+        self.respond(
             200,
             json.dumps(
                 {"status": "success", "data": {"resultType": "matrix", "result": self.result}}
@@ -300,7 +300,7 @@ def test_backfill_may_exceed_the_request_timeout():
             self.do_GET()
 
     got = ctl(
-        folder(),
+        directory(),
         "--timeout=3s",
         "tsdb",
         "create-blocks-from",
@@ -315,7 +315,7 @@ def test_backfill_may_exceed_the_request_timeout():
 
 
 def test_discovery_shows_relabeling_results():
-    at = folder()
+    at = directory()
     with open(os.path.join(at, "sd.yml"), "w", encoding="utf-8") as f:
         f.write(
             "scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['x:1', 'y:2'], labels: {zone: eu}}]\n"
@@ -329,8 +329,8 @@ def test_discovery_shows_relabeling_results():
 
 def test_push_is_retried_while_the_server_is_busy():
     for first, code, calls in ((503, 0, 2), (429, 0, 2), (400, 1, 1)):
-        sink = Sink(answer=lambda n, path, body, first=first: 200 if n else first)
-        got = ask(TOCSINCTL, scratch(), "push", "metrics", sink.url, stdin="a 1\n")
+        sink = Sink(respond=lambda n, path, body, first=first: 200 if n else first)
+        got = send_request(TOCSINCTL, scratch(), "push", "metrics", sink.url, stdin="a 1\n")
         assert (got.returncode, len(sink.calls)) == (code, calls), (first, got)
 
 
@@ -340,13 +340,15 @@ def test_pushed_samples_can_be_queried():
         extra=["--storage.tsdb.path=" + scratch(), "--web.enable-remote-write-receiver"],
     )
     url = f"http://127.0.0.1:{server.port}"
-    at = folder()
+    at = directory()
     page = "# TYPE h_bucket gauge\n" + "".join(
         f'h_bucket{{le="{le}"}} {n}\n' for le, n in (("1", 3), ("2", 3), ("+Inf", 9))
     )
     for _ in range(2):
         assert (
-            ask(TOCSINCTL, at, "push", "metrics", url, "--label=job=mine", stdin=page).returncode
+            send_request(
+                TOCSINCTL, at, "push", "metrics", url, "--label=job=mine", stdin=page
+            ).returncode
             == 0
         )
         time.sleep(0.01)  # Samples in the same millisecond would be duplicates.
@@ -393,7 +395,12 @@ def test_pushed_samples_can_be_queried():
     assert '{__name__="h:sum", a="b"} 15 ' in ctl(at, "tsdb", "dump", "out").stdout
 
     page = '# TYPE took histogram\ntook_bucket{job="own",le="1.0"} 1\ntook_count{job="own"} 2\n'
-    assert ask(TOCSINCTL, at, "push", "metrics", url, "--label=job=a,b", stdin=page).returncode == 0
+    assert (
+        send_request(
+            TOCSINCTL, at, "push", "metrics", url, "--label=job=a,b", stdin=page
+        ).returncode
+        == 0
+    )
     assert ctl(at, "query", "series", url, "--match=took_bucket").stdout.splitlines() == [
         '{__name__="took_bucket", exported_job="own", job="a,b", le="%s"}' % le
         for le in ("+Inf", "1")
@@ -468,8 +475,11 @@ def test_query_label_matchers_can_be_edited():
 
 
 def test_invoked_as_promtool_behaves_as_promtool():
-    at = folder()
+    at = directory()
     os.symlink(os.path.abspath(TOCSINCTL), os.path.join(at, "promtool"))
-    helps = ask(os.path.join(at, "promtool"), at, "--help").stdout
+    helps = send_request(os.path.join(at, "promtool"), at, "--help").stdout
     assert "silence" not in helps and "check" in helps, helps
-    assert ask(os.path.join(at, "promtool"), at, "check", "rules", "rules.yml").returncode == 0
+    assert (
+        send_request(os.path.join(at, "promtool"), at, "check", "rules", "rules.yml").returncode
+        == 0
+    )

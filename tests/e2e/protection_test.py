@@ -117,11 +117,11 @@ class Site:
     """
 
     def __init__(self, page):
-        self.asked = asked = []
+        self.requested = requested = []
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
-                asked.append((self.path, self.headers.get("Authorization")))
+                requested.append((self.path, self.headers.get("Authorization")))
                 status, headers, text = page(self.path)
                 self.send_response_only(status)
                 for header in {
@@ -151,11 +151,11 @@ class Reading:
     def __init__(self, path, text):
         need_own_mounts()
         self.path, self.file = path, tempfile.NamedTemporaryFile(dir=scratch(), delete=False)
-        self.say(text)
+        self.set_body(text)
         if subprocess.run(["true"], preexec_fn=self.mount).returncode:
             pytest.skip("nothing can be mounted over " + path)
 
-    def say(self, text):
+    def set_body(self, text):
         os.pwrite(self.file.fileno(), text.ljust(40).encode(), 0)
 
     def mount(self):
@@ -171,7 +171,7 @@ def test_load_shedding_drops_queries_then_series_never_alerts():
     s = Both(f"--memory.limit={100_000 * resource.getpagesize()}B").start(preexec=memory.mount)
 
     def use(percent, level):
-        memory.say(f"0 {500 + percent}000 500000")  # mapped files do not count
+        memory.set_body(f"0 {500 + percent}000 500000")  # mapped files do not count
         wait_for(
             f"level {level}", lambda: s.metric("tocsin_load_shedding_level") == level, PATIENCE, 0.1
         )
@@ -281,7 +281,7 @@ def test_oom_kills_count_and_rules_run_every_other_start():
     for n in range(4):
         assert s.start(preexec=kills.mount).metric("tocsin_safe_mode") == (n == 3)
         s.die(signal.SIGKILL)
-        kills.say(f"oom_kill {n + 1}")
+        kills.set_body(f"oom_kill {n + 1}")
     s.start(preexec=kills.mount)
     assert (
         'last="out of memory"' in s.process.output()
@@ -311,33 +311,34 @@ def test_crash_dumps_no_core():
 
 
 def test_sandboxed_reload_may_name_new_files():
-    s, far = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
+    s, endpoint = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
     if "landlock=true seccomp=true" not in s.process.output():
         assert "so the sandbox does not" in s.process.output()
         pytest.skip("the kernel has no Landlock or no seccomp")
-    (far / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
+    (endpoint / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
     s.configure(
         None,
-        {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
+        {"query_log_file": f"{endpoint}/queries", "scrape_failure_log_file": f"{endpoint}/scrapes"},
         scrape_configs=[Site(lambda _: (500, {}, "")).job("j")],
     )
     s.reload()
     for name in ("queries", "scrapes"):
-        wait_for("the log of " + name, (far / name).read_text, PATIENCE)
+        wait_for("the log of " + name, (endpoint / name).read_text, PATIENCE)
     s.configure(
-        {"url_file": f"{far}/url"}, event_recorder={"file_outputs": [{"path": f"{far}/events"}]}
+        {"url_file": f"{endpoint}/url"},
+        event_recorder={"file_outputs": [{"path": f"{endpoint}/events"}]},
     )
     s.reload()
     s.configure(not_a_section=1)  # The active configuration applies, not the file on disk.
     assert s.write(trouble=1) == 204
     s.pages("Trouble")
-    wait_for("the log of events", (far / "events").read_text, PATIENCE)
-    (far / "events").rename(far / "events.1")
+    wait_for("the log of events", (endpoint / "events").read_text, PATIENCE)
+    (endpoint / "events").rename(endpoint / "events.1")
     post_alerts(s.port, alert("AfterRotation"))
-    wait_for("a new log of events", (far / "events").read_text, PATIENCE)
+    wait_for("a new log of events", (endpoint / "events").read_text, PATIENCE)
     assert call(s.port, "POST", "/api/v1/admin/tsdb/snapshot")[0] == 200
     shutil.rmtree(s.data + "/store/snapshots")
-    os.symlink(far, s.data + "/store/snapshots")
+    os.symlink(endpoint, s.data + "/store/snapshots")
     assert b"permission denied" in call(s.port, "POST", "/api/v1/admin/tsdb/snapshot")[2]
     assert s.process.stop() == 0
 
@@ -406,8 +407,8 @@ def test_discovery_response_controls_the_targets():
         ]
     )
     s.start()
-    wait_for("two scrapes", lambda: len(inner.asked) > 1, PATIENCE)
-    assert set(inner.asked) == {("/admin", "Bearer hush")}
+    wait_for("two scrapes", lambda: len(inner.requested) > 1, PATIENCE)
+    assert set(inner.requested) == {("/admin", "Bearer hush")}
 
 
 def test_redirect_may_reach_any_address_but_only_by_http():

@@ -53,11 +53,11 @@ ENOUGH = {
 
 def test_concurrent_load_has_no_data_races():
     soak.TARGETS, soak.SERIES, soak.ALERTS = 4, 100, 30
-    folder, over = scratch(), threading.Event()
-    with open(folder + "/rules.yml", "w", encoding="ascii") as f:
+    directory, over = scratch(), threading.Event()
+    with open(directory + "/rules.yml", "w", encoding="ascii") as f:
         f.write(soak.rules())
     replicas = soak.cluster(
-        folder,
+        directory,
         CONFIG,
         [
             *FLAGS,
@@ -86,7 +86,7 @@ def test_concurrent_load_has_no_data_races():
                 return
 
     def seen_enough():
-        return soak.World.told and all(
+        return soak.Fixture.notified and all(
             samples(r.port).get(name, 0) >= n for r in replicas for name, n in ENOUGH.items()
         )
 

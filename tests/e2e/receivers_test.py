@@ -282,20 +282,20 @@ class Side:
     """Either tocsin or Alertmanager, with a recording server for each integration."""
 
     def __init__(self, binary, name, pair):
-        self.heard, receivers = {}, []
-        for key, (kind, answer, fields, proxied) in INTEGRATIONS.items():
+        self.received, receivers = {}, []
+        for key, (kind, response, fields, proxied) in INTEGRATIONS.items():
             if kind == "email":
                 capture = Post()
                 own = {**fields, "smarthost": f"127.0.0.1:{capture.port}"}
             else:
-                capture = Gate(answer=answer, tls=server_tls(pair) if proxied else None)
+                capture = Gate(respond=response, tls=server_tls(pair) if proxied else None)
                 own = filled(fields, capture.url())
                 if proxied:
                     own["http_config"] = {
                         "proxy_url": Proxy(capture).url(),
                         "tls_config": {"insecure_skip_verify": True},
                     }
-            self.heard[key] = capture
+            self.received[key] = capture
             receivers.append({"name": key, f"{kind}_configs": [own]})
         # Alerts older than group_wait are flushed immediately. Alertmanager does so while it is
         # still reading the rest of their request.
@@ -308,7 +308,7 @@ class Side:
                 "repeat_interval": "1h",
                 "routes": [
                     {"receiver": k, "continue": True, "matchers": ['alertname=~".+"']}
-                    for k in self.heard
+                    for k in self.received
                 ],
             },
             "receivers": [{"name": "none"}, *receivers],
@@ -321,11 +321,11 @@ class Side:
         )
 
     def requests(self, key):
-        capture = self.heard[key]
+        capture = self.received[key]
         return list(capture.mails if isinstance(capture, Post) else capture.passed)
 
     def counts(self):
-        return {k: len(self.requests(k)) for k in self.heard}
+        return {k: len(self.requests(k)) for k in self.received}
 
 
 def as_seen(page):
@@ -490,16 +490,16 @@ def test_every_integration_matches_debian_alertmanager():
             lambda: all(peer.counts()[k] > seen[k] for k in due),
             20,
         )
-        heard, since = None, 0
+        received, since = None, 0
 
         def settled():
             """Returns whether both servers have sent the same number of requests, and none for half
             a second. Some integrations send several requests in sequence.
             """
-            nonlocal heard, since
+            nonlocal received, since
             now = own.counts(), peer.counts()
-            if now != heard:
-                heard, since = now, time.monotonic()
+            if now != received:
+                received, since = now, time.monotonic()
             return now[0] == now[1] and time.monotonic() - since > 0.5
 
         try:
@@ -556,7 +556,7 @@ def metadata_service():
             else f"token {r.headers.get('x-aws-ec2-metadata-token')!r}"
         )
 
-    def answer(r):
+    def respond(r):
         base = "/latest/meta-data/iam/security-credentials/"
         found = {
             "/latest/api/token": b"IMDS",
@@ -565,18 +565,18 @@ def metadata_service():
         }
         return (200, {}, found[r.path]) if r.path in found else (404, {}, b"")
 
-    return Gate(check=check, answer=answer)
+    return Gate(check=check, respond=respond)
 
 
 def test_sns_finds_host_credentials():
-    folder = scratch()
-    token = os.path.join(folder, "jwt")
+    directory = scratch()
+    token = os.path.join(directory, "jwt")
     with open(token, "w", encoding="utf-8") as f:
         f.write("a.b.c")
     instance = metadata_service()
     container = Gate(
         check=lambda r: None if r.headers.get("authorization") == "let me in" else "authorization",
-        answer=lambda _: (200, JSON, keys("CONTAINER")),
+        respond=lambda _: (200, JSON, keys("CONTAINER")),
     )
 
     def sts_check(r):
@@ -592,7 +592,7 @@ def test_sns_finds_host_credentials():
 
     sts = Gate(
         check=sts_check,
-        answer=lambda _: (
+        respond=lambda _: (
             200,
             {"Content-Type": "text/xml"},
             (
@@ -602,7 +602,7 @@ def test_sns_finds_host_credentials():
             ).encode(),
         ),
     )
-    nothing = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "HOME": folder}
+    nothing = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "HOME": directory}
     sources = {
         "INSTANCE": {**nothing, "AWS_EC2_METADATA_SERVICE_ENDPOINT": instance.url()},
         "CONTAINER": {
@@ -619,7 +619,7 @@ def test_sns_finds_host_credentials():
         },
     }
     for name, env in sources.items():
-        sns = Gate(answer=always(200, SNS, {"Content-Type": "text/xml"}))
+        sns = Gate(respond=always(200, SNS, {"Content-Type": "text/xml"}))
         server = Server(
             json.dumps(
                 {
@@ -649,7 +649,7 @@ def test_sns_finds_host_credentials():
                 and r.headers["x-amz-security-token"] == f"token of {name}"
             ), r.lines
         server.stop()
-    assert [r.method for r in instance.passed] == ["PUT", "GET", "GET"] and not instance.refused, (
-        instance.refused
+    assert [r.method for r in instance.passed] == ["PUT", "GET", "GET"] and not instance.rejected, (
+        instance.rejected
     )
     assert len(container.passed) == 1 and len(sts.passed) == 1, "credentials are remembered"

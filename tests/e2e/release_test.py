@@ -32,10 +32,10 @@ def make():
         pytest.skip("a build with sanitizers")
     if run(["git", "-C", ROOT, "rev-parse"])[0] != 0 or not shutil.which("cpack"):
         pytest.skip("needs git and cpack")
-    folder = scratch()
-    code, out, err = run([os.path.join(ROOT, "tools", "release"), folder, BIN], timeout=400)
+    directory = scratch()
+    code, out, err = run([os.path.join(ROOT, "tools", "release"), directory, BIN], timeout=400)
     assert code == 0, out + err
-    return folder
+    return directory
 
 
 @functools.cache
@@ -48,8 +48,8 @@ def package():
     return glob.glob(f"{release()}/*_{run(['dpkg', '--print-architecture'])[1].strip()}.deb")[0]
 
 
-def sums(folder):
-    with open(os.path.join(folder, "SHA256SUMS"), encoding="ascii") as f:
+def sums(directory):
+    with open(os.path.join(directory, "SHA256SUMS"), encoding="ascii") as f:
         return f.read()
 
 
@@ -121,15 +121,15 @@ def test_release_notifies_and_keeps_silence_after_kill():
             if processor == platform.machine()
             else [f"qemu-{processor}", "-L", f"/usr/{processor}-linux-gnu"]
         )
-        sink, port, folder = Sink(), free_port(), scratch()
+        sink, port, directory = Sink(), free_port(), scratch()
         for name, text in (
             ("c.yml", CONFIG.format(url=sink.url, port=port, rules="r.yml")),
             ("r.yml", RULES),
         ):
-            with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
+            with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
                 f.write(text)
         ctl = [*through, root + "/bin/tocsinctl", f"--alertmanager.url=http://127.0.0.1:{port}"]
-        os.symlink(root + "/bin/tocsin", folder + "/alertmanager")
+        os.symlink(root + "/bin/tocsin", directory + "/alertmanager")
         argv = [
             *through,
             "./alertmanager",
@@ -138,14 +138,14 @@ def test_release_notifies_and_keeps_silence_after_kill():
             "--cluster.listen-address=",
         ]
         assert f"linux/{architecture}" in run([*ctl, "--version"])[1]
-        server = Process(argv, cwd=folder)
+        server = Process(argv, cwd=directory)
         assert wait_for("a notification", sink.bodies, 120)[0]["commonAnnotations"] == {
             "a": "GRÖßE"
         }
         code, made, err = run([*ctl, "silence", "add", "Seen", "-a", "ann", "-c", "x"])
         assert code == 0, err
         server.kill()
-        server = Process(argv, cwd=folder)
+        server = Process(argv, cwd=directory)
         wait_for("the silence", lambda: get_json(port, "/api/v2/silence/" + made.strip()), 120)
         assert server.stop(120) == 0
         print(f"     {architecture}", *through[:1])

@@ -33,18 +33,18 @@ class Played(Gate):
 
     def __init__(self):
         self.waiting = queue.Queue()
-        super().__init__(answer=self.hold)
+        super().__init__(respond=self.hold)
 
     def hold(self, request):
-        request.answer = queue.Queue()
+        request.responses = queue.Queue()
         self.waiting.put(request)
-        return request.answer.get()
+        return request.responses.get()
 
-    def next(self, answer=None):
+    def next(self, response=None):
         wait_for("a request", self.waiting.qsize, every=0.005)
         request = self.waiting.get()
-        if answer:
-            request.answer.put(answer)
+        if response:
+            request.responses.put(response)
         return request
 
 
@@ -58,11 +58,11 @@ def start(config, *flags, **env):
     )
 
 
-def writing(far, **more):
+def writing(endpoint, **more):
     return {
         "remote_write": [
             {
-                "url": far.url(path="/push?a=b"),
+                "url": endpoint.url(path="/push?a=b"),
                 "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"},
                 **more,
             }
@@ -121,17 +121,20 @@ def signer(request):
 
 
 def test_assumed_role_is_cached_and_signs_every_request():
-    far, sts = Played(), Played()
+    endpoint, sts = Played(), Played()
     sender = start(
-        writing(far, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}), AWS_ENDPOINT_URL_STS=sts.url()
+        writing(endpoint, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}),
+        AWS_ENDPOINT_URL_STS=sts.url(),
     )
     put(sender, "m")
     sts.next((403, {}, b"<Message>Not you.</Message>"))
-    asked = sts.next(KEYS)
-    assert signer(asked) == ("OWN", "r", "sts") and form(asked)["RoleArn"] == ROLE["role_arn"]
+    requested = sts.next(KEYS)
+    assert (
+        signer(requested) == ("OWN", "r", "sts") and form(requested)["RoleArn"] == ROLE["role_arn"]
+    )
     # Cover the general and keep-alive clients.
-    for answer in (503, {}, b""), (503, {}, b""), TAKEN:
-        request = far.next(answer)
+    for response in (503, {}, b""), (503, {}, b""), TAKEN:
+        request = endpoint.next(response)
         assert (
             signer(request) == ("ROLE", "r", "aps")
             and request.headers["x-amz-security-token"] == "session"
@@ -141,29 +144,34 @@ def test_assumed_role_is_cached_and_signs_every_request():
 
 
 def test_signed_request_survives_a_reload():
-    far = Played()
-    config = writing(far, sigv4={"region": "r"})
+    endpoint = Played()
+    config = writing(endpoint, sigv4={"region": "r"})
     sender = start(
-        config, AWS_ACCESS_KEY_ID="", HOME=scratch(), AWS_CONTAINER_CREDENTIALS_FULL_URI=far.url()
+        config,
+        AWS_ACCESS_KEY_ID="",
+        HOME=scratch(),
+        AWS_CONTAINER_CREDENTIALS_FULL_URI=endpoint.url(),
     )
     put(sender, "m")
-    far.next((200, {}, b'{"AccessKeyId": "BOX", "SecretAccessKey": "sesame", "Token": "session"}'))
-    held = far.next()
+    endpoint.next(
+        (200, {}, b'{"AccessKeyId": "BOX", "SecretAccessKey": "sesame", "Token": "session"}')
+    )
+    held = endpoint.next()
     reload(sender, config)
-    held.answer.put((307, {"Location": "/other"}, b""))  # The redirect rereads the headers.
-    assert far.next(TAKEN).headers["x-amz-security-token"] == "session"
+    held.responses.put((307, {"Location": "/other"}, b""))  # The redirect rereads the headers.
+    assert endpoint.next(TAKEN).headers["x-amz-security-token"] == "session"
     ends_well(sender)
 
 
 def test_authentication_errors_are_reported():
-    far, lost = Played(), scratch() + "/lost"
+    endpoint, lost = Played(), scratch() + "/lost"
     ways = {
         "region not configured": {"sigv4": {}},
         "connection refused": {"sigv4": ROLE},
         lost: {"google_iam": {"credentials_file": lost}},
     }
     sender = start(
-        {"remote_write": [writing(far, **way)["remote_write"][0] for way in ways.values()]},
+        {"remote_write": [writing(endpoint, **way)["remote_write"][0] for way in ways.values()]},
         AWS_REGION="",
         AWS_DEFAULT_REGION="",
         AWS_ENDPOINT_URL_STS="http://127.0.0.1:1",
@@ -171,37 +179,37 @@ def test_authentication_errors_are_reported():
     put(sender, "m")
     wait_for("three complaints", lambda: sender.output().count("Failed to send batch") == 3)
     ends_well(sender)
-    assert all(why in sender.output() for why in ways) and not far.passed, sender.output()
+    assert all(why in sender.output() for why in ways) and not endpoint.passed, sender.output()
 
 
-def entra(far, secret="sesame", **more):
+def entra(endpoint, secret="sesame", **more):
     return writing(
-        far,
+        endpoint,
         azuread={"oauth": {"client_id": UUID, "client_secret": secret, "tenant_id": "tenant"}},
         **more,
     )
 
 
 def test_shards_share_one_token_request_across_reload_and_stop():
-    far, login = Played(), Played()
+    endpoint, login = Played(), Played()
     shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
-    sender = start(entra(far, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
+    sender = start(entra(endpoint, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
     write(sender.port, [({"__name__": f"m{i}"}, [(NOW, 1)]) for i in range(20)])
     assert login.next().path == "/tenant/oauth2/v2.0/token"
-    reload(sender, entra(far, queue_config=shards))
+    reload(sender, entra(endpoint, queue_config=shards))
     assert (
         form(login.next((*TOKEN[:2], TOKEN[2].replace(b"3600", b"5"))))["client_secret"] == "sesame"
     )  # The token expires too soon to be cached.
-    assert [far.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2 and len(
-        login.passed
-    ) == 2
+    assert [endpoint.next(TAKEN).headers["authorization"] for _ in range(2)] == [
+        "Bearer t"
+    ] * 2 and len(login.passed) == 2
     put(sender, "late")
     login.next()
     ends_well(sender)
 
 
 def test_google_token_is_retried_after_rejection_then_cached():
-    far, login = Played(), Played()
+    endpoint, login = Played(), Played()
     account = {
         "type": "authorized_user",
         "client_id": "c",
@@ -211,7 +219,7 @@ def test_google_token_is_retried_after_rejection_then_cached():
     }
     sender = start(
         writing(
-            far,
+            endpoint,
             google_iam={
                 "credentials_file": write_file(scratch() + "/account", json.dumps(account))
             },
@@ -219,14 +227,14 @@ def test_google_token_is_retried_after_rejection_then_cached():
     )
     put(sender, "m")
     login.next((400, TOKEN[1], b'{"error": "invalid_grant"}'))
-    asked = login.next(TOKEN)
+    requested = login.next(TOKEN)
     assert (
-        form(asked)["refresh_token"] == "r"
-        and asked.headers["content-type"] == "application/x-www-form-urlencoded"
+        form(requested)["refresh_token"] == "r"
+        and requested.headers["content-type"] == "application/x-www-form-urlencoded"
     )
-    assert [far.next(answer).headers["authorization"] for answer in ((503, {}, b""), TAKEN)] == [
-        "Bearer t"
-    ] * 2
+    assert [
+        endpoint.next(response).headers["authorization"] for response in ((503, {}, b""), TAKEN)
+    ] == ["Bearer t"] * 2
     ends_well(sender)
     assert "invalid_grant" in sender.output()
 
@@ -235,9 +243,12 @@ def test_token_endpoint_gets_no_remote_write_http_config():
     """Headers represent all of http_config here. With the remote write endpoint's CA or
     server_name, no token request would succeed.
     """
-    far, login = Played(), Played()
+    endpoint, login = Played(), Played()
     own = {"http_headers": {"X-Key": {"secrets": ["sesame"]}}}
-    for config, answer in (entra(far, **own), TOKEN), (writing(far, sigv4=ROLE, **own), KEYS):
+    for config, response in (
+        (entra(endpoint, **own), TOKEN),
+        (writing(endpoint, sigv4=ROLE, **own), KEYS),
+    ):
         sender = start(
             config,
             AZURE_AUTHORITY_HOST="http://login.test",
@@ -247,8 +258,8 @@ def test_token_endpoint_gets_no_remote_write_http_config():
         )
         put(sender, "m")
         assert (
-            "x-key" not in login.next(answer).headers
-            and far.next(TAKEN).headers["x-key"] == "sesame"
+            "x-key" not in login.next(response).headers
+            and endpoint.next(TAKEN).headers["x-key"] == "sesame"
         )
 
 
@@ -280,18 +291,18 @@ def test_remote_write_2_0_falls_back_to_1_0():
         return request.headers["x-prometheus-remote-write-version"], request.headers["content-type"]
 
     for ignorant in (415, {}, b""), TAKEN:
-        far = Played()
-        sender = start(writing(far, protobuf_message="io.prometheus.write.v2.Request"))
-        for name, answer in [
+        endpoint = Played()
+        sender = start(writing(endpoint, protobuf_message="io.prometheus.write.v2.Request"))
+        for name, response in [
             (f"m{n}", (204, {"X-Prometheus-Remote-Write-Samples-Written": n}, b"")) for n in (1, 0)
         ] + [("same", ignorant)]:
             put(sender, name)
-            assert version(far.next(answer)) == (
+            assert version(endpoint.next(response)) == (
                 "2.0.0",
                 "application/x-protobuf;proto=io.prometheus.write.v2.Request",
             )
         for name in "same", "next":
-            request = far.next(TAKEN)
+            request = endpoint.next(TAKEN)
             assert version(request) == ("0.1.0", "application/x-protobuf") and field(
                 1, "__name__"
             ) + field(2, name) in unsnappy(request.body)
@@ -303,9 +314,9 @@ def test_remote_write_2_0_falls_back_to_1_0():
 
 def test_metadata_is_batched_and_retried_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
-    far, target = (
+    endpoint, target = (
         Played(),
-        Gate(answer=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page)),
+        Gate(respond=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page)),
     )
     config = {
         "scrape_configs": [
@@ -316,23 +327,23 @@ def test_metadata_is_batched_and_retried_like_samples():
             }
         ],
         **writing(
-            far,
+            endpoint,
             write_relabel_configs=[{"action": "drop"}],
             metadata_config={"send_interval": "50ms", "max_samples_per_send": 1},
         ),
     }
     sender = start(config)
-    held = far.next()
+    held = endpoint.next()
     reload(sender, config)
-    held.answer.put((503, {}, b""))
-    again, other = far.next((400, {}, b"Never.")), far.next(TAKEN)
+    held.responses.put((503, {}, b""))
+    again, other = endpoint.next((400, {}, b"Never.")), endpoint.next(TAKEN)
     assert again.body == held.body and again.headers["retry-attempt"] == "1"
-    told = {unsnappy(r.body) for r in (again, other)}
-    assert told == {
+    notified = {unsnappy(r.body) for r in (again, other)}
+    assert notified == {
         field(3, field(1, kind) + field(2, n) + field(4, f"Of {n}.") + field(5, ""))
         for kind, n in ((1, "a"), (2, "b"))
-    }, told
-    far.next()  # Shutdown interrupts this next round.
+    }, notified
+    endpoint.next()  # Shutdown interrupts this next round.
     counted = [
         metric(sender.port, f"prometheus_remote_storage_metadata_{name}total")
         for name in ("", "retried_", "failed_", "bytes_")
@@ -347,19 +358,19 @@ def test_metadata_is_batched_and_retried_like_samples():
 
 def query(store, text, t=NOW):
     """Runs a query and returns ({name: value}, warnings)."""
-    answer = get_json(
+    response = get_json(
         store.port, "/api/v1/query?" + urllib.parse.urlencode({"query": text, "time": t / 1000})
     )
-    return {s["metric"]["__name__"]: s["value"][1] for s in answer["data"]["result"]}, answer.get(
-        "warnings", []
-    )
+    return {
+        s["metric"]["__name__"]: s["value"][1] for s in response["data"]["result"]
+    }, response.get("warnings", [])
 
 
 def test_remote_read_covers_times_before_local_storage():
-    old, far = NOW - 5 * 3600000, start({})
-    put(far, "theirs", old)
-    put(far, "theirs")
-    entry = {"url": f"http://127.0.0.1:{far.port}/api/v1/read"}
+    old, endpoint = NOW - 5 * 3600000, start({})
+    put(endpoint, "theirs", old)
+    put(endpoint, "theirs")
+    entry = {"url": f"http://127.0.0.1:{endpoint.port}/api/v1/read"}
     reader = start({"remote_read": [entry]})
     put(reader, "ours", old)
     both = '{__name__=~"ours|theirs"}'
@@ -374,15 +385,15 @@ def test_remote_read_covers_times_before_local_storage():
 
 
 def test_remote_read_survives_removal_and_errors_are_warnings():
-    far, got = Played(), queue.Queue()
-    config = {"remote_read": [{"url": far.url(), "headers": {"X-Scope-OrgID": "t"}}]}
+    endpoint, got = Played(), queue.Queue()
+    config = {"remote_read": [{"url": endpoint.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
     samples = field(
         1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])]))
     )  # A QueryResult is encoded like a WriteRequest.
     packed = bytes([len(samples), len(samples) - 1 << 2]) + samples
     proto = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
-    for answer, found, warning in (
+    for response, found, warning in (
         ((200, proto, packed), {"m": "7"}, ""),
         ((200, proto, packed[:-1]), {}, "remote_read: snappy"),
         ((200, {"Content-Type": "text/html"}, b""), {}, "unsupported content type: text/html"),
@@ -390,13 +401,13 @@ def test_remote_read_survives_removal_and_errors_are_warnings():
     ):
         reload(reader, config)
         threading.Thread(target=lambda: got.put(query(reader, "m")), daemon=True).start()
-        held = far.next()
+        held = endpoint.next()
         assert [
             held.headers[h]
             for h in ("x-scope-orgid", "content-encoding", "x-prometheus-remote-read-version")
         ] == ["t", "snappy", "0.1.0"]
         reload(reader, {})
-        held.answer.put(answer)
+        held.responses.put(response)
         series, warnings = got.get(timeout=20)
         assert (
             series == found and len(warnings) == bool(warning) and warning in "".join(warnings)
@@ -405,14 +416,14 @@ def test_remote_read_survives_removal_and_errors_are_warnings():
 
 
 def test_stalled_remote_neither_delays_exit_nor_is_skipped_by_rule():
-    far, rule = Played(), {"record": "missed", "expr": "absent(m)"}
+    endpoint, rule = Played(), {"record": "missed", "expr": "absent(m)"}
     rules = write_file(
         scratch() + "/rules.yml",
         json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}),
     )
     reader = start(
-        {"rule_files": [rules], "remote_read": [{"url": far.url(), "remote_timeout": "1h"}]}
+        {"rule_files": [rules], "remote_read": [{"url": endpoint.url(), "remote_timeout": "1h"}]}
     )
-    far.next()
+    endpoint.next()
     ends_well(reader)
     assert Store(TOCSIN, reader.data).everything("missed") == {}

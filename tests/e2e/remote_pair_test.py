@@ -28,7 +28,7 @@ FLAGS_OF_THE_TRACKER = [
 
 
 def test_failover_leaves_no_gaps_or_duplicates():
-    exporter, far = free_port(), free_port()
+    exporter, endpoint = free_port(), free_port()
     Process(
         [
             "prometheus-node-exporter",
@@ -38,12 +38,12 @@ def test_failover_leaves_no_gaps_or_duplicates():
         ],
         name="exporter",
     )
-    tocsin = Store(TOCSIN, scratch() + "/data", port=far, extra=FLAGS_OF_THE_TRACKER)
+    tocsin = Store(TOCSIN, scratch() + "/data", port=endpoint, extra=FLAGS_OF_THE_TRACKER)
     data = {name: scratch() + "/data" for name in "ab"}
 
     def replica(name):
         return Store(
-            "prometheus", data[name], CONFIG % {"name": name, "exporter": exporter, "far": far}
+            "prometheus", data[name], CONFIG % {"name": name, "exporter": exporter, "far": endpoint}
         )
 
     def times():
@@ -57,11 +57,11 @@ def test_failover_leaves_no_gaps_or_duplicates():
             "samples to go on", lambda: [t for t in times() if t > since + seconds], 40, every=0.2
         )
 
-    def pushes_and_is_refused():
-        before = metric(far, "tocsin_ha_tracker_rejected_requests_total")
+    def push_is_rejected():
+        before = metric(endpoint, "tocsin_ha_tracker_rejected_requests_total")
         wait_for(
             "the other one to push",
-            lambda: metric(far, "tocsin_ha_tracker_rejected_requests_total") > before + 3,
+            lambda: metric(endpoint, "tocsin_ha_tracker_rejected_requests_total") > before + 3,
             30,
             every=0.2,
         )
@@ -69,11 +69,11 @@ def test_failover_leaves_no_gaps_or_duplicates():
     a = replica("a")
     wait_for("the first one to be taken", times, 30)
     b = replica("b")
-    pushes_and_is_refused()
+    push_is_rejected()
     a.kill()
     goes_on(2)
     a = replica("a")
-    pushes_and_is_refused()
+    push_is_rejected()
     b.signal(signal.SIGSTOP)
     goes_on(2)
     b.signal(signal.SIGCONT)

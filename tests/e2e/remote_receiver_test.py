@@ -106,7 +106,7 @@ def test_oversized_attribute_is_rejected_before_formatting():
 
 
 def test_metadata_and_federation_skip_remote_read():
-    sink = Sink(answer=lambda *_: 400)
+    sink = Sink(respond=lambda *_: 400)
     store = Store(TOCSIN, scratch(), f"remote_read: [{{url: '{sink.url}', read_recent: true}}]")
     assert [
         call(store.port, "GET", path)[0] for path in ("/api/v1/metadata", "/federate?match[]=up")

@@ -45,8 +45,13 @@ def without_replica(found):
 
 
 def test_every_sample_arrives_despite_outages_and_crashes():
-    exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
-    config = CONFIG % {"exporter": exporter, "far": far}
+    exporter, endpoint, theirs, ours = (
+        free_port(),
+        free_port(),
+        scratch() + "/data",
+        scratch() + "/data",
+    )
+    config = CONFIG % {"exporter": exporter, "far": endpoint}
     Process(
         [
             "prometheus-node-exporter",
@@ -59,18 +64,18 @@ def test_every_sample_arrives_despite_outages_and_crashes():
         name="exporter",
     )
     wait_for("the exporter", lambda: call(exporter, "GET", "/metrics")[0] == 200)
-    receiver = Store("prometheus", theirs, port=far)
+    receiver = Store("prometheus", theirs, port=endpoint)
     began = time.time()
     tocsin = Store(TOCSIN, ours, config)
     scrapes_go_on(tocsin, 4)
-    for stop_far, stop_own in ((Process.kill, Process.stop), (Process.stop, Process.kill)):
-        stop_far(receiver)
+    for stop_endpoint, stop_own in ((Process.kill, Process.stop), (Process.stop, Process.kill)):
+        stop_endpoint(receiver)
         scrapes_go_on(tocsin, OUTAGE_SCRAPES)
         stop_own(tocsin)  # It still has unsent samples.
         time.sleep(OUTAGE_SCRAPES / 4 if stop_own is Process.kill else 0)
         tocsin = Store(TOCSIN, ours, config)
         scrapes_go_on(tocsin, 4)
-        receiver = Store("prometheus", theirs, port=far)
+        receiver = Store("prometheus", theirs, port=endpoint)
         scrapes_go_on(tocsin, 4)
 
     until = time.time() - 0.5
@@ -87,7 +92,12 @@ def test_every_sample_arrives_despite_outages_and_crashes():
 
 
 def test_prometheus_sends_and_reads_through_outages_of_either_side():
-    exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
+    exporter, endpoint, theirs, ours = (
+        free_port(),
+        free_port(),
+        scratch() + "/data",
+        scratch() + "/data",
+    )
     Process(
         [
             "prometheus-node-exporter",
@@ -97,26 +107,26 @@ def test_prometheus_sends_and_reads_through_outages_of_either_side():
         ],
         name="exporter",
     )
-    began, tocsin = time.time(), Store(TOCSIN, ours, port=far)
-    sender = Store("prometheus", theirs, CONFIG % {"exporter": exporter, "far": far})
+    began, tocsin = time.time(), Store(TOCSIN, ours, port=endpoint)
+    sender = Store("prometheus", theirs, CONFIG % {"exporter": exporter, "far": endpoint})
     reader = Store(
         "prometheus",
         scratch() + "/data",
-        f"remote_read: [{{url: 'http://127.0.0.1:{far}/api/v1/read', read_recent: true}}]",
+        f"remote_read: [{{url: 'http://127.0.0.1:{endpoint}/api/v1/read', read_recent: true}}]",
     )
     scrapes_go_on(tocsin, 4)
     tocsin.kill()
     scrapes_go_on(sender, OUTAGE_SCRAPES)
-    tocsin = Store(TOCSIN, ours, port=far)
+    tocsin = Store(TOCSIN, ours, port=endpoint)
     sender.signal(signal.SIGSTOP)  # A killed Prometheus would lose its unsent samples.
     time.sleep(OUTAGE_SCRAPES / 4)
     sender.signal(signal.SIGCONT)
     scrapes_go_on(sender, 8)
     until = time.time() - 1
-    asked = '{job="node"}', until, int(until - began) + 5
+    requested = '{job="node"}', until, int(until - began) + 5
     wait_for(
         "all of it to be read back",
-        lambda: without_replica(reader.samples(*asked)) == sender.samples(*asked),
+        lambda: without_replica(reader.samples(*requested)) == sender.samples(*requested),
         60,
         every=0.2,
     )
@@ -208,40 +218,40 @@ def test_keep_alive_does_not_change_requests_or_responses():
     """Each kind of response follows three accepted requests, after which requests use the
     keep-alive client (post_io.c, PO3). The endpoint serves one connection at a time.
     """
-    script, asked, taken = [], [], []
+    script, requested, taken = [], [], []
 
-    class Far(http.server.BaseHTTPRequestHandler):
+    class WriteEndpoint(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self):
-            body, answer = (
+            body, response = (
                 self.rfile.read(int(self.headers["Content-Length"])),
                 script.pop(0) if script else "204 No Content",
             )
-            asked.append((self.client_address, self.path, frozenset(self.headers.items())))
-            self.close_connection = "close" in answer
-            if answer != "close":
+            requested.append((self.client_address, self.path, frozenset(self.headers.items())))
+            self.close_connection = "close" in response
+            if response != "close":
                 rest = (
-                    "\r\n" if answer[:3] == "204" else "Content-Length: 3000\r\n\r\n" + "x" * 3000
+                    "\r\n" if response[:3] == "204" else "Content-Length: 3000\r\n\r\n" + "x" * 3000
                 )
                 self.wfile.write(
-                    f"HTTP/1.1 {answer}\r\n{rest[:30] if 'Stalls' in answer else rest}".encode()
+                    f"HTTP/1.1 {response}\r\n{rest[:30] if 'Stalls' in response else rest}".encode()
                 )
-            if answer[0] in "24" and "faulty" not in answer:
+            if response[0] in "24" and "faulty" not in response:
                 taken.append(body)
 
-    far = http.server.HTTPServer(("127.0.0.1", 0), Far)
-    far.handle_error = lambda *_: None
-    threading.Thread(target=far.serve_forever, daemon=True).start()
+    endpoint = http.server.HTTPServer(("127.0.0.1", 0), WriteEndpoint)
+    endpoint.handle_error = lambda *_: None
+    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
     entry = {
-        "url": f"http://localhost:{far.server_port}/push?a=b",
+        "url": f"http://localhost:{endpoint.server_port}/push?a=b",
         "headers": {"X-Scope-OrgID": "t", "Transfer-Encoding": "chunked"},
         "remote_timeout": "2s",
         "metadata_config": {"send": False},
         "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"},
     }
     sender = Store(TOCSIN, scratch(), json.dumps({"remote_write": [entry]}))
-    troubles = [
+    faults = [
         "503 Away",
         "close",
         "307 There\r\nLocation: /other",
@@ -251,11 +261,9 @@ def test_keep_alive_does_not_change_requests_or_responses():
         "200 OK\r\nfaulty",
         "200 Stalls",
     ]
-    for n, answer in enumerate(
-        x for trouble in troubles for x in ["204 No Content"] * 3 + [trouble]
-    ):
-        script[:] = [answer] * (
-            2 if answer[0] == "3" else 1
+    for n, response in enumerate(x for fault in faults for x in ["204 No Content"] * 3 + [fault]):
+        script[:] = [response] * (
+            2 if response[0] == "3" else 1
         )  # The general client repeats the request before it follows the redirect.
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
@@ -263,26 +271,26 @@ def test_keep_alive_does_not_change_requests_or_responses():
     for n in range(len(taken), len(taken) + 2):
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
-    assert len(set(taken)) == len(taken) == 4 * len(troubles) + 2
-    assert asked[0][0] != asked[1][0] == asked[2][0] == asked[3][0]
-    assert [path for _, path, _ in asked if path != "/push?a=b"] == ["/other"]
+    assert len(set(taken)) == len(taken) == 4 * len(faults) + 2
+    assert requested[0][0] != requested[1][0] == requested[2][0] == requested[3][0]
+    assert [path for _, path, _ in requested if path != "/push?a=b"] == ["/other"]
     assert (
         len(
             {
                 frozenset(
                     h for h in headers if h[0] not in ("Content-Length", "Retry-Attempt", "Referer")
                 )
-                for _, _, headers in asked
+                for _, _, headers in requested
             }
         )
         == 1
-    ), asked
+    ), requested
     assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
 
 
 def test_agent_scrapes_and_sends_but_rejects_queries():
-    exporter, far = free_port(), free_port()
+    exporter, endpoint = free_port(), free_port()
     Process(
         [
             "prometheus-node-exporter",
@@ -292,15 +300,15 @@ def test_agent_scrapes_and_sends_but_rejects_queries():
         ],
         name="exporter",
     )
-    receiver = Store("prometheus", scratch() + "/data", port=far)
-    path, port, folder = os.path.join(scratch(), "agent.yml"), free_port(), scratch()
+    receiver = Store("prometheus", scratch() + "/data", port=endpoint)
+    path, port, directory = os.path.join(scratch(), "agent.yml"), free_port(), scratch()
     with open(path, "w", encoding="utf-8") as f:
-        f.write(CONFIG % {"exporter": exporter, "far": far})
+        f.write(CONFIG % {"exporter": exporter, "far": endpoint})
     argv = [
         TOCSIN,
         "--agent",
         f"--config.file={path}",
-        f"--storage.agent.path={folder}/data",
+        f"--storage.agent.path={directory}/data",
         f"--web.listen-address=127.0.0.1:{port}",
     ]
     agent = Process(argv, name="agent")

@@ -33,8 +33,8 @@ def snapshot_of_a_later_alertmanager():
         + field(9, "sets only")
         + field(11, matchers)
     )
-    mesh = field(1, record) + field(2, stamp(now + 7200))
-    return varint(len(mesh)) + mesh
+    gossip = field(1, record) + field(2, stamp(now + 7200))
+    return varint(len(gossip)) + gossip
 
 
 class Opened(Node):
@@ -95,6 +95,6 @@ def test_rollback_to_alertmanager_has_no_loss_or_duplicates():
         kept = get_json(node.port, f"/api/v2/silence/{ONLY_SETS}")
         assert [(m["name"], m["value"]) for m in kept["matchers"]] == [("alertname", "quiet")], kept
     c.fire(["quiet", "loud"])
-    wait_for("what is not silenced is heard", lambda: c.heard()["loud"] == 1, 30, 0.1)
+    wait_for("what is not silenced is heard", lambda: c.received()["loud"] == 1, 30, 0.1)
     c.expect_once(names, quiet=12)
-    assert c.heard()["quiet"] == 0
+    assert c.received()["quiet"] == 0

@@ -17,7 +17,7 @@ from shipping_test import make_data, ready, server
 
 class Querier:
     def __init__(self):
-        self.asked, self.since, querier = (
+        self.requested, self.since, querier = (
             [],
             None,
             self,
@@ -28,7 +28,7 @@ class Querier:
                 form = urllib.parse.parse_qs(
                     self.rfile.read(int(self.headers["Content-Length"])).decode()
                 )
-                querier.asked.append({k: v[0] for k, v in form.items()})
+                querier.requested.append({k: v[0] for k, v in form.items()})
                 found = (
                     []
                     if "nothing" in form["query"][0]
@@ -86,14 +86,14 @@ RULES = """groups:
 
 
 class Ruler(Process):
-    def __init__(self, folder, *more, replica="x"):
+    def __init__(self, directory, *more, replica="x"):
         self.port, self.grpc_port = free_port(), free_port()
         super().__init__(
             [
                 TOCSIN,
                 "rule",
-                f"--data-dir={folder}/{replica}",
-                f"--rule-file={folder}*/*.yml",
+                f"--data-dir={directory}/{replica}",
+                f"--rule-file={directory}*/*.yml",
                 "--eval-interval=1s",
                 "--resend-delay=1s",
                 '--label=ruler="r"',
@@ -121,14 +121,14 @@ class Ruler(Process):
         ]
 
 
-def write_rules(folder, text):
-    with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
+def write_rules(directory, text):
+    with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
         f.write(text)
 
 
 def test_ruler_queries_alerts_and_resumes_after_restart():
-    folder, querier, sink = scratch(), Querier(), Sink()
-    write_rules(folder, RULES)
+    directory, querier, sink = scratch(), Querier(), Sink()
+    write_rules(directory, RULES)
     flags = (
         f"--query=127.0.0.1:{free_port()}",
         f"--query={querier.address}",  # The first address has no listener.
@@ -136,7 +136,7 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
         "--alert.query-url=http://q",
         "--for-grace-period=0s",
     )
-    ruler = Ruler(folder, *flags)
+    ruler = Ruler(directory, *flags)
     wait_for("the rules", ruler.healthy)
     wait_for("an alert", sink.bodies)
     alert = sink.bodies()[0][0]
@@ -149,17 +149,17 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
     ), alert
     assert sink.calls[0][1] == "/am/api/v2/alerts"
     assert {
-        (q["query"], q["partial_response"]) for q in querier.asked if "ALERTS" not in q["query"]
+        (q["query"], q["partial_response"]) for q in querier.requested if "ALERTS" not in q["query"]
     } == {("up", "false"), ("up + 1", "true")}
     metrics = samples(ruler.port)
-    told = f'{{alertmanager="http://127.0.0.1:{sink.port}/am/api/v2/alerts"}}'
+    notified = f'{{alertmanager="http://127.0.0.1:{sink.port}/am/api/v2/alerts"}}'
     assert (
-        metrics["thanos_alert_sender_alerts_sent_total" + told] > 0
+        metrics["thanos_alert_sender_alerts_sent_total" + notified] > 0
         and metrics["thanos_alert_queue_alerts_dropped_total"] == 0
     )
     assert (
         metrics[
-            f'thanos_rule_loaded_rules{{file="{folder}/rules.yml",group="all",strategy="abort"}}'
+            f'thanos_rule_loaded_rules{{file="{directory}/rules.yml",group="all",strategy="abort"}}'
         ]
         == 3
     ), metrics
@@ -172,14 +172,14 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
         {"__name__": "a:recorded", "job": "a", "replica": "q"}
     ], stored
 
-    write_rules(folder, RULES + "- {name: more, rules: [{record: m, expr: nothing}]}\n")
+    write_rules(directory, RULES + "- {name: more, rules: [{record: m, expr: nothing}]}\n")
     ruler.signal(signal.SIGHUP)
     wait_for("the new group", lambda: "more" in ruler.groups())
-    write_rules(folder, "groups: [{name: x, partial_response_strategy: perhaps}]")
+    write_rules(directory, "groups: [{name: x, partial_response_strategy: perhaps}]")
     status, _, body = call(ruler.port, "POST", "/-/reload")
     assert status == 500 and "more" in ruler.groups(), body
     assert samples(ruler.port)["thanos_rule_config_last_reload_successful"] == 0
-    write_rules(folder, RULES)
+    write_rules(directory, RULES)
     assert call(ruler.port, "POST", "/-/reload")[0] == 200 and "more" not in ruler.groups()
 
     wait_for(
@@ -188,7 +188,7 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
     )
     assert ruler.stop() == 0, ruler.output()
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    second = Ruler(folder, *flags)
+    second = Ruler(directory, *flags)
     wait_for(
         "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
     )
@@ -196,20 +196,22 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
 
 
 def test_new_ruler_restores_for_state_from_its_replicas():
-    folder, querier = scratch(), Querier()
-    write_rules(folder, RULES)
+    directory, querier = scratch(), Querier()
+    write_rules(directory, RULES)
     querier.since = int(time.time()) - 1800
-    ruler = Ruler(folder, f"--query={querier.address}")
+    ruler = Ruler(directory, f"--query={querier.address}")
     since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(querier.since))
     wait_for("the pending alert as the replica has it", lambda: ruler.pending_since() == [since])
     assert ruler.stop() == 0, ruler.output()
 
 
 def test_querier_deduplicates_rules_of_two_replicas():
-    folder, querier = scratch(), Querier()
-    write_rules(folder, RULES)
+    directory, querier = scratch(), Querier()
+    write_rules(directory, RULES)
     rulers = [
-        Ruler(folder, f"--query={querier.address}", f"--rule-concurrent-evaluation={n}", replica=r)
+        Ruler(
+            directory, f"--query={querier.address}", f"--rule-concurrent-evaluation={n}", replica=r
+        )
         for n, r in ((1, "x"), (4, "y"))
     ]
     port = free_port()
@@ -264,9 +266,9 @@ def test_querier_deduplicates_rules_of_two_replicas():
 
 
 def test_ruler_queries_over_grpc():
-    folder, ports = scratch(), [free_port(), free_port()]
+    directory, ports = scratch(), [free_port(), free_port()]
     write_rules(
-        folder,
+        directory,
         """groups: [{name: g, rules: [{record: a, expr: 'label_replace(vector(3), "x", "y", "", "")'}, {alert: A, expr: vector(1)}]}]""",
     )
     querier = Process(
@@ -279,7 +281,7 @@ def test_ruler_queries_over_grpc():
         name="query",
     )
     ruler = Ruler(
-        folder,
+        directory,
         f"--grpc-query-endpoint=127.0.0.1:{free_port()}",
         f"--grpc-query-endpoint=dns+127.0.0.1:{ports[1]}",
     )
@@ -291,14 +293,16 @@ def test_ruler_queries_over_grpc():
 
 
 def test_ruler_uploads_its_blocks():
-    folder, bucket, querier = scratch(), scratch(), Querier()
-    os.rename(make_data(6), folder + "/x")
-    blocks = {m for m in os.listdir(folder + "/x") if os.path.exists(f"{folder}/x/{m}/meta.json")}
+    directory, bucket, querier = scratch(), scratch(), Querier()
+    os.rename(make_data(6), directory + "/x")
+    blocks = {
+        m for m in os.listdir(directory + "/x") if os.path.exists(f"{directory}/x/{m}/meta.json")
+    }
     store = (
         f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
     )
     ruler = Ruler(
-        folder, f"--query={querier.address}", store, "--tsdb.retention=1h"
+        directory, f"--query={querier.address}", store, "--tsdb.retention=1h"
     )  # All blocks are past retention from the start.
     wait_for("the uploads", lambda: {m["ulid"] for m, _ in metas(bucket)} == blocks)
     assert len(blocks) == 3 and ruler.stop() == 0, ruler.output()
@@ -309,9 +313,9 @@ def test_ruler_uploads_its_blocks():
 
 
 def test_ruler_with_remote_write_is_not_a_store():
-    folder, querier, port = scratch(), Querier(), free_port()
-    write_rules(folder, RULES)
-    far = server(scratch(), port, "--web.enable-remote-write-receiver")
+    directory, querier, port = scratch(), Querier(), free_port()
+    write_rules(directory, RULES)
+    endpoint = server(scratch(), port, "--web.enable-remote-write-receiver")
     wait_for("the far end", ready(port))
     os.environ["FAR"] = f"127.0.0.1:{port}"
     flags = (
@@ -319,7 +323,7 @@ def test_ruler_with_remote_write_is_not_a_store():
         "--remote-write.config=remote_write: [{url: 'http://$(FAR)/api/v1/write'}]",
         "--for-grace-period=0s",
     )
-    ruler = Ruler(folder, *flags)
+    ruler = Ruler(directory, *flags)
     wait_for(
         "the series", lambda: get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"]
     )
@@ -331,9 +335,9 @@ def test_ruler_with_remote_write_is_not_a_store():
         "series of the alert that waits",
         lambda: get_json(port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"],
     )
-    assert ruler.stop() == 0 and far.stop() == 0, ruler.output()
+    assert ruler.stop() == 0 and endpoint.stop() == 0, ruler.output()
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    second = Ruler(folder, *flags)  # The remote write endpoint is down.
+    second = Ruler(directory, *flags)  # The remote write endpoint is down.
     wait_for(
         "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
     )

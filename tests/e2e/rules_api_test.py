@@ -23,17 +23,17 @@ ACCEPTED = {"status": "success", "data": None, "errorType": "", "error": ""}
 
 
 def start(name, gossip, other, **kept):
-    folder = kept.pop("storage", None) or scratch()
-    with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
+    directory = kept.pop("storage", None) or scratch()
+    with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
         f.write(FILE)
     return Server(
         CONFIG,
-        storage=folder,
+        storage=directory,
         cluster=f"127.0.0.1:{gossip}",
         name=name,
         extra=[
-            f"--storage.tsdb.path={folder}/tsdb",
-            f"--ruler.path={folder}/ruler",
+            f"--storage.tsdb.path={directory}/tsdb",
+            f"--ruler.path={directory}/ruler",
             f"--cluster.peer=127.0.0.1:{other}",
             f"--cluster.peer-name={name}",
             "--cluster.settle-timeout=1s",
@@ -107,15 +107,15 @@ def test_replicas_have_the_same_rules():
     assert b.stop() == 0
     assert call(a.port, "DELETE", "/config/v1/rules/other")[0] == 202
     post(a, "/config/v1/rules/team%2Fone", "g1", "one", 11)
-    b = start("b", ports[1], ports[0], storage=b.folder, port=b.port)
+    b = start("b", ports[1], ports[0], storage=b.directory, port=b.port)
     wait_for(
         "what it missed",
         lambda: groups(b) == [g for g in everything if g[0] != "other"] and value(b, "one") == "11",
         30,
     )
-    files = sorted(os.listdir(b.folder + "/ruler"))
+    files = sorted(os.listdir(b.directory + "/ruler"))
     assert files == ["groups", "team%2Fone.yaml"], files
-    assert Process([TOCSINCTL, "check", "rules", f"{b.folder}/ruler/{files[1]}"]).p.wait(20) == 0
+    assert Process([TOCSINCTL, "check", "rules", f"{b.directory}/ruler/{files[1]}"]).p.wait(20) == 0
 
 
 def test_api_changes_and_reloads_preserve_each_other():
@@ -137,7 +137,7 @@ def test_api_changes_and_reloads_preserve_each_other():
 def test_deletion_is_persisted_by_retry_after_disk_error():
     server = start("a", free_port(), free_port())
     post(server, "/config/v1/rules/space", "g", "one", 1)
-    kept = server.folder + "/ruler/groups"
+    kept = server.directory + "/ruler/groups"
     os.rename(kept, kept + ".aside")
     os.mkdir(kept)
     assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 500
@@ -145,6 +145,6 @@ def test_deletion_is_persisted_by_retry_after_disk_error():
     os.rename(kept + ".aside", kept)
     assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 404
     server.kill()
-    assert groups(start("a", free_port(), free_port(), storage=server.folder)) == [
+    assert groups(start("a", free_port(), free_port(), storage=server.directory)) == [
         ("rules.yml", "of a file")
     ]

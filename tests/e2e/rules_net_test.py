@@ -50,7 +50,7 @@ class Replica(NetNode):
     def holds(self, event):
         return any(
             a["labels"]["event"] == event
-            for a in self.ask("GET", "/api/v1/alerts")["data"]["alerts"]
+            for a in self.send_request("GET", "/api/v1/alerts")["data"]["alerts"]
         )
 
 
@@ -83,7 +83,7 @@ def test_firing_and_resolution_are_notified_once_per_fault():
             "partition": (lambda: c.net.rules(0, f"ip saddr {NET}.0/24"), c.net.heal),
         }
 
-        def told(event):
+        def notified(event):
             return [
                 body["status"] for body in c.sink.bodies() if body["groupLabels"]["event"] == event
             ]
@@ -97,20 +97,20 @@ def test_firing_and_resolution_are_notified_once_per_fault():
                 0.1,
             )
             begin()
-            wait_for(f"{event}: it is told", lambda: told(event), 60, 0.1)
+            wait_for(f"{event}: it is told", lambda: notified(event), 60, 0.1)
             end()
             c.wait_whole(deadline=60)
             wait_for(
                 f"{event}: the first replica has the alert, too",
-                lambda: first.ask("GET", "/api/v2/alerts?filter=event=" + event),
+                lambda: first.send_request("GET", "/api/v2/alerts?filter=event=" + event),
                 60,
                 0.1,
             )
             Page.event = None
-            wait_for(f"{event}: its end is told", lambda: "resolved" in told(event), 60, 0.1)
+            wait_for(f"{event}: its end is told", lambda: "resolved" in notified(event), 60, 0.1)
         time.sleep(3 * c.peer_timeout)  # The last replica's peer wait has ended by then.
-        assert all(told(event) == ["firing", "resolved"] for event in events), {
-            event: told(event) for event in events
+        assert all(notified(event) == ["firing", "resolved"] for event in events), {
+            event: notified(event) for event in events
         }
 
 
@@ -122,27 +122,27 @@ def test_suspended_replica_does_not_renotify_expired_alert():
         *others, sleeper = c.nodes
 
         def ends_at():
-            return max(a["endsAt"] for a in sleeper.ask("GET", "/api/v2/alerts"))
+            return max(a["endsAt"] for a in sleeper.send_request("GET", "/api/v2/alerts"))
 
-        def told():
+        def notified():
             return [body["status"] for body in c.sink.bodies()]
 
         Page.event, Page.hidden_from = "sleep", [n.host for n in others]
-        wait_for("it is told", told, 60, 0.1)
+        wait_for("it is told", notified, 60, 0.1)
         for _ in range(2):
             wait_for("it is re-sent", lambda before=ends_at(): ends_at() > before, 30, 0.1)
         sleeper.signal(signal.SIGSTOP)
         Page.event, Page.hidden_from = None, ()
-        wait_for("its end is told", lambda: "resolved" in told(), 60, 0.1)
+        wait_for("its end is told", lambda: "resolved" in notified(), 60, 0.1)
         sleeper.signal(signal.SIGCONT)
         wait_for(
             "it has ended everywhere",
-            lambda: not any(n.ask("GET", "/api/v2/alerts") for n in c.nodes),
+            lambda: not any(n.send_request("GET", "/api/v2/alerts") for n in c.nodes),
             60,
             0.1,
         )
         time.sleep(3 * c.peer_timeout)
-        assert told() == ["firing", "resolved"], told()
+        assert notified() == ["firing", "resolved"], notified()
 
 
 def test_rolling_restart_keeps_alert_firing_while_for_restarts():
@@ -151,11 +151,11 @@ def test_rolling_restart_keeps_alert_firing_while_for_restarts():
     """
     with cluster("--rules.alert.resend-delay=4s", pending="25s") as c:
 
-        def told():
+        def notified():
             return [body["status"] for body in c.sink.bodies()]
 
         Page.event, Page.hidden_from = "upgrade", ()
-        wait_for("it is told", told, 60, 0.1)
+        wait_for("it is told", notified, 60, 0.1)
         for node in c.nodes:
             node.stop()
             node.begin()
@@ -168,15 +168,15 @@ def test_rolling_restart_keeps_alert_firing_while_for_restarts():
         wait_for(
             "it fires on all",
             lambda: all(
-                n.ask("GET", "/api/v1/alerts")["data"]["alerts"][0]["state"] == "firing"
+                n.send_request("GET", "/api/v1/alerts")["data"]["alerts"][0]["state"] == "firing"
                 for n in c.nodes
             ),
             60,
             0.1,
         )
-        assert told() == ["firing"], told()
+        assert notified() == ["firing"], notified()
         Page.event = None
-        wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
+        wait_for("its end is told", lambda: notified() == ["firing", "resolved"], 60, 0.1)
 
 
 def test_alert_ending_while_pending_everywhere_resolves_promptly():
@@ -228,7 +228,7 @@ def test_restarted_replica_learns_other_sources_of_an_alert(end=Replica.stop):
         Page.hidden_from = [first.host]
         wait_for("its rule has ended", lambda: not first.holds("blind"), 30, 0.1)
         time.sleep(2 * c.peer_timeout)  # This is three group intervals.
-        assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask(
+        assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.send_request(
             "GET", "/api/v2/alerts"
         ), c.sink.bodies()
 
@@ -267,12 +267,15 @@ def test_rule_removed_by_reload_is_no_longer_a_source():
     """
     with cluster(pending="0s") as c:
 
-        def told():
+        def notified():
             return [body["status"] for body in c.sink.bodies()]
 
         Page.event, Page.hidden_from = "rollout", ()
         wait_for(
-            "it fires on all", lambda: told() and all(n.holds("rollout") for n in c.nodes), 60, 0.1
+            "it fires on all",
+            lambda: notified() and all(n.holds("rollout") for n in c.nodes),
+            60,
+            0.1,
         )
         for node, names in zip(c.nodes, (("other", "Trouble"), ("g", "Other"))):
             with open(c.rules, "w", encoding="ascii") as f:
@@ -283,12 +286,14 @@ def test_rule_removed_by_reload_is_no_longer_a_source():
             wait_for(
                 f"{node.name} has it pending",
                 lambda n=node: (
-                    [a["state"] for a in n.ask("GET", "/api/v1/alerts")["data"]["alerts"]]
+                    [a["state"] for a in n.send_request("GET", "/api/v1/alerts")["data"]["alerts"]]
                     == ["pending"]
                 ),
                 30,
                 0.1,
             )
-        assert told() == ["firing"] and all(n.ask("GET", "/api/v2/alerts") for n in c.nodes), told()
+        assert notified() == ["firing"] and all(
+            n.send_request("GET", "/api/v2/alerts") for n in c.nodes
+        ), notified()
         Page.event = None
-        wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
+        wait_for("its end is told", lambda: notified() == ["firing", "resolved"], 60, 0.1)

@@ -58,18 +58,18 @@ class Page:
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
-def start(name, sink, extra=(), cluster="", tells=None, resend="2s"):
-    page, folder = Page(), scratch()
-    with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
+def start(name, sink, extra=(), cluster="", notifies=None, resend="2s"):
+    page, directory = Page(), scratch()
+    with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
         f.write(RULES)
-    others = [{"static_configs": [{"targets": [f"127.0.0.1:{tells.port}"]}]}] if tells else []
+    others = [{"static_configs": [{"targets": [f"127.0.0.1:{notifies.port}"]}]}] if notifies else []
     server = Server(
         CONFIG % {"name": name, "page": page.port, "hook": sink.url, "tells": others},
-        storage=folder,
+        storage=directory,
         cluster=cluster,
         name=name,
         extra=[
-            f"--storage.tsdb.path={folder}/tsdb",
+            f"--storage.tsdb.path={directory}/tsdb",
             "--web.enable-lifecycle",
             f"--rules.alert.resend-delay={resend}",
             *extra,
@@ -79,7 +79,7 @@ def start(name, sink, extra=(), cluster="", tells=None, resend="2s"):
     return server
 
 
-def told(sink):
+def notified(sink):
     return [b["status"] for b in sink.bodies()]
 
 
@@ -87,7 +87,7 @@ def test_rule_fires_and_resolves_with_one_notification_each():
     sink = Sink()
     server = start("alone", sink)
     server.page.value = 75
-    wait_for("it is told", lambda: told(sink) == ["firing"], 20)
+    wait_for("it is told", lambda: notified(sink) == ["firing"], 20)
     alert = sink.bodies()[0]["alerts"][0]
     assert alert["labels"] == {
         "alertname": "Loaded",
@@ -99,12 +99,12 @@ def test_rule_fires_and_resolves_with_one_notification_each():
     assert alert["annotations"] == {"summary": "150 on one"}, alert
     rule = get_json(server.port, "/api/v1/rules?type=alert")["data"]["groups"][0]["rules"][0]
     assert rule["state"] == "firing" and rule["health"] == "ok", rule
-    with open(os.path.join(server.folder, "rules.yml"), "a", encoding="utf-8") as f:
+    with open(os.path.join(server.directory, "rules.yml"), "a", encoding="utf-8") as f:
         f.write('  - {record: "bad", expr: "sum("}\n')
     assert call(server.port, "POST", "/-/reload")[0] == 500
     assert "could not parse expression" in server.output()
     server.page.value = 1
-    wait_for("its end is told", lambda: told(sink) == ["firing", "resolved"], 20)
+    wait_for("its end is told", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
 def test_replica_without_data_does_not_resolve_peers_alert():
@@ -131,7 +131,7 @@ def test_replica_without_data_does_not_resolve_peers_alert():
         )
     for server in pair:
         server.page.value = 75
-    wait_for("it is told", lambda: told(sink) == ["firing"], 30)
+    wait_for("it is told", lambda: notified(sink) == ["firing"], 30)
     firing = lambda s: (
         [a["state"] for a in get_json(s.port, "/api/v1/alerts")["data"]["alerts"]] == ["firing"]
     )
@@ -142,22 +142,22 @@ def test_replica_without_data_does_not_resolve_peers_alert():
         lambda: get_json(pair[1].port, "/api/v1/alerts")["data"]["alerts"] == [],
     )
     time.sleep(6)  # No notification may be sent in these three group intervals.
-    assert told(sink) == ["firing"], told(sink)
+    assert notified(sink) == ["firing"], notified(sink)
     assert len(get_json(pair[1].port, "/api/v2/alerts")) == 1
     pair[0].page.value = 1
-    wait_for("its end is told", lambda: told(sink) == ["firing", "resolved"], 20)
+    wait_for("its end is told", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
 def test_departed_source_is_removed_even_if_it_posted_by_http():
-    sink, mesh = Sink(), f"127.0.0.1:{free_port()}"
+    sink, gossip = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
-    stays = start("stays", sink, flags, mesh)
+    stays = start("stays", sink, flags, gossip)
     goes = start(
         "goes",
         sink,
-        [*flags, f"--cluster.peer={mesh}"],
+        [*flags, f"--cluster.peer={gossip}"],
         f"127.0.0.1:{free_port()}",
-        tells=stays,
+        notifies=stays,
         resend="1m",
     )
     wait_for(
@@ -170,10 +170,10 @@ def test_departed_source_is_removed_even_if_it_posted_by_http():
         wait_for(
             "it fires", lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts")[2], 30
         )
-    wait_for("it is told", lambda: told(sink), 30)
+    wait_for("it is told", lambda: notified(sink), 30)
     goes.stop()
     stays.page.value = 1
-    wait_for("its end is told", lambda: told(sink)[-1] == "resolved", 30)
+    wait_for("its end is told", lambda: notified(sink)[-1] == "resolved", 30)
 
 
 def test_dangling_symlink_is_an_unreadable_file():

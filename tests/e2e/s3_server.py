@@ -17,8 +17,8 @@ class S3:
     page_size = 50  # The maximum number of keys in a listing.
 
     def __init__(self, host="127.0.0.1"):
-        self.folder, self.away, self.refused = scratch(), False, 0
-        os.mkdir(self.folder + "/b")
+        self.directory, self.away, self.rejected = scratch(), False, 0
+        os.mkdir(self.directory + "/b")
         s3 = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -30,14 +30,14 @@ class S3:
                 if len(body) < length:  # The client disconnected.
                     self.close_connection = True
                 elif s3.away:
-                    s3.refused += 1
-                    self.answer(503, b"<Error><Code>SlowDown</Code></Error>")
+                    s3.rejected += 1
+                    self.respond(503, b"<Error><Code>SlowDown</Code></Error>")
                 else:
                     s3.serve(self, body)
 
             do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = handle_one
 
-            def answer(self, status, body=b"", **headers):
+            def respond(self, status, body=b"", **headers):
                 self.send_response(status)
                 for name, value in headers.items():
                     self.send_header(name.replace("_", "-"), value)
@@ -62,7 +62,7 @@ class S3:
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def bucket(self):
-        return self.folder + "/b"
+        return self.directory + "/b"
 
     def keys(self):
         return sorted(
@@ -79,19 +79,19 @@ class S3:
             self.list(request, {k: v[0] for k, v in urllib.parse.parse_qs(url.query).items()})
         elif request.command == "PUT":
             os.makedirs(os.path.dirname(path), exist_ok=True)
-            new = f"{self.folder}/new-{threading.get_ident()}"
+            new = f"{self.directory}/new-{threading.get_ident()}"
             with open(new, "wb") as f:
                 f.write(body)
             os.rename(new, path)
-            request.answer(200, ETag='"x"')
+            request.respond(200, ETag='"x"')
         elif not os.path.isfile(path):
-            request.answer(
+            request.respond(
                 204 if request.command == "DELETE" else 404,
                 b"<Error><Code>NoSuchKey</Code></Error>" if request.command == "GET" else b"",
             )
         elif request.command == "DELETE":
             os.unlink(path)
-            request.answer(204)
+            request.respond(204)
         else:
             self.get(request, path)
 
@@ -101,7 +101,7 @@ class S3:
             whole = f.read()
         wanted = request.headers.get("Range") or request.headers.get("x-ms-range")
         if not wanted:
-            request.answer(
+            request.respond(
                 200,
                 whole,
                 ETag='"x"',
@@ -110,7 +110,7 @@ class S3:
             return
         first, _, last = wanted[len("bytes=") :].partition("-")
         part = whole[int(first) : int(last) + 1 if last else None]
-        request.answer(
+        request.respond(
             206,
             part,
             ETag='"x"',
@@ -149,7 +149,7 @@ class S3:
             for n in page
         )
         token = f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>" if more else ""
-        request.answer(
+        request.respond(
             200,
             f"<ListBucketResult><IsTruncated>{str(more).lower()}</IsTruncated>{token}{text}</ListBucketResult>".encode(),
         )

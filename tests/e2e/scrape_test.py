@@ -31,7 +31,7 @@ class Exporter:
     """
 
     def __init__(self, pages, tls=None):
-        self.pages, self.asked, self.tls = pages, [], tls
+        self.pages, self.requested, self.tls = pages, [], tls
         self.socket = socket.create_server(("127.0.0.1", 0), backlog=512)
         self.port = self.socket.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
@@ -58,7 +58,7 @@ class Exporter:
                     head += more
                 first, _, head = head.partition(b"\r\n\r\n")
                 name = first.split(b" ")[1].decode().strip("/").partition("?")[0]
-                self.asked.append((time.time(), name))
+                self.requested.append((time.time(), name))
                 self.pages[name](connection)
         except OSError:
             pass
@@ -66,7 +66,7 @@ class Exporter:
             connection.close()
 
 
-def answer(connection, body, headers=b""):
+def respond(connection, body, headers=b""):
     connection.sendall(
         b"HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n%s\r\n"
         % (len(body), headers)
@@ -83,7 +83,7 @@ BOMB = pack(1 << 29)
 
 
 def good(connection):
-    answer(connection, b'# TYPE a counter\na{x="1"} 1\nb 2\n')
+    respond(connection, b'# TYPE a counter\na{x="1"} 1\nb 2\n')
 
 
 def huge(connection):
@@ -95,7 +95,7 @@ def huge(connection):
 
 
 def bomb(connection):
-    answer(connection, BOMB, b"Content-Encoding: gzip\r\n")
+    respond(connection, BOMB, b"Content-Encoding: gzip\r\n")
 
 
 ZSTD_HEAD = b"\x28\xb5\x2f\xfd\x00\x58"
@@ -103,7 +103,7 @@ ZSTD_HEAD = b"\x28\xb5\x2f\xfd\x00\x58"
 
 def zstd_bomb(connection):
     """Sends 10 GB, compressed as blocks of one repeated byte."""
-    answer(
+    respond(
         connection,
         ZSTD_HEAD + b"\x02\x00\x10#" * 80000 + b"\x03\x00\x10#",
         b"Content-Encoding: zstd\r\n",
@@ -130,7 +130,7 @@ def circle(connection):
 def many(connection):
     """Sends new series on every scrape."""
     stamp = time.time_ns()
-    answer(connection, b"".join(b'many{n="%d"} 1\n' % (stamp + i) for i in range(20000)))
+    respond(connection, b"".join(b'many{n="%d"} 1\n' % (stamp + i) for i in range(20000)))
 
 
 HOSTILE = {
@@ -148,13 +148,13 @@ def job(name, targets, more=""):
 
 
 def value(server, query, at=None):
-    answer_ = get_json(
+    api_response = get_json(
         server.port,
         "/api/v1/query?" + urllib.parse.urlencode({"query": query, **({"time": at} if at else {})}),
     )
     return {
         r["metric"].get("job", "") + r["metric"].get("instance", ""): float(r["value"][1])
-        for r in answer_["data"]["result"]
+        for r in api_response["data"]["result"]
     }
 
 
@@ -174,11 +174,13 @@ def test_hostile_targets_do_not_affect_others():
     )
     server = Server(CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch()])
     wait_for(
-        "all were asked", lambda: {n for _, n in exporter.asked} >= {"good", "many", *HOSTILE}, 20
+        "all were asked",
+        lambda: {n for _, n in exporter.requested} >= {"good", "many", *HOSTILE},
+        20,
     )
     begin = time.time()
     time.sleep(6)
-    times = [t for t, name in exporter.asked if name == "good" and t > begin]
+    times = [t for t, name in exporter.requested if name == "good" and t > begin]
     gaps = [b - a for a, b in zip(times, times[1:])]
     assert len(times) >= 5 and max(gaps) < 2, (
         gaps
@@ -207,12 +209,12 @@ def test_hostile_targets_do_not_affect_others():
 def test_large_bodies_are_decompressed_and_endless_ones_rejected():
     def gzipped(text):
         body = zlib.compress(text, 1, 31)
-        return lambda c: answer(c, body, b"Content-Encoding: gzip\r\n")
+        return lambda c: respond(c, body, b"Content-Encoding: gzip\r\n")
 
     pages = {
         "gzip": gzipped(b"#" * (3 << 20) + b"\na 1\n"),
         "lines": gzipped(b"a 3\n" + b"\n" * 4_000_000),
-        "zstd": lambda c: answer(
+        "zstd": lambda c: respond(
             c,
             ZSTD_HEAD + b"\x02\x00\x10#" * 24 + b"\x29\x00\x00\na 2\n",
             b"Content-Encoding: zstd\r\n",
@@ -248,10 +250,10 @@ def test_dead_targets_do_not_delay_others():
     alive = [f"127.0.0.1:{exporter.port}"]
     config = CONFIG % (job("dead", dead) + job("alive", alive))
     server = Server(config, extra=["--storage.tsdb.path=" + scratch()])
-    wait_for("it was asked", lambda: len(exporter.asked) > 2, 20)
+    wait_for("it was asked", lambda: len(exporter.requested) > 2, 20)
     begin = time.time()
     time.sleep(4)
-    times = [t for t, _ in exporter.asked if t > begin]
+    times = [t for t, _ in exporter.requested if t > begin]
     assert len(times) >= 3 and max(b - a for a, b in zip(times, times[1:])) < 1.5, times
     assert (
         get_json(server.port, "/api/v1/query?query=sum(up)")["data"]["result"][0]["value"][1] == "1"
@@ -263,27 +265,29 @@ def test_dead_targets_do_not_delay_others():
 def test_stalled_dns_and_fifo_do_not_delay_other_targets():
     if run(["unshare", "--mount", "true"])[0] != 0:
         pytest.skip("no mount namespace")
-    exporter, folder, address = (
+    exporter, directory, address = (
         Exporter({"metrics": good}),
         scratch(),
         f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
     )
-    with open(f"{folder}/resolv.conf", "w", encoding="ascii") as f:
+    with open(f"{directory}/resolv.conf", "w", encoding="ascii") as f:
         f.write(f"nameserver {address}\noptions timeout:30 attempts:5\n")
-    os.mkfifo(f"{folder}/pipe.json")
+    os.mkfifo(f"{directory}/pipe.json")
     jobs = job(
         "dead",
         [f"n{i}.test:80" for i in range(16)],
-        f"file_sd_configs: [{{files: ['{folder}/*.json']}}]\n  ",
+        f"file_sd_configs: [{{files: ['{directory}/*.json']}}]\n  ",
     )
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind((address, 53))
         Server(
             CONFIG % (jobs + job("alive", [f"127.0.0.1:{exporter.port}"])),
             extra=["--storage.tsdb.path=" + scratch()],
-            preexec=lambda: (own_mounts(), bind(f"{folder}/resolv.conf", "/etc/resolv.conf")),
+            preexec=lambda: (own_mounts(), bind(f"{directory}/resolv.conf", "/etc/resolv.conf")),
         )
-        wait_for("it is asked after the others' time ran out", lambda: len(exporter.asked) > 4, 60)
+        wait_for(
+            "it is asked after the others' time ran out", lambda: len(exporter.requested) > 4, 60
+        )
     exporter.socket.close()
 
 
@@ -323,7 +327,7 @@ def pages_though_scrapes_give_way(exporter, server, sink):
     assert call(server.port, "POST", "/-/reload")[0] == 200
     wait_for(
         "the sound target is asked turn after turn",
-        lambda: gave_way() and len(exporter.asked) > 3,
+        lambda: gave_way() and len(exporter.requested) > 3,
         30,
         0.1,
     )
@@ -338,7 +342,9 @@ def pages_though_scrapes_give_way(exporter, server, sink):
 
 def test_hanging_targets_leave_descriptors_for_notifications():
     """The healthy target also hangs on its first scrape, so it must be admitted again."""
-    exporter = Exporter({"metrics": lambda c: good(c) if len(exporter.asked) > 1 else c.recv(1)})
+    exporter = Exporter(
+        {"metrics": lambda c: good(c) if len(exporter.requested) > 1 else c.recv(1)}
+    )
     with socket.create_server(("127.0.0.1", 0), backlog=4096) as silent:
         dead = [
             {"targets": [f"127.0.0.1:{silent.getsockname()[1]}"], "labels": {"n": str(n)}}
@@ -406,19 +412,19 @@ def test_name_servers_are_tried_in_order_in_any_notation():
             extra=["--storage.tsdb.path=" + scratch()],
             preexec=lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf")),
         )
-        question, peer = udp.recvfrom(512)
-        udp.sendto(bytes([question[0] ^ 1]) + question[1:], peer)  # forged
-        udp.sendto(question[:2] + b"\x83\x80" + question[4:], peer)
-        for answers in False, True:
+        query, peer = udp.recvfrom(512)
+        udp.sendto(bytes([query[0] ^ 1]) + query[1:], peer)  # forged
+        udp.sendto(query[:2] + b"\x83\x80" + query[4:], peer)
+        for responses in False, True:
             with tcp.accept()[0] as connection:
-                question = connection.recv(512)[2:]
+                query = connection.recv(512)[2:]
                 reply = (
-                    question[:2]
+                    query[:2]
                     + bytes.fromhex("8180 0001 0001 0000 0000")
-                    + question[12:]
+                    + query[12:]
                     + bytes.fromhex("c00c 0001 0001 00000001 0004 7f000009")
                 )
-                connection.sendall(bytes([0, len(reply)]) + (reply if answers else reply[:-1]))
+                connection.sendall(bytes([0, len(reply)]) + (reply if responses else reply[:-1]))
     wait_for("the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets")[2])
     assert (
         server.stop() == 0
@@ -430,11 +436,12 @@ def test_name_servers_are_tried_in_order_in_any_notation():
 def test_target_over_series_limit_loses_only_new_series():
     exporter = Exporter(
         {
-            "metrics": lambda c: answer(
+            "metrics": lambda c: respond(
                 c,
                 b"a 1\nb 1\n"
                 + b"".join(
-                    b'c{n="%d"} 1\n' % n for n in (range(1000) if len(exporter.asked) > 2 else ())
+                    b'c{n="%d"} 1\n' % n
+                    for n in (range(1000) if len(exporter.requested) > 2 else ())
                 ),
             )
         }
@@ -443,21 +450,21 @@ def test_target_over_series_limit_loses_only_new_series():
         CONFIG % job("j", [f"127.0.0.1:{exporter.port}"], "series_limit: 10\n  "),
         extra=["--storage.tsdb.path=" + scratch()],
     )
-    wait_for("it exploded", lambda: len(exporter.asked) > 4, 20)
+    wait_for("it exploded", lambda: len(exporter.requested) > 4, 20)
     assert sum(value(server, 'count({job="j",__name__=~"a|b|c"})').values()) == 10
     assert value(server, "a") and value(server, "b") and set(value(server, "up").values()) == {1.0}
     status = get_json(server.port, "/api/v1/status/tsdb")["data"]
-    assert status["seriesLeftOutByScrapePool"] == [{"name": "j", "value": 992}], status
+    assert status["seriesDroppedByScrapePool"] == [{"name": "j", "value": 992}], status
     exporter.socket.close()
 
 
 def test_failures_are_written_to_the_scrape_failure_log():
-    folder = scratch()
+    directory = scratch()
     config = CONFIG % job(
         "dead", [f"127.0.0.1:{free_port()}"], "scrape_failure_log_file: failed.log\n  "
     )
-    server = Server(config, extra=["--storage.tsdb.path=" + folder])
-    path = os.path.join(server.folder, "failed.log")
+    server = Server(config, extra=["--storage.tsdb.path=" + directory])
+    path = os.path.join(server.directory, "failed.log")
     wait_for("a line", lambda: os.path.exists(path) and os.path.getsize(path) > 0, 20)
     with open(path, encoding="utf-8") as f:
         line = json.loads(f.readline())
@@ -498,19 +505,19 @@ def expect_errors(cases):
         json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": jobs}),
         extra=["--storage.tsdb.path=" + scratch()],
     )
-    said = {}
+    output = {}
 
     def all_have_spoken():
         for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]:
             if t["health"] != "unknown" and "deadline" not in t["lastError"]:
-                said[int(t["scrapePool"])] = t["lastError"]
-        return len(said) == len(cases)
+                output[int(t["scrapePool"])] = t["lastError"]
+        return len(output) == len(cases)
 
     wait_for("every target", all_have_spoken, 60)
     wrong = {
-        i: said[i]
+        i: output[i]
         for i, case in enumerate(cases)
-        if not said[i].endswith(case[-1]) or bool(said[i]) != bool(case[-1])
+        if not output[i].endswith(case[-1]) or bool(output[i]) != bool(case[-1])
     }
     assert not wrong, wrong
 
@@ -569,7 +576,7 @@ def test_responses_are_accepted_and_reported_as_in_go():
         {"tls_config": {"insecure_skip_verify": True}},
     )
     head = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n"
-    answers = [
+    responses = [
         (head + b"\r\na 1\n", ""),
         (head + b"Content-Length: 9\r\n\r\na 1\n", "unexpected EOF"),
         (head + b"Transfer-Encoding: chunked\r\n\r\n4\r\na 1\n\r\n", "unexpected EOF"),
@@ -581,23 +588,23 @@ def test_responses_are_accepted_and_reported_as_in_go():
         ),
     ]
     ways = [({}, None, "127.0.0.1"), ({}, None, "localhost"), (unchecked, tls, "127.0.0.1")]
-    expect_errors([(last(text), *way, error) for text, error in answers for way in ways])
+    expect_errors([(last(text), *way, error) for text, error in responses for way in ways])
 
 
 def test_replica_marks_series_stale_that_ended_during_downtime():
     body = [b"stays 1\ngoes 1\n"]
-    exporter = Exporter({"metrics": lambda connection: answer(connection, body[0])})
+    exporter = Exporter({"metrics": lambda connection: respond(connection, body[0])})
     config = (
         CONFIG % f"- {{job_name: j, static_configs: [{{targets: ['127.0.0.1:{exporter.port}']}}]}}"
     )
     config += "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
 
-    def start(folder, *peers):
+    def start(directory, *peers):
         return Server(
             config,
-            storage=folder,
+            storage=directory,
             cluster=f"127.0.0.1:{free_port()}",
-            extra=[f"--storage.tsdb.path={folder}/tsdb", "--cluster.settle-timeout=0s", *peers],
+            extra=[f"--storage.tsdb.path={directory}/tsdb", "--cluster.settle-timeout=0s", *peers],
         )
 
     def has(server, query):

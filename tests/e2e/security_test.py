@@ -44,26 +44,26 @@ def key_file():
 
 class Member(Server):
     def __init__(self, *others, extra=(), web=None, config=QUIET):
-        self.mesh, self.headers = free_port(), ADMIN if web else {}
+        self.gossip, self.headers = free_port(), ADMIN if web else {}
         flags = [
             "--cluster.settle-timeout=1s",
-            *[f"--cluster.peer=127.0.0.1:{o.mesh}" for o in others],
+            *[f"--cluster.peer=127.0.0.1:{o.gossip}" for o in others],
             *extra,
         ]
         super().__init__(
             config,
-            cluster=f"127.0.0.1:{self.mesh}",
+            cluster=f"127.0.0.1:{self.gossip}",
             extra=flags + ([f"--web.config.file={web}"] if web else []),
             wait=False,
         )
-        wait_for("ready", lambda: self.ask("GET", "/-/ready")[0] == 200)
+        wait_for("ready", lambda: self.send_request("GET", "/-/ready")[0] == 200)
 
-    def ask(self, method, path, body=None):
-        status, _, answer = call(self.port, method, path, body, headers=self.headers, timeout=5)
-        return status, answer
+    def send_request(self, method, path, body=None):
+        status, _, response = call(self.port, method, path, body, headers=self.headers, timeout=5)
+        return status, response
 
     def names(self, what="alerts"):
-        found = json.loads(self.ask("GET", "/api/v2/" + what)[1])
+        found = json.loads(self.send_request("GET", "/api/v2/" + what)[1])
         return (
             {a["labels"]["alertname"] for a in found}
             if what == "alerts"
@@ -71,18 +71,21 @@ class Member(Server):
         )
 
     def members(self):
-        return len(json.loads(self.ask("GET", "/api/v2/status")[1])["cluster"]["peers"])
+        return len(json.loads(self.send_request("GET", "/api/v2/status")[1])["cluster"]["peers"])
 
-    def tell(self, name):
-        assert self.ask("POST", "/api/v2/alerts", [alert(name)])[0] == 200
-        assert self.ask("POST", "/api/v2/silences", silence({"a": "b"}, comment=name))[0] == 200
+    def send_alert(self, name):
+        assert self.send_request("POST", "/api/v2/alerts", [alert(name)])[0] == 200
+        assert (
+            self.send_request("POST", "/api/v2/silences", silence({"a": "b"}, comment=name))[0]
+            == 200
+        )
 
 
 def exchange(a, b):
     """Checks what each node receives from the other: always silences, and alerts only if expected."""
     wait_for("both are members", lambda: a.members() == b.members() == 2)
-    a.tell("FromA")
-    b.tell("FromB")
+    a.send_alert("FromA")
+    b.send_alert("FromB")
     for member in (a, b):
         wait_for(
             "silences cross", lambda member=member: {"FromA", "FromB"} <= member.names("silences")
@@ -118,7 +121,7 @@ def test_peers_with_shared_key_gossip_alerts_despite_passwords():
 def test_peer_without_key_cannot_join():
     a = Member(extra=["--cluster.secret-key-file=" + key_file()])
     b = Member(a, extra=["--cluster.secret-key-file=" + key_file()])
-    a.tell("FromA")
+    a.send_alert("FromA")
     time.sleep(2)
     assert a.members() == b.members() == 1 and not b.names("silences")
 
@@ -184,7 +187,7 @@ def test_group_with_huge_label_notifies_once_and_restarts():
     post_alerts(server.port, alert("Small"))
     wait_for("so is the next", lambda: len(sink.bodies()) == 2, 60)
     assert server.stop() == 0 and len(sink.bodies()) == 2
-    Server(config, storage=server.folder)
+    Server(config, storage=server.directory)
 
 
 def test_regexes_of_a_request_share_one_limit():
@@ -206,7 +209,7 @@ def test_regexes_of_a_request_share_one_limit():
 
 
 def test_remote_password_is_not_in_warnings():
-    sink = Sink(answer=lambda *_: 400)
+    sink = Sink(respond=lambda *_: 400)
     server = Server(
         QUIET
         + f"remote_read: [{{url: '{sink.url.replace('//', '//u:hidden@')}', read_recent: true}}]\n",
@@ -217,7 +220,7 @@ def test_remote_password_is_not_in_warnings():
 
 
 def test_passwords_in_urls_are_not_shown():
-    sink = Sink(answer=lambda *_: 200)
+    sink = Sink(respond=lambda *_: 200)
     url = sink.url.replace("//", "//u:hidden@")
     server = Server(
         QUIET
@@ -240,12 +243,12 @@ def test_error_response_quoting_secret_url_is_redacted():
                 f"HTTP/1.0 {'404 Not Found' if '?' in self.path else '200 OK'}\r\n\r\nCannot POST {self.path}.".encode()
             )
 
-    far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
-    threading.Thread(target=far.serve_forever, daemon=True).start()
+    endpoint = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
+    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
     server = Server(
         "route: {receiver: r, group_wait: 0s}\n"
-        f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{far.server_port}/hidden?key=hidden'}}],\n"
-        f"  slack_configs: [{{api_url: 'http://127.0.0.1:{far.server_port}/hidden%20too'}}]}}]"
+        f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{endpoint.server_port}/hidden?key=hidden'}}],\n"
+        f"  slack_configs: [{{api_url: 'http://127.0.0.1:{endpoint.server_port}/hidden%20too'}}]}}]"
     )
     post_alerts(server.port, alert("A"))
     wait_for(
@@ -274,9 +277,9 @@ def test_error_response_quoting_credentials_is_redacted():
                 f"HTTP/1.0 400 Bad Request\r\n\r\n{json.dumps({'message': text, 'status': 'no', 'errors': []})}".encode()
             )
 
-    far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
-    threading.Thread(target=far.serve_forever, daemon=True).start()
-    url, file = f"http://127.0.0.1:{far.server_port}/", os.path.join(scratch(), "key")
+    endpoint = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
+    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+    url, file = f"http://127.0.0.1:{endpoint.server_port}/", os.path.join(scratch(), "key")
     with open(file, "w") as f:
         f.write("hidden-in-a-file\n")
     cases = {
@@ -384,28 +387,30 @@ def test_rules_are_not_gossiped_without_a_secret():
         extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
         config=QUIET + "scrape_configs: []\n",
     )
-    with socket.socket(type=socket.SOCK_DGRAM) as stranger:
-        stranger.bind(("127.0.0.1", 0))
-        stranger.settimeout(15)
+    with socket.socket(type=socket.SOCK_DGRAM) as untrusted:
+        untrusted.bind(("127.0.0.1", 0))
+        untrusted.settimeout(15)
         alive = packed(
             Incarnation=1,
             Node=b"s",
             Addr=b"\x7f\0\0\1",
-            Port=stranger.getsockname()[1],
+            Port=untrusted.getsockname()[1],
             Meta=b"tc\1",
             Vsn=bytes([1, 5, 2, 0, 0, 0]),
         )
-        stranger.sendto(b"\4" + alive, ("127.0.0.1", a.mesh))
+        untrusted.sendto(b"\4" + alive, ("127.0.0.1", a.gossip))
         wait_for("the stranger is a member", lambda: a.members() == 2)
         assert (
-            a.ask("POST", "/config/v1/rules/n", "{name: Hidden, rules: [{record: r, expr: up}]}")[0]
+            a.send_request(
+                "POST", "/config/v1/rules/n", "{name: Hidden, rules: [{record: r, expr: up}]}"
+            )[0]
             == 202
         )
-        a.tell("Later")
-        heard = b""
-        while heard.count(b"Later") < 2:
-            heard += unpacked(stranger.recv(65536))
-    assert b"Hidden" not in heard
+        a.send_alert("Later")
+        received = b""
+        while received.count(b"Later") < 2:
+            received += unpacked(untrusted.recv(65536))
+    assert b"Hidden" not in received
 
 
 def gossip_silences(to, values, kind=0):
@@ -428,7 +433,7 @@ def gossip_silences(to, values, kind=0):
     with socket.socket(type=socket.SOCK_DGRAM) as peer:
         peer.sendto(
             b"\x08" + field(1, "sil") + field(2, b"".join(varint(len(r)) + r for r in records)),
-            ("127.0.0.1", to.mesh),
+            ("127.0.0.1", to.gossip),
         )
 
 
@@ -444,11 +449,14 @@ def test_costly_gossiped_silences_do_not_block_other_work():
 def test_peer_silence_with_any_id_can_be_expired():
     gossip_silences(a := Member(), {"no/uuid": "b"})
     wait_for("it is taken", lambda: a.names("silences"))
-    assert a.ask("DELETE", "/api/v2/silence/no%2Fuuid")[0] == 200
-    assert json.loads(a.ask("GET", "/api/v2/silence/no%2Fuuid")[1])["status"]["state"] == "expired"
+    assert a.send_request("DELETE", "/api/v2/silence/no%2Fuuid")[0] == 200
     assert (
-        a.ask("DELETE", "/api/v2/silence/other")[0]
-        == a.ask("GET", "/api/v2/silence/other")[0]
+        json.loads(a.send_request("GET", "/api/v2/silence/no%2Fuuid")[1])["status"]["state"]
+        == "expired"
+    )
+    assert (
+        a.send_request("DELETE", "/api/v2/silence/other")[0]
+        == a.send_request("GET", "/api/v2/silence/other")[0]
         == 422
     )
 
@@ -467,7 +475,9 @@ def test_unusual_rule_alerts_do_not_block_gossip_of_others():
         for name, text in (("Bare", ""), ("Cut", '{{ slice "n\u00e9" 0 2 }}'), ("Whole", ""))
     ]
     assert (
-        a.ask("POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules})[0]
+        a.send_request(
+            "POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules}
+        )[0]
         == 202
     )
     wait_for("they cross", lambda: b.names() == {"Cut", "Whole"})
@@ -508,10 +518,10 @@ def test_selectors_of_a_querier_request_share_one_limit():
     one = '{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
     for path, name in ("/api/v1/labels", "storeMatch[]"), ("/api/v1/rules", "match[]"):
         for n in 1, 4:
-            answer = call(
+            response = call(
                 port, "GET", path + "?" + urllib.parse.urlencode({name: [one] * n}, True)
             )[2]
-            assert (b"too large in total" in answer) == (n == 4), (path, n, answer)
+            assert (b"too large in total" in response) == (n == 4), (path, n, response)
     querier.stop()
 
 
@@ -543,8 +553,8 @@ def test_password_cache_reveals_nothing_to_guessing_client():
         100
     )  # This address has used all its password check slots.
     assert b" 200 " in send(b"admin:secret", "127.0.0.1").recv(100)
-    answer = send(b"admin:secret", "127.0.0.2").recv(100)
-    assert b" 503 " in answer or len(select.select(guesses, [], [], 0)[0]) == len(guesses), (
+    response = send(b"admin:secret", "127.0.0.2").recv(100)
+    assert b" 503 " in response or len(select.select(guesses, [], [], 0)[0]) == len(guesses), (
         "it was answered before its turn"
     )
     server.kill()
@@ -665,11 +675,11 @@ def query(server, text):
 def test_selector_matchers_are_limited():
     server = with_a_store("--web.enable-remote-write-receiver")
     assert push(server, {"a": "b"}) == 204
-    for matcher, most, refusal in (
+    for matcher, most, rejection in (
         ('a!="%d"', 4095, "more than 4096 matchers"),
         ('a!~"%d.*"', 256, "more than 256 matchers that search"),
     ):
-        for n, status, text in (most, 200, '"a":"b"'), (most + 1, 422, refusal):
+        for n, status, text in (most, 200, '"a":"b"'), (most + 1, 422, rejection):
             got = query(server, "m{" + ",".join(matcher % i for i in range(n)) + "}")
             assert got[0] == status and text in got[1], (matcher, n, got)
 
@@ -914,13 +924,13 @@ def test_gossip_is_secured_by_client_certs_not_by_tls_alone():
         server_side.replace("RequireAndVerifyClientCert", "VerifyClientCertIfGiven")
         + "\ntls_client_config: {ca_file: ca.crt}\n",
     )
-    stranger = Member(a, web=web, extra=["--cluster.tls-config=" + bare])
-    wait_for("it is turned away", lambda: "failed to join" in stranger.output().lower())
+    untrusted = Member(a, web=web, extra=["--cluster.tls-config=" + bare])
+    wait_for("it is turned away", lambda: "failed to join" in untrusted.output().lower())
     gossip_silences(a, {"by a packet": "b"})  # No packet is accepted, so none can be replayed.
     exchange(a, b)
     wait_for("alerts cross", lambda: a.names() == b.names() == {"FromA", "FromB"})
-    assert a.names("silences") == {"FromA", "FromB"} and stranger.members() == 1
-    assert "no secret" not in a.output() and "no secret" in stranger.output()
+    assert a.names("silences") == {"FromA", "FromB"} and untrusted.members() == 1
+    assert "no secret" not in a.output() and "no secret" in untrusted.output()
 
 
 def test_keys_are_rotated_by_reloads():
@@ -932,11 +942,13 @@ def test_keys_are_rotated_by_reloads():
     for i, keys in enumerate((old + new, new + old, new)):
         for member, path in zip((a, b), files):
             write(path, keys)
-            assert member.ask("POST", "/-/reload")[0] == 200
-            member.tell(name := f"Round{i}At{member.port}")
+            assert member.send_request("POST", "/-/reload")[0] == 200
+            member.send_alert(name := f"Round{i}At{member.port}")
             wait_for(name, lambda: name in a.names() & b.names())
     write(files[0], "no key\n")
-    assert a.ask("POST", "/-/reload")[0] == 200 and "keeping the current keys" in a.output()
+    assert (
+        a.send_request("POST", "/-/reload")[0] == 200 and "keeping the current keys" in a.output()
+    )
     Member(a, extra=["--cluster.secret-key-file=" + write(scratch() + "/keys", new)])
     wait_for("the new key alone lets in", lambda: a.members() == 3)
 
@@ -991,13 +1003,13 @@ def test_web_config_change_applies_to_gossip_immediately():
     assert call(a.port, "GET", "/api/v2/alerts")[0] == 200, "an empty one lets everybody in"
     os.rename(with_password(), web)
     wait_for("the password counts", lambda: call(a.port, "GET", "/api/v2/alerts")[0] == 401)
-    b.tell("Later")
+    b.send_alert("Later")
     wait_for("silences still cross", lambda: "Later" in a.names("silences"))
     assert "Later" not in a.names()
 
 
 def test_secrets_are_hidden_and_other_values_are_shown():
-    sink = Sink(answer=lambda *_: 400)
+    sink = Sink(respond=lambda *_: 400)
     config = (
         QUIET.replace(
             "{name: none}",
@@ -1044,27 +1056,27 @@ def test_secrets_are_hidden_and_other_values_are_shown():
 
 
 def test_data_directory_follows_umask_and_symlinks():
-    folder, outside = scratch(), scratch()
+    directory, outside = scratch(), scratch()
     kept, through = write(outside + "/kept", "x"), write(outside + "/through", "")
-    os.makedirs(folder + "/data")
-    os.makedirs(folder + "/tsdb")
-    os.symlink(through, folder + "/data/history")
-    os.symlink(kept, folder + "/data/silences.tmp")
-    os.symlink(outside, leftover := folder + "/tsdb/01ARZ3NDEKTSV4RRFFQ69G5FAV.tmp-for-deletion")
+    os.makedirs(directory + "/data")
+    os.makedirs(directory + "/tsdb")
+    os.symlink(through, directory + "/data/history")
+    os.symlink(kept, directory + "/data/silences.tmp")
+    os.symlink(outside, leftover := directory + "/tsdb/01ARZ3NDEKTSV4RRFFQ69G5FAV.tmp-for-deletion")
     server = Server(
         QUIET,
-        storage=folder,
-        extra=[f"--storage.tsdb.path={folder}/tsdb"],
+        storage=directory,
+        extra=[f"--storage.tsdb.path={directory}/tsdb"],
         preexec=lambda: os.umask(0o027),
     )
     post_alerts(server.port, alert("InTheClear"))
     post_silence(server.port, silence({"a": "InTheClear"}))
     assert server.stop() == 0
     assert not os.path.lexists(leftover) and text_of(kept) == "x"
-    for path in through, folder + "/data/alerts", folder + "/data/silences":
+    for path in through, directory + "/data/alerts", directory + "/data/silences":
         with open(path, "rb") as f:
             assert b"InTheClear" in f.read(), path
-    assert os.stat(folder + "/data/alerts").st_mode & 0o777 == 0o640
+    assert os.stat(directory + "/data/alerts").st_mode & 0o777 == 0o640
 
 
 def test_unit_and_image_enable_the_sandbox():

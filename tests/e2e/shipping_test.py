@@ -12,12 +12,12 @@ from s3_server import S3
 
 def make_data(hours, **more):
     """Returns the data directory of a server that has run for this many hours."""
-    folder = make_bucket(hours, **more)
-    for meta, _ in list(metas(folder)):
+    directory = make_bucket(hours, **more)
+    for meta, _ in list(metas(directory)):
         del meta["thanos"]
-        with open(os.path.join(folder, meta["ulid"], "meta.json"), "w", encoding="utf-8") as f:
+        with open(os.path.join(directory, meta["ulid"], "meta.json"), "w", encoding="utf-8") as f:
             json.dump(meta, f)
-    return folder
+    return directory
 
 
 def server(data, port, *more, labels="{cluster: c}", sections=""):
@@ -40,13 +40,13 @@ def server(data, port, *more, labels="{cluster: c}", sections=""):
 
 
 def ready(port):
-    def answers():
+    def responses():
         try:
             return call(port, "GET", "/-/ready")[0] == 200
         except OSError:
             return False
 
-    return answers
+    return responses
 
 
 def uploaded(bucket):
@@ -201,7 +201,7 @@ def test_sidecar_fails_if_grpc_port_is_in_use():
 
 class Unlisted(S3):
     def list(self, request, _query):
-        request.answer(403, b"<Error><Code>AccessDenied</Code></Error>")
+        request.respond(403, b"<Error><Code>AccessDenied</Code></Error>")
 
 
 def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
@@ -228,8 +228,8 @@ def reader_of(bucket, data, *more):
     return port
 
 
-def oldest_first(folder):
-    return sorted((m for m, _ in metas(folder)), key=lambda m: m["minTime"])
+def oldest_first(directory):
+    return sorted((m for m, _ in metas(directory)), key=lambda m: m["minTime"])
 
 
 def test_block_that_fails_to_upload_stays_and_hides_no_data():

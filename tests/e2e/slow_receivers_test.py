@@ -57,7 +57,7 @@ def post_slow(server, host_of):
         )
 
 
-def live_groups_are_told_at_once(server, sink):
+def assert_live_groups_notified(server, sink):
     took = []
     for turn in range(5):
         began, before = time.time(), len(sink.calls)
@@ -88,7 +88,7 @@ def test_five_thousand_slow_receivers_do_not_delay_others():
         60,
     )
     assert samples(server.port)["tocsin_http_client_requests_queued"] == 0
-    live_groups_are_told_at_once(server, sink)
+    assert_live_groups_notified(server, sink)
     nothing_failed(server)
     server.kill()
 
@@ -117,7 +117,7 @@ def test_one_dead_host_leaves_half_of_the_sockets_free():
         ),
         30,
     )
-    live_groups_are_told_at_once(server, sink)
+    assert_live_groups_notified(server, sink)
     now = samples(server.port)
     assert (
         now["tocsin_http_client_requests_in_flight"] <= files / 2
@@ -149,6 +149,6 @@ def test_dead_hosts_leave_quarter_of_sockets_to_responsive_ones():
         ),
         30,
     )
-    live_groups_are_told_at_once(server, sink)
+    assert_live_groups_notified(server, sink)
     nothing_failed(server)
     server.kill()

@@ -33,8 +33,8 @@ FLAGS = [
 CONFIG = """
 global: {{scrape_interval: 5s, evaluation_interval: 5s, external_labels: {{replica: r{index}}}}}
 alerting: {{alert_relabel_configs: [{{action: labeldrop, regex: replica}}]}}
-rule_files: [{folder}/rules.yml]
-scrape_configs: [{{job_name: web, http_sd_configs: [{{url: "http://127.0.0.1:{world}/targets", refresh_interval: 15s}}]}}]
+rule_files: [{directory}/rules.yml]
+scrape_configs: [{{job_name: web, http_sd_configs: [{{url: "http://127.0.0.1:{fixture}/targets", refresh_interval: 15s}}]}}]
 remote_write:
 - url: http://127.0.0.1:{next}/api/v1/write
   write_relabel_configs:
@@ -44,7 +44,7 @@ remote_write:
   - {{action: labeldrop, regex: replica}}
 route: {{receiver: hook, group_by: [alertname, pod], group_wait: 2s, group_interval: 10s, repeat_interval: 1m}}
 inhibit_rules: [{{source_matchers: [alertname=Sent0], target_matchers: [alertname=Sent1], equal: [pod]}}]
-receivers: [{{name: hook, webhook_configs: [{{url: "http://127.0.0.1:{world}/hook"}}]}}]
+receivers: [{{name: hook, webhook_configs: [{{url: "http://127.0.0.1:{fixture}/hook"}}]}}]
 """
 QUERIES = [
     "/api/v1/query?query=" + urllib.parse.quote("topk(5, sum by (pod) (rate(requests_total[1m])))"),
@@ -91,13 +91,13 @@ def rules():
     )
 
 
-class World(http.server.BaseHTTPRequestHandler):
+class Fixture(http.server.BaseHTTPRequestHandler):
     """Serves discovery, the targets and the receiver. Every minute it replaces one target and a
     tenth of the other targets' series.
     """
 
     protocol_version = "HTTP/1.1"
-    told = 0
+    notified = 0
 
     def reply(self, kind, text):
         self.wfile.write(
@@ -128,25 +128,27 @@ class World(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
-        World.told += 1
+        Fixture.notified += 1
         self.reply("text/plain", "")
 
 
-def cluster(folder, config=CONFIG, flags=FLAGS):
+def cluster(directory, config=CONFIG, flags=FLAGS):
     http.server.ThreadingHTTPServer.request_queue_size = 1024
-    world = http.server.ThreadingHTTPServer(("127.0.0.1", 0), World)
-    world.handle_error = lambda *_: None  # A reload may interrupt a scrape.
-    threading.Thread(target=world.serve_forever, daemon=True).start()
-    web, mesh = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    fixture = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Fixture)
+    fixture.handle_error = lambda *_: None  # A reload may interrupt a scrape.
+    threading.Thread(target=fixture.serve_forever, daemon=True).start()
+    web, gossip = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
     return [
         Server(
-            config.format(index=i, folder=folder, world=world.server_port, next=web[(i + 1) % 3]),
+            config.format(
+                index=i, directory=directory, fixture=fixture.server_port, next=web[(i + 1) % 3]
+            ),
             port=web[i],
-            cluster=mesh[i],
+            cluster=gossip[i],
             extra=[
                 f"--storage.tsdb.path={scratch()}",
                 f"--grpc-address=127.0.0.1:{free_port()}",
-                *[f"--cluster.peer={peer}" for peer in mesh],
+                *[f"--cluster.peer={peer}" for peer in gossip],
                 *flags,
             ],
         )
@@ -187,9 +189,9 @@ def held_by(replica):
 
 
 def test_memory_and_descriptors_are_flat():
-    seconds, folder = integer_setting("SECONDS", 3000), scratch()
+    seconds, directory = integer_setting("SECONDS", 3000), scratch()
     replicas, began, loaded, quarters, n = (
-        cluster(folder),
+        cluster(directory),
         time.monotonic(),
         None,
         collections.defaultdict(list),
@@ -198,7 +200,7 @@ def test_memory_and_descriptors_are_flat():
     while (elapsed := time.monotonic() - began) < seconds:
         if loaded != minute():
             loaded = minute()
-            with open(folder + "/rules.yml", "w", encoding="ascii") as f:
+            with open(directory + "/rules.yml", "w", encoding="ascii") as f:
                 f.write(rules())
             assert all(call(r.port, "POST", "/-/reload", timeout=60)[0] == 200 for r in replicas)
         one_turn(replicas, n := n + 1)
@@ -206,7 +208,7 @@ def test_memory_and_descriptors_are_flat():
         time.sleep(TURN)
     made = samples(replicas[0].port)
     print(
-        f"{seconds} s, {World.told} notifications; of one replica: "
+        f"{seconds} s, {Fixture.notified} notifications; of one replica: "
         + ", ".join(
             f"{name} {made['prometheus_tsdb_' + name]:.0f}"
             for name in (
@@ -223,4 +225,4 @@ def test_memory_and_descriptors_are_flat():
             means = [statistics.mean(look[i][k] for look in quarters[q]) for q in range(4)]
             print(f"replica {i}, {what} by quarter: " + ", ".join(f"{m:.1f}" for m in means))
             grown += [f"{what} of replica {i}"] if means[3] > GROWTH * means[1] else []
-    assert World.told and not grown, grown
+    assert Fixture.notified and not grown, grown

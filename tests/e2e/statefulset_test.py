@@ -72,8 +72,8 @@ def image():
     that a container engine creates.
     """
     root = image_tree()
-    for folder in ("proc", "dev"):
-        os.makedirs(os.path.join(root, folder), exist_ok=True)
+    for directory in ("proc", "dev"):
+        os.makedirs(os.path.join(root, directory), exist_ok=True)
     return root
 
 
@@ -90,11 +90,11 @@ class Pod:
             scratch(),
         )
         self.host = f"{self.name}.{self.workload.service}.{DOMAIN}"
-        folder = os.stat(kube.image + self.workload.volume)
+        directory = os.stat(kube.image + self.workload.volume)
         mode, *owner = (
             (0o770, 0, self.workload.user[1])
             if self.workload.fs_group
-            else (folder.st_mode, folder.st_uid, folder.st_gid)
+            else (directory.st_mode, directory.st_uid, directory.st_gid)
         )
         os.chown(self.volume, *owner)
         os.chmod(self.volume, mode)
@@ -154,12 +154,12 @@ class Pod:
         assert self.process.stop(60) == 0, self.process.output()[-2000:]
         del self.kube.records[self.host]
 
-    def ask(self, method, path, body=None, timeout=30):
-        status, _, answer = call(
+    def send_request(self, method, path, body=None, timeout=30):
+        status, _, response = call(
             self.workload.port, method, path, body, host=self.address, timeout=timeout
         )
-        assert status == 200, (self.name, path, status, answer[:200])
-        return json.loads(answer) if answer else None
+        assert status == 200, (self.name, path, status, response[:200])
+        return json.loads(response) if response else None
 
 
 class Kube:
@@ -207,14 +207,14 @@ class Kube:
         for pod in self.pods:
 
             def sees_all(pod=pod):
-                status = pod.ask("GET", "/api/v2/status")["cluster"]
+                status = pod.send_request("GET", "/api/v2/status")["cluster"]
                 return status["status"] in states and {p["address"] for p in status["peers"]} == {
                     f"{p.address}:9094" for p in self.pods
                 }
 
             wait_for(f"{pod.name} sees every pod at its address", sees_all, 150, 0.1)
 
-    def heard(self):
+    def received(self):
         return Counter(
             b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == "firing"
         )
@@ -240,7 +240,7 @@ class Flow:
     def send(self, names, started):
         for pod in self.kube.pods:
             try:
-                pod.ask(
+                pod.send_request(
                     "POST",
                     "/api/v2/alerts",
                     [alert(n, starts=started[n], ends=time.time() + 60) for n in names],
@@ -268,18 +268,20 @@ def test_replicas_join_by_dns_and_notify_once():
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
-        first = kube.pods[0].ask("POST", "/api/v2/silences", silence({"quiet": "yes"}))["silenceID"]
+        first = kube.pods[0].send_request("POST", "/api/v2/silences", silence({"quiet": "yes"}))[
+            "silenceID"
+        ]
         for pod in kube.pods:
             wait_for(
                 "the silence is everywhere",
-                lambda pod=pod: pod.ask("GET", f"/api/v2/silence/{first}"),
+                lambda pod=pod: pod.send_request("GET", f"/api/v2/silence/{first}"),
                 10,
             )
         names = [f"once{i}" for i in range(20)]
         for pod in kube.pods:
-            pod.ask("POST", "/api/v2/alerts", [alert(n) for n in names])
-        wait_for("each is said", lambda: set(names) <= set(kube.heard()), 30)
-        assert max(kube.heard().values()) == 1, kube.heard()
+            pod.send_request("POST", "/api/v2/alerts", [alert(n) for n in names])
+        wait_for("each is said", lambda: set(names) <= set(kube.received()), 30)
+        assert max(kube.received().values()) == 1, kube.received()
     finally:
         kube.end()
 
@@ -291,11 +293,11 @@ def test_rolling_restart_has_no_loss_or_duplicates():
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
-        kept = kube.pods[0].ask("POST", "/api/v2/silences", silence({"kept": "over the restart"}))[
-            "silenceID"
-        ]
+        kept = kube.pods[0].send_request(
+            "POST", "/api/v2/silences", silence({"kept": "over the restart"})
+        )["silenceID"]
         flow = Flow(kube)
-        wait_for("the flow is heard", lambda: len(kube.heard()) >= 4, 30)
+        wait_for("the flow is heard", lambda: len(kube.received()) >= 4, 30)
         for pod in reversed(kube.pods):
             before = len(flow.names)
             pod.stop()
@@ -307,12 +309,12 @@ def test_rolling_restart_has_no_loss_or_duplicates():
         kube.whole()
         wait_for("more after it", lambda n=len(flow.names): len(flow.names) >= n + 10, 30)
         flow.stop()
-        wait_for("nothing is lost", lambda: set(flow.names) <= set(kube.heard()), 60)
+        wait_for("nothing is lost", lambda: set(flow.names) <= set(kube.received()), 60)
         time.sleep(2 * 15 + 2)  # This is the default peer wait of the last position.
-        twice = {n: c for n, c in kube.heard().items() if c > 1}
+        twice = {n: c for n, c in kube.received().items() if c > 1}
         assert not twice, f"of {len(flow.names)} twice: {twice}"
         for pod in kube.pods:
-            assert pod.ask("GET", f"/api/v2/silence/{kept}")["status"]["state"] == "active"
+            assert pod.send_request("GET", f"/api/v2/silence/{kept}")["status"]["state"] == "active"
         print(
             f"     {len(flow.names)} groups over the restart of {len(kube.pods)} pods, each said once"
         )

@@ -54,13 +54,15 @@ class Machine(System):
         assert line in text_of(PAGE), f"the page does not say {line}"
         return self.must("sh", "-ec", line)
 
-    def ask(self, path, body=None, port=9093):
-        def answered():
-            status, _, answer = call(port, "POST" if body else "GET", path, body, host=NET + ".10")
-            assert status == 200, (status, answer[:200])
-            return answer or b"null"
+    def send_request(self, path, body=None, port=9093):
+        def responded():
+            status, _, response = call(
+                port, "POST" if body else "GET", path, body, host=NET + ".10"
+            )
+            assert status == 200, (status, response[:200])
+            return response or b"null"
 
-        return json.loads(wait_for(path, answered, 120, 0.2))
+        return json.loads(wait_for(path, responded, 120, 0.2))
 
     def show(self, unit, what):
         return self.must("systemctl", "show", "--value", "--property=" + what, unit).strip()
@@ -76,21 +78,23 @@ class Machine(System):
             0.2,
         )
 
-    def heard(self):
+    def received(self):
         return [body["groupLabels"]["alertname"] for body in self.sink.bodies()]
 
     def fire(self, *names):
-        self.ask("/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names])
-        wait_for(f"{names} are heard", lambda: set(names) <= set(self.heard()), 120)
+        self.send_request(
+            "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names]
+        )
+        wait_for(f"{names} are heard", lambda: set(names) <= set(self.received()), 120)
 
     def silence(self, comment):
-        self.ask("/api/v2/silences", silence({"a": comment}, comment))
+        self.send_request("/api/v2/silences", silence({"a": comment}, comment))
 
     def silences(self):
-        return sorted(s["comment"] for s in self.ask("/api/v2/silences"))
+        return sorted(s["comment"] for s in self.send_request("/api/v2/silences"))
 
     def query(self, text, port):
-        return self.ask("/api/v1/query?query=" + text, port=port)["data"]["result"]
+        return self.send_request("/api/v1/query?query=" + text, port=port)["data"]["result"]
 
 
 @contextlib.contextmanager
@@ -99,19 +103,19 @@ def cgroup():
     mounted = run(["findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET"])[1].strip()
     if not os.access(mounted, os.W_OK):
         pytest.skip("no cgroups of one's own here")
-    folder = tempfile.mkdtemp(
+    directory = tempfile.mkdtemp(
         prefix="tocsin-",
         dir=mounted + re.search(r"^0::(.*)", text_of("/proc/self/cgroup"), re.M)[1],
     )
     try:
-        yield folder
+        yield directory
     finally:
         wait_for(
             "its processes have ended",
-            lambda: "populated 0" in text_of(folder + "/cgroup.events"),
+            lambda: "populated 0" in text_of(directory + "/cgroup.events"),
             60,
         )
-        for below, _, _ in os.walk(folder, topdown=False):
+        for below, _, _ in os.walk(directory, topdown=False):
             os.rmdir(below)
 
 
@@ -236,25 +240,27 @@ def test_alertmanager_takeover_can_be_reverted(name):
         m.silence("meanwhile")
         m.write("/etc/prometheus/alertmanager.yml", CONFIG.format(url=m.sink.url, http="{}"))
         m.must("systemctl", "reload", OLD)
-        wait_for("the reload", lambda: m.ask("/api/v2/receivers")[0]["name"] == "hook", 60, 0.2)
+        wait_for(
+            "the reload", lambda: m.send_request("/api/v2/receivers")[0]["name"] == "hook", 60, 0.2
+        )
         m.fire("first")
         m.type("tocsin-takeover --back prometheus-alertmanager")
         m.runs(OLD, OLD)
         m.fire("first", "second")
         m.fire("third")
-        assert m.silences() == ["before", "meanwhile"] and m.heard() == [
+        assert m.silences() == ["before", "meanwhile"] and m.received() == [
             "first",
             "second",
             "third",
-        ], m.heard()
+        ], m.received()
 
         m.write(
             "/usr/local/bin/broken",
             '#!/bin/sh\ncase "$*" in *--config.check) ;; *) exit 1 ;; esac\n',
         )
         m.must("install", "/usr/local/bin/broken", "/usr/bin/tocsin")
-        code, said = m.run("tocsin-takeover", OLD)
-        assert code == 1 and "the old program was started again" in said, said
+        code, output = m.run("tocsin-takeover", OLD)
+        assert code == 1 and "the old program was started again" in output, output
         m.runs(OLD, OLD)
 
 
@@ -278,8 +284,8 @@ def test_prometheus_is_taken_over_until_the_package_is_removed(name):
         before = scraped()
         m.type("tocsin-takeover prometheus")
         m.runs("prometheus", "tocsin")
-        meanwhile = scraped()
+        in_between = scraped()
         assert has(before)
         m.must("apt-get", "remove", "-y", "-qq", "tocsin")
         m.runs("prometheus", "prometheus")
-        assert has(before) and has(meanwhile)
+        assert has(before) and has(in_between)

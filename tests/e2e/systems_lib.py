@@ -71,9 +71,9 @@ class System:
         return done.returncode, done.stdout + done.stderr
 
     def must(self, *argv):
-        code, said = self.run(*argv)
-        assert code == 0, f"{argv}: {code}\n{said[-3000:]}"
-        return said
+        code, output = self.run(*argv)
+        assert code == 0, f"{argv}: {code}\n{output[-3000:]}"
+        return output
 
     def write(self, path, text, mode="w"):
         os.makedirs(os.path.dirname(self.root + path), exist_ok=True)
@@ -81,9 +81,9 @@ class System:
             f.write(text)
 
     def update(self):
-        code, said = self.run("apt-get", "update", "-qq")
+        code, output = self.run("apt-get", "update", "-qq")
         if code != 0:
-            pytest.skip("apt-get update: " + said[-200:].strip())
+            pytest.skip("apt-get update: " + output[-200:].strip())
 
     def install(self, *packages):
         self.must(

@@ -43,14 +43,14 @@ class Machine:
         if not os.path.exists(UNIT):
             skip_missing("Debian's prometheus-alertmanager package")
         self.root, self.port = scratch(), free_port()
-        for folder in (
+        for directory in (
             "bin",
             "etc/default",
             "etc/prometheus",
             "etc/systemd/system",
             "data/prometheus/alertmanager",
         ):
-            os.makedirs(os.path.join(self.root, folder))
+            os.makedirs(os.path.join(self.root, directory))
         for name in ("passwd", "group", "nsswitch.conf", "hosts", "ld.so.cache"):
             shutil.copy("/etc/" + name, os.path.join(self.root, "etc"))
         self.write("etc/prometheus/alertmanager.yml", config)
@@ -83,17 +83,17 @@ class Machine:
 
         with open(
             os.path.join(self.root, "said"), "w+", encoding="utf-8"
-        ) as said:  # The started service would keep a pipe open.
+        ) as output:  # The started service would keep a pipe open.
             code = subprocess.run(
                 argv,
                 preexec_fn=inside,
-                stdout=said,
+                stdout=output,
                 stderr=subprocess.STDOUT,
                 timeout=60,
                 env={"PATH": os.path.join(self.root, "bin") + ":/usr/sbin:/usr/bin:/sbin:/bin"},
             ).returncode
-            said.seek(0)
-            return code, said.read()
+            output.seek(0)
+            return code, output.read()
 
     def start(self):
         self.run("systemctl", "restart", "prometheus-alertmanager")
@@ -143,13 +143,13 @@ def test_silences_survive_takeover_and_revert():
     try:
         old = m.version()
         m.silence("before")
-        code, said = m.takeover("prometheus-alertmanager")
-        assert code == 0, said
+        code, output = m.takeover("prometheus-alertmanager")
+        assert code == 0, output
         m.until_ready()
         assert m.version() != old and m.silences() == ["before"], (m.version(), m.silences())
         m.silence("meanwhile")
-        code, said = m.takeover("--back", "prometheus-alertmanager")
-        assert code == 0, said
+        code, output = m.takeover("--back", "prometheus-alertmanager")
+        assert code == 0, output
         m.until_ready()
         assert m.version() == old and m.silences() == ["before", "meanwhile"], (
             m.version(),
@@ -166,8 +166,8 @@ def test_takeover_that_would_fail_changes_nothing():
     try:
         old = m.version()
         m.write("etc/prometheus/alertmanager.yml", "route: {receiver: nobody}\nreceivers: []\n")
-        code, said = m.takeover("prometheus-alertmanager")
-        assert code == 1 and "nobody" in said and "runs on as it was" in said, said
+        code, output = m.takeover("prometheus-alertmanager")
+        assert code == 1 and "nobody" in output and "runs on as it was" in output, output
         assert m.version() == old and os.listdir(os.path.join(m.root, "etc/systemd/system")) == []
     finally:
         m.stop()
@@ -185,8 +185,8 @@ def test_edited_unit_flags_are_kept_and_removal_reverts():
     m.start()
     try:
         old = m.version()
-        code, said = m.takeover("prometheus-alertmanager")
-        assert code == 0, said
+        code, output = m.takeover("prometheus-alertmanager")
+        assert code == 0, output
         m.until_ready()
         assert m.version() != old and get_json(m.port, "/api/v2/receivers")[0]["name"] == "mine"
         assert m.run("sh", os.path.join(ROOT, "deploy/debian/prerm"), "remove")[0] == 0

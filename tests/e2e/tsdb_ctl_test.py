@@ -36,11 +36,11 @@ def ctl(*words):
 
 def directories():
     """Imports the same samples with promtool and with tocsinctl."""
-    folder = scratch()
-    text = os.path.join(folder, "in.om")
+    directory = scratch()
+    text = os.path.join(directory, "in.om")
     with open(text, "w", encoding="utf-8") as f:
         f.write(TEXT)
-    theirs, ours = folder + "/theirs", folder + "/ours"
+    theirs, ours = directory + "/theirs", directory + "/ours"
     printed = (
         promtool("create-blocks-from", "openmetrics", text, theirs),
         ctl("create-blocks-from", "openmetrics", text, ours),
@@ -115,11 +115,11 @@ def test_nanoseconds_are_not_imported():
 
 
 def test_import_handles_distant_and_negative_times():
-    folder = scratch()
-    with open(folder + "/in.om", "w", encoding="utf-8") as f:
+    directory = scratch()
+    with open(directory + "/in.om", "w", encoding="utf-8") as f:
         f.write("a 1 -9e9\na 2 -5\na 3 9e15\nb 4 -6\n# EOF\n")
-    ctl("create-blocks-from", "openmetrics", folder + "/in.om", folder + "/out")
-    assert ctl("dump", folder + "/out").splitlines() == [
+    ctl("create-blocks-from", "openmetrics", directory + "/in.om", directory + "/out")
+    assert ctl("dump", directory + "/out").splitlines() == [
         '{__name__="a"} 1 -9000000000000',
         '{__name__="a"} 2 -5000',
         '{__name__="a"} 3 9000000000000000000',
@@ -149,16 +149,16 @@ def test_import_has_no_size_limit():
 
 
 def test_bench_write_reports_throughput():
-    folder = scratch()
-    with open(folder + "/metrics.json", "w", encoding="utf-8") as f:
+    directory = scratch()
+    with open(directory + "/metrics.json", "w", encoding="utf-8") as f:
         for i in range(300):
             f.write(json.dumps({"__name__": "m", "i": str(i)}) + "\n")
     out = ctl(
         "bench",
         "write",
-        f"--out={folder}/out",
+        f"--out={directory}/out",
         "--metrics=300",
         "--scrapes=50",
-        folder + "/metrics.json",
+        directory + "/metrics.json",
     )
     assert " > total samples: 15000\n" in out and " > samples/sec: " in out, out

@@ -231,7 +231,7 @@ def test_ingestion_continues_while_the_disk_is_full():
     assert call(store.port, "POST", "/-/reload")[0] == 200
     scraped = lambda: {t for values, _ in store.everything("up").values() for t, _ in values}
     wait_for("scrapes", lambda: len(scraped()) > 2, 60, every=0.5)
-    meanwhile = scraped()
+    in_between = scraped()
     assert metric(store.port, "tocsin_tsdb_stalled") == 1
     wait_for("the log line", lambda: "Disk writes are failing" in store.output(), 90, every=0.5)
     os.remove(inside + "/ballast")
@@ -241,4 +241,4 @@ def test_ingestion_continues_while_the_disk_is_full():
     store.kill()
     store = Store(TOCSIN, data + "/data", prefix=within)
     same(want, contents(store), "after a kill")
-    assert meanwhile <= scraped()
+    assert in_between <= scraped()

@@ -64,16 +64,16 @@ class Replica(Process):
     shared = True
 
     def __init__(self, sink, peer=None, extra=()):
-        self.folder, self.port, self.gossip = scratch(), free_port(), free_port()
-        with open(os.path.join(self.folder, "rules.yml"), "w", encoding="utf-8") as f:
+        self.directory, self.port, self.gossip = scratch(), free_port(), free_port()
+        with open(os.path.join(self.directory, "rules.yml"), "w", encoding="utf-8") as f:
             f.write(RULES)
-        self.path = os.path.join(self.folder, "tocsin.yml")
+        self.path = os.path.join(self.directory, "tocsin.yml")
         with open(self.path, "w", encoding="utf-8") as f:
             f.write(CONFIG % {"sink": sink.url, "port": peer.port if peer else self.port})
         self.flags = [
             f"--config.file={self.path}",
-            f"--storage.path={self.folder}/a",
-            f"--storage.tsdb.path={self.folder}/p",
+            f"--storage.path={self.directory}/a",
+            f"--storage.tsdb.path={self.directory}/p",
             f"--cluster.listen-address=127.0.0.1:{self.gossip}",
             "--cluster.settle-timeout=1s",
             "--cluster.peer-timeout=1s",
@@ -104,7 +104,7 @@ class LoginProxy:
             def forward(self):
                 length = int(self.headers.get("Content-Length") or 0)
                 if self.command == "DELETE":
-                    return self.answer(403, [], b"Ask the team that owns it.")
+                    return self.respond(403, [], b"Ask the team that owns it.")
                 target = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
                 headers = {
                     k: v
@@ -117,15 +117,15 @@ class LoginProxy:
                     self.rfile.read(length),
                     {**headers, "X-User": user},
                 )
-                answer = target.getresponse()
+                respond = target.getresponse()
                 keep = [
                     (k, v)
-                    for k, v in answer.getheaders()
+                    for k, v in respond.getheaders()
                     if k.lower() not in ("transfer-encoding", "content-length", "connection")
                 ]
-                return self.answer(answer.status, keep, answer.read())
+                return self.respond(respond.status, keep, respond.read())
 
-            def answer(self, status, headers, body):
+            def respond(self, status, headers, body):
                 self.send_response(status)
                 for k, v in [*headers, ("Content-Length", str(len(body)))]:
                     self.send_header(k, v)
@@ -233,9 +233,9 @@ class Browser:
 
     def agree(self):
         """Responds to the page's confirmation dialog and returns its text."""
-        question = wait_for("a question", lambda: alert_is_present()(self.driver), 20, 0.05)
-        text = question.text
-        question.accept()
+        prompt = wait_for("a question", lambda: alert_is_present()(self.driver), 20, 0.05)
+        text = prompt.text
+        prompt.accept()
         return text
 
     def refresh(self):
@@ -269,7 +269,7 @@ class Browser:
     def errors(self):
         return [e["message"] for e in self.driver.get_log("browser") if e["level"] == "SEVERE"]
 
-    def asked(self):
+    def requested(self):
         """Returns the URLs that were requested since the last call."""
         messages = (json.loads(e["message"])["message"] for e in self.driver.get_log("performance"))
         return [

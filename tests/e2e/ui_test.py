@@ -36,9 +36,9 @@ quote = urllib.parse.quote
 W = None  # The shared fixture, which the first test creates.
 
 
-class World:
+class Fixture:
     def __init__(self):
-        self.sink = Sink(answer=lambda n, path, body: 401 if path == "/chat" else 200)
+        self.sink = Sink(respond=lambda n, path, body: 401 if path == "/chat" else 200)
         self.a = Replica(
             self.sink,
             extra=[
@@ -120,7 +120,7 @@ class World:
 def in_browser(test):
     def run():
         global W
-        W = W or World()
+        W = W or Fixture()
         W.browser.phone(False)
         for node in (W.a, W.b):
             assert node.alive(), node.output()[-2000:]
@@ -132,14 +132,16 @@ def in_browser(test):
 
 @in_browser
 def test_notification_link_opens_the_group_for_acknowledgement(w, b):
-    told = wait_for(
+    notified = wait_for(
         "the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"]
     )[0]
     assert (
-        told["externalURL"] == f"http://127.0.0.1:{w.port}"
-        or told["externalURL"] == f"http://127.0.0.1:{w.b.port}"
-    ), told
-    b.open(w.port, "#/alerts?receiver=" + quote(told["receiver"]))  # the default template's link
+        notified["externalURL"] == f"http://127.0.0.1:{w.port}"
+        or notified["externalURL"] == f"http://127.0.0.1:{w.b.port}"
+    ), notified
+    b.open(
+        w.port, "#/alerts?receiver=" + quote(notified["receiver"])
+    )  # the default template's link
     b.see("DiskFull", "db0", "db4", HOSTILE, "oncall/webhook[0]", "✓")
     b.find(".chart canvas")
     b.shot("1 from the pager")
@@ -492,10 +494,10 @@ def test_link_shows_its_subject_regardless_of_other_state(w, b):
             for h in ("db1", "db2")
         ],
     )
-    told = lambda: get_json(s.port, "/api/v2/tocsin/events?kind=notification")["events"]
-    wait_for("two notifications", lambda: len(told()) >= 2, 20)
+    notified = lambda: get_json(s.port, "/api/v2/tocsin/events?kind=notification")["events"]
+    wait_for("two notifications", lambda: len(notified()) >= 2, 20)
     post_alerts(s.port, alert("Brief"))
-    wait_for("the last one", lambda: told()[0]["labels"] == {"alertname": "Brief"}, 20)
+    wait_for("the last one", lambda: notified()[0]["labels"] == {"alertname": "Brief"}, 20)
     post_alerts(s.port, alert("Brief", ends=time.time()))
     b.load(s.port, "#/alerts?receiver=pager")
     b.see("Old", "The last notification was for a group that is not shown", "alertname=Brief")
@@ -506,12 +508,12 @@ def test_link_shows_its_subject_regardless_of_other_state(w, b):
 
 @in_browser
 def test_unnamed_replica_is_shown_by_address(w, b):
-    mesh = f"127.0.0.1:{free_port()}"
+    gossip = f"127.0.0.1:{free_port()}"
     s = Server(
-        BY_NAME, cluster=mesh, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
+        BY_NAME, cluster=gossip, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
     )
     b.load(s.port, "#/alerts")
-    b.find(".pill", mesh + " has never reached")
+    b.find(".pill", gossip + " has never reached")
 
 
 @in_browser
@@ -790,7 +792,7 @@ def test_new_rows_are_deferred_while_reading_under_a_prefix(w, b):
     b.see("3 new")
     assert "Fresh" not in b.text()
     b.shot("three new")
-    b.click(".news")
+    b.click(".updates")
     b.see("Fresh2")
     b.phone(True)
     b.click("nav button", "More")
@@ -803,17 +805,19 @@ def test_new_rows_are_deferred_while_reading_under_a_prefix(w, b):
 
 @in_browser
 def test_startup_shows_progress(w, b):
-    folder = scratch()
-    os.mkdir(f"{folder}/wal")
+    directory = scratch()
+    os.mkdir(f"{directory}/wal")
     for segment in range(3):
-        open(f"{folder}/wal/{segment:08}", "wb").close()
+        open(f"{directory}/wal/{segment:08}", "wb").close()
     signal.signal(signal.SIGIO, signal.SIG_IGN)
-    with open(f"{folder}/wal/00000001", "wb") as held:
+    with open(f"{directory}/wal/00000001", "wb") as held:
         fcntl.fcntl(
             held, fcntl.F_SETLEASE, fcntl.F_WRLCK
         )  # Opening the file blocks until the test closes it.
         s = Server(
-            "global: {scrape_interval: 1m}\n", extra=[f"--storage.tsdb.path={folder}"], wait=False
+            "global: {scrape_interval: 1m}\n",
+            extra=[f"--storage.tsdb.path={directory}"],
+            wait=False,
         )
         wait_for("the door to be ajar", lambda: call(s.port, "GET", "/-/ready")[0] == 503, 20)
         b.open(s.port, "flags")
@@ -849,11 +853,11 @@ def test_user_of_prefixed_login_proxy_is_the_author(w, b):
         ({"X-User": "grace"}, 200, "grace"),
         ({"X-User": "grace", "Sec-Fetch-Site": "cross-site"}, 403, ""),
     ):
-        answer = call(w.port, "POST", "/api/v2/silences", forged, headers)
-        assert answer[0] == status, answer
+        response = call(w.port, "POST", "/api/v2/silences", forged, headers)
+        assert response[0] == status, response
         if status == 200:
             assert (
-                get_json(w.port, "/api/v2/silence/" + json.loads(answer[2])["silenceID"])[
+                get_json(w.port, "/api/v2/silence/" + json.loads(response[2])["silenceID"])[
                     "createdBy"
                 ]
                 == author
@@ -863,7 +867,7 @@ def test_user_of_prefixed_login_proxy_is_the_author(w, b):
 @in_browser
 def test_pages_are_accessible_responsive_and_self_contained(w, b):
     b.driver.get("about:blank")
-    b.errors(), b.asked()
+    b.errors(), b.requested()
     problems = []
     for small in (False, True):
         b.phone(small)
@@ -886,7 +890,7 @@ def test_pages_are_accessible_responsive_and_self_contained(w, b):
     problems += b.errors()
     problems += [
         f"asked for {u}"
-        for u in b.asked()
+        for u in b.requested()
         if not u.startswith((f"http://127.0.0.1:{w.port}/", "about:", "data:", "blob:"))
     ]
     assert b.driver.title != "owned"
@@ -992,11 +996,11 @@ def test_ui_sources_pass_the_type_check():
     modules = os.path.join(ROOT, "build", "ui", "node_modules")
     if not os.path.isdir(modules):
         skip_missing("npm")
-    folder = os.path.join(scratch(), "ui")
-    shutil.copytree(os.path.join(ROOT, "ui"), folder)
-    os.symlink(modules, os.path.join(folder, "node_modules"))
+    directory = os.path.join(scratch(), "ui")
+    shutil.copytree(os.path.join(ROOT, "ui"), directory)
+    os.symlink(modules, os.path.join(directory, "node_modules"))
     done = subprocess.run(
-        [os.path.join(modules, ".bin", "tsc"), "--noEmit", "-p", folder],
+        [os.path.join(modules, ".bin", "tsc"), "--noEmit", "-p", directory],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
     )

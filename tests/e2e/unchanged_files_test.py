@@ -23,7 +23,7 @@ PATIENCE = 60
 
 class Page(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        kind, page = self.server.answer
+        kind, page = self.server.response
         self.send_response_only(200)
         self.send_header("Content-Type", kind)
         self.end_headers()
@@ -37,15 +37,15 @@ class Scraped:
         self, page, kind=TEXT, job="", rules="", host="127.0.0.1", feature="exemplar-storage"
     ):
         self.target = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page)
-        self.target.answer = kind, page
+        self.target.response = kind, page
         threading.Thread(target=self.target.serve_forever, daemon=True).start()
         self.address = f"{host}:{self.target.server_port}"
-        folder = scratch()
-        with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
+        directory = scratch()
+        with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
             f.write(rules)
         self.server = Server(
             self.config(job),
-            storage=folder,
+            storage=directory,
             extra=[
                 "--storage.tsdb.path=" + scratch(),
                 "--enable-feature=" + feature,
@@ -61,16 +61,16 @@ class Scraped:
             % (self.address, job)
         )
 
-    def ask(self, path, **parameters):
+    def send_request(self, path, **parameters):
         return get_json(self.server.port, f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}")[
             "data"
         ]
 
     def finds(self, query):
-        return wait_for(query, lambda: self.ask("query", query=query)["result"], PATIENCE)
+        return wait_for(query, lambda: self.send_request("query", query=query)["result"], PATIENCE)
 
     def rules(self):
-        return self.ask("rules")["groups"][0]["rules"]
+        return self.send_request("rules")["groups"][0]["rules"]
 
 
 def double(number, value):
@@ -112,7 +112,7 @@ def test_type_and_unit_become_labels():
     head = b'plain{__type__="own"} 1\n# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes{__type__="own"} 1\n'
     s = Scraped(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
     s.finds('a_bytes{__type__="gauge",__unit__="bytes"} and on() plain{__type__="own",__unit__=""}')
-    s.target.answer = OPENMETRICS, head + b'a_bytes{comes="later"} 1\n# EOF\n'
+    s.target.response = OPENMETRICS, head + b'a_bytes{comes="later"} 1\n# EOF\n'
     s.finds('a_bytes{comes="later",__type__="gauge",__unit__="bytes"}')
     s = Scraped(family("h", native()), PROTOBUF, feature="type-and-unit-labels")
     s.finds('h_count{__type__="histogram",__unit__="seconds"}')
@@ -122,8 +122,10 @@ def test_metadata_is_reparsed_after_format_change():
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
     s = Scraped(page)
     s.finds("a_bytes")
-    s.target.answer = OPENMETRICS, page + b"# EOF\n"
-    wait_for("the unit", lambda: s.ask("metadata")["a_bytes"][0]["unit"] == "bytes", PATIENCE)
+    s.target.response = OPENMETRICS, page + b"# EOF\n"
+    wait_for(
+        "the unit", lambda: s.send_request("metadata")["a_bytes"][0]["unit"] == "bytes", PATIENCE
+    )
 
 
 def test_converted_histogram_keeps_its_timestamp():
@@ -143,7 +145,7 @@ def test_native_histogram_gets_classic_bucket_exemplars():
     )
     bucket = field(3, field(1, 1) + double(2, 1) + field(3, exemplar))
     s = Scraped(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
-    found = wait_for("an exemplar", lambda: s.ask("query_exemplars", query="h"), PATIENCE)
+    found = wait_for("an exemplar", lambda: s.send_request("query_exemplars", query="h"), PATIENCE)
     assert found[0]["exemplars"][0]["labels"] == {"trace": "x"}, found
 
 
@@ -154,7 +156,7 @@ def test_empty_buckets_and_families_do_not_count():
         "scrape_native_histograms: true, native_histogram_bucket_limit: 2",
     )
     assert s.finds("h")[0]["histogram"][1]["buckets"] == [[0, "0.5", "1", "1"], [0, "4", "8", "1"]]
-    assert list(s.ask("metadata")) == ["h"]
+    assert list(s.send_request("metadata")) == ["h"]
 
 
 def test_extra_metrics_end_when_they_are_switched_off():
@@ -171,7 +173,7 @@ def test_config_without_jobs_is_valid():
         "global: {scrape_interval: 5s}",
         extra=["--web.enable-lifecycle"],
         binary=os.path.abspath(TOCSIN),
-        preexec=lambda folder=scratch(): os.chdir(folder),
+        preexec=lambda directory=scratch(): os.chdir(directory),
     )
     os.truncate(server.config_path, 0)
     assert call(server.port, "POST", "/-/reload")[0] == 200
@@ -197,7 +199,9 @@ def test_default_regex_is_not_shown():
     s = Scraped(
         b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
     )
-    assert "regex" not in s.ask("status/config")["yaml"]  # keepequal could not be loaded with it
+    assert (
+        "regex" not in s.send_request("status/config")["yaml"]
+    )  # keepequal could not be loaded with it
 
 
 def test_rule_over_its_limit_creates_no_series():
@@ -210,7 +214,7 @@ def test_rule_over_its_limit_creates_no_series():
         lambda: s.rules()[0].get("lastError") == "exceeded limit of 1 with 2 series",
         PATIENCE,
     )
-    assert "r" not in s.ask("label/__name__/values")
+    assert "r" not in s.send_request("label/__name__/values")
 
 
 def test_yaml_merge_keys_in_rule_files_fill_missing_fields():

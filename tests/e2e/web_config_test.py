@@ -23,8 +23,8 @@ class Web:
     """A server with a web configuration file."""
 
     def __init__(self, text, wait=True, **files):
-        self.folder = scratch()
-        self.path = os.path.join(self.folder, "web.yml")
+        self.directory = scratch()
+        self.path = os.path.join(self.directory, "web.yml")
         for name, source in files.items():
             self.put(name, source)
         write(self.path, text)
@@ -42,7 +42,7 @@ class Web:
         """Copies a file next to the web configuration, replacing it atomically like a mounted
         secret.
         """
-        target = os.path.join(self.folder, name)
+        target = os.path.join(self.directory, name)
         shutil.copy(source, target + ".new")
         os.rename(target + ".new", target)
 
@@ -74,9 +74,9 @@ def handshake(port, ca, client=None, path="/-/healthy", minimum=None, maximum=No
     try:
         shown = connection.sock.getpeercert(True)
         connection.request("GET", path)
-        answer = connection.getresponse()
-        answer.read()
-        return answer.status, {k.lower(): v for k, v in answer.getheaders()}, shown
+        response = connection.getresponse()
+        response.read()
+        return response.status, {k.lower(): v for k, v in response.getheaders()}, shown
     finally:
         connection.close()
 
@@ -128,9 +128,9 @@ def test_tls_versions_outside_the_range_are_rejected():
 
 
 def test_client_certificates_are_requested_as_configured():
-    ca, stranger = Authority("one"), Authority("two")
+    ca, untrusted = Authority("one"), Authority("two")
     crt, key = ca.issue("server")
-    known, unknown = ca.issue("client"), stranger.issue("client")
+    known, unknown = ca.issue("client"), untrusted.issue("client")
     allowed = ca.issue("ops", san="DNS:ops.example,email:ops@example.com")
     base = (
         "tls_server_config: {cert_file: server_crt, key_file: server_key, client_auth_type: %s%s}\n"
@@ -160,9 +160,9 @@ def test_client_certificates_are_requested_as_configured():
     ):
         web = Web(base % (kind, extra), server_crt=crt, server_key=key, ca_crt=ca.crt)
         for client, good in outcome.items():
-            who = os.path.basename(client[0]) if client else "nobody"
+            client_name = os.path.basename(client[0]) if client else "nobody"
             assert handshake_fails(web.port, ca.crt, client=client) != good, (
-                f"{kind}: {who}, expected {good}"
+                f"{kind}: {client_name}, expected {good}"
             )
         web.server.kill()
 
@@ -204,13 +204,13 @@ def test_invalid_key_rejects_requests_until_fixed():
     write(broken, "not a key\n")
     web.put("server_key", broken)
 
-    def refuses():
+    def rejects():
         try:
             return handshake(web.port, ca.crt)[0] == 500
         except (ssl.SSLError, ConnectionError):
             return True
 
-    wait_for("refusals", refuses)
+    wait_for("refusals", rejects)
     assert web.server.alive()
     web.put("server_key", key)
     wait_for("service again", lambda: handshake(web.port, ca.crt)[0] == 200)
@@ -272,10 +272,10 @@ def test_headers_are_sent_with_every_response():
 
 def test_requests_over_the_rate_limit_are_rejected():
     web = Web("rate_limit: {interval: 1h, burst: 5}\n")
-    answers = [web.get() for _ in range(8)]
-    statuses = [a[0] for a in answers]
+    responses = [web.get() for _ in range(8)]
+    statuses = [a[0] for a in responses]
     assert statuses == [200] * 5 + [429] * 3, statuses
-    assert answers[-1][2] == b"Too Many Requests\n", answers[-1]
+    assert responses[-1][2] == b"Too Many Requests\n", responses[-1]
     web.rewrite("rate_limit: {interval: 0s}\n")
     wait_for("no limit any more", lambda: all(web.get()[0] == 200 for _ in range(20)))
 

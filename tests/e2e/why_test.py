@@ -53,7 +53,7 @@ FATES = {
 
 
 def strict_sink():
-    return Sink(answer=lambda n, path, body: 401 if path == "/strict" else 200)
+    return Sink(respond=lambda n, path, body: 401 if path == "/strict" else 200)
 
 
 def config(sink):
@@ -101,7 +101,7 @@ def test_each_outcome_has_the_right_reason_also_after_kill():
     before = time_of("Told")
     on_disk(s, b'{alertname="Told"}')
     s.kill()
-    again = Server(config(sink), storage=s.folder)
+    again = Server(config(sink), storage=s.directory)
     true_reason(again.port, "Told", FATES["Told"])
     assert before[0] in [step["text"] for step in why(again.port, "Told")["steps"]], (
         before,
@@ -126,12 +126,12 @@ alerting: {alert_relabel_configs: [{regex: replica, action: labeldrop}, {source_
 
 
 def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
-    folder = scratch()
-    pathlib.Path(folder, "rules.yml").write_text(RULES)
+    directory = scratch()
+    pathlib.Path(directory, "rules.yml").write_text(RULES)
     s = Server(
         RULER + config(strict_sink()).replace('alertname="Dead"', 'team="db"'),
-        storage=folder,
-        extra=[f"--storage.tsdb.path={folder}/samples"],
+        storage=directory,
+        extra=[f"--storage.tsdb.path={directory}/samples"],
     )
     true_reason(s.port, "Told", "after it has matched for 1h", "soon")
     true_reason(s.port, "Told", "alert_relabel_configs would drop this alert", "test")
@@ -178,16 +178,18 @@ def test_events_are_listed_newest_first():
     sink = strict_sink()
     s = Server(config(sink))
     post_alerts(s.port, alert("Told", {"host": "a"}), alert("Dead"))
-    ask = lambda query: events(s.port, query)
+    send_request = lambda query: events(s.port, query)
     wait_for(
         "both attempts",
-        lambda: len({e["receiver"] for e in ask("kind=notification")}) == 2,
+        lambda: len({e["receiver"] for e in send_request("kind=notification")}) == 2,
         20,
         0.1,
     )
-    told = ask("filter=alertname%3DTold")
-    assert [e["kind"] for e in told] == ["notification", "group", "alert"], told
-    assert told[0]["ok"] and not ask("filter=alertname%3DDead&kind=notification")[0]["ok"]
+    notified = send_request("filter=alertname%3DTold")
+    assert [e["kind"] for e in notified] == ["notification", "group", "alert"], notified
+    assert (
+        notified[0]["ok"] and not send_request("filter=alertname%3DDead&kind=notification")[0]["ok"]
+    )
     assert call(s.port, "GET", "/api/v2/tocsin/events?limit=0")[0] == 400
 
 
@@ -219,7 +221,7 @@ def test_recent_changes_and_due_groups_are_reported():
     ), texts("kind=silence")
     before = texts("kind=alert")
     s.stop()
-    s = Server(config(strict_sink()), storage=s.folder)
+    s = Server(config(strict_sink()), storage=s.directory)
     assert texts("kind=alert") == before
     post_alerts(s.port, alert("Told", {}, {"value": "new"}), alert("Nowhere"))
     wait_for(
@@ -234,11 +236,13 @@ def test_recent_changes_and_due_groups_are_reported():
 def test_unchanged_data_is_not_sent_again():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Waits"))
-    ask = lambda tag: call(s.port, "GET", "/api/v2/tocsin/groups", headers={"If-None-Match": tag})
-    tag = {name.lower(): value for name, value in ask('"other"')[1].items()}["etag"]
-    assert ask(tag)[::2] == (304, b"")
+    send_request = lambda tag: call(
+        s.port, "GET", "/api/v2/tocsin/groups", headers={"If-None-Match": tag}
+    )
+    tag = {name.lower(): value for name, value in send_request('"other"')[1].items()}["etag"]
+    assert send_request(tag)[::2] == (304, b"")
     post_silence(s.port, silence({"alertname": "Waits"}))
-    assert ask(tag)[0] == 200
+    assert send_request(tag)[0] == 200
 
 
 def sent(port, name):
@@ -305,8 +309,8 @@ def test_history_is_not_explained_by_current_routes():
     true_reason(s.port, "Told", FATES["Told"], "over")
     post_alerts(s.port, host("over", ends=time.time()))
     true_reason(s.port, "Told", "the resolution was sent", "over")
-    told = [e["text"] for e in events(s.port, "kind=notification&filter=host%3Dover")]
-    assert "(1 resolved)" in told[0] and "resolved" not in told[-1], told
+    notified = [e["text"] for e in events(s.port, "kind=notification&filter=host%3Dover")]
+    assert "(1 resolved)" in notified[0] and "resolved" not in notified[-1], notified
     pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "Told"))
     assert call(s.port, "POST", "/-/reload")[0] == 200
     true_reason(
@@ -320,7 +324,7 @@ def test_history_is_not_explained_by_current_routes():
 
 def test_each_alert_of_a_group_has_its_own_history():
     status = [200]
-    s = Server(config(Sink(answer=lambda n, path, body: status[0])))
+    s = Server(config(Sink(respond=lambda n, path, body: status[0])))
     post_silence(s.port, silence({"host": "never"}))
     post_alerts(s.port, host("a"), host("b"), host("never"))
     true_reason(s.port, "Told", FATES["Told"], "b")
@@ -390,10 +394,10 @@ def test_restarted_replica_knows_when_an_alert_ended():
             ),
             60,
         )
-    said = lambda: datetime.datetime.strptime(
+    output = lambda: datetime.datetime.strptime(
         why(away.port, "Told")["summary"].split()[4][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
     ).timestamp()
-    wait_for("the time of its end", lambda: said() < ended + 0.01, 20)
+    wait_for("the time of its end", lambda: output() < ended + 0.01, 20)
     assert "resolved" not in sent(away.port, "Told")[0]
 
 
@@ -437,7 +441,7 @@ def test_torn_history_file_loses_no_later_events():
         path = on_disk(s, f"{host} all".encode())
         s.kill()
         path.write_bytes(path.read_bytes() + b"\x7f\x00")
-        s = Server(config(strict_sink()), storage=s.folder)
+        s = Server(config(strict_sink()), storage=s.directory)
         assert len(events(s.port, f"filter=host%3D{host}")) == 2, host
 
 
@@ -532,10 +536,11 @@ def replicas(port):
 
 def test_inconsistent_or_missing_replicas_are_reported():
     c = Cluster("tocsin", "tocsin", "tocsin", "am")
-    ask = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
+    send_request = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
     names = {node.port: node.status()["name"] for node in c.nodes}
     alike = lambda: all(
-        ask(n)["consistent"] and len([r for r in ask(n)["replicas"] if "version" in r]) == 3
+        send_request(n)["consistent"]
+        and len([r for r in send_request(n)["replicas"] if "version" in r]) == 3
         for n in c.nodes[:3]
     )
     wait_for("three replicas that agree", alike, 20)
@@ -544,7 +549,8 @@ def test_inconsistent_or_missing_replicas_are_reported():
         "the silence everywhere",
         lambda: (
             alike()
-            and {r["silences"] for r in ask(c.nodes[0])["replicas"] if "version" in r} == {1}
+            and {r["silences"] for r in send_request(c.nodes[0])["replicas"] if "version" in r}
+            == {1}
         ),
     )
     with open(c.nodes[2].config_path, "a", encoding="utf-8") as f:

@@ -17,18 +17,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str in = str_of((const char *)data + 1, size - 1);
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct api_rejection refusal = { 0 };
+    struct api_rejection rejection = { 0 };
     struct wire_time now = { 1767225600, 0 };
     if (data[0] & 1) {
         struct decoded_alerts alerts;
         struct alerts_decode_options rules = { .now = now,
                                                .resolve_timeout_ms = 300000,
                                                .classic_names = data[0] & 2 };
-        (void)!alerts_decode(&a, in, &rules, &alerts, &refusal);
+        (void)!alerts_decode(&a, in, &rules, &alerts, &rejection);
     } else if (data[0] & 2) {
         struct silence_spec spec;
         struct err err = { 0 };
-        (void)!(silence_decode(&a, in, &spec, &refusal) && silence_check_times(&spec, now, &err));
+        (void)!(silence_decode(&a, in, &spec, &rejection) && silence_check_times(&spec, now, &err));
         struct ack_request ack;
         (void)!ack_request_parse(&a, in, &ack, &(struct err){ 0 });
     } else {

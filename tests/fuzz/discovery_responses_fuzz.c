@@ -64,15 +64,15 @@ static const struct {
     { &uyuni_kind, "{server: 'http://u', username: n, password: p}" },
 };
 
-static struct str next_answer(struct str *rest)
+static struct str next_response(struct str *rest)
 {
-    struct str answer = STR_EMPTY;
-    if (rest->n == 0 || !str_split(rest, '\xff', &answer))
+    struct str respond = STR_EMPTY;
+    if (rest->n == 0 || !str_split(rest, '\xff', &respond))
         return STR_EMPTY;
-    return answer;
+    return respond;
 }
 
-static void answer(struct mechanism *m, struct sd_request *a, struct str bytes)
+static void respond(struct mechanism *m, struct sd_request *a, struct str bytes)
 {
     static const struct http_header headers[] = { { STR_INIT("Content-Type"),
                                                     STR_INIT("application/json") },
@@ -107,7 +107,7 @@ static void play(struct mechanism *m, struct str data)
         struct sd_request *a = m->requests;
         if (a) {
             m->requests = a->next;
-            answer(m, a, next_answer(&data));
+            respond(m, a, next_response(&data));
         } else if (m->wake.ms != MONO_NEVER.ms) {
             m->now = m->wake;
             m->wake = MONO_NEVER;
@@ -119,7 +119,7 @@ static void play(struct mechanism *m, struct str data)
 }
 
 /* State that does not depend on the input and is created once. */
-static struct mechanism_env world;
+static struct mechanism_env fixture;
 static const struct provider_config *configs[ARRAY_LEN(mechanisms)];
 
 static void prepare(void)
@@ -132,9 +132,9 @@ static void prepare(void)
     log_configure(LOG_ERROR + 1, LOG_LOGFMT);
     arena_init(&arena, ARENA_NO_LIMIT);
     memfs_put(files, STR("/etc/resolv.conf"), STR("nameserver 1.2.3.4\nsearch x\n"));
-    world = (struct mechanism_env){ .fs = memfs_fs(files),
-                                    .stats = discovery_stats_new(NULL),
-                                    .seed = 1 };
+    fixture = (struct mechanism_env){ .fs = memfs_fs(files),
+                                      .stats = discovery_stats_new(NULL),
+                                      .seed = 1 };
     for (size_t i = 0; i < ARRAY_LEN(mechanisms); i++) {
         const struct bind_type *type = &mechanisms[i].kind->bind;
         struct provider_config *config = arena_alloc(&arena, type->size);
@@ -150,10 +150,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *p, size_t n)
 {
     if (n == 0)
         return 0;
-    if (!world.stats)
+    if (!fixture.stats)
         prepare();
     size_t i = p[0] % ARRAY_LEN(mechanisms);
-    struct mechanism *m = mechanism_new(mechanisms[i].kind, configs[i], &world, STR("job"));
+    struct mechanism *m = mechanism_new(mechanisms[i].kind, configs[i], &fixture, STR("job"));
     m->now = (mono_ms){ 1000 };
     play(m, str_of((const char *)p + 1, n - 1));
     mechanism_free(m);

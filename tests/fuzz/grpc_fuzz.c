@@ -29,15 +29,15 @@ static void frame(unsigned type, int flags, struct str payload)
     buf_str(&wire, payload);
 }
 
-static void make_wire(bool is_answer, bool is_body, struct str input)
+static void make_wire(bool is_response, bool is_body, struct str input)
 {
     buf_reset(&wire);
-    if (!is_answer)
+    if (!is_response)
         buf_c(&wire, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     frame(SETTINGS, 0, STR_EMPTY);
     if (!is_body) {
         buf_str(&wire, input);
-    } else if (is_answer) {
+    } else if (is_response) {
         frame(HEADERS, END_HEADERS, STR("\210")); /* HPACK: status 200 */
         frame(DATA, 0, input);
         frame(HEADERS, END_HEADERS | END_STREAM, STR("\0\13grpc-status\0010"));
@@ -52,17 +52,17 @@ static void make_wire(bool is_answer, bool is_body, struct str input)
 /* Sends all data and then reads until the other side closes the connection. */
 static void talk(int fd)
 {
-    char heard[4096];
+    char received[4096];
     mutex_lock(&lock);
     (void)!write(fd, wire.p, wire.n);
     mutex_unlock(&lock);
     shutdown(fd, SHUT_WR);
-    while (read(fd, heard, sizeof heard) > 0)
+    while (read(fd, received, sizeof received) > 0)
         continue;
     close(fd);
 }
 
-static void answer_all(void *listener)
+static void respond_all(void *listener)
 {
     for (;;) {
         int fd = accept(*(const int *)listener, NULL, NULL);
@@ -97,7 +97,7 @@ static void begin(void)
     const bool listens = bind(listener, place, size) == 0 && listen(listener, 16) == 0 &&
                          getsockname(listener, place, &size) == 0 &&
                          addr_from_sockaddr(&address, place) &&
-                         thread_start(&peer, "peer", answer_all, &listener, &err);
+                         thread_start(&peer, "peer", respond_all, &listener, &err);
     ASSERT(listens);
     addr_write(&peer_address, &address);
 }
@@ -116,15 +116,15 @@ static void try_server(void)
 static void try_client(void)
 {
     struct grpc_client *client = grpc_client_new();
-    struct grpc_request ask = { .target = buf_view(&peer_address),
-                                .method = STR("/m"),
-                                .message = STR("q") };
-    grpc_request_all(client, &ask, 1, NULL);
-    struct str rest = buf_view(&ask.messages), message;
+    struct grpc_request request = { .target = buf_view(&peer_address),
+                                    .method = STR("/m"),
+                                    .message = STR("q") };
+    grpc_request_all(client, &request, 1, NULL);
+    struct str rest = buf_view(&request.messages), message;
     while (grpc_next(&rest, &message))
         continue;
-    ASSERT(!ask.ok || rest.n == 0);
-    buf_deinit(&ask.messages);
+    ASSERT(!request.ok || rest.n == 0);
+    buf_deinit(&request.messages);
     grpc_client_free(client);
 }
 

@@ -12,13 +12,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                          .failover_ms = 5000,
                                          .clusters_max = 10 };
     struct ha_tracker *t = ha_tracker_new(&c);
-    struct buf news = { 0 };
+    struct buf updates = { 0 };
     struct err err = { 0 };
     struct str elected;
     (void)!ha_tracker_merge(t, str_of((const char *)data, size), 1000000, &err);
-    (void)ha_tracker_check(t, STR("c"), STR("a"), 1000000, &elected, &news);
-    ha_tracker_write(t, &news);
-    buf_deinit(&news);
+    (void)ha_tracker_check(t, STR("c"), STR("a"), 1000000, &elected, &updates);
+    ha_tracker_write(t, &updates);
+    buf_deinit(&updates);
     ha_tracker_free(t);
     return 0;
 }

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-enum { LOAN_MS = 3000 };
+enum { LEASE_MS = 3000 };
 
 static void again(const struct lease_message *m)
 {
@@ -21,17 +21,17 @@ static void again(const struct lease_message *m)
     lease_batch_deinit(&b);
 }
 
-static void hear(struct lease_table *c, mono_ms now, const struct lease_message *m)
+static void receive(struct lease_table *c, mono_ms now, const struct lease_message *m)
 {
     if (m->kind == LEASE_RELEASE)
         lease_record_release(c, now, m->key, m->holder, m->serial);
     else if (m->kind == LEASE_DENY)
         lease_record_logged(c, m->key, (struct wire_time){ m->wait_ms, 0 });
-    else if (!lease_grant(c, now, m, LOAN_MS) &&
+    else if (!lease_grant(c, now, m, LEASE_MS) &&
              !lease_is_offered(c, now, m->key, LEASE_AGE_MAX_MS) &&
              !mono_before(now, lease_granted_until(c, m->key)))
         abort(); /* The lease was denied although no peer holds it or has failed. */
-    if (mono_before(mono_add(now, LOAN_MS), lease_granted_until(c, m->key)))
+    if (mono_before(mono_add(now, LEASE_MS), lease_granted_until(c, m->key)))
         abort();
 }
 
@@ -48,7 +48,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct lease_message m;
         for (lease_reader_init(&r, str_of((const char *)data + 1, n)); lease_reader_next(&r, &m);) {
             again(&m);
-            hear(c, now, &m);
+            receive(c, now, &m);
         }
         data += 1 + n;
         size -= 1 + n;

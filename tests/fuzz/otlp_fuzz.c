@@ -15,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct arena a;
     struct buf message = { 0 };
     struct err err = { 0 };
-    struct write_response answer;
+    struct write_response response;
     if (size == 0)
         return 0;
     const struct otlp_config c = { .translation = (enum otlp_translation)(data[0] & 3),
@@ -30,7 +30,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     arena_init(&a, ARENA_NO_LIMIT);
     if (data[0] & 64 && otlp_from_json(&a, text, &message, &err))
         text = buf_view(&message);
-    receiver_write_otlp(r, &s, &a, text, NOW, &answer);
+    receiver_write_otlp(r, &s, &a, text, NOW, &response);
     arena_deinit(&a);
     buf_deinit(&message);
     receiver_free(r);

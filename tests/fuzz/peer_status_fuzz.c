@@ -23,7 +23,7 @@ static void again(const struct history_event *e, struct arena *a)
     buf_deinit(&written);
 }
 
-static void hear_events(struct str bytes)
+static void receive_events(struct str bytes)
 {
     struct history *h = history_new(0);
     struct history_event e;
@@ -45,11 +45,11 @@ static void hear_events(struct str bytes)
     arena_deinit(&a);
 }
 
-static void hear_cards(struct str bytes)
+static void receive_statuses(struct str bytes)
 {
     struct peer_status_table *c = peer_status_table_new(1000);
     const struct api_node self = { .name = STR("self"), .self = true };
-    const struct api_cluster nobody = { 0 };
+    const struct api_cluster none = { 0 };
     struct arena a;
     mono_ms now = { 1 };
     arena_init(&a, ARENA_NO_LIMIT);
@@ -64,7 +64,7 @@ static void hear_cards(struct str bytes)
     if (peer_status_cluster_time(c, now, &at_zero) && at_zero + now.ms < 0)
         abort();
     struct api_op q = { 0 };
-    peer_status_list(c, &a, now, &nobody, &self, &q);
+    peer_status_list(c, &a, now, &none, &self, &q);
     if (q.nodes_count == 0 || q.nodes_count > PEER_STATUS_PEERS_MAX + 1)
         abort();
     for (size_t i = 0; i < q.nodes_count; i++)
@@ -77,7 +77,7 @@ static void hear_cards(struct str bytes)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct str bytes = str_of((const char *)data, size);
-    hear_events(bytes);
-    hear_cards(bytes);
+    receive_events(bytes);
+    receive_statuses(bytes);
     return 0;
 }

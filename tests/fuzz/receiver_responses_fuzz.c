@@ -116,7 +116,7 @@ static struct notification *make_notification(bool resolved)
 
 /* Reads the next response from the input. An input without responses simulates a request that got
  * none. */
-static void take_answer(struct str *in, struct http_header *type, struct send_response *res)
+static void take_response(struct str *in, struct http_header *type, struct send_response *res)
 {
     static const char *const types[] = { "application/json", "text/plain; charset=utf-8",
                                          "application/json; x", "" };
@@ -159,16 +159,16 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
     struct send_response res;
     struct http_header type;
     const struct send_response *last = NULL;
-    enum send_outcome verdict = SEND_REQUEST;
-    for (int i = 0; verdict == SEND_REQUEST && i < STEPS_MAX; i++) {
+    enum send_outcome outcome = SEND_REQUEST;
+    for (int i = 0; outcome == SEND_REQUEST && i < STEPS_MAX; i++) {
         struct send_request next = { 0 };
         struct send_error why = { .reason = SEND_REASON_OTHER };
-        verdict = at.type->step(&at, last, &next, &why);
-        if (verdict == SEND_REQUEST)
+        outcome = at.type->step(&at, last, &next, &why);
+        if (outcome == SEND_REQUEST)
             ASSERT(next.smtp || (next.method.n > 0 && next.url.n > 0));
         else
-            ASSERT(verdict == SEND_DONE || why.err.code != ERR_NONE);
-        take_answer(&in, &type, &res);
+            ASSERT(outcome == SEND_DONE || why.err.code != ERR_NONE);
+        take_response(&in, &type, &res);
         last = &res;
     }
     send_cache_free(at.cache);

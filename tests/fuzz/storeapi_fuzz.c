@@ -34,7 +34,7 @@ static bool look(void *arg, const struct store_series *s, struct err *err)
     return true;
 }
 
-static void hear(void *arg, struct str text)
+static void receive(void *arg, struct str text)
 {
     (void)arg;
     (void)text;
@@ -67,7 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         return 0;
     struct str message = str_of((const char *)data + 1, n - 1);
     struct seen seen = { 0 };
-    const struct store_frame_calls calls = { .series = look, .warning = hear, .arg = &seen };
+    const struct store_frame_calls calls = { .series = look, .warning = receive, .arg = &seen };
     struct store_request q;
     struct store_info info;
     struct strs texts, warnings;

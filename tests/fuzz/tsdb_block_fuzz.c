@@ -169,7 +169,7 @@ static bool show(void *arg, const struct encoded_chunk *c, struct err *err)
     return true;
 }
 
-static void ask(struct block *b, enum match_op op, struct str name, struct str value)
+static void send_request(struct block *b, enum match_op op, struct str name, struct str value)
 {
     struct arena a;
     struct err err = { 0 };
@@ -247,10 +247,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                  *good = block_open(memfs_fs(m), STR("d/good"), &err);
     ASSERT(good != NULL);
     if (bad) {
-        ask(bad, MATCH_RE, STR("__name__"), STR(".+"));
-        ask(bad, MATCH_RE, STR("n"), STR("1.*"));
-        ask(bad, MATCH_NE, STR("z"), STR("same"));
-        ask(bad, MATCH_EQ, STR("n"), STR("7"));
+        send_request(bad, MATCH_RE, STR("__name__"), STR(".+"));
+        send_request(bad, MATCH_RE, STR("n"), STR("1.*"));
+        send_request(bad, MATCH_NE, STR("z"), STR("same"));
+        send_request(bad, MATCH_EQ, STR("n"), STR("7"));
         merge(m, bad, good);
         block_release(bad);
     }

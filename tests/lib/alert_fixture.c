@@ -9,13 +9,14 @@
 
 static NORETURN void die(const char *what, const struct err *err)
 {
-    (void)fprintf(stderr, "alert_world: %s: %.*s\n", what, STR_ARG(err_text(err)));
+    (void)fprintf(stderr, "alert_fixture: %s: %.*s\n", what, STR_ARG(err_text(err)));
     abort();
 }
 
-void alert_world_init_stores(struct alert_world *w, uint64_t seed)
+void alert_fixture_init_stores(struct alert_fixture *w, uint64_t seed)
 {
-    *w = (struct alert_world){ .now = { ALERT_WORLD_START }, .retention_ms = 120 * 3600 * 1000LL };
+    *w = (struct alert_fixture){ .now = { ALERT_FIXTURE_START },
+                                 .retention_ms = 120 * 3600 * 1000LL };
     w->resolve_timeout_ms = 5 * 60 * 1000;
     rng_seed(&w->rng, seed);
     arena_init(&w->arena, ARENA_NO_LIMIT);
@@ -29,26 +30,26 @@ void alert_world_init_stores(struct alert_world *w, uint64_t seed)
     notify_out_init(&w->out);
 }
 
-void alert_world_init_dispatch(struct alert_world *w)
+void alert_fixture_init_dispatch(struct alert_fixture *w)
 {
     w->d = dispatch_new(&w->options, w->now, w->alerts, w->silences, w->log);
 }
 
-void alert_world_init(struct alert_world *w, uint64_t seed)
+void alert_fixture_init(struct alert_fixture *w, uint64_t seed)
 {
-    alert_world_init_stores(w, seed);
-    alert_world_init_dispatch(w);
-    alert_world_peers(w, NULL, true);
+    alert_fixture_init_stores(w, seed);
+    alert_fixture_init_dispatch(w);
+    alert_fixture_peers(w, NULL, true);
 }
 
-void alert_world_stop_dispatch(struct alert_world *w)
+void alert_fixture_stop_dispatch(struct alert_fixture *w)
 {
     dispatch_free(w->d);
     w->d = NULL;
     w->pending_count = 0;
 }
 
-void alert_world_deinit(struct alert_world *w)
+void alert_fixture_deinit(struct alert_fixture *w)
 {
     notify_out_reset(&w->out);
     dispatch_free(w->d);
@@ -107,7 +108,7 @@ static size_t add_windows(struct notify_window *v, const struct named_interval_c
     return n;
 }
 
-struct dispatch_config alert_world_read(const char *yaml)
+struct dispatch_config alert_fixture_read(const char *yaml)
 {
     struct err err = { 0 };
     struct made *m = MEM_NEW(struct made);
@@ -144,38 +145,38 @@ struct dispatch_config alert_world_read(const char *yaml)
                                      5 * 60 * 1000, 0 };
 }
 
-void alert_world_configure(struct alert_world *w, const char *yaml)
+void alert_fixture_configure(struct alert_fixture *w, const char *yaml)
 {
-    struct dispatch_config dc = alert_world_read(yaml);
+    struct dispatch_config dc = alert_fixture_read(yaml);
     dc.resolve_timeout_ms = w->resolve_timeout_ms;
-    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &dc });
+    alert_fixture_step(w, &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &dc });
     route_tree_release(w->routes);
     w->routes = dc.routes;
     notify_receivers_release(dc.receivers);
 }
 
-void alert_world_peers(struct alert_world *w, const struct lease_members *members, bool settled)
+void alert_fixture_peers(struct alert_fixture *w, const struct lease_members *members, bool settled)
 {
     struct lease_members alone = { 0 };
-    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEERS,
-                                                  .members = members ? members : &alone,
-                                                  .settled = settled });
+    alert_fixture_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEERS,
+                                                    .members = members ? members : &alone,
+                                                    .settled = settled });
 }
 
 /* ---- Alerts and silences ---- */
 
-struct wire_time alert_world_at(const struct alert_world *w, int64_t ms)
+struct wire_time alert_fixture_at(const struct alert_fixture *w, int64_t ms)
 {
-    return wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 },
-                            w->now.ms - ALERT_WORLD_START + ms);
+    return wire_time_add_ms((struct wire_time){ ALERT_FIXTURE_EPOCH, 0 },
+                            w->now.ms - ALERT_FIXTURE_START + ms);
 }
 
-struct wire_time alert_world_wall(const struct alert_world *w)
+struct wire_time alert_fixture_wall(const struct alert_fixture *w)
 {
-    return alert_world_at(w, 0);
+    return alert_fixture_at(w, 0);
 }
 
-struct labels alert_world_labels(struct alert_world *w, const char *text)
+struct labels alert_fixture_labels(struct alert_fixture *w, const char *text)
 {
     struct str rest = str_c(text), piece;
     struct label v[32];
@@ -188,36 +189,36 @@ struct labels alert_world_labels(struct alert_world *w, const char *text)
     return labels_copy(&w->arena, labels_normalize(v, n));
 }
 
-enum alert_change alert_world_post_at(struct alert_world *w, const char *labels, int64_t starts_ms,
-                                      int64_t ends_ms)
+enum alert_change alert_fixture_post_at(struct alert_fixture *w, const char *labels,
+                                        int64_t starts_ms, int64_t ends_ms)
 {
     struct alert_spec spec = {
-        .labels = alert_world_labels(w, labels),
+        .labels = alert_fixture_labels(w, labels),
         .generator_url = STR_EMPTY,
-        .starts_at = alert_world_at(w, starts_ms),
-        .ends_at = alert_world_at(w, ends_ms),
-        .updated_at = alert_world_wall(w),
+        .starts_at = alert_fixture_at(w, starts_ms),
+        .ends_at = alert_fixture_at(w, ends_ms),
+        .updated_at = alert_fixture_wall(w),
     };
     struct dispatch_alert a = { .spec = &spec };
-    alert_world_step(
+    alert_fixture_step(
         w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
     return a.change;
 }
 
-enum alert_change alert_world_post(struct alert_world *w, const char *labels, int64_t ends_ms)
+enum alert_change alert_fixture_post(struct alert_fixture *w, const char *labels, int64_t ends_ms)
 {
-    return alert_world_post_at(w, labels, ends_ms < 0 ? ends_ms : 0, ends_ms);
+    return alert_fixture_post_at(w, labels, ends_ms < 0 ? ends_ms : 0, ends_ms);
 }
 
-struct alert_slot *alert_world_slot(struct alert_world *w, const char *labels)
+struct alert_slot *alert_fixture_slot(struct alert_fixture *w, const char *labels)
 {
-    return alert_store_get(w->alerts, labels_fingerprint(alert_world_labels(w, labels)));
+    return alert_store_get(w->alerts, labels_fingerprint(alert_fixture_labels(w, labels)));
 }
 
-struct str alert_world_silence(struct alert_world *w, const char *matchers, int64_t starts_ms,
-                               int64_t ends_ms)
+struct str alert_fixture_silence(struct alert_fixture *w, const char *matchers, int64_t starts_ms,
+                                 int64_t ends_ms)
 {
-    struct labels ls = alert_world_labels(w, matchers);
+    struct labels ls = alert_fixture_labels(w, matchers);
     struct matcher v[32] = { 0 };
     for (size_t i = 0; i < ls.n; i++)
         v[i] = (struct matcher){ .op = MATCH_EQ, .name = ls.v[i].name, .value = ls.v[i].value };
@@ -225,14 +226,14 @@ struct str alert_world_silence(struct alert_world *w, const char *matchers, int6
     struct silence_spec spec = { .id = STR_EMPTY,
                                  .sets = &set,
                                  .sets_count = 1,
-                                 .starts_at = alert_world_at(w, starts_ms),
-                                 .ends_at = alert_world_at(w, ends_ms),
+                                 .starts_at = alert_fixture_at(w, starts_ms),
+                                 .ends_at = alert_fixture_at(w, ends_ms),
                                  .created_by = STR("me"),
                                  .comment = STR("c") };
     struct silence_changes changes;
     char id[SILENCE_ID_TEXT];
     struct err err = { 0 };
-    if (!silence_store_set(w->silences, alert_world_wall(w), &spec, &w->rng, id, &changes, &err))
+    if (!silence_store_set(w->silences, alert_fixture_wall(w), &spec, &w->rng, id, &changes, &err))
         die("silence", &err);
     silence_store_apply(w->silences, &changes);
     silence_changes_deinit(&changes);
@@ -278,24 +279,24 @@ static const uint64_t *hashes(struct arena *a, const struct notification *n, boo
     return v;
 }
 
-static void add_pending(struct alert_world *w, mono_ms at, size_t sent)
+static void add_pending(struct alert_fixture *w, mono_ms at, size_t sent)
 {
     if (w->pending_count == w->pending_capacity) {
         w->pending_capacity = mem_grow(w->pending_capacity, w->pending_count + 1);
         w->pending = mem_realloc_array(w->pending, w->pending_capacity, sizeof *w->pending);
     }
-    w->pending[w->pending_count++] = (struct alert_world_pending){ at, sent };
+    w->pending[w->pending_count++] = (struct alert_fixture_pending){ at, sent };
 }
 
-static void perform_attempt(struct alert_world *w, const struct notify_attempt *at)
+static void perform_attempt(struct alert_fixture *w, const struct notify_attempt *at)
 {
     if (w->sent_count == w->sent_capacity) {
         w->sent_capacity = mem_grow(w->sent_capacity, w->sent_count + 1);
         w->sent = mem_realloc_array(w->sent, w->sent_capacity, sizeof *w->sent);
     }
-    struct alert_world_sent *s = &w->sent[w->sent_count];
-    *s = (struct alert_world_sent){
-        .at_ms = w->now.ms - ALERT_WORLD_START,
+    struct alert_fixture_sent *s = &w->sent[w->sent_count];
+    *s = (struct alert_fixture_sent){
+        .at_ms = w->now.ms - ALERT_FIXTURE_START,
         .id = at->id,
         .receiver = arena_str(&w->arena, at->receiver->name),
         .integration = arena_printf(&w->arena, "%s[%u]", at->integration->name,
@@ -304,18 +305,18 @@ static void perform_attempt(struct alert_world *w, const struct notify_attempt *
         .reason = at->n->reason,
         .alerts_count = at->n->alerts_count,
         .group_labels = labels_copy(&w->arena, at->n->group_labels),
-        .verdict = SEND_DONE,
+        .outcome = SEND_DONE,
     };
     s->alerts = describe(&w->arena, at->n, &s->firing);
     s->firing_hashes = hashes(&w->arena, at->n, false, &s->firing_count);
     s->resolved_hashes = hashes(&w->arena, at->n, true, &s->resolved_count);
     int64_t delay_ms = 2;
-    if (w->answer)
-        s->verdict = w->answer(w->answer_arg, s, &delay_ms);
+    if (w->respond)
+        s->outcome = w->respond(w->respond_arg, s, &delay_ms);
     mono_ms when = mono_add(w->now, delay_ms);
     if (!mono_before(when, at->deadline)) { /* The sender enforces the deadline. */
         when = at->deadline;
-        s->verdict = SEND_RETRY;
+        s->outcome = SEND_RETRY;
         s->cancelled = true;
     }
     add_pending(w, when, w->sent_count++);
@@ -326,27 +327,28 @@ static void perform_attempt(struct alert_world *w, const struct notify_attempt *
 
 /* Ends a pending attempt immediately. An attempt that the receiver accepted still gets its normal
  * response. */
-static void cancel(struct alert_world *w, uint64_t id)
+static void cancel(struct alert_fixture *w, uint64_t id)
 {
     for (size_t i = 0; i < w->pending_count; i++) {
-        struct alert_world_sent *s = &w->sent[w->pending[i].sent];
-        if (s->id != id || s->verdict == SEND_DONE)
+        struct alert_fixture_sent *s = &w->sent[w->pending[i].sent];
+        if (s->id != id || s->outcome == SEND_DONE)
             continue;
         w->pending[i].at = w->now;
         s->cancelled = true;
     }
 }
 
-static void perform_claim(struct alert_world *w, const struct lease_message *claim, struct str to)
+static void send_lease_message(struct alert_fixture *w, const struct lease_message *claim,
+                               struct str to)
 {
     struct lease_batch b = { 0 };
     bool ok = lease_batch_add(&b, claim);
     ASSERT(ok);
-    w->on_claim(w->peer_arg, to, buf_view(&b.bytes));
+    w->on_lease_message(w->peer_arg, to, buf_view(&b.bytes));
     lease_batch_deinit(&b);
 }
 
-static void perform(struct alert_world *w)
+static void perform(struct alert_fixture *w)
 {
     for (size_t i = 0; i < w->out.n; i++) {
         const struct notify_effect *e = &w->out.v[i];
@@ -369,12 +371,12 @@ static void perform(struct alert_world *w)
                 w->on_record(w->peer_arg, e->bytes);
             break;
         case NOTIFY_LEASE:
-            w->claims++;
-            if (w->on_claim)
-                perform_claim(w, &e->lease, e->to);
+            w->lease_messages++;
+            if (w->on_lease_message)
+                send_lease_message(w, &e->lease, e->to);
             break;
         case NOTIFY_SYNC:
-            w->hear = e->sync_id;
+            w->sync_id = e->sync_id;
             break;
         case NOTIFY_NOTICE:
             w->notices[e->notice.kind]++;
@@ -388,71 +390,72 @@ static void perform(struct alert_world *w)
     notify_out_reset(&w->out);
 }
 
-void alert_world_step(struct alert_world *w, const struct dispatch_event *ev)
+void alert_fixture_step(struct alert_fixture *w, const struct dispatch_event *ev)
 {
     w->steps++;
-    dispatch_step(w->d, w->now, alert_world_wall(w), ev, &w->out);
+    dispatch_step(w->d, w->now, alert_fixture_wall(w), ev, &w->out);
     perform(w);
-    uint64_t hear = w->hear;
-    w->hear = 0;
-    if (hear && w->on_hear)
-        w->on_hear(w->peer_arg, hear);
-    else if (hear)
-        alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = hear });
+    uint64_t sync_id = w->sync_id;
+    w->sync_id = 0;
+    if (sync_id && w->on_sync)
+        w->on_sync(w->peer_arg, sync_id);
+    else if (sync_id)
+        alert_fixture_step(w,
+                           &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = sync_id });
 }
 
-static void answer(struct alert_world *w, size_t sent)
+static void respond(struct alert_fixture *w, size_t sent)
 {
-    struct alert_world_sent *s = &w->sent[sent];
-    s->answered = true;
+    struct alert_fixture_sent *s = &w->sent[sent];
+    s->responded = true;
     struct notify_result r = {
         .attempt = s->id,
-        .outcome = s->verdict,
+        .outcome = s->outcome,
         .reason = s->cancelled ? SEND_REASON_DEADLINE : SEND_REASON_SERVER,
         .error =
             s->cancelled ? STR("context deadline exceeded") : STR("unexpected status code 500"),
         .data = s->data,
         .data_count = s->data_count,
-        .seconds = (double)(w->now.ms - ALERT_WORLD_START - s->at_ms) / 1000,
+        .seconds = (double)(w->now.ms - ALERT_FIXTURE_START - s->at_ms) / 1000,
     };
-    alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
+    alert_fixture_step(w, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
 }
 
 /* Returns the response that is due first, or NULL. */
-static struct alert_world_pending *first_pending(struct alert_world *w)
+static struct alert_fixture_pending *first_pending(struct alert_fixture *w)
 {
-    struct alert_world_pending *first = NULL;
+    struct alert_fixture_pending *first = NULL;
     for (size_t i = 0; i < w->pending_count; i++)
         if (!first || mono_before(w->pending[i].at, first->at))
             first = &w->pending[i];
     return first;
 }
 
-void alert_world_run(struct alert_world *w, int64_t ms)
+void alert_fixture_run(struct alert_fixture *w, int64_t ms)
 {
     mono_ms end = mono_add(w->now, ms);
     for (;;) {
-        struct alert_world_pending *p = first_pending(w);
+        struct alert_fixture_pending *p = first_pending(w);
         mono_ms next = dispatch_deadline(w->d);
-        bool is_answer = p && !mono_before(next, p->at);
-        if (is_answer)
+        bool is_response = p && !mono_before(next, p->at);
+        if (is_response)
             next = p->at;
         if (mono_before(end, next))
             break;
         if (mono_before(w->now, next))
             w->now = next;
-        if (is_answer) {
+        if (is_response) {
             size_t sent = p->sent;
             *p = w->pending[--w->pending_count];
-            answer(w, sent);
+            respond(w, sent);
         } else {
-            alert_world_step(w, NULL);
+            alert_fixture_step(w, NULL);
         }
     }
     w->now = end;
 }
 
-size_t alert_world_sent_to(const struct alert_world *w, const char *receiver)
+size_t alert_fixture_sent_to(const struct alert_fixture *w, const char *receiver)
 {
     size_t n = 0;
     for (size_t i = 0; i < w->sent_count; i++)

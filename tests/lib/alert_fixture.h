@@ -2,27 +2,27 @@
  * virtual clock. The test decides how receivers respond. Unit tests, the timing conformance runner
  * and the dispatch simulations use this fixture.
  *
- *      struct alert_world w;
- *      alert_world_init(&w, seed);
- *      alert_world_configure(&w, yaml);
- *      alert_world_post(&w, "alertname=A,instance=x", 3600000);
- *      alert_world_run(&w, 5000);
+ *      struct alert_fixture w;
+ *      alert_fixture_init(&w, seed);
+ *      alert_fixture_configure(&w, yaml);
+ *      alert_fixture_post(&w, "alertname=A,instance=x", 3600000);
+ *      alert_fixture_run(&w, 5000);
  *      ... inspect w.sent[0..w.sent_count) ...
- *      alert_world_deinit(&w);
+ *      alert_fixture_deinit(&w);
  *
- * The wall clock starts at ALERT_WORLD_EPOCH (Unix seconds) and advances with the monotonic clock,
- * which starts at ALERT_WORLD_START (milliseconds). A fixture must be used by one thread only. */
+ * The wall clock starts at ALERT_FIXTURE_EPOCH (Unix seconds) and advances with the monotonic clock,
+ * which starts at ALERT_FIXTURE_START (milliseconds). A fixture must be used by one thread only. */
 #ifndef TOCSIN_TESTS_LIB_ALERT_FIXTURE_H
 #define TOCSIN_TESTS_LIB_ALERT_FIXTURE_H
 
 #include "dispatch/dispatch.h"
 #include "server/config/config.h"
 
-#define ALERT_WORLD_EPOCH 1767225600 /* 2026-01-01T00:00:00Z */
-#define ALERT_WORLD_START 1000
+#define ALERT_FIXTURE_EPOCH 1767225600 /* 2026-01-01T00:00:00Z */
+#define ALERT_FIXTURE_START 1000
 
 /* One notification attempt, as a receiver sees it. The fixture's arena owns the strings. */
-struct alert_world_sent {
+struct alert_fixture_sent {
     int64_t at_ms; /* Time since the fixture started. */
     uint64_t id;
     struct str receiver, integration, group_key;
@@ -41,22 +41,22 @@ struct alert_world_sent {
     struct labels group_labels;
     const struct nflog_value *data;
     size_t data_count;
-    enum send_outcome verdict; /* The outcome that the receiver returned. */
-    bool answered, cancelled;
+    enum send_outcome outcome; /* The outcome that the receiver returned. */
+    bool responded, cancelled;
 };
 
 /* Returns the outcome of an attempt and sets *delay_ms to the response time. The callback may read
  * and modify s. */
-typedef enum send_outcome alert_world_answer(void *arg, struct alert_world_sent *s,
-                                             int64_t *delay_ms);
+typedef enum send_outcome alert_fixture_respond(void *arg, struct alert_fixture_sent *s,
+                                                int64_t *delay_ms);
 
 /* A response that is delivered at a later time. */
-struct alert_world_pending {
+struct alert_fixture_pending {
     mono_ms at;
-    size_t sent; /* Index into alert_world.sent. */
+    size_t sent; /* Index into alert_fixture.sent. */
 };
 
-struct alert_world {
+struct alert_fixture {
     mono_ms now;
     struct rng rng;
     struct arena arena;
@@ -67,81 +67,82 @@ struct alert_world {
     struct route_tree *routes; /* The routes of the latest configuration. */
     struct dispatch_options options;
     int64_t retention_ms, resolve_timeout_ms;
-    alert_world_answer *answer; /* If NULL, every attempt succeeds after 2 ms. */
-    void *answer_arg;
+    alert_fixture_respond *respond; /* If NULL, every attempt succeeds after 2 ms. */
+    void *respond_arg;
     struct notify_out out;
-    struct alert_world_sent *sent;
+    struct alert_fixture_sent *sent;
     size_t sent_count, sent_capacity;
-    struct alert_world_pending *pending;
+    struct alert_fixture_pending *pending;
     size_t pending_count, pending_capacity;
-    size_t records, claims, notices[NOTIFY_NOTICE_ALERT_REJECTED + 1];
+    size_t records, lease_messages, notices[NOTIFY_NOTICE_ALERT_REJECTED + 1];
     struct buf record_bytes; /* The bytes of all NOTIFY_RECORD effects. */
     struct buf last_error;   /* The error of the latest NOTIFY_NOTICE_FLUSH_FAILED. */
 
     /* Receives encoded lease messages for the peer `to`, or for all peers if `to` is empty. */
-    void (*on_claim)(void *arg, struct str to,
-                     struct str bytes); /* to: one member, or empty: all */
+    void (*on_lease_message)(void *arg, struct str to,
+                             struct str bytes); /* to: one member, or empty: all */
     void (*on_record)(void *arg, struct str bytes);
 
     /* Receives requests to synchronize with peers. If NULL, they complete immediately. */
-    void (*on_hear)(void *arg, uint64_t id);
+    void (*on_sync)(void *arg, uint64_t id);
     void *peer_arg;
-    uint64_t hear;
+    uint64_t sync_id;
     size_t steps;
 };
 
 /* Initializes a replica that is settled and has no peers and no configuration. */
-void alert_world_init(struct alert_world *w, uint64_t seed);
+void alert_fixture_init(struct alert_fixture *w, uint64_t seed);
 
-/* These two functions split alert_world_init(), so that a test can set w->options between them. */
-void alert_world_init_stores(struct alert_world *w, uint64_t seed);
-void alert_world_init_dispatch(struct alert_world *w);
-void alert_world_deinit(struct alert_world *w);
+/* These two functions split alert_fixture_init(), so that a test can set w->options between them. */
+void alert_fixture_init_stores(struct alert_fixture *w, uint64_t seed);
+void alert_fixture_init_dispatch(struct alert_fixture *w);
+void alert_fixture_deinit(struct alert_fixture *w);
 
 /* Frees the dispatcher and keeps the stores, which simulates a process exit. To restart, call
- * alert_world_init_dispatch() and alert_world_configure(). */
-void alert_world_stop_dispatch(struct alert_world *w);
+ * alert_fixture_init_dispatch() and alert_fixture_configure(). */
+void alert_fixture_stop_dispatch(struct alert_fixture *w);
 
 /* Loads and applies a configuration. Aborts with the error message if it is invalid. */
-void alert_world_configure(struct alert_world *w, const char *yaml);
+void alert_fixture_configure(struct alert_fixture *w, const char *yaml);
 
 /* Compiles a configuration for use with any dispatcher. The caller releases its routes and
  * receivers. */
-struct dispatch_config alert_world_read(const char *yaml);
+struct dispatch_config alert_fixture_read(const char *yaml);
 
 /* Reports the cluster membership, and whether gossip has settled, to the dispatcher. */
-void alert_world_peers(struct alert_world *w, const struct lease_members *members, bool settled);
+void alert_fixture_peers(struct alert_fixture *w, const struct lease_members *members,
+                         bool settled);
 
 /* Return the virtual wall time, either now or at an offset from now. */
-struct wire_time alert_world_wall(const struct alert_world *w);
-struct wire_time alert_world_at(const struct alert_world *w, int64_t ms_from_now);
+struct wire_time alert_fixture_wall(const struct alert_fixture *w);
+struct wire_time alert_fixture_at(const struct alert_fixture *w, int64_t ms_from_now);
 
 /* Posts an alert that starts now, as a client would. labels has the form "a=b,c=d". ends_ms is
  * relative to now. */
-enum alert_change alert_world_post(struct alert_world *w, const char *labels, int64_t ends_ms);
+enum alert_change alert_fixture_post(struct alert_fixture *w, const char *labels, int64_t ends_ms);
 
-/* Like alert_world_post(), with a start time that is also relative to now. */
-enum alert_change alert_world_post_at(struct alert_world *w, const char *labels, int64_t starts_ms,
-                                      int64_t ends_ms);
+/* Like alert_fixture_post(), with a start time that is also relative to now. */
+enum alert_change alert_fixture_post_at(struct alert_fixture *w, const char *labels,
+                                        int64_t starts_ms, int64_t ends_ms);
 
 /* Parses "a=b,c=d" into a label set in the fixture's arena. */
-struct labels alert_world_labels(struct alert_world *w, const char *text);
+struct labels alert_fixture_labels(struct alert_fixture *w, const char *text);
 
 /* Looks up the stored alert that has these labels. */
-struct alert_slot *alert_world_slot(struct alert_world *w, const char *labels);
+struct alert_slot *alert_fixture_slot(struct alert_fixture *w, const char *labels);
 
 /* Creates a silence with equality matchers. Returns its ID, which the fixture's arena owns. */
-struct str alert_world_silence(struct alert_world *w, const char *matchers, int64_t starts_ms,
-                               int64_t ends_ms);
+struct str alert_fixture_silence(struct alert_fixture *w, const char *matchers, int64_t starts_ms,
+                                 int64_t ends_ms);
 
 /* Passes one event to the dispatcher and performs the resulting effects. */
-void alert_world_step(struct alert_world *w, const struct dispatch_event *ev);
+void alert_fixture_step(struct alert_fixture *w, const struct dispatch_event *ev);
 
 /* Advances the clock by ms and processes all timers and responses that become due. */
-void alert_world_run(struct alert_world *w,
-                     int64_t ms); /* advances the clock, performing everything on the way */
+void alert_fixture_run(struct alert_fixture *w,
+                       int64_t ms); /* advances the clock, performing everything on the way */
 
 /* Returns the number of attempts that were sent to the receiver. */
-size_t alert_world_sent_to(const struct alert_world *w, const char *receiver);
+size_t alert_fixture_sent_to(const struct alert_fixture *w, const char *receiver);
 
 #endif

@@ -25,7 +25,7 @@ enum event_kind {
     EV_BYTES,
     EV_EOF,
     EV_CLOSED,
-    EV_REFUSED,
+    EV_REJECTED,
     EV_RESOLVED,
     EV_CRASH,
     EV_RESUME
@@ -65,8 +65,8 @@ struct vnode {
     struct peer_stats peer_stats;
 };
 
-struct world {
-    struct world_config config;
+struct gossip_sim {
+    struct gossip_sim_config config;
     struct rng rng;
     int64_t now;
     struct timer_heap events;
@@ -76,56 +76,56 @@ struct world {
     struct link **all_links;
     size_t links_count, links_capacity;
     struct gossip_stats stats;
-    struct world_traffic traffic;
+    struct gossip_sim_traffic traffic;
     struct gossip_out out;
     struct peer_out peer_out;
     size_t depth;
 };
 
-int64_t world_now(const struct world *w)
+int64_t gossip_sim_now(const struct gossip_sim *w)
 {
     return w->now;
 }
-struct rng *world_rng(struct world *w)
+struct rng *gossip_sim_rng(struct gossip_sim *w)
 {
     return &w->rng;
 }
-size_t world_nodes(const struct world *w)
+size_t gossip_sim_nodes(const struct gossip_sim *w)
 {
     return w->config.nodes;
 }
-bool world_is_up(const struct world *w, size_t i)
+bool gossip_sim_is_up(const struct gossip_sim *w, size_t i)
 {
     return w->nodes[i].up;
 }
-bool world_is_upstream(const struct world *w, size_t i)
+bool gossip_sim_is_upstream(const struct gossip_sim *w, size_t i)
 {
     return i >= w->config.upstream_from && i - w->config.upstream_from < w->config.upstream;
 }
-struct gossip *world_gossip(struct world *w, size_t i)
+struct gossip *gossip_sim_gossip(struct gossip_sim *w, size_t i)
 {
     return w->nodes[i].gossip;
 }
-struct peer *world_peer(struct world *w, size_t i)
+struct peer *gossip_sim_peer(struct gossip_sim *w, size_t i)
 {
     return w->nodes[i].peer;
 }
-struct str world_name(const struct world *w, size_t i)
+struct str gossip_sim_name(const struct gossip_sim *w, size_t i)
 {
     return str_c(w->nodes[i].name);
 }
-struct world_traffic world_traffic(const struct world *w)
+struct gossip_sim_traffic gossip_sim_traffic(const struct gossip_sim *w)
 {
     return w->traffic;
 }
 
-static mono_ms clock_of(const struct world *w, const struct vnode *n)
+static mono_ms clock_of(const struct gossip_sim *w, const struct vnode *n)
 {
     return (mono_ms){ n->offset_ms + w->now + w->now * n->drift_ppm / 1000000 };
 }
 
 /* Returns the simulation time at which the node's clock reads `at`. */
-static int64_t world_time(const struct vnode *n, mono_ms at)
+static int64_t gossip_sim_time(const struct vnode *n, mono_ms at)
 {
     int64_t local = at.ms - n->offset_ms;
     int64_t t = local - local * n->drift_ppm / (1000000 + n->drift_ppm);
@@ -139,7 +139,7 @@ static struct gossip_addr addr_of(size_t i)
     return gossip_addr_v4(0x0a000000u + (uint32_t)i + 1, 9094);
 }
 
-static size_t node_at(const struct world *w, struct gossip_addr a)
+static size_t node_at(const struct gossip_sim *w, struct gossip_addr a)
 {
     if (a.ip_bytes != 4 || a.port != 9094)
         return SIZE_MAX;
@@ -147,24 +147,25 @@ static size_t node_at(const struct world *w, struct gossip_addr a)
     return i < w->config.nodes ? i : SIZE_MAX;
 }
 
-static bool is_cut(const struct world *w, size_t a, size_t b)
+static bool is_cut(const struct gossip_sim *w, size_t a, size_t b)
 {
     return w->cuts[a * w->config.nodes + b] != 0;
 }
 
-static bool chance(struct world *w, unsigned permille)
+static bool chance(struct gossip_sim *w, unsigned permille)
 {
     return permille > 0 && rng_below(&w->rng, 1000) < permille;
 }
 
-static int64_t delay(struct world *w)
+static int64_t delay(struct gossip_sim *w)
 {
     int64_t range = w->config.delay_max_ms - w->config.delay_min_ms;
     return w->config.delay_min_ms +
            (range > 0 ? (int64_t)rng_below(&w->rng, (uint64_t)range + 1) : 0);
 }
 
-static struct event *event_new(struct world *w, enum event_kind kind, size_t node, struct str bytes)
+static struct event *event_new(struct gossip_sim *w, enum event_kind kind, size_t node,
+                               struct str bytes)
 {
     struct event *e = mem_alloc(sizeof *e + bytes.n);
     e->kind = kind;
@@ -176,7 +177,7 @@ static struct event *event_new(struct world *w, enum event_kind kind, size_t nod
     return e;
 }
 
-static void event_at(struct world *w, struct event *e, int64_t t)
+static void event_at(struct gossip_sim *w, struct event *e, int64_t t)
 {
     timer_arm(&w->events, &e->entry, (mono_ms){ t < w->now ? w->now : t });
 }
@@ -188,12 +189,12 @@ static uint64_t link_key(size_t node, uint64_t id)
     return (uint64_t)node << 40 | id;
 }
 
-static struct link *link_find(struct world *w, size_t node, uint64_t id)
+static struct link *link_find(struct gossip_sim *w, size_t node, uint64_t id)
 {
     return map64_get(&w->links, link_key(node, id));
 }
 
-static void link_forget(struct world *w, size_t node, uint64_t id)
+static void link_forget(struct gossip_sim *w, size_t node, uint64_t id)
 {
     map64_remove(&w->links, link_key(node, id));
 }
@@ -208,7 +209,7 @@ static bool link_peer(const struct link *l, size_t node, uint64_t id, size_t *ot
     return *other_id != 0;
 }
 
-static void link_send(struct world *w, struct link *l, size_t node, uint64_t id,
+static void link_send(struct gossip_sim *w, struct link *l, size_t node, uint64_t id,
                       enum event_kind kind, struct str bytes)
 {
     size_t other;
@@ -227,11 +228,11 @@ static void link_send(struct world *w, struct link *l, size_t node, uint64_t id,
 
 /* ---- Stepping a node ---- */
 
-static void step(struct world *w, size_t i, const struct gossip_event *ev);
+static void step(struct gossip_sim *w, size_t i, const struct gossip_event *ev);
 
-static void peer_do(struct world *w, size_t i, const struct peer_event *ev);
+static void peer_do(struct gossip_sim *w, size_t i, const struct peer_event *ev);
 
-static void wake_soon(struct world *w, size_t i)
+static void wake_soon(struct gossip_sim *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
     mono_ms next = gossip_deadline(n->gossip);
@@ -239,14 +240,14 @@ static void wake_soon(struct world *w, size_t i)
         next = mono_min(next, peer_deadline(n->peer));
     if (next.ms == INT64_MAX)
         return;
-    int64_t t = world_time(n, next);
+    int64_t t = gossip_sim_time(n, next);
     if (t <= w->now && mono_before(clock_of(w, n), next))
         t = w->now + 1;
     n->wake->life = n->life;
     event_at(w, n->wake, t);
 }
 
-static void send_packet(struct world *w, size_t i, const struct gossip_effect *e)
+static void send_packet(struct gossip_sim *w, size_t i, const struct gossip_effect *e)
 {
     size_t to = node_at(w, e->addr);
     w->traffic.packets++;
@@ -263,7 +264,7 @@ static void send_packet(struct world *w, size_t i, const struct gossip_effect *e
     }
 }
 
-static void dial(struct world *w, size_t i, const struct gossip_effect *e)
+static void dial(struct gossip_sim *w, size_t i, const struct gossip_effect *e)
 {
     size_t to = node_at(w, e->addr);
     w->traffic.streams++;
@@ -283,7 +284,7 @@ static void dial(struct world *w, size_t i, const struct gossip_effect *e)
     event_at(w, d, w->now + delay(w));
 }
 
-static void end_stream(struct world *w, size_t i, uint64_t id, enum event_kind kind)
+static void end_stream(struct gossip_sim *w, size_t i, uint64_t id, enum event_kind kind)
 {
     struct link *l = link_find(w, i, id);
     if (!l)
@@ -292,7 +293,7 @@ static void end_stream(struct world *w, size_t i, uint64_t id, enum event_kind k
     link_forget(w, i, id);
 }
 
-static void need_state(struct world *w, size_t i, uint64_t tag, bool own)
+static void need_state(struct gossip_sim *w, size_t i, uint64_t tag, bool own)
 {
     struct buf state = { 0 };
     w->config.app.state(w->config.app.arg, w, i, own, &state);
@@ -301,8 +302,8 @@ static void need_state(struct world *w, size_t i, uint64_t tag, bool own)
     buf_deinit(&state);
 }
 
-static void tell_peer(struct world *w, size_t i, enum peer_event_kind kind,
-                      const struct gossip_effect *e)
+static void report_peer(struct gossip_sim *w, size_t i, enum peer_event_kind kind,
+                        const struct gossip_effect *e)
 {
     struct peer_event ev = { .kind = kind,
                              .name = e->name,
@@ -315,9 +316,9 @@ static void tell_peer(struct world *w, size_t i, enum peer_event_kind kind,
         peer_do(w, i, &ev);
 }
 
-static void perform(struct world *w, size_t i, const struct gossip_effect *e)
+static void perform(struct gossip_sim *w, size_t i, const struct gossip_effect *e)
 {
-    const struct world_app *app = &w->config.app;
+    const struct gossip_sim_app *app = &w->config.app;
     switch (e->kind) {
     case GOSSIP_SEND_PACKET:
         send_packet(w, i, e);
@@ -347,19 +348,19 @@ static void perform(struct world *w, size_t i, const struct gossip_effect *e)
     case GOSSIP_MEMBER_JOINED:
     case GOSSIP_MEMBER_LEFT:
     case GOSSIP_MEMBER_UPDATED:
-        tell_peer(w, i,
-                  e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
-                  : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
-                                                  : PEER_MEMBER_UPDATED,
-                  e);
+        report_peer(w, i,
+                    e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
+                    : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
+                                                    : PEER_MEMBER_UPDATED,
+                    e);
         if (app->member)
             app->member(app->arg, w, i, e);
         break;
     case GOSSIP_MEMBER_ENDED:
-        tell_peer(w, i, PEER_MEMBER_ENDED, e);
+        report_peer(w, i, PEER_MEMBER_ENDED, e);
         break;
     case GOSSIP_JOINED:
-        tell_peer(w, i, PEER_JOIN_RESULT, e);
+        report_peer(w, i, PEER_JOIN_RESULT, e);
         break;
     case GOSSIP_COMPARED:
         if (app->compared)
@@ -377,7 +378,7 @@ static void perform(struct world *w, size_t i, const struct gossip_effect *e)
 
 /* Passes an event to node i and performs the effects. Effects can step the same node again, so each
  * recursion level has its own effect list. */
-static void step(struct world *w, size_t i, const struct gossip_event *ev)
+static void step(struct gossip_sim *w, size_t i, const struct gossip_event *ev)
 {
     struct vnode *n = &w->nodes[i];
     struct gossip_out out = w->out;
@@ -392,7 +393,7 @@ static void step(struct world *w, size_t i, const struct gossip_event *ev)
         wake_soon(w, i);
 }
 
-static void perform_peer(struct world *w, size_t i, const struct peer_effect *e)
+static void perform_peer(struct gossip_sim *w, size_t i, const struct peer_effect *e)
 {
     switch (e->kind) {
     case PEER_RESOLVE: { /* Each name "n<index>" resolves to one address. */
@@ -420,7 +421,7 @@ static void perform_peer(struct world *w, size_t i, const struct peer_effect *e)
     }
 }
 
-static void peer_do(struct world *w, size_t i, const struct peer_event *ev)
+static void peer_do(struct gossip_sim *w, size_t i, const struct peer_event *ev)
 {
     struct vnode *n = &w->nodes[i];
     struct peer_out out = w->peer_out;
@@ -440,9 +441,9 @@ static void sim_nonce(void *arg, uint8_t nonce[12])
     rng_bytes(arg, nonce, 12);
 }
 
-struct world *world_new(const struct world_config *config)
+struct gossip_sim *gossip_sim_new(const struct gossip_sim_config *config)
 {
-    struct world *w = MEM_NEW(struct world);
+    struct gossip_sim *w = MEM_NEW(struct gossip_sim);
     w->config = *config;
     rng_seed(&w->rng, config->seed);
     w->nodes = mem_alloc_array(config->nodes, sizeof *w->nodes);
@@ -467,7 +468,7 @@ static void wait_for(struct vnode *n, struct event *e)
 }
 
 /* Delivers the events that were queued while the node was paused. */
-static void resume(struct world *w, size_t i)
+static void resume(struct gossip_sim *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
     if (!n->paused_until)
@@ -482,7 +483,7 @@ static void resume(struct world *w, size_t i)
     n->waiting_last = &n->waiting;
 }
 
-static void node_down(struct world *w, size_t i)
+static void node_down(struct gossip_sim *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
     resume(w, i);
@@ -495,7 +496,7 @@ static void node_down(struct world *w, size_t i)
     n->life++;
 }
 
-void world_free(struct world *w)
+void gossip_sim_free(struct gossip_sim *w)
 {
     struct timer_entry *t;
     for (size_t i = 0; i < w->config.nodes; i++) {
@@ -517,7 +518,7 @@ void world_free(struct world *w)
     mem_free(w);
 }
 
-static void peer_begin(struct world *w, size_t i)
+static void peer_begin(struct gossip_sim *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
     struct err err;
@@ -540,7 +541,7 @@ static void peer_begin(struct world *w, size_t i)
     mem_free(texts);
 }
 
-void world_start(struct world *w, size_t i, unsigned generation)
+void gossip_sim_start(struct gossip_sim *w, size_t i, unsigned generation)
 {
     struct vnode *n = &w->nodes[i];
     struct err err;
@@ -551,7 +552,7 @@ void world_start(struct world *w, size_t i, unsigned generation)
     config.advertise = addr_of(i);
     config.seed = rng_u64(&w->rng);
     config.peers_configured = w->config.peers ? w->config.nodes : 0;
-    if (world_is_upstream(w, i))
+    if (gossip_sim_is_upstream(w, i))
         config.meta = STR_EMPTY;
     if (w->config.probe_interval_ms)
         config.probe_interval_ms = w->config.probe_interval_ms;
@@ -580,7 +581,7 @@ void world_start(struct world *w, size_t i, unsigned generation)
     }
 }
 
-void world_crash(struct world *w, size_t i)
+void gossip_sim_crash(struct gossip_sim *w, size_t i)
 {
     if (!w->nodes[i].up)
         return;
@@ -599,7 +600,7 @@ void world_crash(struct world *w, size_t i)
         w->config.app.crashed(w->config.app.arg, w, i);
 }
 
-void world_leave(struct world *w, size_t i)
+void gossip_sim_leave(struct gossip_sim *w, size_t i)
 {
     if (!w->nodes[i].up)
         return;
@@ -611,19 +612,19 @@ void world_leave(struct world *w, size_t i)
     step(w, i, &ev);
 }
 
-void world_pause(struct world *w, size_t i, int64_t ms)
+void gossip_sim_pause(struct gossip_sim *w, size_t i, int64_t ms)
 {
     struct event *end = event_new(w, EV_RESUME, i, STR_EMPTY);
     w->nodes[i].paused_until = w->now + ms;
     event_at(w, end, w->now + ms);
 }
 
-void world_cut(struct world *w, size_t a, size_t b, bool cut)
+void gossip_sim_cut(struct gossip_sim *w, size_t a, size_t b, bool cut)
 {
     w->cuts[a * w->config.nodes + b] = cut;
 }
 
-void world_heal(struct world *w)
+void gossip_sim_heal(struct gossip_sim *w)
 {
     memset(w->cuts, 0, w->config.nodes * w->config.nodes);
     w->config.loss_permille = w->config.duplicate_permille = 0;
@@ -633,7 +634,7 @@ void world_heal(struct world *w)
 
 /* ---- Event loop ---- */
 
-static void links_sweep(struct world *w)
+static void links_sweep(struct gossip_sim *w)
 {
     size_t kept = 0;
     for (size_t i = 0; i < w->links_count; i++) {
@@ -647,17 +648,17 @@ static void links_sweep(struct world *w)
     w->links_count = kept;
 }
 
-static void dialled(struct world *w, struct event *e)
+static void dialled(struct gossip_sim *w, struct event *e)
 {
     struct link *l = link_find(w, e->from, e->stream);
     if (!l || l->b != e->node)
         return;
     struct vnode *n = &w->nodes[e->node];
     if (!n->up) {
-        struct event *refused = event_new(w, EV_REFUSED, e->from, STR("connection refused"));
-        refused->stream = e->stream;
+        struct event *rejected = event_new(w, EV_REJECTED, e->from, STR("connection refused"));
+        rejected->stream = e->stream;
         link_forget(w, e->from, e->stream);
-        event_at(w, refused, w->now + delay(w));
+        event_at(w, rejected, w->now + delay(w));
         return;
     }
     l->id_b = n->next_accept;
@@ -670,7 +671,7 @@ static void dialled(struct world *w, struct event *e)
     step(w, e->node, &ev);
 }
 
-static void resolved(struct world *w, struct event *e)
+static void resolved(struct gossip_sim *w, struct event *e)
 {
     uint64_t index = 0;
     for (size_t i = 0; i < e->bytes_n; i++)
@@ -683,7 +684,7 @@ static void resolved(struct world *w, struct event *e)
     wake_soon(w, e->node);
 }
 
-static void wake(struct world *w, size_t i)
+static void wake(struct gossip_sim *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
     mono_ms now = clock_of(w, n);
@@ -699,12 +700,12 @@ static void wake(struct world *w, size_t i)
         wake_soon(w, i);
 }
 
-static void happen(struct world *w, struct event *e)
+static void happen(struct gossip_sim *w, struct event *e)
 {
     static const enum gossip_event_kind stream_events[] = {
-        [EV_OPENED] = GOSSIP_STREAM_OPENED,   [EV_BYTES] = GOSSIP_STREAM_BYTES,
-        [EV_EOF] = GOSSIP_STREAM_EOF,         [EV_CLOSED] = GOSSIP_STREAM_CLOSED,
-        [EV_REFUSED] = GOSSIP_STREAM_REFUSED,
+        [EV_OPENED] = GOSSIP_STREAM_OPENED,    [EV_BYTES] = GOSSIP_STREAM_BYTES,
+        [EV_EOF] = GOSSIP_STREAM_EOF,          [EV_CLOSED] = GOSSIP_STREAM_CLOSED,
+        [EV_REJECTED] = GOSSIP_STREAM_REFUSED,
     };
     struct gossip_event ev = { .addr = e->addr,
                                .stream = e->stream,
@@ -724,8 +725,8 @@ static void happen(struct world *w, struct event *e)
     case EV_BYTES:
     case EV_EOF:
     case EV_CLOSED:
-    case EV_REFUSED:
-        if (e->kind == EV_CLOSED || e->kind == EV_REFUSED)
+    case EV_REJECTED:
+        if (e->kind == EV_CLOSED || e->kind == EV_REJECTED)
             link_forget(w, e->node, e->stream);
         ev.kind = stream_events[e->kind];
         step(w, e->node, &ev);
@@ -734,7 +735,7 @@ static void happen(struct world *w, struct event *e)
         resolved(w, e);
         break;
     case EV_CRASH:
-        world_crash(w, e->node);
+        gossip_sim_crash(w, e->node);
         break;
     case EV_RESUME:
         if (w->nodes[e->node].paused_until <= w->now)
@@ -743,7 +744,7 @@ static void happen(struct world *w, struct event *e)
     }
 }
 
-void world_run(struct world *w, int64_t ms)
+void gossip_sim_run(struct gossip_sim *w, int64_t ms)
 {
     int64_t end = w->now + ms;
     struct timer_entry *t;
@@ -767,35 +768,35 @@ void world_run(struct world *w, int64_t ms)
     w->now = end;
 }
 
-int64_t world_next(const struct world *w)
+int64_t gossip_sim_next(const struct gossip_sim *w)
 {
     return timer_next(&w->events).ms;
 }
 
-bool world_run_until(struct world *w, int64_t ms, int64_t step_ms,
-                     bool (*done)(void *arg, struct world *w), void *arg)
+bool gossip_sim_run_until(struct gossip_sim *w, int64_t ms, int64_t step_ms,
+                          bool (*done)(void *arg, struct gossip_sim *w), void *arg)
 {
     for (int64_t passed = 0; passed < ms; passed += step_ms) {
         if (done(arg, w))
             return true;
-        world_run(w, step_ms);
+        gossip_sim_run(w, step_ms);
     }
     return done(arg, w);
 }
 
-static void command(struct world *w, size_t i, const struct gossip_event *ev)
+static void command(struct gossip_sim *w, size_t i, const struct gossip_event *ev)
 {
     if (w->nodes[i].up)
         step(w, i, ev);
 }
 
-void world_broadcast(struct world *w, size_t i, struct str key, struct str bytes)
+void gossip_sim_broadcast(struct gossip_sim *w, size_t i, struct str key, struct str bytes)
 {
     struct gossip_event ev = { .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes };
     command(w, i, &ev);
 }
 
-void world_relay(struct world *w, size_t i, struct str key, struct str bytes)
+void gossip_sim_relay(struct gossip_sim *w, size_t i, struct str key, struct str bytes)
 {
     struct gossip_event ev = {
         .kind = GOSSIP_BROADCAST, .relay = true, .key = key, .bytes = bytes
@@ -803,19 +804,20 @@ void world_relay(struct world *w, size_t i, struct str key, struct str bytes)
     command(w, i, &ev);
 }
 
-void world_send(struct world *w, size_t i, struct str name, struct str key, struct str bytes)
+void gossip_sim_send(struct gossip_sim *w, size_t i, struct str name, struct str key,
+                     struct str bytes)
 {
     struct gossip_event ev = { .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes };
     command(w, i, &ev);
 }
 
-void world_compare(struct world *w, size_t i, uint64_t tag)
+void gossip_sim_compare(struct gossip_sim *w, size_t i, uint64_t tag)
 {
     struct gossip_event ev = { .kind = GOSSIP_COMPARE, .tag = tag };
     command(w, i, &ev);
 }
 
-bool world_converged(struct world *w)
+bool gossip_sim_converged(struct gossip_sim *w)
 {
     size_t up = 0;
     for (size_t i = 0; i < w->config.nodes; i++)
@@ -831,16 +833,16 @@ bool world_converged(struct world *w)
             gossip_node_at(g, k, &m);
             if (m.state == GOSSIP_DEAD || m.state == GOSSIP_GONE)
                 continue;
-            size_t who = node_at(w, m.addr);
-            if (m.state != GOSSIP_ALIVE || who == SIZE_MAX || !w->nodes[who].up ||
-                !str_eq(m.name, world_name(w, who)))
+            size_t caller = node_at(w, m.addr);
+            if (m.state != GOSSIP_ALIVE || caller == SIZE_MAX || !w->nodes[caller].up ||
+                !str_eq(m.name, gossip_sim_name(w, caller)))
                 return false;
         }
     }
     return true;
 }
 
-void world_prefill(struct world *w)
+void gossip_sim_prefill(struct gossip_sim *w)
 {
     for (size_t i = 0; i < w->config.nodes; i++) {
         struct gossip *g = w->nodes[i].gossip;
@@ -850,10 +852,11 @@ void world_prefill(struct world *w)
         out_begin(g, &out);
         for (size_t k = 0; k < w->config.nodes; k++) {
             struct gossip_addr a = addr_of(k);
-            struct msg_alive m = { .node = world_name(w, k),
+            struct msg_alive m = { .node = gossip_sim_name(w, k),
                                    .addr = str_of((const char *)a.ip, 4),
                                    .port = a.port,
-                                   .meta = world_is_upstream(w, k) ? STR_EMPTY : STR(GOSSIP_META),
+                                   .meta =
+                                       gossip_sim_is_upstream(w, k) ? STR_EMPTY : STR(GOSSIP_META),
                                    .incarnation = 1,
                                    .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
             if (k == i || !w->nodes[k].up)
@@ -873,14 +876,14 @@ void world_prefill(struct world *w)
 struct record {
     struct str key, framed, body; /* `framed` includes the length prefix. */
 };
-struct world_sets {
+struct gossip_sim_sets {
     size_t nodes;
     struct map *sets; /* per node: "key/body" -> record */
 };
 
-struct world_sets *world_sets_new(size_t nodes)
+struct gossip_sim_sets *gossip_sim_sets_new(size_t nodes)
 {
-    struct world_sets *s = MEM_NEW(struct world_sets);
+    struct gossip_sim_sets *s = MEM_NEW(struct gossip_sim_sets);
     s->nodes = nodes;
     s->sets = mem_alloc_array(nodes, sizeof *s->sets);
     return s;
@@ -895,7 +898,7 @@ static void set_clear(struct map *m)
     *m = (struct map){ 0 };
 }
 
-void world_sets_free(struct world_sets *s)
+void gossip_sim_sets_free(struct gossip_sim_sets *s)
 {
     for (size_t i = 0; i < s->nodes; i++)
         set_clear(&s->sets[i]);
@@ -930,24 +933,24 @@ static void frame(struct buf *out, struct str body)
     pb_end(out, mark);
 }
 
-static void sets_deliver(void *arg, struct world *w, size_t node, struct str key, struct str bytes,
-                         bool full)
+static void sets_deliver(void *arg, struct gossip_sim *w, size_t node, struct str key,
+                         struct str bytes, bool full)
 {
-    struct world_sets *s = arg;
+    struct gossip_sim_sets *s = arg;
     struct str rest = bytes, body;
-    bool failed = false, news = false;
+    bool failed = false, updates = false;
     (void)full;
     struct record *r;
     while (pb_delimited(&rest, &body, &failed))
-        news |= set_add(&s->sets[node], key, body, &r);
-    if (news && bytes.n <= 700)
-        world_relay(w, node, key, bytes);
+        updates |= set_add(&s->sets[node], key, body, &r);
+    if (updates && bytes.n <= 700)
+        gossip_sim_relay(w, node, key, bytes);
 }
 
-static void sets_state(void *arg, struct world *w, size_t node, bool own, struct buf *out)
+static void sets_state(void *arg, struct gossip_sim *w, size_t node, bool own, struct buf *out)
 {
     static const char *const keys[] = { "nfl", "sil" };
-    struct world_sets *s = arg;
+    struct gossip_sim_sets *s = arg;
     (void)w;
     for (size_t k = 0; k < ARRAY_LEN(keys); k++) {
         struct buf data = { 0 };
@@ -962,32 +965,33 @@ static void sets_state(void *arg, struct world *w, size_t node, bool own, struct
         gossip_full_state_add(out, STR("tocsin.here"), STR_EMPTY);
 }
 
-static void sets_crashed(void *arg, struct world *w, size_t node)
+static void sets_crashed(void *arg, struct gossip_sim *w, size_t node)
 {
     (void)arg;
     (void)w;
     (void)node; /* Records are persistent. */
 }
 
-struct world_app world_sets_app(struct world_sets *s)
+struct gossip_sim_app gossip_sim_sets_app(struct gossip_sim_sets *s)
 {
-    return (struct world_app){
+    return (struct gossip_sim_app){
         .arg = s, .deliver = sets_deliver, .state = sets_state, .crashed = sets_crashed
     };
 }
 
-void world_sets_add(struct world *w, struct world_sets *s, size_t i, struct str key,
-                    struct str record)
+void gossip_sim_sets_add(struct gossip_sim *w, struct gossip_sim_sets *s, size_t i, struct str key,
+                         struct str record)
 {
     struct record *r;
     struct buf framed = { 0 };
     (void)set_add(&s->sets[i], key, record, &r);
     frame(&framed, record);
-    world_broadcast(w, i, key, buf_view(&framed));
+    gossip_sim_broadcast(w, i, key, buf_view(&framed));
     buf_deinit(&framed);
 }
 
-bool world_sets_has(const struct world_sets *s, size_t i, struct str key, struct str record)
+bool gossip_sim_sets_has(const struct gossip_sim_sets *s, size_t i, struct str key,
+                         struct str record)
 {
     struct buf id = { 0 };
     buf_str(&id, key);
@@ -998,16 +1002,16 @@ bool world_sets_has(const struct world_sets *s, size_t i, struct str key, struct
     return has;
 }
 
-size_t world_sets_count(const struct world_sets *s, size_t i)
+size_t gossip_sim_sets_count(const struct gossip_sim_sets *s, size_t i)
 {
     return s->sets[i].count;
 }
 
-bool world_sets_agree(const struct world_sets *s, const struct world *w)
+bool gossip_sim_sets_agree(const struct gossip_sim_sets *s, const struct gossip_sim *w)
 {
     size_t first = SIZE_MAX;
     for (size_t i = 0; i < s->nodes; i++) {
-        if (!world_is_up(w, i))
+        if (!gossip_sim_is_up(w, i))
             continue;
         if (first == SIZE_MAX)
             first = i;

@@ -316,7 +316,7 @@ static void names_move(struct names *names, struct str from, struct str to)
 
 /* Like change_name(), for a directory. Its contents move with it atomically when the change becomes
  * durable. */
-static void change_folder(struct memfs *m, struct str from, struct str to)
+static void change_directory(struct memfs *m, struct str from, struct str to)
 {
     struct node *n = node_retain(names_get(&m->now, from));
     names_move(&m->now, from, to);
@@ -639,7 +639,7 @@ static bool rename_locked(struct memfs *m, struct str from, struct str to, struc
     if (str_eq(from, to))
         return true;
     if (n->is_dir) {
-        change_folder(m, from, to);
+        change_directory(m, from, to);
     } else {
         struct node *file = names_get(&m->now, from);
         change_name(m, to, file);

@@ -28,7 +28,7 @@ static struct str link_of(struct str tag)
     return str_sub(rest, 0, str_find_byte(rest, '"'));
 }
 
-void page_told(struct str html, struct buf *out)
+void page_visible_text(struct str html, struct buf *out)
 {
     struct buf title = { 0 }, seen = { 0 }, links = { 0 };
     bool in_title = false, in_head = false;

@@ -8,6 +8,6 @@
 
 /* Appends three lines to out: the title, the visible text with each run of whitespace reduced to
  * one space, and the link targets in order. */
-void page_told(struct str html, struct buf *out);
+void page_visible_text(struct str html, struct buf *out);
 
 #endif

@@ -16,7 +16,7 @@
 #define COLUMNS   116
 #define WORDS_MAX 64
 
-struct claim {
+struct test_case {
     const char *path;
     struct str prelude, text;
     size_t line;
@@ -24,7 +24,7 @@ struct claim {
 };
 
 static struct {
-    const struct scenario_world *world;
+    const struct scenario_fixture *fixture;
     bool writes;
     FILE *log;
     struct arena arena;
@@ -32,7 +32,7 @@ static struct {
     size_t aliases_count, aliases_capacity;
     struct str words[WORDS_MAX], options[WORDS_MAX], more;
     size_t words_count, options_count;
-    struct buf said;
+    struct buf output;
 } s;
 
 /* ---- Arguments of the current step ---- */
@@ -133,18 +133,18 @@ const char *scenario_code_text(enum err_code code)
 
 /* ---- Output ---- */
 
-void scenario_say(const char *fmt, ...)
+void scenario_print(const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    buf_vprintf(&s.said, fmt, ap);
+    buf_vprintf(&s.output, fmt, ap);
     va_end(ap);
-    buf_byte(&s.said, '\n');
+    buf_byte(&s.output, '\n');
 }
 
-void scenario_say_err(const struct err *err)
+void scenario_print_err(const struct err *err)
 {
-    scenario_say("%s: %s", codes[err->code], err->text);
+    scenario_print("%s: %s", codes[err->code], err->text);
 }
 
 const char *scenario_show(struct labels ls)
@@ -162,7 +162,7 @@ const char *scenario_show(struct labels ls)
     return arena_str_take(&s.arena, &b).p;
 }
 
-static void say_metric(void *arg, const struct metric_sample *m)
+static void print_metric(void *arg, const struct metric_sample *m)
 {
     struct label v[METRIC_LABELS_MAX];
     const char *name = m->desc->name;
@@ -177,19 +177,19 @@ static void say_metric(void *arg, const struct metric_sample *m)
     for (size_t i = 0; m->histogram && i < ARRAY_LEN(m->histogram->buckets); i++)
         count += m->histogram->buckets[i];
     if (count && measured)
-        scenario_say("%s%s %llu times", name, labels, (unsigned long long)count);
+        scenario_print("%s%s %llu times", name, labels, (unsigned long long)count);
     else if (count)
-        scenario_say("%s%s %llu times, %g in all", name, labels, (unsigned long long)count,
-                     f64_from_bits(m->histogram->sum_bits));
+        scenario_print("%s%s %llu times, %g in all", name, labels, (unsigned long long)count,
+                       f64_from_bits(m->histogram->sum_bits));
     else if (!m->histogram && m->value != 0 && measured)
-        scenario_say("%s%s ~", name, labels);
+        scenario_print("%s%s ~", name, labels);
     else if (!m->histogram && m->value != 0)
-        scenario_say("%s%s %.15g", name, labels, m->value);
+        scenario_print("%s%s %.15g", name, labels, m->value);
 }
 
-void scenario_say_metrics(struct metric_registry *r, struct str part)
+void scenario_print_metrics(struct metric_registry *r, struct str part)
 {
-    metric_registry_walk(r, say_metric, &part);
+    metric_registry_walk(r, print_metric, &part);
 }
 
 void scenario_alias(struct str name, struct str value)
@@ -228,13 +228,13 @@ static struct str with_names(struct str text)
 }
 
 /* Moves the captured log lines to the output, without their source locations. */
-static void say_log(void)
+static void print_log(void)
 {
     char line[4096];
     rewind(s.log);
     while (fgets(line, sizeof line, s.log))
         if (strstr(line, " source=") && strstr(line, " msg="))
-            buf_printf(&s.said, "%.*s%s", (int)(strstr(line, " source=") - line), line,
+            buf_printf(&s.output, "%.*s%s", (int)(strstr(line, " source=") - line), line,
                        strstr(line, " msg="));
     assert_int_equal(ftruncate(fileno(s.log), 0), 0);
     rewind(s.log);
@@ -289,7 +289,7 @@ static struct str next_line(struct str *text)
 static void take_step(struct str line, struct str *rest, struct buf *out)
 {
     struct buf more = { 0 };
-    const struct scenario_verb *verb = s.world->verbs;
+    const struct scenario_command *verb = s.fixture->commands;
     while (str_starts(*rest, STR("  |"))) {
         struct str one = next_line(rest);
         buf_printf(out, "%.*s\n", STR_ARG(one));
@@ -301,11 +301,11 @@ static void take_step(struct str line, struct str *rest, struct buf *out)
         verb++;
     if (!verb->name)
         fail_msg("no such verb: %.*s", STR_ARG(line));
-    buf_reset(&s.said);
+    buf_reset(&s.output);
     verb->run();
-    say_log();
-    for (struct str said = with_names(buf_view(&s.said)); said.n;)
-        write_folded(out, next_line(&said));
+    print_log();
+    for (struct str output = with_names(buf_view(&s.output)); output.n;)
+        write_folded(out, next_line(&output));
 }
 
 static void play(struct str text, struct buf *out)
@@ -320,17 +320,17 @@ static void play(struct str text, struct buf *out)
     }
 }
 
-static void run_claim(void **state)
+static void run_case(void **state)
 {
-    struct claim *c = *state;
+    struct test_case *c = *state;
     arena_init(&s.arena, ARENA_NO_LIMIT);
     s.aliases = NULL;
     s.aliases_count = s.aliases_capacity = 0;
-    s.world->begin();
+    s.fixture->begin();
     play(c->prelude, &c->played);
     buf_reset(&c->played);
     play(c->text, &c->played);
-    s.world->end();
+    s.fixture->end();
     arena_deinit(&s.arena);
     struct str wanted = c->text, got = buf_view(&c->played);
     for (size_t line = c->line; !s.writes && (wanted.n || got.n); line++) {
@@ -354,55 +354,55 @@ static struct str read_file(struct arena *a, const char *path)
     return arena_str_take(a, &b);
 }
 
-static void write_file(const struct claim *claims, size_t n)
+static void write_file(const struct test_case *cases, size_t n)
 {
-    FILE *f = fopen(claims->path, "w");
+    FILE *f = fopen(cases->path, "w");
     ASSERT(f);
-    (void)fwrite(claims->prelude.p, 1, claims->prelude.n, f);
+    (void)fwrite(cases->prelude.p, 1, cases->prelude.n, f);
     for (size_t i = 0; i < n; i++)
-        (void)fwrite(claims[i].played.p, 1, claims[i].played.n, f);
+        (void)fwrite(cases[i].played.p, 1, cases[i].played.n, f);
     (void)fclose(f);
 }
 
 static int run_file(struct arena *a, const char *path)
 {
     const struct str text = read_file(a, path);
-    struct claim *claims = NULL;
+    struct test_case *cases = NULL;
     struct str prelude = str_of(text.p, 0), *growing = &prelude;
     size_t n = 0, capacity = 0, number = 1;
     for (struct str rest = text; rest.n; number++) {
         struct str line = next_line(&rest);
         if (str_starts(line, STR("== "))) {
-            ARENA_RESERVE(a, claims, capacity, n + 1);
-            claims[n] = (struct claim){
+            ARENA_RESERVE(a, cases, capacity, n + 1);
+            cases[n] = (struct test_case){
                 .path = path, .prelude = prelude, .text = { line.p, 0 }, .line = number
             };
-            growing = &claims[n++].text;
+            growing = &cases[n++].text;
         }
         growing->n += line.n + 1;
     }
     ASSERT(n > 0 && str_ends(text, STR("\n")));
     struct CMUnitTest *tests = arena_alloc_array(a, n, sizeof *tests);
     for (size_t i = 0; i < n; i++) {
-        struct str title = str_from(claims[i].text, strlen("== "));
+        struct str title = str_from(cases[i].text, strlen("== "));
         tests[i] = (struct CMUnitTest){ .name = arena_cstr(a, next_line(&title)),
-                                        .test_func = run_claim,
-                                        .initial_state = &claims[i] };
+                                        .test_func = run_case,
+                                        .initial_state = &cases[i] };
     }
     /* The group name becomes part of the name of a report file, so it must not contain a slash. */
     int failed = _cmocka_run_group_tests(strrchr(path, '/') + 1, tests, n, NULL, NULL);
     if (s.writes && !failed)
-        write_file(claims, n);
+        write_file(cases, n);
     for (size_t i = 0; i < n; i++)
-        buf_deinit(&claims[i].played);
+        buf_deinit(&cases[i].played);
     return failed;
 }
 
-int scenario_main(const struct scenario_world *world, const char *const *paths)
+int scenario_main(const struct scenario_fixture *fixture, const char *const *paths)
 {
     struct arena a;
     int failed = 0;
-    s.world = world;
+    s.fixture = fixture;
     s.writes = getenv("TOCSIN_SCENARIO_WRITE") != NULL;
     s.log = tmpfile();
     ASSERT(s.log);
@@ -412,6 +412,6 @@ int scenario_main(const struct scenario_world *world, const char *const *paths)
     for (; *paths; paths++)
         failed += run_file(&a, *paths);
     arena_deinit(&a);
-    buf_deinit(&s.said);
+    buf_deinit(&s.output);
     return failed != 0;
 }

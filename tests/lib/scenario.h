@@ -30,19 +30,19 @@
 #include "model/labels.h"
 
 /* A command that steps can use. `run` reads its arguments with the functions below. */
-struct scenario_verb {
+struct scenario_command {
     const char *name;
     void (*run)(void);
 };
 
 /* The fixture of a test program. `begin` runs before each test and `end` after it. */
-struct scenario_world {
+struct scenario_fixture {
     void (*begin)(void), (*end)(void);
-    const struct scenario_verb *verbs; /* Ends with an entry that has no name. */
+    const struct scenario_command *commands; /* Ends with an entry that has no name. */
 };
 
 /* Runs the files in the NULL-terminated list `paths`. Returns the exit status for main(). */
-int scenario_main(const struct scenario_world *world, const char *const *paths);
+int scenario_main(const struct scenario_fixture *fixture, const char *const *paths);
 
 /* ---- Arguments of the current step ---- */
 
@@ -83,14 +83,14 @@ const char *scenario_code_text(enum err_code code);
 /* ---- Output of the current step ---- */
 
 /* Appends one line to the output. */
-void scenario_say(const char *fmt, ...) PRINTF_LIKE(1, 2);
+void scenario_print(const char *fmt, ...) PRINTF_LIKE(1, 2);
 
 /* Appends the line "code: message". */
-void scenario_say_err(const struct err *err);
+void scenario_print_err(const struct err *err);
 
 /* Prints the non-zero metrics whose names contain `part`. Measured durations vary between runs, so
  * their values are omitted. */
-void scenario_say_metrics(struct metric_registry *r, struct str part);
+void scenario_print_metrics(struct metric_registry *r, struct str part);
 
 /* Formats labels as in up{job="a"}. */
 const char *scenario_show(struct labels ls);

@@ -26,12 +26,12 @@ static inline struct str scenario_bytes(size_t i)
 }
 
 /* Prints the contents of b with NUL bytes escaped, and frees b. */
-static inline void scenario_say_take(struct buf *b)
+static inline void scenario_print_take(struct buf *b)
 {
     struct buf shown = { 0 };
     for (size_t i = 0; i < b->n; i++)
         buf_printf(&shown, b->p[i] ? "%c" : "\\x%02x", b->p[i]);
-    scenario_say("%.*s", STR_ARG(buf_view(&shown)));
+    scenario_print("%.*s", STR_ARG(buf_view(&shown)));
     buf_deinit(&shown);
     buf_deinit(b);
 }

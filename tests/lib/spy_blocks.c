@@ -155,9 +155,9 @@ void spy_blocks_mark(void)
     if (!bucket_block_mark(site.bucket, &u, spy_mark_kind(scenario_word(2)),
                            scenario_option("reason"), scenario_word(4),
                            scenario_ms(scenario_word(3)), &added, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     else if (!added)
-        scenario_say("it had one");
+        scenario_print("it had one");
 }
 
 static void write_whole(struct buf *out, const struct bucket_block *b)
@@ -177,7 +177,7 @@ static void write_whole(struct buf *out, const struct bucket_block *b)
         buf_printf(out, ", rewrites %.*s", STR_ARG(b->thanos.rewrites));
 }
 
-void spy_blocks_say(const struct bucket_blocks *all)
+void spy_blocks_print(const struct bucket_blocks *all)
 {
     static const char *const states[] = { " unread", "", " partial", " broken: " };
     static const char *const marks[] = { "deletion", "no-compact", "no-downsample" };
@@ -192,7 +192,7 @@ void spy_blocks_say(const struct bucket_blocks *all)
         for (size_t k = 0; k < BLOCK_MARKS; k++)
             if (b->marked[k])
                 buf_printf(&out, ", %s at %s", marks[k], spy_time(b->marked_s[k] * 1000));
-        scenario_say("%s%s", out.p, b->marked[MARK_DELETION] && b->replaced ? ", replaced" : "");
+        scenario_print("%s%s", out.p, b->marked[MARK_DELETION] && b->replaced ? ", replaced" : "");
         buf_deinit(&out);
     }
 }
@@ -205,7 +205,7 @@ void spy_blocks_list(void)
     site.own++;
     assert_true(bucket_blocks_sync(&all, plain, NULL, NULL, &err));
     site.own--;
-    spy_blocks_say(&all);
+    spy_blocks_print(&all);
     bucket_blocks_deinit(&all);
     bucket_free(plain);
 }

@@ -30,7 +30,7 @@ void spy_blocks_name(void);
 void spy_blocks_mark(void);
 void spy_blocks_list(void);
 #define SPY_BLOCKS_VERBS                                                                           \
-    SPY_BUCKET_VERBS, { "block", spy_blocks_block }, { "name", spy_blocks_name },                  \
+    SPY_BUCKET_COMMANDS, { "block", spy_blocks_block }, { "name", spy_blocks_name },               \
         { "mark", spy_blocks_mark },                                                               \
     {                                                                                              \
         "blocks", spy_blocks_list                                                                  \
@@ -44,7 +44,7 @@ enum block_mark spy_mark_kind(struct str word);
 
 /* Formats a time as a duration, such as "2h". */
 const char *spy_time(int64_t ms);
-void spy_blocks_say(const struct bucket_blocks *all);
+void spy_blocks_print(const struct bucket_blocks *all);
 
 /* Builds a filter from the options --mint=, --maxt=, --mint-moves, --maxt-moves, --delay= and
  * --deletion-delay=SECONDS. An absent option excludes no blocks. */

@@ -15,7 +15,7 @@ static struct {
     struct bucket base, *under;
     struct fault faults[8];
     size_t faults_count;
-    struct str told;
+    struct str reported;
     struct {
         struct str part;
         int64_t ms;
@@ -46,8 +46,8 @@ static bool works(const char *call, struct str name, struct err *err)
     spy.empty = false;
     if (site.own)
         return true;
-    if (is_among(spy.told, call))
-        scenario_say("%s%s%.*s", call, blank, STR_ARG(name));
+    if (is_among(spy.reported, call))
+        scenario_print("%s%s%.*s", call, blank, STR_ARG(name));
     for (struct fault *f = spy.faults; f < spy.faults + spy.faults_count; f++) {
         if (!is_among(f->calls, call) || !str_contains(name, f->part) || f->after-- > 0 ||
             f->times-- <= 0)
@@ -215,12 +215,12 @@ static bool keep(void *arg, const struct bucket_object *o, struct err *err)
     return true;
 }
 
-static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+static bool list(struct bucket *b, struct str directory, bool recursive, bucket_visit *visit,
                  void *arg, struct err *err)
 {
     struct listing l = { 0 };
-    bool ok = leave(enter("LIST", folder, err) &&
-                    bucket_list(spy.under, folder, recursive, keep, &l, err));
+    bool ok = leave(enter("LIST", directory, err) &&
+                    bucket_list(spy.under, directory, recursive, keep, &l, err));
     (void)b;
     for (size_t i = 0; ok && i < l.n; i++)
         ok = visit(arg, &l.v[i], err);
@@ -264,7 +264,7 @@ void spy_bucket_end(void)
 
 void spy_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *job)
 {
-    scenario_say("%zu %s at once", n, (const char *)arg);
+    scenario_print("%zu %s at once", n, (const char *)arg);
     while (n--)
         one(job, n);
 }
@@ -314,8 +314,8 @@ void spy_bucket_step(void)
     site.own++;
     if (str_eq(verb, STR("fault"))) {
         add_fault();
-    } else if (str_eq(verb, STR("tell"))) {
-        spy.told = word;
+    } else if (str_eq(verb, STR("trace"))) {
+        spy.reported = word;
     } else if (str_eq(verb, STR("write"))) {
         const struct str text = scenario_more().n ? scenario_more() : scenario_word(2);
         for (int64_t n = scenario_number("times", 1); n > 0; n--)
@@ -336,10 +336,10 @@ void spy_bucket_step(void)
         const bool there = memfs_get(site.disk, word, &b);
         for (size_t i = 0; i < b.n; i++)
             b.p[i] = b.p[i] == '\t' ? ' ' : b.p[i];
-        scenario_say("%s", there ? buf_view(&b).p : "no such file");
+        scenario_print("%s", there ? buf_view(&b).p : "no such file");
     } else {
         add_tree(&b, word, word.n + 1);
-        scenario_say("%s", b.n ? b.p : "nothing");
+        scenario_print("%s", b.n ? b.p : "nothing");
     }
     site.own--;
     buf_deinit(&b);

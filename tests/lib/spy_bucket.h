@@ -6,7 +6,7 @@
  *                            fails these calls for names that contain PART; `fault` resets
  *            [--erases=PATH] [--stops] [--empty]
  *                            instead of failing: removes PATH, stops, or reads no data
- *      tell CALLS            traces calls such as "PUT,DELETE"; `tell` turns tracing off
+ *      trace CALLS           traces calls such as "PUT,DELETE"; `trace` turns tracing off
  *      write PATH TEXT [--times=N]
  *      erase PATH
  *      touch PART TIME
@@ -43,8 +43,8 @@ void spy_bucket_end(void);
 
 /* Runs the current step, which may be any of the commands above. */
 void spy_bucket_step(void);
-#define SPY_BUCKET_VERBS                                                                           \
-    { "fault", spy_bucket_step }, { "tell", spy_bucket_step }, { "write", spy_bucket_step },       \
+#define SPY_BUCKET_COMMANDS                                                                        \
+    { "fault", spy_bucket_step }, { "trace", spy_bucket_step }, { "write", spy_bucket_step },      \
         { "erase", spy_bucket_step }, { "cut", spy_bucket_step }, { "touch", spy_bucket_step },    \
         { "show", spy_bucket_step },                                                               \
     {                                                                                              \

@@ -10,10 +10,10 @@
 
 static struct {
     struct storage base, *inner;
-    struct str fails, refuses, warning;
+    struct str fails, rejects, warning;
     enum err_code code;
     enum append_status status;
-    bool tells_reads, quiet;
+    bool reports_reads, quiet;
     series_ref life;       /* The upper half of every series reference. */
     struct labels *series; /* Indexed by the inner store's reference. */
     size_t series_capacity;
@@ -63,14 +63,14 @@ static const char *show_matchers(const struct matchers *sets, size_t n)
     return text_of(&b);
 }
 
-void spy_store_say_columns(struct labels ls, const struct columns *c)
+void spy_store_print_columns(struct labels ls, const struct columns *c)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < c->n; i++)
         buf_printf(&b, " %s@%lld", show_value(c->v[i]), (long long)c->t[i]);
     for (size_t i = 0; i < c->hn; i++)
         buf_printf(&b, " %s @%lld", show_histogram(c->h[i]), (long long)c->ht[i]);
-    scenario_say("%s%s", scenario_show(ls), text_of(&b));
+    scenario_print("%s%s", scenario_show(ls), text_of(&b));
 }
 
 /* ---- writing ---- */
@@ -102,26 +102,26 @@ static struct labels labels_of(series_ref ref, const struct labels *ls)
     return inner_ref(ref) ? spy.series[inner_ref(ref)] : ls ? *ls : (struct labels){ 0 };
 }
 
-static bool refuses(struct labels ls, bool exemplar)
+static bool rejects(struct labels ls, bool exemplar)
 {
     bool of_exemplars =
         spy.status >= APPEND_EXEMPLAR_DUPLICATE && spy.status <= APPEND_EXEMPLAR_TOO_LONG;
-    return spy.refuses.n && str_eq(labels_get(ls, STR("__name__")), spy.refuses) &&
+    return spy.rejects.n && str_eq(labels_get(ls, STR("__name__")), spy.rejects) &&
            exemplar == of_exemplars;
 }
 
 /* Traces an append. A series that was identified only by its reference is marked with a star. */
-static enum append_status tell(struct appender *a, struct labels of, bool by_ref, const char *what,
-                               int64_t t, enum append_status status)
+static enum append_status report(struct appender *a, struct labels of, bool by_ref,
+                                 const char *what, int64_t t, enum append_status status)
 {
     if (status != APPEND_OK && status != APPEND_BAD_HISTOGRAM)
         err_set(&a->detail, ERR_INVALID, "%.*s", STR_ARG(append_status_text(status)));
     if (!spy.quiet)
-        scenario_say("%s %s %s @%lld%s%s%s%s%.*s", by_ref ? "*" : "+", scenario_show(of), what,
-                     (long long)t, a->options.discard_out_of_order ? " in-order" : "",
-                     a->options.may_be_refused ? " optional" : "",
-                     a->options.is_vital ? " vital" : "", status == APPEND_OK ? "" : ": ",
-                     STR_ARG(append_status_text(status)));
+        scenario_print("%s %s %s @%lld%s%s%s%s%.*s", by_ref ? "*" : "+", scenario_show(of), what,
+                       (long long)t, a->options.discard_out_of_order ? " in-order" : "",
+                       a->options.may_be_rejected ? " optional" : "",
+                       a->options.is_essential ? " vital" : "", status == APPEND_OK ? "" : ": ",
+                       STR_ARG(append_status_text(status)));
     return status;
 }
 
@@ -131,9 +131,9 @@ static enum append_status spy_sample(struct appender *a, series_ref *ref, const 
     const struct labels of = labels_of(*ref, ls);
     series_ref own = inner_ref(*ref);
     enum append_status status =
-        refuses(of, false) ? spy.status : append_sample(inner_of(a), &own, ls, t, v);
+        rejects(of, false) ? spy.status : append_sample(inner_of(a), &own, ls, t, v);
     *ref = own ? outer_ref(own, ls) : *ref;
-    return tell(a, of, !ls, show_value(v), t, status);
+    return report(a, of, !ls, show_value(v), t, status);
 }
 
 static enum append_status spy_histogram(struct appender *a, series_ref *ref,
@@ -146,13 +146,13 @@ static enum append_status spy_histogram(struct appender *a, series_ref *ref,
     struct float_histogram shown;
     assert_true(!h != !fh);
     if (h ? !int_histogram_check(h, &a->detail) : !float_histogram_check(fh, &a->detail))
-        return tell(a, of, !ls, "?", t, APPEND_BAD_HISTOGRAM);
+        return report(a, of, !ls, "?", t, APPEND_BAD_HISTOGRAM);
     enum append_status status =
-        refuses(of, false) ? spy.status : append_histogram(inner_of(a), &own, ls, t, h, fh);
+        rejects(of, false) ? spy.status : append_histogram(inner_of(a), &own, ls, t, h, fh);
     *ref = own ? outer_ref(own, ls) : *ref;
     if (h)
         float_histogram_from_int(scenario_arena(), h, &shown);
-    return tell(
+    return report(
         a, of, !ls,
         arena_printf(scenario_arena(), "%s%s", h ? "" : "float ", show_histogram(h ? &shown : fh))
             .p,
@@ -164,8 +164,8 @@ static enum append_status spy_exemplar(struct appender *a, series_ref ref, const
     const struct labels of = labels_of(ref, NULL);
     struct str what = arena_printf(scenario_arena(), "# %s %g%s", scenario_show(e->labels),
                                    e->value, e->has_t ? "" : " untimed");
-    return tell(a, of, true, what.p, e->t,
-                refuses(of, true) ? spy.status : append_exemplar(inner_of(a), inner_ref(ref), e));
+    return report(a, of, true, what.p, e->t,
+                  rejects(of, true) ? spy.status : append_exemplar(inner_of(a), inner_ref(ref), e));
 }
 
 static series_ref spy_find(struct appender *a, const struct labels *ls)
@@ -177,15 +177,15 @@ static enum append_status spy_metadata(struct appender *a, series_ref ref,
                                        const struct series_metadata *m)
 {
     if (!spy.quiet)
-        scenario_say("  %s is a %.*s, unit \"%.*s\", help \"%.*s\"",
-                     scenario_show(labels_of(ref, NULL)), STR_ARG(series_type_text(m->type)),
-                     STR_ARG(m->unit), STR_ARG(m->help));
+        scenario_print("  %s is a %.*s, unit \"%.*s\", help \"%.*s\"",
+                       scenario_show(labels_of(ref, NULL)), STR_ARG(series_type_text(m->type)),
+                       STR_ARG(m->unit), STR_ARG(m->help));
     return append_metadata(inner_of(a), inner_ref(ref), m);
 }
 
 static void spy_rollback(struct appender *a)
 {
-    scenario_say("rollback");
+    scenario_print("rollback");
     append_rollback(inner_of(a));
     mem_free(a);
 }
@@ -197,7 +197,7 @@ static bool spy_commit(struct appender *a, struct err *err)
         return false;
     }
     if (!spy.quiet)
-        scenario_say("commit");
+        scenario_print("commit");
     assert_true(append_commit(inner_of(a), err));
     mem_free(a);
     return true;
@@ -279,12 +279,12 @@ static struct querier *behind(struct querier *q)
     return container_of(q, struct spy_querier, base)->inner;
 }
 
-static void tell_read(const struct querier *q, const char *what, const struct matchers *sets,
-                      size_t n, size_t limit)
+static void report_read(const struct querier *q, const char *what, const struct matchers *sets,
+                        size_t n, size_t limit)
 {
-    if (spy.tells_reads)
-        scenario_say("%s%s in [%lld, %lld], limit %zu", what, show_matchers(sets, n),
-                     (long long)q->mint, (long long)q->maxt, limit);
+    if (spy.reports_reads)
+        scenario_print("%s%s in [%lld, %lld], limit %zu", what, show_matchers(sets, n),
+                       (long long)q->mint, (long long)q->maxt, limit);
 }
 
 static bool spy_select(struct querier *q, const struct matchers *ms,
@@ -294,28 +294,28 @@ static bool spy_select(struct querier *q, const struct matchers *ms,
     struct spy_set *set = ARENA_NEW(q->arena, struct spy_set);
     *set = (struct spy_set){ .base.ops = &ops, .arena = q->arena };
     *out = &set->base;
-    tell_read(q, "select", ms, 1, hints ? hints->limit : 0);
+    report_read(q, "select", ms, 1, hints ? hints->limit : 0);
     return works("select", err) && querier_select(behind(q), ms, hints, &set->inner, err);
 }
 
 static bool spy_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
                        struct strs *out, struct err *err)
 {
-    tell_read(q, arena_printf(scenario_arena(), "values of %.*s", STR_ARG(name)).p, ms, 1, limit);
+    report_read(q, arena_printf(scenario_arena(), "values of %.*s", STR_ARG(name)).p, ms, 1, limit);
     return works("labels", err) && querier_label_values(behind(q), name, ms, limit, out, err);
 }
 
 static bool spy_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
                       struct err *err)
 {
-    tell_read(q, "names", ms, 1, limit);
+    report_read(q, "names", ms, 1, limit);
     return works("labels", err) && querier_label_names(behind(q), ms, limit, out, err);
 }
 
 static bool spy_exemplars(struct querier *q, const struct matchers *sets, size_t count,
                           struct exemplar_series **out, size_t *n, struct err *err)
 {
-    tell_read(q, "exemplars", sets, count, 0);
+    report_read(q, "exemplars", sets, count, 0);
     return works("exemplars", err) && querier_exemplars(behind(q), sets, count, out, n, err);
 }
 
@@ -367,15 +367,15 @@ static bool spy_delete(struct storage *st, const struct matchers *sets, size_t n
                        int64_t maxt, struct err *err)
 {
     (void)st;
-    scenario_say("delete %s in [%lld, %lld]", show_matchers(sets, n), (long long)mint,
-                 (long long)maxt);
+    scenario_print("delete %s in [%lld, %lld]", show_matchers(sets, n), (long long)mint,
+                   (long long)maxt);
     return works("admin", err);
 }
 
 static bool spy_clean(struct storage *st, wall_ms now, struct err *err)
 {
     (void)st;
-    scenario_say("clean at %lld", (long long)now);
+    scenario_print("clean at %lld", (long long)now);
     return works("admin", err);
 }
 
@@ -396,7 +396,7 @@ static void spy_status(struct storage *st, size_t limit, struct arena *a,
                                         { STR_INIT("i"), 6 },
                                         { STR_INIT("job=a"), 5 } };
     (void)st, (void)a;
-    scenario_say("status, limit %zu", limit);
+    scenario_print("status, limit %zu", limit);
     *out = (struct storage_status){ 1, 2, 3, 4, 5, v, v + 2, v + 3, v + 4, 2, 1, 1, 1 };
 }
 
@@ -443,9 +443,9 @@ void spy_store_set(void)
             spy.status = (enum append_status)i;
     spy.fails = scenario_option("fails");
     spy.code = scenario_has("code") ? scenario_code(scenario_option("code")) : ERR_IO;
-    spy.refuses = scenario_option("refuses");
+    spy.rejects = scenario_option("refuses");
     spy.warning = scenario_option("warns");
-    spy.tells_reads = scenario_has("tells-reads");
+    spy.reports_reads = scenario_has("tells-reads");
     spy.quiet = scenario_has("quiet");
     spy.life += scenario_has("forgets");
 }

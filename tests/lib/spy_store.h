@@ -26,6 +26,6 @@ void spy_store_series(void);
 void spy_store_set(void);
 
 /* Prints a series in the form a{b="c"} 1@1000 2@2000. */
-void spy_store_say_columns(struct labels ls, const struct columns *c);
+void spy_store_print_columns(struct labels ls, const struct columns *c);
 
 #endif

@@ -21,6 +21,6 @@
 #define TOCSIN_TESTS_LIB_TSDB_FIXTURE_H
 
 /* Runs the files in the NULL-terminated list `paths`. Returns the exit status for main(). */
-int tsdb_world_main(const char *const *paths);
+int tsdb_fixture_main(const char *const *paths);
 
 #endif

@@ -70,7 +70,7 @@ struct picking {
 static void end_line(struct picking *p)
 {
     if (p->line.n)
-        scenario_say("%s", p->line.p + 1);
+        scenario_print("%s", p->line.p + 1);
     buf_reset(&p->line);
     p->in_line = 0;
 }
@@ -111,7 +111,7 @@ static void pick(struct picking *p, json_t *node)
     }
 }
 
-static void say_members(struct str body)
+static void print_members(struct str body)
 {
     struct picking p = { .alias = FIRST_NAME };
     json_error_t why;
@@ -131,7 +131,7 @@ static void say_members(struct str body)
 
 /* ---- Printing a complete body ---- */
 
-static void say_text(struct str body)
+static void print_text(struct str body)
 {
     struct buf b = { 0 };
     for (size_t at; (at = str_find(body, STR("Time\":"))) != STR_NPOS;) {
@@ -146,15 +146,15 @@ static void say_text(struct str body)
     buf_str(&b, body);
     bool ends_line = str_ends(body, STR("\n"));
     if (b.n)
-        scenario_say("%.*s%s", (int)(b.n - ends_line), b.p, ends_line ? "\\n" : "");
+        scenario_print("%.*s%s", (int)(b.n - ends_line), b.p, ends_line ? "\\n" : "");
     buf_deinit(&b);
 }
 
 /* Prints messages that are each preceded by a length and a checksum. */
-static void say_frames(struct str body, size_t sum_bytes)
+static void print_frames(struct str body, size_t sum_bytes)
 {
     for (uint64_t n; uvarint_take(&body, &n); body = str_from(body, sum_bytes + n))
-        scenario_say("frame %s", pb_as_text(str_sub(body, sum_bytes, n)));
+        scenario_print("frame %s", pb_as_text(str_sub(body, sum_bytes, n)));
 }
 
 static struct str part_of(struct str body)
@@ -182,7 +182,7 @@ static struct str whole_body(struct http_response *res)
     if (res->pull_end)
         res->pull_end(res->pull_arg);
     if (!whole)
-        scenario_say("the body is cut off");
+        scenario_print("the body is cut off");
     struct str body = arena_str_take(scenario_arena(), &res->body);
     if (encoding.n == 0)
         return body;
@@ -200,23 +200,23 @@ void visit_end(struct visit *v)
     const bool all = scenario_has("headers"), is_json = str_eq(type, STR("application/json"));
     const bool picks = is_json && res->status == 200 && str_eq(scenario_word(2), STR("|"));
     if (!picks)
-        scenario_say("%d%s", res->status, type.n || !body.n ? "" : " without a type");
+        scenario_print("%d%s", res->status, type.n || !body.n ? "" : " without a type");
     for (const struct http_header *h = res->headers; h < res->headers + res->headers_count; h++) {
         if (all && str_eq(h->name, STR("ETag")))
             scenario_alias(STR("<etag>"), h->value);
         if (all || str_eq(h->name, STR("Location")) || str_eq(h->name, STR("Allow")) ||
             (str_eq(h->name, STR("Content-Type")) && !is_json))
-            scenario_say("%.*s: %.*s", STR_ARG(h->name), STR_ARG(h->value));
+            scenario_print("%.*s: %.*s", STR_ARG(h->name), STR_ARG(h->value));
     }
     if (picks)
-        say_members(body);
+        print_members(body);
     else if (!all && str_starts(type, STR("application/x-streamed-protobuf")))
-        say_frames(body, 4);
+        print_frames(body, 4);
     else if (!all && str_starts(type, STR("application/vnd.google.protobuf")))
-        say_frames(body, 0);
+        print_frames(body, 0);
     else if (!all && str_eq(type, STR("application/x-protobuf")))
-        scenario_say("%s", pb_as_text(body));
+        scenario_print("%s", pb_as_text(body));
     else if (!all)
-        say_text(part_of(body));
+        print_text(part_of(body));
     arena_deinit(&v->arena);
 }

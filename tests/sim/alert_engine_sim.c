@@ -110,7 +110,7 @@ struct sim {
 static struct engine_time now(const struct sim *s)
 {
     return (struct engine_time){ { 1000 + s->now_ms },
-                                 wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 },
+                                 wire_time_add_ms((struct wire_time){ ALERT_FIXTURE_EPOCH, 0 },
                                                   s->now_ms) };
 }
 
@@ -242,7 +242,7 @@ static void settle_alert(const struct sim *s, struct sender *x)
         x->safe = x->acked;
 }
 
-static void answered(struct sim *s, struct ask *a)
+static void responded(struct sim *s, struct ask *a)
 {
     a->open = false;
     if (s->dead)
@@ -295,7 +295,7 @@ static struct sender *alert_of(struct sim *s, struct str name)
     return NULL;
 }
 
-static void hear(struct sim *s, const struct notify_attempt *at)
+static void record_attempt(struct sim *s, const struct notify_attempt *at)
 {
     bool news = false,
          /* A power failure may lose the notification log entries of its last second. */
@@ -336,12 +336,12 @@ static void perform(struct sim *s)
     size_t changed = 0, broadcast = 0;
     for (size_t i = 0; i < out->notify.n; i++)
         if (out->notify.v[i].kind == NOTIFY_ATTEMPT)
-            hear(s, &out->notify.v[i].attempt);
+            record_attempt(s, &out->notify.v[i].attempt);
     for (size_t i = 0; i < out->n; i++) {
         struct engine_effect *e = &out->v[i];
         switch (e->kind) {
         case ENGINE_EFFECT_RESPONSE:
-            answered(s, container_of(e->request, struct ask, ask));
+            responded(s, container_of(e->request, struct ask, ask));
             break;
         case ENGINE_EFFECT_BROADCAST:
             broadcast += str_eq(e->key, STR("sil"));
@@ -605,9 +605,9 @@ static void heal_disk(struct sim *s)
 static void configure(struct sim *s)
 {
     struct dispatch_config c =
-        alert_world_read("route: {receiver: r, group_by: [team], group_wait: 8s, group_interval: "
-                         "10s, repeat_interval: 100h}\n"
-                         "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n");
+        alert_fixture_read("route: {receiver: r, group_by: [team], group_wait: 8s, group_interval: "
+                           "10s, repeat_interval: 100h}\n"
+                           "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n");
     alert_engine_dispatch_event(s->k, now(s),
                                 &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &c });
     end_turn(s);

@@ -42,11 +42,11 @@ struct source { /* The sender of one alert. */
 static struct side sides[NODES_MAX];
 static struct source sources[ALERTS];
 static size_t nodes;
-static struct world *world;
+static struct gossip_sim *world;
 
 static wall_ms wall_now(void)
 {
-    return EPOCH + world_now(world);
+    return EPOCH + gossip_sim_now(world);
 }
 static bool resolved(const struct alert_sync_entry *e)
 {
@@ -137,14 +137,14 @@ static void sync_step(size_t i, const struct alert_sync_event *ev)
     struct alert_sync_out out = s->out;
     s->out = (struct alert_sync_out){ 0 };
     alert_sync_out_reset(&out);
-    alert_sync_step(s->sync, (mono_ms){ world_now(world) }, wall_now(), ev, &out);
+    alert_sync_step(s->sync, (mono_ms){ gossip_sim_now(world) }, wall_now(), ev, &out);
     for (size_t k = 0; k < out.count; k++)
-        world_send(world, i, out.msgs[k].to, out.msgs[k].key, out.msgs[k].bytes);
+        gossip_sim_send(world, i, out.msgs[k].to, out.msgs[k].key, out.msgs[k].bytes);
     alert_sync_out_deinit(&s->out);
     s->out = out;
 }
 
-static void on_deliver(void *arg, struct world *w, size_t i, struct str key, struct str bytes,
+static void on_deliver(void *arg, struct gossip_sim *w, size_t i, struct str key, struct str bytes,
                        bool full)
 {
     (void)arg;
@@ -161,7 +161,7 @@ static void on_deliver(void *arg, struct world *w, size_t i, struct str key, str
     }
 }
 
-static void on_state(void *arg, struct world *w, size_t i, bool own, struct buf *out)
+static void on_state(void *arg, struct gossip_sim *w, size_t i, bool own, struct buf *out)
 {
     (void)arg;
     (void)w;
@@ -171,13 +171,13 @@ static void on_state(void *arg, struct world *w, size_t i, bool own, struct buf 
         gossip_full_state_add(out, STR("tocsin.here"), STR_EMPTY);
 }
 
-static void on_member(void *arg, struct world *w, size_t i, const struct gossip_effect *e)
+static void on_member(void *arg, struct gossip_sim *w, size_t i, const struct gossip_effect *e)
 {
     (void)arg;
     (void)w;
     if (!sides[i].sync) {
-        struct alert_sync_config config = { .name = world_name(world, i),
-                                            .seed = rng_u64(world_rng(world)),
+        struct alert_sync_config config = { .name = gossip_sim_name(world, i),
+                                            .seed = rng_u64(gossip_sim_rng(world)),
                                             .store = { &sides[i], bucket_hashes, bucket_list,
                                                        expiring, lookup, encode } };
         sides[i].sync = alert_sync_new(&config, &sides[i].stats);
@@ -190,12 +190,12 @@ static void on_member(void *arg, struct world *w, size_t i, const struct gossip_
     sync_step(i, &ev);
 }
 
-static void on_crash(void *arg, struct world *w, size_t i)
+static void on_crash(void *arg, struct gossip_sim *w, size_t i)
 {
     (void)arg;
     alert_sync_free(sides[i].sync);
     sides[i].sync = NULL;
-    if (rng_below(world_rng(w), 2))
+    if (rng_below(gossip_sim_rng(w), 2))
         forget_all(i); /* The disk is lost too. */
 }
 
@@ -203,30 +203,30 @@ static void on_crash(void *arg, struct world *w, size_t i)
 
 static void send_alert(struct source *s, bool firing)
 {
-    if (!world_is_up(world, s->node))
+    if (!gossip_sim_is_up(world, s->node))
         return;
     struct alert_sync_entry e = { s->fp, wall_now() + (firing ? LASTS : 0), wall_now() };
     if (!merge(s->node, e))
         return;
     struct buf record = { 0 };
     (void)encode(&sides[s->node], s->fp, &record);
-    world_broadcast(world, s->node, STR(ALERT_SYNC_RECORDS), buf_view(&record));
+    gossip_sim_broadcast(world, s->node, STR(ALERT_SYNC_RECORDS), buf_view(&record));
     buf_deinit(&record);
 }
 
 static void pass(int64_t ms)
 {
     for (int64_t t = 0; t < ms; t += 250) {
-        world_run(world, 250);
+        gossip_sim_run(world, 250);
         for (size_t k = 0; k < ALERTS; k++)
-            if (sources[k].active && sources[k].next_ms <= world_now(world)) {
+            if (sources[k].active && sources[k].next_ms <= gossip_sim_now(world)) {
                 send_alert(&sources[k], true);
-                sources[k].next_ms = world_now(world) + RESEND_MS;
+                sources[k].next_ms = gossip_sim_now(world) + RESEND_MS;
             }
         for (size_t i = 0; i < nodes; i++) {
             struct alert_sync_event ev = { .kind = ALERT_SYNC_TIMER };
             for (unsigned n = 0; n < 100 && sides[i].sync &&
-                                 alert_sync_deadline(sides[i].sync).ms <= world_now(world);
+                                 alert_sync_deadline(sides[i].sync).ms <= gossip_sim_now(world);
                  n++)
                 sync_step(i, &ev);
         }
@@ -235,28 +235,28 @@ static void pass(int64_t ms)
 
 static void trouble(void)
 {
-    struct rng *rng = world_rng(world);
+    struct rng *rng = gossip_sim_rng(world);
     size_t i = rng_below(rng, nodes);
     struct source *s = &sources[rng_below(rng, ALERTS)];
     switch (rng_below(rng, 8)) {
     case 0:
         for (size_t k = 0; k < nodes; k++)
             if (k != i) {
-                world_cut(world, i, k, rng_below(rng, 2));
-                world_cut(world, k, i, rng_below(rng, 2));
+                gossip_sim_cut(world, i, k, rng_below(rng, 2));
+                gossip_sim_cut(world, k, i, rng_below(rng, 2));
             }
         break;
     case 1:
-        world_crash(world, i);
+        gossip_sim_crash(world, i);
         break;
     case 2:
     case 3:
-        if (!world_is_up(world, i))
-            world_start(world, i, 0);
+        if (!gossip_sim_is_up(world, i))
+            gossip_sim_start(world, i, 0);
         break;
     default:
         s->active = !s->active;
-        s->next_ms = world_now(world);
+        s->next_ms = gossip_sim_now(world);
         if (!s->active)
             send_alert(s, false);
     }
@@ -269,7 +269,7 @@ static bool agree(void)
         int seen = -1;
         for (size_t i = 0; i < nodes; i++) {
             struct alert_sync_entry e;
-            if (!world_is_up(world, i))
+            if (!gossip_sim_is_up(world, i))
                 continue;
             int firing = lookup(&sides[i], sources[k].fp, &e) && !resolved(&e);
             if (seen >= 0 && firing != seen)
@@ -282,14 +282,14 @@ static bool agree(void)
 
 static const char *check(void)
 {
-    world_heal(world);
+    gossip_sim_heal(world);
     for (size_t i = 0; i < nodes; i++)
-        if (!world_is_up(world, i))
-            world_start(world, i, 0);
-    int64_t start = world_now(world);
-    while (!(world_converged(world) && agree())) {
-        if (world_now(world) - start > 400000)
-            return world_converged(world) ? "alerts differ" : "members differ";
+        if (!gossip_sim_is_up(world, i))
+            gossip_sim_start(world, i, 0);
+    int64_t start = gossip_sim_now(world);
+    while (!(gossip_sim_converged(world) && agree())) {
+        if (gossip_sim_now(world) - start > 400000)
+            return gossip_sim_converged(world) ? "alerts differ" : "members differ";
         pass(500);
     }
 
@@ -312,7 +312,7 @@ static bool run_seed(uint64_t seed)
 {
     struct rng pick;
     rng_seed(&pick, seed ^ 0xa1e47);
-    struct world_config config = {
+    struct gossip_sim_config config = {
         .seed = seed,
         .nodes = nodes,
         .loss_permille = (unsigned)rng_below(&pick, 200),
@@ -326,16 +326,16 @@ static bool run_seed(uint64_t seed)
                  .member = on_member,
                  .crashed = on_crash },
     };
-    world = world_new(&config);
+    world = gossip_sim_new(&config);
     for (size_t i = 0; i < nodes; i++)
-        world_start(world, i, 0);
+        gossip_sim_start(world, i, 0);
     for (size_t k = 0; k < ALERTS; k++)
         sources[k] = (struct source){ .fp = rng_u64(&pick),
                                       .node = rng_below(&pick, nodes),
                                       .active = rng_below(&pick, 2) };
     for (uint64_t n = 30 + rng_below(&pick, 30); n > 0; n--) {
         trouble();
-        pass((int64_t)rng_below(world_rng(world), 10000));
+        pass((int64_t)rng_below(gossip_sim_rng(world), 10000));
     }
     const char *why = check();
     if (why)
@@ -347,7 +347,7 @@ static bool run_seed(uint64_t seed)
         forget_all(i);
         sides[i] = (struct side){ 0 };
     }
-    world_free(world);
+    gossip_sim_free(world);
     return why == NULL;
 }
 

@@ -65,7 +65,7 @@ enum {
 };
 
 struct replica_node {
-    struct alert_world a;
+    struct alert_fixture a;
     struct replicated_state states[2];
     int64_t skew_ms, paused_until, turn_told;
     bool alive, ready;
@@ -73,7 +73,7 @@ struct replica_node {
     size_t turns_count, absent;
     unsigned generation;
     struct buf timers;
-    uint64_t hear; /* A synchronization request that is sent after the step. */
+    uint64_t sync_id; /* A synchronization request that is sent after the step. */
     struct buf
         said; /* records and claims that go out when the step is over: to, zero, key, zero, le32 length, bytes */
 
@@ -107,7 +107,7 @@ struct group { /* The receiver's view of a group. */
 enum kind { MILD, BROKEN, WILD, TIMED };
 enum { FIRST_PAGE = SENDERS + FINAL + 1 };
 struct sim {
-    struct world *world;
+    struct gossip_sim *world;
     struct rng rng;
     uint64_t seed;
     enum kind kind;
@@ -137,7 +137,7 @@ struct sim {
 
 static int64_t now_ms(const struct sim *s)
 {
-    return world_now(s->world);
+    return gossip_sim_now(s->world);
 }
 
 static void fail(struct sim *s, const char *what, struct str detail)
@@ -175,13 +175,13 @@ static bool awake(const struct sim *s, size_t i)
 static void set_clock(struct sim *s, size_t i)
 {
     struct replica_node *n = &s->nodes[i];
-    mono_ms now = { ALERT_WORLD_START + SKEW_MS + n->skew_ms + now_ms(s) };
+    mono_ms now = { ALERT_FIXTURE_START + SKEW_MS + n->skew_ms + now_ms(s) };
     if (mono_before(n->a.now, now))
         n->a.now = now;
     if (!n->woken || !n->alive)
         return;
     n->woken = false; /* The server reports this through gossip_io_pauses(). */
-    alert_world_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
+    alert_fixture_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
 }
 
 /* Queues a message until the replica's step ends. Sending can fire gossip timers that report
@@ -210,14 +210,14 @@ static void say_now(struct sim *s, size_t i)
         struct str bytes = str_sub(rest, 4, get_le32(rest.p));
         rest = str_from(rest, 4 + bytes.n);
         if (to.n)
-            world_send(s->world, i, to, key, bytes);
+            gossip_sim_send(s->world, i, to, key, bytes);
         else
-            world_broadcast(s->world, i, key, bytes);
+            gossip_sim_broadcast(s->world, i, key, bytes);
     }
     buf_deinit(&said);
-    if (s->nodes[i].hear)
-        world_compare(s->world, i, s->nodes[i].hear);
-    s->nodes[i].hear = 0;
+    if (s->nodes[i].sync_id)
+        gossip_sim_compare(s->world, i, s->nodes[i].sync_id);
+    s->nodes[i].sync_id = 0;
 }
 
 static void on_record(void *arg, struct str bytes)
@@ -225,7 +225,7 @@ static void on_record(void *arg, struct str bytes)
     say_later(current, (size_t)(uintptr_t)arg, STR_EMPTY, STR("nfl"), bytes);
 }
 
-static void on_claim(void *arg, struct str to, struct str bytes)
+static void on_lease_message(void *arg, struct str to, struct str bytes)
 {
     static const char *const words[] = { [LEASE_RELEASE] = "fails",
                                          [LEASE_REQUEST_EARLY] = "asks",
@@ -239,20 +239,20 @@ static void on_claim(void *arg, struct str to, struct str bytes)
     say_later(current, (size_t)(uintptr_t)arg, to, STR(LEASE_GOSSIP_KEY), bytes);
 }
 
-static void on_hear(void *arg, uint64_t id)
+static void on_sync(void *arg, uint64_t id)
 {
     tell(current, "wakes, and hears the others", (size_t)(uintptr_t)arg, STR_EMPTY);
-    current->nodes[(size_t)(uintptr_t)arg].hear = id;
+    current->nodes[(size_t)(uintptr_t)arg].sync_id = id;
 }
 
-static void compared(void *arg, struct world *w, size_t i, uint64_t tag)
+static void compared(void *arg, struct gossip_sim *w, size_t i, uint64_t tag)
 {
     struct sim *s = arg;
     (void)w;
     set_clock(s, i);
     tell(s, "has heard the others", i, STR_EMPTY);
-    alert_world_step(&s->nodes[i].a,
-                     &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = tag });
+    alert_fixture_step(&s->nodes[i].a,
+                       &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = tag });
 }
 
 static void ignore_record(void *arg, struct str record)
@@ -272,14 +272,14 @@ static void merge(struct sim *s, size_t i, const struct replicated_state *r, str
         return;
     }
     while (rest.n)
-        rest = str_from(rest, r->merge(r->state, alert_world_wall(&s->nodes[i].a), rest, 500,
+        rest = str_from(rest, r->merge(r->state, alert_fixture_wall(&s->nodes[i].a), rest, 500,
                                        ignore_record, &news));
     if (news && bytes.n <= GOSSIP_RELAY_BYTES_MAX)
-        world_relay(s->world, i, r->key, bytes);
-    alert_world_step(&s->nodes[i].a, NULL);
+        gossip_sim_relay(s->world, i, r->key, bytes);
+    alert_fixture_step(&s->nodes[i].a, NULL);
 }
 
-static void deliver(void *arg, struct world *w, size_t i, struct str key, struct str bytes,
+static void deliver(void *arg, struct gossip_sim *w, size_t i, struct str key, struct str bytes,
                     bool full)
 {
     struct sim *s = arg;
@@ -295,11 +295,12 @@ static void deliver(void *arg, struct world *w, size_t i, struct str key, struct
     if (!str_eq(key, STR(LEASE_GOSSIP_KEY)))
         return;
     for (lease_reader_init(&r, bytes); lease_reader_next(&r, &claim);)
-        alert_world_step(&n->a, &(struct dispatch_event){
-                                    .kind = DISPATCH_LEASES, .leases = &claim, .leases_count = 1 });
+        alert_fixture_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_LEASES,
+                                                            .leases = &claim,
+                                                            .leases_count = 1 });
 }
 
-static void state(void *arg, struct world *w, size_t i, bool own, struct buf *out)
+static void state(void *arg, struct gossip_sim *w, size_t i, bool own, struct buf *out)
 {
     struct sim *s = arg;
     struct buf data = { 0 };
@@ -317,7 +318,7 @@ static void state(void *arg, struct world *w, size_t i, bool own, struct buf *ou
  * the view but is not a member. */
 static struct lease_member claims_as(struct sim *s, size_t i, struct str name)
 {
-    struct gossip *g = world_gossip(s->world, i);
+    struct gossip *g = gossip_sim_gossip(s->world, i);
     struct gossip_member m;
     for (size_t k = 0; k < gossip_nodes_count(g); k++) {
         gossip_node_at(g, k, &m);
@@ -346,12 +347,12 @@ static void tell_members(struct sim *s, size_t i)
 {
     struct peer_view v;
     struct lease_member members[NODES * 4];
-    peer_view_get(world_peer(s->world, i), &v);
+    peer_view_get(gossip_sim_peer(s->world, i), &v);
     size_t n = v.send_order_count < ARRAY_LEN(members) ? v.send_order_count : ARRAY_LEN(members);
     for (size_t k = 0; k < n; k++)
         members[k] = claims_as(s, i, v.send_order[k]);
     struct lease_members all = { members, n, v.send_position };
-    if (world_is_upstream(s->world, i))
+    if (gossip_sim_is_upstream(s->world, i))
         all.n = as_upstream(&all, members);
     s->nodes[i].ready = v.ready;
     char text[60];
@@ -365,10 +366,10 @@ static void tell_members(struct sim *s, size_t i)
     s->nodes[i].absent = absent;
     set_clock(s, i);
     if (n && v.send_position < n)
-        alert_world_peers(&s->nodes[i].a, &all, v.ready);
+        alert_fixture_peers(&s->nodes[i].a, &all, v.ready);
 }
 
-static void member(void *arg, struct world *w, size_t i, const struct gossip_effect *e)
+static void member(void *arg, struct gossip_sim *w, size_t i, const struct gossip_effect *e)
 {
     (void)w;
     tell(arg,
@@ -379,7 +380,7 @@ static void member(void *arg, struct world *w, size_t i, const struct gossip_eff
     tell_members(arg, i);
 }
 
-static void crashed(void *arg, struct world *w, size_t i)
+static void crashed(void *arg, struct gossip_sim *w, size_t i)
 {
     struct sim *s = arg;
     struct replica_node *n = &s->nodes[i];
@@ -389,11 +390,11 @@ static void crashed(void *arg, struct world *w, size_t i)
     tell(s, "dies", i, STR_EMPTY);
     buf_reset(&n->timers);
     if (rng_below(&s->rng, 2))
-        (void)dispatch_snapshot_timers(n->a.d, n->a.now, alert_world_wall(&n->a), &cursor, SIZE_MAX,
-                                       &n->timers);
-    alert_world_stop_dispatch(&n->a);
+        (void)dispatch_snapshot_timers(n->a.d, n->a.now, alert_fixture_wall(&n->a), &cursor,
+                                       SIZE_MAX, &n->timers);
+    alert_fixture_stop_dispatch(&n->a);
     buf_reset(&n->said);
-    n->hear = 0;
+    n->sync_id = 0;
 }
 
 #define CONFIG(interval)                                                                           \
@@ -419,12 +420,12 @@ enum { GROUP_WAIT_MS = 2000, GROUP_INTERVAL_MS = 20000 };
 static void start(struct sim *s, size_t i, bool new_name)
 {
     struct replica_node *n = &s->nodes[i];
-    struct wire_time stopped = alert_world_wall(&n->a);
+    struct wire_time stopped = alert_fixture_wall(&n->a);
     struct str rest = buf_view(&n->timers), record;
     struct arena arena;
     set_clock(s, i);
-    alert_world_init_dispatch(&n->a);
-    (void)alert_store_restored(n->a.alerts, stopped, alert_world_wall(&n->a));
+    alert_fixture_init_dispatch(&n->a);
+    (void)alert_store_restored(n->a.alerts, stopped, alert_fixture_wall(&n->a));
     arena_init(&arena, ARENA_NO_LIMIT);
     while (alert_snapshot_next(&rest, &record)) {
         struct alert_record r;
@@ -433,13 +434,13 @@ static void start(struct sim *s, size_t i, bool new_name)
             dispatch_restore_timer(n->a.d, &r.timer);
     }
     arena_deinit(&arena);
-    alert_world_configure(&n->a, s->config);
+    alert_fixture_configure(&n->a, s->config);
     n->alive = true;
     n->woken = false;
     n->paused_until = 0;
     n->generation += new_name;
     tell(s, "starts", i, STR_EMPTY);
-    world_start(s->world, i, n->generation);
+    gossip_sim_start(s->world, i, n->generation);
     if (i == s->survivor)
         s->ready_ms = INT64_MAX;
 }
@@ -457,7 +458,7 @@ static struct group *group_of(struct sim *s, struct str key)
     return g;
 }
 
-static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
+static enum send_outcome respond(void *arg, struct alert_fixture_sent *sent, int64_t *delay_ms)
 {
     struct sim *s = current;
     size_t i = (size_t)(uintptr_t)arg;
@@ -515,12 +516,12 @@ static bool any_has_just_woken(const struct sim *s)
 
 static void accept_one(struct sim *s, const struct accepted *x)
 {
-    const struct alert_world_sent *a = &s->nodes[x->node].a.sent[x->sent];
+    const struct alert_fixture_sent *a = &s->nodes[x->node].a.sent[x->sent];
     struct group *g = group_of(s, a->group_key);
     tell(s, "is accepted:", x->node, a->group_key);
     bool in_any_order = false;
     if (g->any) {
-        const struct alert_world_sent *last = &s->nodes[g->node].a.sent[g->sent];
+        const struct alert_fixture_sent *last = &s->nodes[g->node].a.sent[g->sent];
         bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes,
                                last->firing_count) ||
                     (a->firing_count == 0 && last->firing_count) ||
@@ -532,8 +533,8 @@ static void accept_one(struct sim *s, const struct accepted *x)
          * know of each other's attempts until the log entry arrives. With packet loss, a replica
          * that resumes during another's attempt may send or grant a lease. A replica may wrongly
          * consider a peer dead. */
-        bool strangers = world_is_upstream(s->world, x->node) ||
-                         world_is_upstream(s->world, g->node) || any_has_just_woken(s) ||
+        bool strangers = gossip_sim_is_upstream(s->world, x->node) ||
+                         gossip_sim_is_upstream(s->world, g->node) || any_has_just_woken(s) ||
                          s->nodes[x->node].absent || s->nodes[g->node].absent;
         bool crossed = strangers && now_ms(s) - g->accepted_ms < CROSSED_MS;
         bool given_up =
@@ -583,7 +584,7 @@ static void accept_due(struct sim *s)
 static int64_t to_world(const struct sim *s, size_t i, mono_ms at)
 {
     return at.ms == INT64_MAX ? INT64_MAX
-                              : at.ms - ALERT_WORLD_START - SKEW_MS - s->nodes[i].skew_ms;
+                              : at.ms - ALERT_FIXTURE_START - SKEW_MS - s->nodes[i].skew_ms;
 }
 
 static int64_t turn_due(const struct sim *s, size_t i)
@@ -615,9 +616,9 @@ static void post(struct sim *s, size_t i, const struct sender *x)
     set_clock(s, i);
     int64_t ago = x->since_ms - now_ms(s);
     if (x->firing)
-        (void)alert_world_post_at(&s->nodes[i].a, x->labels, ago, LIFE_MS);
+        (void)alert_fixture_post_at(&s->nodes[i].a, x->labels, ago, LIFE_MS);
     else
-        (void)alert_world_post_at(&s->nodes[i].a, x->labels, ago - 1, ago);
+        (void)alert_fixture_post_at(&s->nodes[i].a, x->labels, ago - 1, ago);
 }
 
 static void run_app(struct sim *s, size_t i)
@@ -629,10 +630,10 @@ static void run_app(struct sim *s, size_t i)
             n->due[k] = false;
             post(s, i, &s->senders[k]);
         }
-    alert_world_run(&n->a, 0);
+    alert_fixture_run(&n->a, 0);
     if (now_ms(s) >= turn_due(s, i)) {
         n->turn_told = now_ms(s);
-        world_compare(s->world, i, 0);
+        gossip_sim_compare(s->world, i, 0);
     }
 }
 
@@ -642,7 +643,7 @@ static void note_readiness(struct sim *s)
         struct peer_view v;
         if (!awake(s, i))
             continue;
-        peer_view_get(world_peer(s->world, i), &v);
+        peer_view_get(gossip_sim_peer(s->world, i), &v);
         if (v.ready == s->nodes[i].ready && v.send_order_count == s->nodes[i].turns_count)
             continue;
         tell_members(s, i);
@@ -656,13 +657,13 @@ static void run(struct sim *s, int64_t ms)
     int64_t end = now_ms(s) + ms;
     note_readiness(s);
     while (now_ms(s) < end && !s->failure) {
-        int64_t t = world_next(s->world);
+        int64_t t = gossip_sim_next(s->world);
         for (size_t i = 0; i < NODES; i++) {
             int64_t next = app_next(s, i);
             t = next < t ? next : t;
         }
         t = t < end ? t : end;
-        world_run(s->world, t > now_ms(s) ? t - now_ms(s) : 0);
+        gossip_sim_run(s->world, t > now_ms(s) ? t - now_ms(s) : 0);
         for (size_t i = 0; i < NODES; i++)
             if (awake(s, i) && app_next(s, i) <= now_ms(s))
                 run_app(s, i);
@@ -707,14 +708,14 @@ static void make_silence(struct sim *s, size_t i, int team)
     struct silence_spec spec = { .id = STR_EMPTY,
                                  .sets = &set,
                                  .sets_count = 1,
-                                 .starts_at = alert_world_at(&n->a, 0),
-                                 .ends_at = alert_world_at(&n->a, 7200000),
+                                 .starts_at = alert_fixture_at(&n->a, 0),
+                                 .ends_at = alert_fixture_at(&n->a, 7200000),
                                  .created_by = STR("me"),
                                  .comment = STR("c") };
     struct silence_changes changes;
     struct err err;
     struct buf record = { 0 };
-    if (!silence_store_set(n->a.silences, alert_world_wall(&n->a), &spec, &n->a.rng, id, &changes,
+    if (!silence_store_set(n->a.silences, alert_fixture_wall(&n->a), &spec, &n->a.rng, id, &changes,
                            &err)) {
         fail(s, "a silence is refused", err_text(&err));
         return;
@@ -722,14 +723,14 @@ static void make_silence(struct sim *s, size_t i, int team)
     for (size_t k = 0; k < changes.n; k++) {
         buf_reset(&record);
         silence_record_append(&record, changes.v[k].silence);
-        world_broadcast(s->world, i, STR("sil"), buf_view(&record));
+        gossip_sim_broadcast(s->world, i, STR("sil"), buf_view(&record));
     }
     buf_deinit(&record);
     silence_store_apply(n->a.silences, &changes);
     silence_changes_deinit(&changes);
     memcpy(s->silences[s->silences_count++], id, sizeof id);
     s->silenced[team] = true;
-    alert_world_step(&n->a, NULL);
+    alert_fixture_step(&n->a, NULL);
 }
 
 static void break_receiver(struct sim *s)
@@ -748,7 +749,7 @@ static void pause_node(struct sim *s, size_t i, int64_t ms)
     s->nodes[i].paused_until = now_ms(s) + ms;
     s->nodes[i].woken = ms > 1000;
     tell(s, "pauses", i, STR_EMPTY);
-    world_pause(s->world, i, ms);
+    gossip_sim_pause(s->world, i, ms);
 }
 
 /* Creates a random partition. In mild runs it is short and leaves every node reachable indirectly.
@@ -760,7 +761,7 @@ static void cut(struct sim *s)
                detour = (a + 1 + (size_t)rng_below(&s->rng, NODES - 1)) % NODES;
         for (size_t b = 0; b < NODES; b++)
             if (a != b && b != detour && rng_below(&s->rng, 2))
-                world_cut(s->world, a, b, true);
+                gossip_sim_cut(s->world, a, b, true);
         s->cut_until = now_ms(s) + (int64_t)rng_below(&s->rng, MILD_CUT_MS);
         tell(s, "is not heard by some", a, STR_EMPTY);
         return;
@@ -772,7 +773,7 @@ static void cut(struct sim *s)
             if (a != b && (kind == 0   ? apart
                            : kind == 1 ? apart && a < b
                                        : rng_below(&s->rng, 4) == 0))
-                world_cut(s->world, a, b, true);
+                gossip_sim_cut(s->world, a, b, true);
         }
     s->cut_until = now_ms(s) + 1000 + (int64_t)rng_below(&s->rng, 60000);
 }
@@ -781,7 +782,7 @@ static void join_cuts(struct sim *s)
 {
     for (size_t a = 0; a < NODES; a++)
         for (size_t b = 0; b < NODES; b++)
-            world_cut(s->world, a, b, false);
+            gossip_sim_cut(s->world, a, b, false);
     s->cut_until = 0;
 }
 
@@ -810,11 +811,11 @@ static void trouble(struct sim *s)
     case 12:
     case 13:
         if (i != s->survivor && s->nodes[i].alive)
-            world_crash(s->world, i);
+            gossip_sim_crash(s->world, i);
         break;
     case 14:
         if (i != s->survivor && awake(s, i))
-            world_leave(s->world, i);
+            gossip_sim_leave(s->world, i);
         break;
     case 15:
     case 16:
@@ -850,7 +851,7 @@ static void check_said(struct sim *s)
             continue;
         bool said = false;
         for (size_t g = 0; g < s->groups_count; g++) {
-            const struct alert_world_sent *a =
+            const struct alert_fixture_sent *a =
                 &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
             said = said || has(a->firing_hashes, a->firing_count, x->hash);
         }
@@ -889,13 +890,13 @@ static bool settled(struct sim *s)
     for (size_t i = 0; i < NODES; i++)
         if (!s->nodes[i].ready)
             return false;
-    return world_converged(s->world) && silences_everywhere(s);
+    return gossip_sim_converged(s->world) && silences_everywhere(s);
 }
 
 static void heal(struct sim *s)
 {
     join_cuts(s);
-    world_heal(s->world);
+    gossip_sim_heal(s->world);
     s->broken_until = 0;
     for (size_t i = 0; i < NODES; i++) {
         s->nodes[i].paused_until = 0;
@@ -905,7 +906,7 @@ static void heal(struct sim *s)
     int64_t begun = now_ms(s);
     while (!settled(s) && !s->failure && now_ms(s) - begun < SETTLE_MAX_MS)
         tick(s, true);
-    if (!world_converged(s->world))
+    if (!gossip_sim_converged(s->world))
         fail(s, "members", STR("they do not agree after everything healed"));
     else if (!silences_everywhere(s))
         fail(s, "silence", STR("one has not reached everybody"));
@@ -935,7 +936,7 @@ static void last_groups(struct sim *s)
     for (size_t k = SENDERS; k < SENDERS + FINAL && !s->failure; k++) {
         bool said = false;
         for (size_t g = 0; g < s->groups_count; g++) {
-            const struct alert_world_sent *a =
+            const struct alert_fixture_sent *a =
                 &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
             said = said || has(a->firing_hashes, a->firing_count, s->senders[k].hash);
         }
@@ -955,7 +956,7 @@ static size_t pick_awake(struct sim *s)
 {
     for (;;) {
         size_t i = (size_t)rng_below(&s->rng, NODES);
-        if (awake(s, i) && !world_is_upstream(s->world, i))
+        if (awake(s, i) && !gossip_sim_is_upstream(s->world, i))
             return i;
     }
 }
@@ -977,7 +978,7 @@ static int64_t allowed_ms(const struct sim *s, size_t vanishes)
     int64_t ms = GROUP_WAIT_MS + PAGE_SLACK_MS + s->refusals * 1200;
     bool mixed = false, found = false, lost = false, lends = s->refusals > 0;
     for (size_t i = 0; i < NODES; i++)
-        mixed = mixed || world_is_upstream(s->world, i);
+        mixed = mixed || gossip_sim_is_upstream(s->world, i);
     for (size_t i = 0; i < NODES; i++) {
         const struct replica_node *n = &s->nodes[i];
         bool known = n->hangs_since && now_ms(s) - n->hangs_since > PEER_TIMEOUT_MS;
@@ -996,7 +997,7 @@ static int64_t allowed_ms(const struct sim *s, size_t vanishes)
 static struct group *find_group(struct sim *s, const struct sender *x)
 {
     for (size_t g = 0; g < s->groups_count; g++) {
-        const struct alert_world_sent *a = &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
+        const struct alert_fixture_sent *a = &s->nodes[s->groups[g].node].a.sent[s->groups[g].sent];
         if (s->groups[g].any && has(a->firing_hashes, a->firing_count, x->hash))
             return &s->groups[g];
     }
@@ -1024,7 +1025,7 @@ static void page(struct sim *s, size_t k)
     if (count_good(s) < 3 && !s->nodes[who].hangs)
         vanishes = NODES;
     if (wrong == RELOADS)
-        alert_world_configure(&s->nodes[who].a, s->config);
+        alert_fixture_configure(&s->nodes[who].a, s->config);
     int64_t allowed = allowed_ms(s, vanishes);
     set_firing(s, FIRST_PAGE + k, true);
     run(s, GROUP_WAIT_MS / 2);
@@ -1067,14 +1068,14 @@ static void make_senders(struct sim *s)
         const char *team = k < SENDERS || k >= SENDERS + FINAL ? "t" : "free";
         (void)snprintf(x->labels, sizeof x->labels, "alertname=%s,instance=i%zu,team=%s%d", name, k,
                        team, x->team);
-        x->set = alert_world_labels(&s->nodes[0].a, x->labels);
+        x->set = alert_fixture_labels(&s->nodes[0].a, x->labels);
         x->hash = labels_nflog_hash(x->set);
     }
 }
 
 static void make_world(struct sim *s)
 {
-    struct world_config config = {
+    struct gossip_sim_config config = {
         .seed = s->seed,
         .nodes = NODES,
         .loss_permille = (unsigned)rng_below(&s->rng, s->kind == TIMED ? 10
@@ -1094,16 +1095,16 @@ static void make_world(struct sim *s)
         config.upstream_from = (size_t)rng_below(&s->rng, NODES);
         config.delay_max_ms = config.delay_min_ms + 10;
     }
-    s->world = world_new(&config);
+    s->world = gossip_sim_new(&config);
     for (size_t i = 0; i < NODES; i++) {
         struct replica_node *n = &s->nodes[i];
-        alert_world_init_stores(&n->a, s->seed * NODES + i);
+        alert_fixture_init_stores(&n->a, s->seed * NODES + i);
         n->a.options.peer_timeout_ms = PEER_TIMEOUT_MS;
-        n->a.answer = answer;
-        n->a.answer_arg = n->a.peer_arg = (void *)(uintptr_t)i;
-        n->a.on_claim = on_claim;
+        n->a.respond = respond;
+        n->a.respond_arg = n->a.peer_arg = (void *)(uintptr_t)i;
+        n->a.on_lease_message = on_lease_message;
         n->a.on_record = on_record;
-        n->a.on_hear = on_hear;
+        n->a.on_sync = on_sync;
         n->states[0] = silence_store_replica(n->a.silences);
         n->states[1] = nflog_replica(n->a.log);
         n->skew_ms = s->kind == TIMED ? 0 : (int64_t)rng_below(&s->rng, 2 * SKEW_MS + 1) - SKEW_MS;
@@ -1113,9 +1114,9 @@ static void make_world(struct sim *s)
 
 static void drop_world(struct sim *s)
 {
-    world_free(s->world);
+    gossip_sim_free(s->world);
     for (size_t i = 0; i < NODES; i++) {
-        alert_world_deinit(&s->nodes[i].a);
+        alert_fixture_deinit(&s->nodes[i].a);
         buf_deinit(&s->nodes[i].timers);
         buf_deinit(&s->nodes[i].said);
     }

@@ -35,10 +35,10 @@ struct message {
 struct node {
     struct sim *sim;
     size_t index;
-    struct alert_world w;
-    bool up, broken; /* A broken replica cannot reach the receivers. */
-    size_t seen;     /* Index into w.sent. */
-    size_t answered; /* All attempts before this index have a response. */
+    struct alert_fixture w;
+    bool up, broken;  /* A broken replica cannot reach the receivers. */
+    size_t seen;      /* Index into w.sent. */
+    size_t responded; /* All attempts before this index have a response. */
 };
 struct flight { /* attempts in flight for one key */
     struct str key;
@@ -74,7 +74,7 @@ struct sim {
 
 static int64_t now_ms(const struct sim *s)
 {
-    return s->nodes[0].w.now.ms - ALERT_WORLD_START;
+    return s->nodes[0].w.now.ms - ALERT_FIXTURE_START;
 }
 
 static void fail(struct sim *s, const char *what, struct str detail)
@@ -115,7 +115,7 @@ static void broadcast(struct node *n, struct str name, bool is_claim, struct str
     }
 }
 
-static void on_claim(void *arg, struct str to, struct str bytes)
+static void on_lease_message(void *arg, struct str to, struct str bytes)
 {
     broadcast(arg, to, true, bytes);
 }
@@ -134,14 +134,14 @@ static void deliver(struct sim *s, const struct message *m)
         struct lease_message claim;
         struct lease_reader r;
         for (lease_reader_init(&r, m->bytes); lease_reader_next(&r, &claim);)
-            alert_world_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_LEASES,
-                                                              .leases = &claim,
-                                                              .leases_count = 1 });
+            alert_fixture_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_LEASES,
+                                                                .leases = &claim,
+                                                                .leases_count = 1 });
         return;
     }
     struct replicated_state r = nflog_replica(n->w.log);
-    (void)r.merge(n->w.log, alert_world_wall(&n->w), m->bytes, SIZE_MAX, NULL, NULL);
-    alert_world_step(&n->w, NULL);
+    (void)r.merge(n->w.log, alert_fixture_wall(&n->w), m->bytes, SIZE_MAX, NULL, NULL);
+    alert_fixture_step(&n->w, NULL);
 }
 
 /* Simulates push/pull by sending each replica's log to every reachable replica. */
@@ -173,14 +173,14 @@ static void tell_members(struct sim *s)
             v[m.n++] = (struct lease_member){ names[k], true, false };
         }
         if (s->nodes[i].up)
-            alert_world_peers(&s->nodes[i].w, &m, true);
+            alert_fixture_peers(&s->nodes[i].w, &m, true);
     }
     s->since_ms = now_ms(s);
 }
 
 /* ---- Receivers ---- */
 
-static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
+static enum send_outcome respond(void *arg, struct alert_fixture_sent *sent, int64_t *delay_ms)
 {
     struct node *n = arg;
     (void)sent;
@@ -188,7 +188,7 @@ static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_
     return n->broken || n->sim->receiver_down ? SEND_RETRY : SEND_DONE;
 }
 
-static struct flight *flight_of(struct sim *s, const struct alert_world_sent *a)
+static struct flight *flight_of(struct sim *s, const struct alert_fixture_sent *a)
 {
     for (size_t i = 0; i < s->keys_count; i++)
         if (str_eq(s->keys[i].key, a->group_key))
@@ -200,7 +200,7 @@ static struct flight *flight_of(struct sim *s, const struct alert_world_sent *a)
     return f;
 }
 
-static void begin_flight(struct sim *s, const struct alert_world_sent *a)
+static void begin_flight(struct sim *s, const struct alert_fixture_sent *a)
 {
     struct flight *f = flight_of(s, a);
     if (!f)
@@ -218,7 +218,7 @@ static void begin_flight(struct sim *s, const struct alert_world_sent *a)
         fail(s, "idle", f->key);
 }
 
-static uint64_t state_of(const struct alert_world_sent *a)
+static uint64_t state_of(const struct alert_fixture_sent *a)
 {
     uint64_t h = a->firing_count;
     for (size_t i = 0; i < a->firing_count; i++)
@@ -226,7 +226,7 @@ static uint64_t state_of(const struct alert_world_sent *a)
     return h;
 }
 
-static void end_flight(struct sim *s, const struct alert_world_sent *a)
+static void end_flight(struct sim *s, const struct alert_fixture_sent *a)
 {
     struct flight *f = flight_of(s, a);
     if (!f)
@@ -234,7 +234,7 @@ static void end_flight(struct sim *s, const struct alert_world_sent *a)
     f->count--;
     if (s->calm && f->count == 1 && now_ms(s) - f->together_since_ms > 2 * TRAVEL_MS + 105)
         fail(s, "together", f->key);
-    if (a->verdict != SEND_DONE) {
+    if (a->outcome != SEND_DONE) {
         f->fails++;
         f->failed_ms = now_ms(s);
         return;
@@ -255,15 +255,15 @@ static void observe(struct sim *s)
         struct node *n = &s->nodes[i];
         for (; n->seen < n->w.sent_count; n->seen++)
             begin_flight(s, &n->w.sent[n->seen]);
-        for (size_t k = n->answered; k < n->seen; k++) {
-            struct alert_world_sent *a = &n->w.sent[k];
-            if (!a->answered || a->data_count == SIZE_MAX)
+        for (size_t k = n->responded; k < n->seen; k++) {
+            struct alert_fixture_sent *a = &n->w.sent[k];
+            if (!a->responded || a->data_count == SIZE_MAX)
                 continue;
             a->data_count = SIZE_MAX; /* seen */
             end_flight(s, a);
         }
-        while (n->answered < n->seen && n->w.sent[n->answered].data_count == SIZE_MAX)
-            n->answered++;
+        while (n->responded < n->seen && n->w.sent[n->responded].data_count == SIZE_MAX)
+            n->responded++;
     }
 }
 
@@ -280,9 +280,9 @@ static mono_ms next_of_node(const struct node *n)
 static void advance_to(struct sim *s, mono_ms t)
 {
     for (size_t i = 0; i < s->nodes_count; i++) {
-        struct alert_world *w = &s->nodes[i].w;
+        struct alert_fixture *w = &s->nodes[i].w;
         if (s->nodes[i].up)
-            alert_world_run(w, t.ms - w->now.ms);
+            alert_fixture_run(w, t.ms - w->now.ms);
         else
             w->now = t;
     }
@@ -318,7 +318,7 @@ static void run(struct sim *s, int64_t ms)
 
 static void configure(struct node *n)
 {
-    alert_world_configure(
+    alert_fixture_configure(
         &n->w, "route: {receiver: r, group_by: [alertname], group_wait: 5s, group_interval: 1m, "
                "repeat_interval: 5m}\n"
                "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
@@ -330,8 +330,8 @@ static void post(struct sim *s, size_t i)
     (void)snprintf(labels, sizeof labels, "alertname=A%zu,n=%zu", i % 3, i);
     for (size_t k = 0; k < s->nodes_count; k++)
         if (s->nodes[k].up)
-            alert_world_post_at(&s->nodes[k].w, labels, s->fires_since_ms[i] - now_ms(s),
-                                s->firing[i] ? 240000 : 0);
+            alert_fixture_post_at(&s->nodes[k].w, labels, s->fires_since_ms[i] - now_ms(s),
+                                  s->firing[i] ? 240000 : 0);
 }
 
 static void toggle(struct sim *s, size_t i)
@@ -355,15 +355,15 @@ static void flip_node(struct sim *s, size_t i)
     n->up = !n->up;
     if (!n->up) {
         for (size_t k = 0; k < n->w.pending_count; k++) {
-            struct alert_world_sent *a = &n->w.sent[n->w.pending[k].sent];
+            struct alert_fixture_sent *a = &n->w.sent[n->w.pending[k].sent];
             struct flight *f = flight_of(s, a);
             if (f && a->data_count != SIZE_MAX)
                 f->count--;
             a->data_count = SIZE_MAX;
         }
-        alert_world_stop_dispatch(&n->w);
+        alert_fixture_stop_dispatch(&n->w);
     } else {
-        alert_world_init_dispatch(&n->w);
+        alert_fixture_init_dispatch(&n->w);
         configure(n);
     }
     tell_members(s);
@@ -437,10 +437,10 @@ static bool simulate(uint64_t seed, bool verbose)
         n->index = i;
         n->up = true;
         n->broken = i + 1 < s->nodes_count && rng_below(&s->rng, 4) == 0;
-        alert_world_init(&n->w, seed + i);
-        n->w.answer = answer;
-        n->w.answer_arg = n;
-        n->w.on_claim = on_claim;
+        alert_fixture_init(&n->w, seed + i);
+        n->w.respond = respond;
+        n->w.respond_arg = n;
+        n->w.on_lease_message = on_lease_message;
         n->w.on_record = on_record;
         n->w.peer_arg = n;
         configure(n);
@@ -471,7 +471,7 @@ static bool simulate(uint64_t seed, bool verbose)
                s->failure ? s->failure : "passed", s->detail, s->nodes_count,
                s->calm ? "calm" : "disturbed", attempts);
     for (size_t i = 0; i < s->nodes_count; i++)
-        alert_world_deinit(&s->nodes[i].w);
+        alert_fixture_deinit(&s->nodes[i].w);
     mem_free(s->messages);
     arena_deinit(&s->arena);
     return !s->failure;

@@ -45,14 +45,14 @@ struct sender { /* One alert, as its sender sees it. */
 };
 struct told { /* What a receiver has accepted for one notification log key. */
     struct str key;
-    const struct alert_world_sent *last;
+    const struct alert_fixture_sent *last;
     size_t last_index;
     bool any;
     bool unknown; /* The process died during the last attempt, so its outcome is unknown. */
     size_t in_flight;
 };
 struct sim {
-    struct alert_world w;
+    struct alert_fixture w;
     struct rng rng;
     uint64_t seed;
     struct sender senders[ALERTS_MAX];
@@ -75,7 +75,7 @@ struct sim {
 
 static int64_t now_ms(const struct sim *s)
 {
-    return s->w.now.ms - ALERT_WORLD_START;
+    return s->w.now.ms - ALERT_FIXTURE_START;
 }
 
 static void fail(struct sim *s, const char *what, struct str detail)
@@ -130,7 +130,7 @@ static void configure(struct sim *s)
                    "- name: r%d\n  webhook_configs:\n  - url: http://x/\n    send_resolved: %s\n",
                    i, s->send_resolved[i] ? "true" : "false");
     }
-    alert_world_configure(&s->w, b.p);
+    alert_fixture_configure(&s->w, b.p);
     s->configured_ms = now_ms(s);
     buf_deinit(&b);
 }
@@ -142,7 +142,7 @@ static size_t receiver_number(struct str name)
     return (size_t)(name.p[1] - '0');
 }
 
-static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
+static enum send_outcome respond(void *arg, struct alert_fixture_sent *sent, int64_t *delay_ms)
 {
     struct sim *s = arg;
     size_t r = receiver_number(sent->receiver);
@@ -152,7 +152,7 @@ static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_
     return s->refuses[r] ? SEND_FAIL : SEND_RETRY;
 }
 
-static struct told *told_of(struct sim *s, const struct alert_world_sent *sent)
+static struct told *told_of(struct sim *s, const struct alert_fixture_sent *sent)
 {
     char text[512];
     int n =
@@ -202,7 +202,7 @@ static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms
            (ahead || unheard);
 }
 
-static void check_attempt(struct sim *s, const struct alert_world_sent *a)
+static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
 {
     struct told *t = told_of(s, a);
     if (!t)
@@ -210,7 +210,7 @@ static void check_attempt(struct sim *s, const struct alert_world_sent *a)
     if (t->in_flight++)
         fail(s, "twice: two attempts at once", t->key);
     if (t->any) {
-        const struct alert_world_sent *last = &s->w.sent[t->last_index];
+        const struct alert_fixture_sent *last = &s->w.sent[t->last_index];
         bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes,
                                last->firing_count) ||
                     (a->firing_count == 0 && last->firing_count) ||
@@ -245,15 +245,15 @@ static void observe_answers(struct sim *s)
     while (s->oldest < s->checked && s->w.sent[s->oldest].data_count == SEEN)
         s->oldest++;
     for (size_t i = s->oldest; i < s->w.sent_count; i++) {
-        struct alert_world_sent *a = &s->w.sent[i];
-        if (!a->answered || a->data_count == SEEN)
+        struct alert_fixture_sent *a = &s->w.sent[i];
+        if (!a->responded || a->data_count == SEEN)
             continue;
         a->data_count = SEEN;
         struct told *t = told_of(s, a);
         if (!t)
             continue;
         t->in_flight--;
-        if (a->verdict == SEND_DONE) {
+        if (a->outcome == SEND_DONE) {
             t->any = true;
             t->unknown = false;
             t->last_index = i;
@@ -273,7 +273,7 @@ static void run(struct sim *s, int64_t ms)
         if (mono_before(next, s->w.now))
             next = s->w.now;
         next = mono_min(next, end);
-        alert_world_run(&s->w, next.ms - s->w.now.ms);
+        alert_fixture_run(&s->w, next.ms - s->w.now.ms);
         observe_answers(s);
         observe(s);
         if (next.ms == end.ms)
@@ -286,7 +286,7 @@ static void run(struct sim *s, int64_t ms)
 static bool is_muted_now(struct sim *s, const struct sender *x)
 {
     struct alert_slot *slot = alert_store_get(s->w.alerts, labels_fingerprint(x->set));
-    if (silence_store_match(s->w.silences, alert_world_wall(&s->w), x->set, NULL, 0))
+    if (silence_store_match(s->w.silences, alert_fixture_wall(&s->w), x->set, NULL, 0))
         return true;
     if (!slot || !s->inhibits || !str_eq(labels_get(x->set, STR("alertname")), STR("A1")))
         return false;
@@ -358,7 +358,7 @@ static void send(struct sim *s, struct sender *x)
         x->lapsed_ms = now_ms(s);
     x->sent_ms = now_ms(s);
     x->end_ms = now_ms(s) + LIFE_MS;
-    alert_world_post_at(&s->w, x->labels, x->since_ms - now_ms(s), LIFE_MS);
+    alert_fixture_post_at(&s->w, x->labels, x->since_ms - now_ms(s), LIFE_MS);
 }
 
 static void note_mutes(struct sim *s)
@@ -382,7 +382,7 @@ static void toggle(struct sim *s, struct sender *x)
         return;
     }
     x->sent_ms = now_ms(s);
-    alert_world_post_at(&s->w, x->labels, before_ms - now_ms(s), 0);
+    alert_fixture_post_at(&s->w, x->labels, before_ms - now_ms(s), 0);
     x->since_ms = now_ms(s);
 }
 
@@ -390,12 +390,13 @@ static void restart(struct sim *s)
 {
     struct buf timers = { 0 };
     size_t cursor = 0;
-    dispatch_snapshot_timers(s->w.d, s->w.now, alert_world_wall(&s->w), &cursor, SIZE_MAX, &timers);
+    dispatch_snapshot_timers(s->w.d, s->w.now, alert_fixture_wall(&s->w), &cursor, SIZE_MAX,
+                             &timers);
 
     /* An attempt in flight during a crash may or may not have been accepted. The receiver's record
      * decides. */
     for (size_t i = 0; i < s->w.pending_count; i++) {
-        struct alert_world_sent *a = &s->w.sent[s->w.pending[i].sent];
+        struct alert_fixture_sent *a = &s->w.sent[s->w.pending[i].sent];
         struct told *t = told_of(s, a);
         if (t) {
             t->unknown = true;
@@ -403,13 +404,13 @@ static void restart(struct sim *s)
         }
         a->data_count = SEEN;
     }
-    struct wire_time alive = alert_world_wall(&s->w);
+    struct wire_time alive = alert_fixture_wall(&s->w);
     s->stopped_ms = now_ms(s);
-    alert_world_stop_dispatch(&s->w);
+    alert_fixture_stop_dispatch(&s->w);
     s->w.now = mono_add(s->w.now, (int64_t)rng_below(&s->rng, 600000));
     s->restarted_ms = now_ms(s);
-    alert_world_init_dispatch(&s->w);
-    alert_store_restored(s->w.alerts, alive, alert_world_wall(&s->w));
+    alert_fixture_init_dispatch(&s->w);
+    alert_store_restored(s->w.alerts, alive, alert_fixture_wall(&s->w));
     struct str rest = buf_view(&timers), record;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -421,7 +422,7 @@ static void restart(struct sim *s)
     }
     arena_deinit(&a);
     buf_deinit(&timers);
-    alert_world_peers(&s->w, NULL, true);
+    alert_fixture_peers(&s->w, NULL, true);
     configure(s);
     for (size_t i = 0; i < s->senders_count; i++) /* Senders resend within a minute. */
         s->senders[i].sent_ms = now_ms(s) - (int64_t)rng_below(&s->rng, RESEND_MS);
@@ -437,7 +438,7 @@ static void add_silence(struct sim *s)
     else
         (void)snprintf(text, sizeof text, "alertname=A%d", (int)rng_below(&s->rng, 4));
     s->silences[s->silences_count++] =
-        alert_world_silence(&s->w, text, 0, 1000 + (int64_t)rng_below(&s->rng, 600000));
+        alert_fixture_silence(&s->w, text, 0, 1000 + (int64_t)rng_below(&s->rng, 600000));
     note_mutes(s);
 }
 
@@ -448,7 +449,7 @@ static void expire_silence(struct sim *s)
     note_mutes(s);
     struct silence_changes changes;
     struct err err;
-    if (silence_store_expire(s->w.silences, alert_world_wall(&s->w),
+    if (silence_store_expire(s->w.silences, alert_fixture_wall(&s->w),
                              s->silences[rng_below(&s->rng, s->silences_count)], &changes, &err)) {
         silence_store_apply(s->w.silences, &changes);
         silence_changes_deinit(&changes);
@@ -513,15 +514,15 @@ static bool simulate(uint64_t seed, bool verbose)
     memset(s, 0, sizeof *s);
     s->seed = seed;
     rng_seed(&s->rng, seed);
-    alert_world_init(&s->w, seed);
-    s->w.answer = answer;
-    s->w.answer_arg = s;
+    alert_fixture_init(&s->w, seed);
+    s->w.respond = respond;
+    s->w.respond_arg = s;
     s->senders_count = 1 + (size_t)rng_below(&s->rng, ALERTS_MAX);
     for (size_t i = 0; i < s->senders_count; i++) {
         struct sender *x = &s->senders[i];
         (void)snprintf(x->labels, sizeof x->labels, "alertname=A%d,instance=i%zu,team=t%d",
                        (int)rng_below(&s->rng, 4), i, (int)rng_below(&s->rng, 4));
-        x->set = alert_world_labels(&s->w, x->labels);
+        x->set = alert_fixture_labels(&s->w, x->labels);
         x->hash = labels_nflog_hash(x->set);
         x->muted_ms = -1;
     }
@@ -536,7 +537,7 @@ static bool simulate(uint64_t seed, bool verbose)
                (unsigned long long)seed, s->failure ? s->failure : "passed", s->detail,
                s->w.sent_count, s->w.steps, (double)now_ms(s) / 60000);
     bool ok = !s->failure;
-    alert_world_deinit(&s->w);
+    alert_fixture_deinit(&s->w);
     return ok;
 }
 

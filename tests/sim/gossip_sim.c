@@ -24,8 +24,8 @@
 #include <string.h>
 
 struct run {
-    struct world *world;
-    struct world_sets *sets;
+    struct gossip_sim *world;
+    struct gossip_sim_sets *sets;
     size_t nodes;
     unsigned records;
     unsigned generations[64];
@@ -34,7 +34,7 @@ struct run {
 
 static void random_record(struct run *r, size_t node)
 {
-    struct rng *rng = world_rng(r->world);
+    struct rng *rng = gossip_sim_rng(r->world);
     char text[3000];
     int n = snprintf(text, sizeof text, "record %u of %zu ", r->records++, node);
     size_t size = (size_t)n + rng_below(rng, 200);
@@ -43,31 +43,31 @@ static void random_record(struct run *r, size_t node)
     if (size > sizeof text)
         size = sizeof text;
     memset(text + n, 'x', size - (size_t)n);
-    world_sets_add(r->world, r->sets, node, rng_below(rng, 2) ? STR("sil") : STR("nfl"),
-                   str_of(text, size));
+    gossip_sim_sets_add(r->world, r->sets, node, rng_below(rng, 2) ? STR("sil") : STR("nfl"),
+                        str_of(text, size));
 }
 
 static void split(struct run *r)
 {
-    struct rng *rng = world_rng(r->world);
+    struct rng *rng = gossip_sim_rng(r->world);
     uint64_t side = rng_u64(rng);
     unsigned kind = (unsigned)rng_below(rng, 3);
     for (size_t a = 0; a < r->nodes; a++)
         for (size_t b = 0; b < r->nodes; b++) {
             bool apart = ((side >> a) & 1) != ((side >> b) & 1);
             if (kind == 0 && apart) /* Split into two halves. */
-                world_cut(r->world, a, b, true);
+                gossip_sim_cut(r->world, a, b, true);
             else if (kind == 1 && apart && a < b) /* Block one direction only. */
-                world_cut(r->world, a, b, true);
+                gossip_sim_cut(r->world, a, b, true);
             else if (kind == 2 && a != b && rng_below(rng, 4) == 0) /* Block random links. */
-                world_cut(r->world, a, b, true);
+                gossip_sim_cut(r->world, a, b, true);
         }
 }
 
 static void trouble(struct run *r)
 {
-    struct world *w = r->world;
-    struct rng *rng = world_rng(w);
+    struct gossip_sim *w = r->world;
+    struct rng *rng = gossip_sim_rng(w);
     size_t i = rng_below(rng, r->nodes);
     switch (rng_below(rng, 10)) {
     case 0:
@@ -76,26 +76,26 @@ static void trouble(struct run *r)
     case 1:
         for (size_t a = 0; a < r->nodes; a++)
             for (size_t b = 0; b < r->nodes; b++)
-                world_cut(w, a, b, false);
+                gossip_sim_cut(w, a, b, false);
         break;
     case 2:
-        world_crash(w, i);
+        gossip_sim_crash(w, i);
         break;
     case 3:
-        world_leave(w, i);
+        gossip_sim_leave(w, i);
         break;
     case 4:
-        if (world_is_up(w, i))
-            world_pause(w, i, (int64_t)rng_below(rng, 12000));
+        if (gossip_sim_is_up(w, i))
+            gossip_sim_pause(w, i, (int64_t)rng_below(rng, 12000));
         break;
     case 5:
     case 6:
-        if (!world_is_up(w, i))
-            world_start(w, i, rng_below(rng, 3) ? r->generations[i] : ++r->generations[i]);
+        if (!gossip_sim_is_up(w, i))
+            gossip_sim_start(w, i, rng_below(rng, 3) ? r->generations[i] : ++r->generations[i]);
         break;
     default:
         for (uint64_t k = rng_below(rng, 4) == 0 ? 60 : 1; k > 0; k--)
-            if (world_is_up(w, i))
+            if (gossip_sim_is_up(w, i))
                 random_record(r, i);
         break;
     }
@@ -103,21 +103,21 @@ static void trouble(struct run *r)
 
 static unsigned departures; /* Counts running members reported as gone since the last reset. */
 
-static void on_member(void *arg, struct world *w, size_t node, const struct gossip_effect *e)
+static void on_member(void *arg, struct gossip_sim *w, size_t node, const struct gossip_effect *e)
 {
     (void)arg;
     (void)node;
     if (e->kind != GOSSIP_MEMBER_LEFT)
         return;
-    for (size_t i = 0; i < world_nodes(w);
+    for (size_t i = 0; i < gossip_sim_nodes(w);
          i++) /* a name of the past may be heard of once more, and die again */
-        departures += world_is_up(w, i) && str_eq(world_name(w, i), e->name);
+        departures += gossip_sim_is_up(w, i) && str_eq(gossip_sim_name(w, i), e->name);
 }
 
-static bool settled(void *arg, struct world *w)
+static bool settled(void *arg, struct gossip_sim *w)
 {
     struct run *r = arg;
-    return world_converged(w) && world_sets_agree(r->sets, w);
+    return gossip_sim_converged(w) && gossip_sim_sets_agree(r->sets, w);
 }
 
 static struct {
@@ -137,26 +137,26 @@ static struct {
 /* Checks the properties of a converged cluster. Returns NULL, or a description of the violation. */
 static const char *check_calm(struct run *r)
 {
-    struct world *w = r->world;
+    struct gossip_sim *w = r->world;
     size_t alive = 0, last = 0;
     for (size_t i = 0; i < r->nodes; i++)
-        if (world_is_up(w, i)) {
+        if (gossip_sim_is_up(w, i)) {
             random_record(r, i);
             alive++;
             last = i;
         }
-    world_run(w, r->upstream ? BEHIND_MS : HEARD_MS);
-    if (!world_sets_agree(r->sets, w))
+    gossip_sim_run(w, r->upstream ? BEHIND_MS : HEARD_MS);
+    if (!gossip_sim_sets_agree(r->sets, w))
         return "a record is not heard in time";
-    world_run(w, 30000); /* Let the nodes' local health scores recover. */
+    gossip_sim_run(w, 30000); /* Let the nodes' local health scores recover. */
     departures = 0;
-    world_run(w, CALM_MS);
+    gossip_sim_run(w, CALM_MS);
     if (departures > 0)
         return "somebody is taken for dead";
     if (alive < 2)
         return NULL;
-    world_crash(w, last);
-    if (!world_run_until(w, DEATH_MS, 500, settled, r))
+    gossip_sim_crash(w, last);
+    if (!gossip_sim_run_until(w, DEATH_MS, 500, settled, r))
         return "a death is not found out";
     return NULL;
 }
@@ -166,8 +166,8 @@ static bool run_seed(uint64_t seed, size_t nodes)
 {
     struct rng pick;
     rng_seed(&pick, seed ^ 0x6d657368);
-    struct run r = { .nodes = nodes, .sets = world_sets_new(nodes) };
-    struct world_config config = {
+    struct run r = { .nodes = nodes, .sets = gossip_sim_sets_new(nodes) };
+    struct gossip_sim_config config = {
         .seed = seed,
         .nodes = nodes,
         .loss_permille = (unsigned)rng_below(&pick, 150),
@@ -177,77 +177,77 @@ static bool run_seed(uint64_t seed, size_t nodes)
         .peers = true,
         .skew = rng_below(&pick, 2) == 0,
         .encrypted = rng_below(&pick, 16) == 0,
-        .app = world_sets_app(r.sets),
+        .app = gossip_sim_sets_app(r.sets),
     };
     r.upstream = config.upstream > 0;
     config.delay_max_ms = config.delay_min_ms + (int64_t)rng_below(&pick, 60);
     config.app.member = on_member;
-    r.world = world_new(&config);
-    struct rng *rng = world_rng(r.world);
+    r.world = gossip_sim_new(&config);
+    struct rng *rng = gossip_sim_rng(r.world);
     for (size_t i = 0; i < nodes; i++) {
-        world_start(r.world, i, 0);
-        world_run(r.world, (int64_t)rng_below(rng, 3000));
+        gossip_sim_start(r.world, i, 0);
+        gossip_sim_run(r.world, (int64_t)rng_below(rng, 3000));
     }
     uint64_t troubles = 10 + rng_below(rng, 20);
     for (uint64_t k = 0; k < troubles; k++) {
         trouble(&r);
-        world_run(r.world, (int64_t)rng_below(rng, 3000));
+        gossip_sim_run(r.world, (int64_t)rng_below(rng, 3000));
     }
-    world_heal(r.world);
+    gossip_sim_heal(r.world);
     for (size_t i = 0; i < nodes; i++)
-        if (world_is_up(r.world, i))
+        if (gossip_sim_is_up(r.world, i))
             random_record(&r, i);
 
     /* Allow time for failure detection (at most 24 s), reaping (30 s plus a round of probes),
      * reconnects (10 s) and push/pull. */
-    int64_t calm = world_now(r.world);
-    bool ok = world_run_until(r.world, 400000, 500, settled, &r);
-    calm = world_now(r.world) - calm;
+    int64_t calm = gossip_sim_now(r.world);
+    bool ok = gossip_sim_run_until(r.world, 400000, 500, settled, &r);
+    calm = gossip_sim_now(r.world) - calm;
     if (calm < STREAM_MS) {
-        world_run(r.world, STREAM_MS - calm);
-        ok = world_run_until(r.world, 400000, 500, settled, &r);
+        gossip_sim_run(r.world, STREAM_MS - calm);
+        ok = gossip_sim_run_until(r.world, 400000, 500, settled, &r);
     }
     totals.calm_longest_ms = calm > totals.calm_longest_ms ? calm : totals.calm_longest_ms;
     totals.calm_total_ms += calm;
     totals.records += r.records;
-    totals.packets += world_traffic(r.world).packets;
+    totals.packets += gossip_sim_traffic(r.world).packets;
     for (size_t i = 0; i < nodes; i++)
-        totals.up += world_is_up(r.world, i);
-    const char *why = ok                         ? check_calm(&r)
-                      : world_converged(r.world) ? "records differ"
-                                                 : "members differ";
+        totals.up += gossip_sim_is_up(r.world, i);
+    const char *why = ok                              ? check_calm(&r)
+                      : gossip_sim_converged(r.world) ? "records differ"
+                                                      : "members differ";
     if (why) {
         ok = false;
         printf("FAIL seed=0x%llx: %s; replay: gossip_sim --nodes %zu --seeds 1 --seed 0x%llx\n",
                (unsigned long long)seed, why, nodes, (unsigned long long)seed);
     }
-    world_free(r.world);
-    world_sets_free(r.sets);
+    gossip_sim_free(r.world);
+    gossip_sim_sets_free(r.sets);
     return ok;
 }
 
 /* ---- Propagation table ---- */
 
 struct spread {
-    struct world_sets *sets;
+    struct gossip_sim_sets *sets;
     size_t nodes;
     struct str record;
 };
 
-static bool everywhere(void *arg, struct world *w)
+static bool everywhere(void *arg, struct gossip_sim *w)
 {
     struct spread *s = arg;
     (void)w;
     for (size_t i = 0; i < s->nodes; i++)
-        if (!world_sets_has(s->sets, i, STR("nfl"), s->record))
+        if (!gossip_sim_sets_has(s->sets, i, STR("nfl"), s->record))
             return false;
     return true;
 }
 
 static void table_row(size_t nodes, unsigned loss_permille)
 {
-    struct spread s = { .sets = world_sets_new(nodes), .nodes = nodes };
-    struct world_config config = {
+    struct spread s = { .sets = gossip_sim_sets_new(nodes), .nodes = nodes };
+    struct gossip_sim_config config = {
         .seed = 42 + nodes,
         .nodes = nodes,
         .loss_permille = loss_permille,
@@ -255,28 +255,28 @@ static void table_row(size_t nodes, unsigned loss_permille)
         .delay_max_ms = 5,
         .probe_interval_ms = 3600 * 1000, /* Keeps probes out of the measured traffic. */
         .pushpull_interval_ms = 3600 * 1000,
-        .app = world_sets_app(s.sets),
+        .app = gossip_sim_sets_app(s.sets),
     };
-    struct world *w = world_new(&config);
+    struct gossip_sim *w = gossip_sim_new(&config);
     for (size_t i = 0; i < nodes; i++) {
-        world_start(w, i, 0);
-        world_run(w, (int64_t)rng_below(world_rng(w), 2) +
-                         (nodes < 1000 ? 7 : 0)); /* gossip ticks are not in step */
+        gossip_sim_start(w, i, 0);
+        gossip_sim_run(w, (int64_t)rng_below(gossip_sim_rng(w), 2) +
+                              (nodes < 1000 ? 7 : 0)); /* gossip ticks are not in step */
     }
-    world_prefill(w);
-    world_run(w, 1000);
+    gossip_sim_prefill(w);
+    gossip_sim_run(w, 1000);
     char record[120];
-    rng_bytes(world_rng(w), record, sizeof record);
+    rng_bytes(gossip_sim_rng(w), record, sizeof record);
     s.record = str_of(record, sizeof record);
-    struct world_traffic before = world_traffic(w);
-    int64_t start = world_now(w);
-    world_sets_add(w, s.sets, 0, STR("nfl"), s.record);
-    bool ok = world_run_until(w, 20000, 5, everywhere, &s);
-    struct world_traffic after = world_traffic(w);
+    struct gossip_sim_traffic before = gossip_sim_traffic(w);
+    int64_t start = gossip_sim_now(w);
+    gossip_sim_sets_add(w, s.sets, 0, STR("nfl"), s.record);
+    bool ok = gossip_sim_run_until(w, 20000, 5, everywhere, &s);
+    struct gossip_sim_traffic after = gossip_sim_traffic(w);
     size_t have = 0;
     for (size_t i = 0; i < nodes; i++)
-        have += world_sets_has(s.sets, i, STR("nfl"), s.record);
-    int64_t took = world_now(w) - start;
+        have += gossip_sim_sets_has(s.sets, i, STR("nfl"), s.record);
+    int64_t took = gossip_sim_now(w) - start;
     printf("%6zu nodes  %3u%% loss  %s %6.1f rounds (%5lld ms)  %8llu packets  %10llu bytes  %6.1f "
            "packets a node\n",
            nodes, loss_permille / 10, ok ? "everywhere after" : "NOT everywhere after",
@@ -287,8 +287,8 @@ static void table_row(size_t nodes, unsigned loss_permille)
     if (!ok)
         printf("        %zu of %zu have it\n", have, nodes);
     fflush(stdout);
-    world_free(w);
-    world_sets_free(s.sets);
+    gossip_sim_free(w);
+    gossip_sim_sets_free(s.sets);
 }
 
 static void table(void)

@@ -37,7 +37,7 @@ export async function drawExpression(
   const from = Math.max(Math.min(fired - 30 * MINUTE, to - 60 * MINUTE), to - 7 * 24 * 60 * MINUTE);
   const step = Math.max(1, Math.round((to - from) / 1000 / 250));
   try {
-    const ask = async (query: string) =>
+    const runQuery = async (query: string) =>
       (
         await post1<QueryResult>(
           "query_range",
@@ -45,7 +45,10 @@ export async function drawExpression(
           signal,
         )
       ).data.result as Series[];
-    const [all, beyond] = await Promise.all([ask(expr), limit === null ? [] : ask(expression)]);
+    const [all, beyond] = await Promise.all([
+      runQuery(expr),
+      limit === null ? [] : runQuery(expression),
+    ]);
     const culprits = new Set(beyond.map((s) => JSON.stringify(s.metric))),
       blame = (s: Series) => Number(culprits.has(JSON.stringify(s.metric)));
     const series = all.sort((a, b) => blame(b) - blame(a)).slice(0, SERIES_MAX);

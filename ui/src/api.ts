@@ -17,15 +17,19 @@ export class ApiError extends Error {
  * because the server limits their duration. */
 const PATIENCE_MS = 15_000;
 
-async function ask(path: string, options: RequestInit, patient = false): Promise<Response> {
+async function fetchWithTimeout(
+  path: string,
+  options: RequestInit,
+  patient = false,
+): Promise<Response> {
   const abort = new AbortController();
   const stop = () => abort.abort();
   const timer = patient ? 0 : setTimeout(stop, PATIENCE_MS);
   options.signal?.addEventListener("abort", stop);
   try {
-    const answer = await fetch(path, { ...options, signal: abort.signal });
-    setClock(Date.parse(answer.headers.get("Date") ?? ""));
-    return answer;
+    const response = await fetch(path, { ...options, signal: abort.signal });
+    setClock(Date.parse(response.headers.get("Date") ?? ""));
+    return response;
   } catch (e) {
     throw options.signal?.aborted ? e : new ApiError(0, "the server is not responding");
   } finally {
@@ -34,24 +38,24 @@ async function ask(path: string, options: RequestInit, patient = false): Promise
   }
 }
 
-async function read(answer: Response): Promise<unknown> {
-  const text = await answer.text();
+async function read(response: Response): Promise<unknown> {
+  const text = await response.text();
   let body: unknown = text;
   try {
     body = JSON.parse(text);
   } catch {
-    if (answer.ok && text)
+    if (response.ok && text)
       throw new ApiError(401, "unexpected response: reload the page to log in again");
   }
-  if (answer.ok) return body;
+  if (response.ok) return body;
   const o = (typeof body === "object" && body) as { error?: string; message?: string } | false;
   const words = o ? (o.error ?? o.message ?? text) : typeof body === "string" ? body : text;
   throw new ApiError(
-    answer.status,
+    response.status,
     words
       .replace(/<[^>]*>/g, " ")
       .trim()
-      .slice(0, 500) || answer.statusText,
+      .slice(0, 500) || response.statusText,
   );
 }
 
@@ -62,12 +66,12 @@ const TAGGED_MAX = 12;
 
 export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   const old = tagged.get(path);
-  const answer = await ask(path, {
+  const response = await fetchWithTimeout(path, {
     signal,
     headers: { Accept: "application/json", ...(old && { "If-None-Match": old.tag }) },
   });
-  const body = old && answer.status === 304 ? old.body : await read(answer),
-    tag = answer.headers.get("ETag");
+  const body = old && response.status === 304 ? old.body : await read(response),
+    tag = response.headers.get("ETag");
   tagged.delete(path);
   if (tag) tagged.set(path, { tag, body });
   if (tagged.size > TAGGED_MAX) tagged.delete(tagged.keys().next().value!);
@@ -75,29 +79,29 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
 }
 
 export const isStarting = async (signal: AbortSignal) =>
-  (await ask("-/ready", { signal })).status === 503;
+  (await fetchWithTimeout("-/ready", { signal })).status === 503;
 
 /* The response envelope of the Prometheus API. */
-export interface Answer<T> {
+export interface ApiResponse<T> {
   data: T;
   warnings?: string[];
   infos?: string[];
 }
-export function get1<T>(path: string, signal?: AbortSignal): Promise<Answer<T>> {
-  return get<Answer<T>>("api/v1/" + path, signal);
+export function get1<T>(path: string, signal?: AbortSignal): Promise<ApiResponse<T>> {
+  return get<ApiResponse<T>>("api/v1/" + path, signal);
 }
 export async function post1<T>(
   path: string,
   params: Record<string, string>,
   signal?: AbortSignal,
-): Promise<Answer<T>> {
+): Promise<ApiResponse<T>> {
   return (await read(
-    await ask(
+    await fetchWithTimeout(
       "api/v1/" + path,
       { method: "POST", body: new URLSearchParams(params), signal },
       true,
     ),
-  ).finally(() => signal?.throwIfAborted())) as Answer<T>;
+  ).finally(() => signal?.throwIfAborted())) as ApiResponse<T>;
 }
 
 export async function send<T>(
@@ -108,7 +112,7 @@ export async function send<T>(
 ): Promise<T> {
   const headers = body === undefined ? undefined : { "Content-Type": "application/json" };
   return (await read(
-    await ask(path, {
+    await fetchWithTimeout(path, {
       method,
       headers,
       signal,
@@ -146,7 +150,7 @@ export function useLive<T>(
     if (!loader.current) return;
     const abort = new AbortController();
     let timer = 0;
-    const ask = async () => {
+    const refresh = async () => {
       timer = 0;
       try {
         const data = await loader.current!(abort.signal);
@@ -163,7 +167,7 @@ export function useLive<T>(
         !!document.getSelection()?.toString() ||
         !!document.querySelector("dialog[open], nav.open");
       if (busy) timer = window.setTimeout(wait, 1000);
-      else void ask();
+      else void refresh();
     };
     const back = () => {
       if (!timer || every > REFRESH_MS) return;
@@ -171,7 +175,7 @@ export function useLive<T>(
       wait();
     };
     document.addEventListener("visibilitychange", back);
-    void ask();
+    void refresh();
     return () => {
       document.removeEventListener("visibilitychange", back);
       abort.abort();

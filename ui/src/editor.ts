@@ -18,7 +18,7 @@ import { get1 } from "./api";
 import { quoteRegex } from "./matchers";
 
 const NAMES_MAX = "5000";
-const ask = async (path: string, match = ""): Promise<string[]> => {
+const fetchStrings = async (path: string, match = ""): Promise<string[]> => {
   const params = new URLSearchParams({ limit: NAMES_MAX });
   if (match && match !== "{}") params.set("match[]", match);
   try {
@@ -33,9 +33,9 @@ let metadata: ReturnType<PrometheusClient["metricMetadata"]> | undefined;
 /* Provides completion data. Metric names are requested with the typed text and a limit, because
  * a server may have 150,000 of them. */
 const client: PrometheusClient = {
-  labelNames: (metric) => ask("labels", metric),
+  labelNames: (metric) => fetchStrings("labels", metric),
   labelValues: (name, metric, matchers) =>
-    ask(
+    fetchStrings(
       `label/${encodeURIComponent(name)}/values`,
       labelMatchersToString(metric ?? "", matchers, name),
     ),
@@ -53,7 +53,7 @@ const client: PrometheusClient = {
       )
     ).data.map((m) => new Map(Object.entries(m))),
   metricNames: (typed) =>
-    ask(
+    fetchStrings(
       "label/__name__/values",
       typed && `{__name__=~${JSON.stringify(`.*${quoteRegex(typed)}.*`)}}`,
     ),

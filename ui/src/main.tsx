@@ -363,7 +363,7 @@ function App() {
           tocsin
         </a>
         <Menu session={session} current={page.under ?? page.title} />
-        <span class="who">
+        <span class="user">
           {session?.alerts && <Replicas />}
           {session?.user}
           <button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>

@@ -247,14 +247,14 @@ export function useSteady<T extends { id: string }>(
   return [
     rows,
     waiting > 0 && (
-      <button class="primary news" onClick={() => scrollTo(0, 0)}>
+      <button class="primary updates" onClick={() => scrollTo(0, 0)}>
         ↑ {waiting} new
       </button>
     ),
   ];
 }
 
-export const Trouble = ({ text }: { text: string }) =>
+export const ErrorMessage = ({ text }: { text: string }) =>
   text ? (
     <span class="trouble" role="alert">
       {text}

@@ -245,7 +245,7 @@ static enum bind_result read_enum(struct binding *b, const struct bind *f,
             *out = i;
             return BIND_OK;
         }
-    return bind_fail(b, node, "%s%.*s", f->refuse, STR_ARG(text));
+    return bind_fail(b, node, "%s%.*s", f->invalid_message, STR_ARG(text));
 }
 
 /* ---- Maps ---- */
@@ -615,11 +615,11 @@ static enum bind_result read_field(struct binding *b, const struct bind *f,
 {
     void *at = bind_at(f, object);
     if (f->kind == BIND_KIND_OBJECT)
-        return (f->afresh || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node,
-                                                                                at);
+        return (f->replaces || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node,
+                                                                                  at);
 
     /* Lists replace a merged value instead of extending it. */
-    if (f->afresh || f->count_offset || bind_is_null(node))
+    if (f->replaces || f->count_offset || bind_is_null(node))
         set_zero(f, object);
     if (bind_is_null(node))
         return BIND_OK;

@@ -21,7 +21,7 @@
  *   found earlier.
  * - If a merge (<<) has already supplied a key, the new value is read into the existing one.
  *   Objects and maps gain keys, and a map rejects a key that it already has. Lists, scalars and
- *   fields with `afresh` set are replaced.
+ *   fields with `replaces` set are replaced.
  * - Objects are validated in document order, inner ones first.
  * - A null element in a list of objects becomes a zeroed object that is not validated.
  *
@@ -175,9 +175,9 @@ struct bind {
 
     /* The hooks of a custom type. */
     const struct bind_scalar *scalar;
-    const char *const *names; /* The NULL-terminated values of an enum. */
-    const char *refuse;       /* For an enum, the error text that precedes an unknown value. */
-    const char *go_type;      /* Overrides the Go type that type errors name. */
+    const char *const *names;    /* The NULL-terminated values of an enum. */
+    const char *invalid_message; /* For an enum, the error text that precedes an unknown value. */
+    const char *go_type;         /* Overrides the Go type that type errors name. */
 
     /* If set, the error to report when the field is empty after decoding. Required fields are
      * checked in table order, before the object's check hook. */
@@ -187,7 +187,7 @@ struct bind {
     const char *inactive;
 
     /* Discard a merged value before reading, because upstream's type resets itself. */
-    bool afresh;
+    bool replaces;
     bool secret;    /* Print the value as <secret>. */
     bool always;    /* Print the value even if it is zero. */
     bool never;     /* Never print the value. */
@@ -264,7 +264,7 @@ struct bind_type {
       .offset = offsetof(s, f),                                                                    \
       .doc = (doc_),                                                                               \
       .names = (names_),                                                                           \
-      .refuse = (invalid_message_),                                                                \
+      .invalid_message = (invalid_message_),                                                       \
       __VA_ARGS__ }
 #define BIND_STRS(s, f, key_, doc_, ...)                                                           \
     BIND_ROW_(BIND_KIND_STRS, s, f, struct str_list, key_, doc_, __VA_ARGS__)

@@ -70,7 +70,7 @@ static const struct bind group_fields[] = {
     ROW(BIND_LIST, test_group, exprs, "promql_expr_test", "Checks of query results.", &expr_bind,
         .go_type = "[]main.promqlTestCase"),
     ROW(BIND_STR_MAP, test_group, external_labels, "external_labels",
-        "External labels that templates can use.", .afresh = true),
+        "External labels that templates can use.", .replaces = true),
     ROW(BIND_STR, test_group, external_url, "external_url", "External URL that templates can use."),
     ROW(BIND_STR, test_group, name, "name", "Name of the test."),
     ROW(BIND_SCALAR, test_group, start_ms, "start_timestamp",

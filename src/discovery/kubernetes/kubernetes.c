@@ -75,7 +75,7 @@ static const struct bind fields[] = {
              .always = true),
     PROVIDER_HTTP(struct kubernetes_config),
     BIND_OBJECT(struct kubernetes_config, namespaces, "namespaces", "Namespaces to discover.",
-                &namespaces_bind, .afresh = true),
+                &namespaces_bind, .replaces = true),
     BIND_LIST(struct kubernetes_config, selectors, "selectors",
               "Label and field selectors that limit the discovered objects.", &selector_bind,
               .go_type = "[]kubernetes.SelectorConfig"),

@@ -50,7 +50,7 @@ const struct bind_scalar smtp_smarthost_scalar = {
 static const struct bind defaults_fields[] = {
     GLOBAL(BIND_POINTER, http_config,
            "HTTP client settings of receivers that have none of their own.",
-           &http_client_config_bind, .afresh = true),
+           &http_client_config_bind, .replaces = true),
     GLOBAL(BIND_SCALAR, jira_api_url, "URL of the Jira API.", &http_url_scalar),
     GLOBAL(BIND_STR, smtp_from, "Sender address of emails."),
     GLOBAL(BIND_STR, smtp_hello, "Name in the SMTP greeting.", .fallback = "localhost"),

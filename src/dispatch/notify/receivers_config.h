@@ -71,7 +71,7 @@ MUST_CHECK bool receiver_defaults_check(const struct receiver_defaults *d, struc
 #define RECEIVER_HTTP_CONFIG(struct_)                                                              \
     BIND_POINTER(struct_, common.http_config, "http_config",                                       \
                  "HTTP client settings. They replace the global settings entirely.",               \
-                 &http_client_config_bind, .inherit = true, .afresh = true)
+                 &http_client_config_bind, .inherit = true, .replaces = true)
 #define RECEIVER_TYPE(name_, struct_, fields_, ...)                                                \
     BIND_TYPE(name_, struct_, fields_, .line_offset = offsetof(struct_, common.line),              \
               .null_offset = offsetof(struct_, common.is_null), __VA_ARGS__)

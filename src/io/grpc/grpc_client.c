@@ -537,16 +537,16 @@ bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
                       const _Atomic bool *stop)
 {
     struct worker *l = acquire_worker(c);
-    struct client_call *asking = mem_alloc_array(n, sizeof *asking);
+    struct client_call *calls = mem_alloc_array(n, sizeof *calls);
     struct loop_timer poll = { .fire = poll_stop, .arg = l };
     struct err stopped = { 0 };
     l->left = n;
     l->stop = stop;
 
     for (size_t i = 0; i < n; i++)
-        start_call(l, &asking[i], &v[i]);
+        start_call(l, &calls[i], &v[i]);
     for (size_t i = 0; i < n; i++)
-        begin_call(&asking[i], true);
+        begin_call(&calls[i], true);
     if (stop)
         loop_timer_every(l->loop, &poll, STOP_POLL_MS);
     if (l->left)
@@ -556,14 +556,14 @@ bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
     err_set(&stopped, ERR_CANCELLED, "stopped");
 
     for (size_t i = 0; i < n; i++) {
-        fail(&asking[i], &stopped);
-        buf_deinit(&asking[i].body);
-        buf_deinit(&asking[i].text);
+        fail(&calls[i], &stopped);
+        buf_deinit(&calls[i].body);
+        buf_deinit(&calls[i].text);
     }
 
     l->calls = NULL;
     free_connections(l, false);
-    mem_free(asking);
+    mem_free(calls);
     mutex_lock(&c->lock);
     l->next = c->free;
     c->free = l;

@@ -151,7 +151,7 @@ struct http_server *http_server_new(const struct http_server_config *config, str
     mutex_init(&s->lock);
     worker_queue_init(&s->heavy, s, "http-heavy", handle_work, true);
     worker_queue_init(&s->slow, s, "http-slow", handle_work, false);
-    worker_queue_init(&s->responses, s, "http-answer", prepare_response_work, false);
+    worker_queue_init(&s->responses, s, "http-response", prepare_response_work, false);
 
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);

@@ -3,7 +3,7 @@
  *
  * - "http-heavy" handles requests with a large body, and starts one only after the previous one is
  *   finished. Decoding such a body can take seconds and many times its size in memory.
- * - "http-answer" produces the first chunk of streamed responses, which often prepares the whole
+ * - "http-response" produces the first chunk of streamed responses, which often prepares the whole
  *   response. It is used only while that is slow, because a short response is not worth two thread
  *   switches.
  * - "http-slow" handles all other requests except health checks, but only while some handlers are

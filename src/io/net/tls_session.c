@@ -20,7 +20,7 @@ struct tls_session {
     struct tls_client *client;
     struct tls_server *server;
     struct str name; /* An owned copy of the name that the server certificate must match. */
-    struct err refused;
+    struct err rejected;
     bool handshake_done;
 };
 
@@ -326,8 +326,8 @@ static int verify_server(gnutls_session_t gnutls)
     gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
                                    .data = (unsigned char *)purpose };
     int rc = gnutls_certificate_verify_peers(gnutls, &data, 1, &status);
-    return !(rc == 0 ? tls_verify_server(gnutls, status, s->name, &s->refused)
-                     : tls_explain_error(gnutls, rc, &s->refused));
+    return !(rc == 0 ? tls_verify_server(gnutls, status, s->name, &s->rejected)
+                     : tls_explain_error(gnutls, rc, &s->rejected));
 }
 
 struct tls_session *tls_session_client(struct tls_client *c, int fd, struct str server_name)
@@ -395,8 +395,8 @@ enum tls_result tls_session_handshake(struct tls_session *s, struct err *err)
             return blocked_direction(s);
         if (!gnutls_error_is_fatal(rc))
             continue;
-        if (s->refused.code != ERR_NONE)
-            *err = s->refused;
+        if (s->rejected.code != ERR_NONE)
+            *err = s->rejected;
         else if (rc == GNUTLS_E_PREMATURE_TERMINATION)
             err_set(err, ERR_IO, "EOF");
         else

@@ -31,14 +31,14 @@ METRIC_GLOBAL(GAUGE, queued, "tocsin_mailbox_queued",
 
 struct mailbox {
     uv_async_t wake; /* Closing this handle frees the mailbox. */
-    _Atomic(struct mail *) stack;
+    _Atomic(struct mailbox_message *) stack;
     atomic_size_t count;
     atomic_bool closed;
     size_t capacity;
-    struct mail *list; /* Messages detached from the stack, oldest first. */
-    void (*deliver)(void *arg, struct mail *m);
+    struct mailbox_message *list; /* Messages detached from the stack, oldest first. */
+    void (*deliver)(void *arg, struct mailbox_message *m);
     void *arg;
-    struct counter *delivered, *refused;
+    struct counter *delivered, *rejected;
     struct gauge *queued;
     struct loop *loop;
 };
@@ -48,9 +48,10 @@ static bool refill_list(struct mailbox *mb)
 {
     if (mb->list)
         return true;
-    struct mail *stack = atomic_exchange_explicit(&mb->stack, NULL, memory_order_acquire);
+    struct mailbox_message *stack =
+        atomic_exchange_explicit(&mb->stack, NULL, memory_order_acquire);
     while (stack) {
-        struct mail *next = stack->next;
+        struct mailbox_message *next = stack->next;
         stack->next = mb->list;
         mb->list = stack;
         stack = next;
@@ -60,7 +61,7 @@ static bool refill_list(struct mailbox *mb)
 
 static void deliver_one(struct mailbox *mb)
 {
-    struct mail *m = mb->list;
+    struct mailbox_message *m = mb->list;
     mb->list = m->next;
     m->next = NULL;
     size_t before = atomic_fetch_sub_explicit(&mb->count, 1, memory_order_relaxed);
@@ -90,7 +91,7 @@ static void on_wake(uv_async_t *h)
 }
 
 struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
-                            void (*deliver)(void *arg, struct mail *m), void *arg)
+                            void (*deliver)(void *arg, struct mailbox_message *m), void *arg)
 {
     ASSERT(capacity > 0);
     struct mailbox *mb = MEM_NEW(struct mailbox);
@@ -103,7 +104,7 @@ struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
     mb->loop = l;
     struct str label = str_c(name);
     mb->delivered = metric_vec_counter(delivered, &label);
-    mb->refused = metric_vec_counter(rejected, &label);
+    mb->rejected = metric_vec_counter(rejected, &label);
     mb->queued = metric_vec_gauge(queued, &label);
     return mb;
 }
@@ -111,16 +112,16 @@ struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
 static bool reject_post(struct mailbox *mb, size_t n)
 {
     atomic_fetch_sub_explicit(&mb->count, n, memory_order_seq_cst);
-    counter_add_shared(mb->refused, n);
+    counter_add_shared(mb->rejected, n);
     return false;
 }
 
-static bool post(struct mailbox *mb, const struct mail_bundle *b, size_t capacity)
+static bool post(struct mailbox *mb, const struct mailbox_batch *b, size_t capacity)
 {
     size_t before = atomic_fetch_add_explicit(&mb->count, b->n, memory_order_seq_cst);
     if (before >= capacity || atomic_load_explicit(&mb->closed, memory_order_seq_cst))
         return reject_post(mb, b->n);
-    struct mail *head = atomic_load_explicit(&mb->stack, memory_order_relaxed);
+    struct mailbox_message *head = atomic_load_explicit(&mb->stack, memory_order_relaxed);
     do {
         b->oldest->next = head;
     } while (!atomic_compare_exchange_weak_explicit(&mb->stack, &head, b->newest,
@@ -130,17 +131,17 @@ static bool post(struct mailbox *mb, const struct mail_bundle *b, size_t capacit
     return true;
 }
 
-bool mailbox_post(struct mailbox *mb, struct mail *m)
+bool mailbox_post(struct mailbox *mb, struct mailbox_message *m)
 {
-    return post(mb, &(struct mail_bundle){ m, m, 1 }, mb->capacity);
+    return post(mb, &(struct mailbox_batch){ m, m, 1 }, mb->capacity);
 }
 
-bool mailbox_post_response(struct mailbox *mb, struct mail *m)
+bool mailbox_post_response(struct mailbox *mb, struct mailbox_message *m)
 {
-    return post(mb, &(struct mail_bundle){ m, m, 1 }, SIZE_MAX);
+    return post(mb, &(struct mailbox_batch){ m, m, 1 }, SIZE_MAX);
 }
 
-void mail_bundle_add(struct mail_bundle *b, struct mail *m)
+void mailbox_batch_add(struct mailbox_batch *b, struct mailbox_message *m)
 {
     m->next = b->newest;
     b->newest = m;
@@ -149,11 +150,11 @@ void mail_bundle_add(struct mail_bundle *b, struct mail *m)
     b->n++;
 }
 
-bool mailbox_post_bundle(struct mailbox *mb, struct mail_bundle *b)
+bool mailbox_post_batch(struct mailbox *mb, struct mailbox_batch *b)
 {
     if (b->n > 0 && !post(mb, b, SIZE_MAX))
         return false;
-    *b = (struct mail_bundle){ 0 };
+    *b = (struct mailbox_batch){ 0 };
     return true;
 }
 

@@ -1,7 +1,7 @@
 /* A mailbox is a bounded message queue with many senders and one reader, which runs on an event
  * loop.
  *
- * The sender embeds struct mail as the first member of its message, and a successful post transfers
+ * The sender embeds struct mailbox_message as the first member of its message, and a successful post transfers
  * ownership. A full mailbox rejects the message and counts the rejection. Each sender's messages
  * are delivered in order. After MAILBOX_SLICE_MS of deliveries, the loop handles its other events.
  *
@@ -18,22 +18,22 @@
 /* A slice takes 10 ms of real time if the thread shares its core with four others. */
 #define MAILBOX_SLICE_MS 2
 
-struct mail {
-    struct mail *next;
+struct mailbox_message {
+    struct mailbox_message *next;
 };
 struct mailbox;
 
 /* A batch of messages that is posted with a single wake-up of the reader. Initialize it to zero. */
-struct mail_bundle {
-    struct mail *newest, *oldest;
+struct mailbox_batch {
+    struct mailbox_message *newest, *oldest;
     size_t n;
 };
-void mail_bundle_add(struct mail_bundle *b, struct mail *m);
+void mailbox_batch_add(struct mailbox_batch *b, struct mailbox_message *m);
 
 /* Creates a mailbox for up to capacity messages. deliver receives ownership of each message. name
  * is copied and labels the tocsin_mailbox_* metrics. */
 struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
-                            void (*deliver)(void *arg, struct mail *m), void *arg);
+                            void (*deliver)(void *arg, struct mailbox_message *m), void *arg);
 
 /* Rejects all further posts and delivers the queued messages before returning. */
 void mailbox_close(struct mailbox *mb);
@@ -42,15 +42,15 @@ void mailbox_close(struct mailbox *mb);
 void mailbox_free(struct mailbox *mb);
 
 /* Queues m. Returns false if the mailbox is full or closed; the caller then still owns m. */
-MUST_CHECK bool mailbox_post(struct mailbox *mb, struct mail *m);
+MUST_CHECK bool mailbox_post(struct mailbox *mb, struct mailbox_message *m);
 
 /* Queues a response regardless of the capacity, because the number of accepted requests bounds the
  * responses. Returns false only if the mailbox is closed. */
-MUST_CHECK bool mailbox_post_response(struct mailbox *mb, struct mail *m);
+MUST_CHECK bool mailbox_post_response(struct mailbox *mb, struct mailbox_message *m);
 
 /* Queues a batch of responses and empties b. Returns false only if the mailbox is closed; the
  * caller then still owns the messages, linked newest first. */
-MUST_CHECK bool mailbox_post_bundle(struct mailbox *mb, struct mail_bundle *b);
+MUST_CHECK bool mailbox_post_batch(struct mailbox *mb, struct mailbox_batch *b);
 
 /* Returns the number of queued messages. Other threads can change it at any time. */
 size_t mailbox_count(const struct mailbox *mb);

@@ -70,7 +70,7 @@ bool file_broker_start(bool (*may_open)(void *arg, struct str path), void *arg, 
 
     pid_t pid = fork();
     if (pid == 0) {
-        prctl(PR_SET_NAME, "porter");
+        prctl(PR_SET_NAME, "file-broker");
         close(ends[0]);
         dup2(ends[1], BROKER_FD);
 

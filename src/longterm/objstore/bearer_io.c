@@ -67,13 +67,13 @@ static bool fetch_token(struct bearer *t, struct arena *a, const struct token_re
                               .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
                               .body_into = &body };
     const bool ended = http_blocking_request(t->blocking, &call, stop, &end);
-    const struct str answer = arena_str_take(a, &body);
+    const struct str response = arena_str_take(a, &body);
     if (!ended)
         return err_set(err, ERR_CANCELLED, "stopped");
     if (!end.arrived)
         return err_set(err, ERR_UNAVAILABLE, "%s", end.err.text);
 
-    return oauth_parse(a, end.status, STR("application/json"), answer, token, err);
+    return oauth_parse(a, end.status, STR("application/json"), response, token, err);
 }
 
 static bool renew(struct bearer *t, struct arena *a, const _Atomic bool *stop, struct err *err)

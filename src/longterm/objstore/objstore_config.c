@@ -28,12 +28,12 @@ struct objstore {
     struct yaml_doc doc;
     struct buf text;
     union {
-        struct filesystem_config folder;
+        struct filesystem_config filesystem;
         struct s3_config s3;
         struct gcs_config gcs;
         struct azure_config azure;
     } config;
-    struct str name, folder;
+    struct str name, directory;
     struct bucket *bucket;
 };
 
@@ -76,7 +76,7 @@ struct open_env {
 
 static struct bucket *open_filesystem(struct objstore *o, const struct open_env *s, struct err *err)
 {
-    o->name = o->folder = o->config.folder.directory;
+    o->name = o->directory = o->config.filesystem.directory;
     if (o->name.n)
         return bucket_in_dir(s->fs, o->name);
     err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
@@ -170,7 +170,7 @@ struct str objstore_name(const struct objstore *o)
 
 struct str objstore_dir(const struct objstore *o)
 {
-    return o->folder;
+    return o->directory;
 }
 
 void objstore_free(struct objstore *o)

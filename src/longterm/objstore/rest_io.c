@@ -24,7 +24,7 @@
 
 /* The amount of already processed upload data that may stay resident. */
 #define TRAIL_BYTES          ((size_t)256 << 10)
-#define REFUSAL_BYTES        8192
+#define ERROR_BODY_BYTES     8192
 #define SLOWEST_BYTES_PER_MS 50 /* The minimum transfer rate. A slower transfer times out. */
 
 /* The state of one request across all its attempts. */
@@ -64,10 +64,10 @@ static void hash_body(struct transfer *f)
     uint8_t sum[SHA256_BYTES];
 
     for (size_t at = 0; at < f->op.body.n; at += TRAIL_BYTES) {
-        const struct str piece = str_sub(str_from(f->op.body, at), 0, TRAIL_BYTES);
-        hash_add(md5, piece);
-        hash_add(sha256, piece);
-        release_pages(f, at + piece.n);
+        const struct str slice = str_sub(str_from(f->op.body, at), 0, TRAIL_BYTES);
+        hash_add(md5, slice);
+        hash_add(sha256, slice);
+        release_pages(f, at + slice.n);
     }
 
     hash_end(md5, sum);
@@ -82,7 +82,7 @@ static void hash_body(struct transfer *f)
 static bool write_chunk(void *arg, struct str bytes)
 {
     struct transfer *f = arg;
-    buf_str(&f->bytes, str_sub(bytes, 0, REFUSAL_BYTES - f->bytes.n));
+    buf_str(&f->bytes, str_sub(bytes, 0, ERROR_BODY_BYTES - f->bytes.n));
     f->disk_failed = !f->fs->write(f->fs, f->into, f->at + f->moved, bytes.p, bytes.n, &f->err);
     f->moved += bytes.n;
     return !f->disk_failed;

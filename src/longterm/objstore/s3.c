@@ -332,14 +332,14 @@ static bool visit_object(struct arena *a, bool encoded, struct str dir, const st
     struct bucket_object o = { 0 };
     struct wire_time t;
     int32_t offset;
-    bool is_folder = str_eq(n->name, STR("CommonPrefixes"));
-    if (!plain_name(a, encoded, xml_text(n, is_folder ? "Prefix" : "Key"), &o.name, err))
+    bool is_prefix = str_eq(n->name, STR("CommonPrefixes"));
+    if (!plain_name(a, encoded, xml_text(n, is_prefix ? "Prefix" : "Key"), &o.name, err))
         return false;
-    if (o.name.n == 0 || str_eq(o.name, dir) || (!is_folder && str_ends(o.name, STR("/"))))
+    if (o.name.n == 0 || str_eq(o.name, dir) || (!is_prefix && str_ends(o.name, STR("/"))))
         return true;
     if (rfc3339_parse(xml_text(n, "LastModified"), &t, &offset))
         o.modified_ms = wire_time_to_ms(t);
-    if (!is_folder && !num_parse_u64(xml_text(n, "Size"), 10, &o.size_bytes))
+    if (!is_prefix && !num_parse_u64(xml_text(n, "Size"), 10, &o.size_bytes))
         return err_set(err, ERR_INVALID, "the list of objects has no size of %.*s",
                        STR_ARG(o.name));
     return visit(arg, &o, err);

@@ -79,7 +79,7 @@ static void remember(void *arg, struct str key, struct str value)
 /* ---- Fetching ---- */
 
 static bool send_request(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop,
-                         struct aws_response *answer)
+                         struct aws_response *response)
 {
     struct buf body = { 0 };
     struct http_blocking_result end;
@@ -92,8 +92,8 @@ static bool send_request(struct s3_keys *k, const struct aws_request *q, const _
                               .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS,
                               .body_into = &body };
     bool ended = http_blocking_request(k->blocking, &call, stop, &end);
-    *answer = (struct aws_response){ end.arrived, end.status, arena_str_take(&k->memory, &body),
-                                     end.err };
+    *response = (struct aws_response){ end.arrived, end.status, arena_str_take(&k->memory, &body),
+                                       end.err };
     return ended;
 }
 
@@ -112,10 +112,10 @@ static bool fetch_credentials(struct s3_keys *k, const _Atomic bool *stop, struc
     enum aws_step step = aws_credentials_start(&c, &w, &q, err);
 
     while (step == AWS_SEND_REQUEST) {
-        struct aws_response answer;
-        if (!send_request(k, &q, stop, &answer))
+        struct aws_response response;
+        if (!send_request(k, &q, stop, &response))
             return err_set(err, ERR_CANCELLED, "stopped");
-        step = aws_credentials_resume(&c, &w, &answer, &q, err);
+        step = aws_credentials_resume(&c, &w, &response, &q, err);
         if (step == AWS_REJECTED)
             return err_wrap(err, "could not get credentials");
     }

@@ -120,9 +120,9 @@ static const struct bind write_fields[] = {
     BIND_OBJECT(struct remote_write_config, metadata, "metadata_config", "Metadata.",
                 &metadata_bind),
     WRITE(BIND_POINTER, sigv4, "Sign requests with AWS Signature Version 4.", &sigv4_config_bind,
-          .afresh = true),
+          .replaces = true),
     WRITE(BIND_POINTER, azuread, "Authenticate with Microsoft Entra tokens.", &azuread_config_bind,
-          .afresh = true),
+          .replaces = true),
     WRITE(BIND_POINTER, google_iam, "Authenticate with Google Cloud tokens.", &google_iam_bind),
 };
 

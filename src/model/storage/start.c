@@ -9,7 +9,7 @@ void append_start(struct appender *a, series_ref *ref, const struct labels *ls, 
     if (start == 0 || start >= t)
         return;
 
-    a->options = (struct append_options){ .discard_out_of_order = true, .may_be_refused = true };
+    a->options = (struct append_options){ .discard_out_of_order = true, .may_be_rejected = true };
     if (h) {
         const struct int_histogram zero = { .hint = RESET_YES,
                                             .schema = h->schema,

@@ -296,10 +296,10 @@ struct append_options {
     /* Rejects out-of-order samples even if there is a window. Rules and staleness markers use this.
      */
     bool discard_out_of_order;
-    bool may_be_refused; /* Rejections are expected and are not counted in metrics. */
+    bool may_be_rejected; /* Rejections are expected and are not counted in metrics. */
 
     /* Alerts depend on the sample (rules, `up`), so APPEND_SERIES_CAPPED does not apply. */
-    bool is_vital;
+    bool is_essential;
 };
 
 struct appender {

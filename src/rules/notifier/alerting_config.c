@@ -29,7 +29,7 @@ static const struct bind alertmanager_fields[] = {
     BIND_INLINE(struct alertmanager_config, http, &http_client_config_inline_bind),
     BIND_POINTER(struct alertmanager_config, sigv4, "sigv4",
                  "Signs requests with AWS Signature Version 4.", &sigv4_config_bind,
-                 .afresh = true),
+                 .replaces = true),
     BIND_STR(struct alertmanager_config, scheme, "scheme",
              "URL scheme of the requests: http or https.", .fallback = "http"),
     BIND_STR(struct alertmanager_config, path_prefix, "path_prefix",

@@ -26,20 +26,20 @@
 /* The longest that shutdown waits for the disk. Kubernetes kills the process after 30 seconds. */
 #define LAST_SNAPSHOT_MS 20000
 
-enum mail_kind {
-    MAIL_REQUEST,
-    MAIL_RESULT,
-    MAIL_MEMBERS,
-    MAIL_DELIVER,
-    MAIL_PULL_DONE,
-    MAIL_CONFIG,
-    MAIL_CALL,
-    MAIL_QUIESCE,
-    MAIL_STOP
+enum message_kind {
+    MESSAGE_REQUEST,
+    MESSAGE_RESULT,
+    MESSAGE_MEMBERS,
+    MESSAGE_DELIVER,
+    MESSAGE_PULL_DONE,
+    MESSAGE_CONFIG,
+    MESSAGE_CALL,
+    MESSAGE_QUIESCE,
+    MESSAGE_STOP
 };
-struct alert_mail {
-    struct mail mail;
-    enum mail_kind kind;
+struct alert_message {
+    struct mailbox_message envelope;
+    enum message_kind kind;
     bool in_arena; /* The message lives in the request's arena and must not be freed. */
     struct api_op *request;
     uint64_t pull_id;
@@ -55,7 +55,7 @@ struct alert_mail {
     void *arg;
 };
 
-static void mail_free(struct alert_mail *m)
+static void message_free(struct alert_message *m)
 {
     if (!m || m->in_arena)
         return;
@@ -216,8 +216,8 @@ static void perform_engine_effect(struct alert_thread *t, struct engine_effect *
         broadcast(t, e->key, e->bytes, e->kind == ENGINE_EFFECT_RELAY);
         break;
     case ENGINE_EFFECT_DISK_JOB:
-        t->disk_mail[e->job->kind].job = e->job;
-        disk_thread_post(t->disk, &t->disk_mail[e->job->kind]);
+        t->disk_message[e->job->kind].job = e->job;
+        disk_thread_post(t->disk, &t->disk_message[e->job->kind]);
         break;
     case ENGINE_EFFECT_SILENCE:
         periodic_status_changed(t);
@@ -296,11 +296,11 @@ static void applied(struct alert_thread *t)
 {
     if (!t->applying || !dispatch_loaded(alert_engine_dispatch(t->engine)))
         return;
-    struct alert_mail *m = t->applying;
+    struct alert_message *m = t->applying;
     t->applying = NULL;
     if (m->applied)
         m->applied(m->arg);
-    mail_free(m);
+    message_free(m);
 }
 
 static void exchange_tick(void *arg)
@@ -390,11 +390,11 @@ static void end_iteration(void *arg)
 
 /* ---- messages ---- */
 
-static void configure(struct alert_thread *t, struct alert_mail *m)
+static void configure(struct alert_thread *t, struct alert_message *m)
 {
     if (t->applying && t->applying->applied)
         t->applying->applied(t->applying->arg);
-    mail_free(t->applying);
+    message_free(t->applying);
     t->applying = m;
 
     t->config_hash = m->config->hash;
@@ -423,7 +423,7 @@ static void begin_stop(struct alert_thread *t)
 }
 
 /* Routes a peer's message by its key. */
-static void receive_from_peer(struct alert_thread *t, struct alert_mail *m)
+static void receive_from_peer(struct alert_thread *t, struct alert_message *m)
 {
     if (str_starts(m->key, STR(HISTORY_GOSSIP_KEY))) {
         history_log_receive(t->history, clock_cluster_ms(), m->key, buf_view(&m->bytes));
@@ -439,20 +439,20 @@ static void receive_from_peer(struct alert_thread *t, struct alert_mail *m)
     }
 }
 
-static void deliver(void *arg, struct mail *mail)
+static void deliver(void *arg, struct mailbox_message *envelope)
 {
     struct alert_thread *t = arg;
-    struct alert_mail *m = container_of(mail, struct alert_mail, mail);
+    struct alert_message *m = container_of(envelope, struct alert_message, envelope);
     check_suspension(t);
     switch (m->kind) {
-    case MAIL_REQUEST:
+    case MESSAGE_REQUEST:
         /* The message is in the request's arena and may be freed by this call. */
         alert_thread_handle_request(t, m->request);
         return;
-    case MAIL_RESULT:
+    case MESSAGE_RESULT:
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &m->result });
         break;
-    case MAIL_MEMBERS:
+    case MESSAGE_MEMBERS:
         history_log_members(t->history, clock_cluster_ms(), &m->members);
         t->events.position = u32_from_size(m->members.self);
         t->has_upstream = false;
@@ -463,33 +463,33 @@ static void deliver(void *arg, struct mail *mail)
         feed(t, &(struct dispatch_event){
                     .kind = DISPATCH_PEERS, .members = &m->members, .settled = m->settled });
         break;
-    case MAIL_DELIVER:
+    case MESSAGE_DELIVER:
         receive_from_peer(t, m);
         break;
-    case MAIL_PULL_DONE:
+    case MESSAGE_PULL_DONE:
         alert_engine_pull_done(t->engine, alert_thread_now(t), m->pull_id);
         alert_thread_perform(t);
         break;
-    case MAIL_CONFIG:
+    case MESSAGE_CONFIG:
         configure(t, m);
         return;
-    case MAIL_CALL:
+    case MESSAGE_CALL:
         m->run(t, m->arg);
         break;
-    case MAIL_QUIESCE:
+    case MESSAGE_QUIESCE:
         periodic_stop(t); /* Announce the departure while gossip is still running. */
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_STOP });
         break;
-    case MAIL_STOP:
+    case MESSAGE_STOP:
         begin_stop(t);
         break;
     }
-    mail_free(m);
+    message_free(m);
 }
 
-static struct alert_mail *mail_new(enum mail_kind kind)
+static struct alert_message *message_new(enum message_kind kind)
 {
-    struct alert_mail *m = MEM_NEW(struct alert_mail);
+    struct alert_message *m = MEM_NEW(struct alert_message);
     m->kind = kind;
     arena_init(&m->arena, ARENA_NO_LIMIT);
     return m;
@@ -497,27 +497,27 @@ static struct alert_mail *mail_new(enum mail_kind kind)
 
 /* Posts a message regardless of the inbox limit, for kinds whose number is bounded elsewhere. If
  * the inbox is closed, it frees the message and returns false. */
-static bool post(struct alert_thread *t, struct alert_mail *m)
+static bool post(struct alert_thread *t, struct alert_message *m)
 {
-    bool posted = mailbox_post_response(t->inbox, &m->mail);
+    bool posted = mailbox_post_response(t->inbox, &m->envelope);
     if (!posted)
-        mail_free(m);
+        message_free(m);
     return posted;
 }
 
 void alert_thread_submit(struct alert_thread *t, struct api_op *q)
 {
-    struct alert_mail *m = ARENA_NEW(q->arena, struct alert_mail);
-    m->kind = MAIL_REQUEST;
+    struct alert_message *m = ARENA_NEW(q->arena, struct alert_message);
+    m->kind = MESSAGE_REQUEST;
     m->in_arena = true;
     m->request = q;
-    if (!mailbox_post(t->inbox, &m->mail))
+    if (!mailbox_post(t->inbox, &m->envelope))
         alert_thread_respond_unavailable(q);
 }
 
 void alert_thread_result(struct alert_thread *t, struct notify_result *r)
 {
-    struct alert_mail *m = mail_new(MAIL_RESULT);
+    struct alert_message *m = message_new(MESSAGE_RESULT);
     m->result = *r;
     m->result.data = NULL;
 
@@ -534,23 +534,23 @@ void alert_thread_result(struct alert_thread *t, struct notify_result *r)
         m->result.data = data;
     }
 
-    mail_bundle_add(&t->results, &m->mail);
+    mailbox_batch_add(&t->results, &m->envelope);
 }
 
 void alert_thread_results_end(struct alert_thread *t)
 {
-    if (mailbox_post_bundle(t->inbox, &t->results))
+    if (mailbox_post_batch(t->inbox, &t->results))
         return;
-    for (struct mail *m = t->results.newest, *next; m; m = next) {
+    for (struct mailbox_message *m = t->results.newest, *next; m; m = next) {
         next = m->next;
-        mail_free(container_of(m, struct alert_mail, mail));
+        message_free(container_of(m, struct alert_message, envelope));
     }
-    t->results = (struct mail_bundle){ 0 };
+    t->results = (struct mailbox_batch){ 0 };
 }
 
 void alert_thread_members(struct alert_thread *t, const struct lease_members *members, bool settled)
 {
-    struct alert_mail *m = mail_new(MAIL_MEMBERS);
+    struct alert_message *m = message_new(MESSAGE_MEMBERS);
     struct lease_member *v = arena_alloc_array(&m->arena, members->n, sizeof *v);
     for (size_t i = 0; i < members->n; i++) {
         v[i] = members->v[i];
@@ -577,7 +577,7 @@ void alert_thread_deliver(struct alert_thread *t, struct str key, struct str byt
     /* Validate on the caller's thread to save time on the alert thread. */
     if (!can_merge(alert_engine_replicated_state(t->engine, key), bytes))
         return;
-    struct alert_mail *m = mail_new(MAIL_DELIVER);
+    struct alert_message *m = message_new(MESSAGE_DELIVER);
     m->key = arena_str(&m->arena, key);
     buf_str(&m->bytes, bytes);
     (void)post(t, m);
@@ -585,7 +585,7 @@ void alert_thread_deliver(struct alert_thread *t, struct str key, struct str byt
 
 void alert_thread_pull_done(struct alert_thread *t, uint64_t id)
 {
-    struct alert_mail *m = mail_new(MAIL_PULL_DONE);
+    struct alert_message *m = message_new(MESSAGE_PULL_DONE);
     m->pull_id = id;
     (void)post(t, m);
 }
@@ -593,7 +593,7 @@ void alert_thread_pull_done(struct alert_thread *t, uint64_t id)
 bool alert_thread_call(struct alert_thread *t, void (*run)(struct alert_thread *t, void *arg),
                        void *arg)
 {
-    struct alert_mail *m = mail_new(MAIL_CALL);
+    struct alert_message *m = message_new(MESSAGE_CALL);
     m->run = run;
     m->arg = arg;
     return post(t, m);
@@ -602,7 +602,7 @@ bool alert_thread_call(struct alert_thread *t, void (*run)(struct alert_thread *
 void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config,
                             void (*done)(void *arg), void *arg)
 {
-    struct alert_mail *m = mail_new(MAIL_CONFIG);
+    struct alert_message *m = message_new(MESSAGE_CONFIG);
     m->config = config;
     m->applied = done;
     m->arg = arg;
@@ -779,12 +779,12 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
 
 void alert_thread_quiesce(struct alert_thread *t)
 {
-    (void)post(t, mail_new(MAIL_QUIESCE));
+    (void)post(t, message_new(MESSAGE_QUIESCE));
 }
 
 void alert_thread_stop(struct alert_thread *t)
 {
-    (void)post(t, mail_new(MAIL_STOP));
+    (void)post(t, message_new(MESSAGE_STOP));
     thread_join(&t->thread);
 }
 
@@ -799,7 +799,7 @@ void alert_thread_free(struct alert_thread *t)
 
     lease_outbox_deinit(&t->leases);
     mem_free(t->groups_waiting);
-    mail_free(t->applying);
+    message_free(t->applying);
     buf_deinit(&t->disk_error);
     peer_status_table_free(t->peer_status);
     buf_deinit(&t->events.lines);

@@ -26,10 +26,10 @@ struct alert_thread {
     struct mailbox *inbox;
 
     /* Owned by the send thread, which collects the results of one loop iteration here. */
-    struct mail_bundle results;
+    struct mailbox_batch results;
     struct alert_engine *engine;
     struct disk_thread *disk;
-    struct disk_mail disk_mail[ENGINE_JOB_KINDS];
+    struct disk_message disk_message[ENGINE_JOB_KINDS];
     struct loop_call iteration_end;
     bool iteration_end_due;
     struct loop_timer step_timer, exchange_timer, leases_timer, stop_timer;
@@ -66,7 +66,7 @@ struct alert_thread {
     /* API requests that wait until the dispatcher has routed all alerts. */
     struct api_op **groups_waiting;
     size_t groups_waiting_count, groups_waiting_capacity;
-    struct alert_mail *applying; /* The configuration whose alerts are being routed. */
+    struct alert_message *applying; /* The configuration whose alerts are being routed. */
 
     /* A leaf lock that protects the disk error text below, which other threads read. */
     struct mutex lock;

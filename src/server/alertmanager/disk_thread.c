@@ -15,24 +15,24 @@ struct disk_thread {
     void *arg;
 };
 
-static void perform(void *arg, struct mail *mail)
+static void perform(void *arg, struct mailbox_message *envelope)
 {
     struct disk_thread *d = arg;
-    struct disk_mail *m = container_of(mail, struct disk_mail, mail);
+    struct disk_message *m = container_of(envelope, struct disk_message, envelope);
 
     /* Requeue an unfinished job behind the others. During shutdown the inbox is closed, and the job
      * is finished here. */
     while (engine_job_step(m->job))
-        if (mailbox_post_response(d->inbox, &m->mail))
+        if (mailbox_post_response(d->inbox, &m->envelope))
             return;
-    if (!mailbox_post_response(d->outbox, &m->mail))
+    if (!mailbox_post_response(d->outbox, &m->envelope))
         ASSERT(!"the owner of the disk thread stops it before it closes its own mailbox");
 }
 
-static void deliver_completion(void *arg, struct mail *m)
+static void deliver_completion(void *arg, struct mailbox_message *m)
 {
     struct disk_thread *d = arg;
-    d->done(d->arg, container_of(m, struct disk_mail, mail)->job);
+    d->done(d->arg, container_of(m, struct disk_message, envelope)->job);
 }
 
 struct disk_thread *disk_thread_start(struct loop *owner,
@@ -51,11 +51,11 @@ struct disk_thread *disk_thread_start(struct loop *owner,
     return NULL;
 }
 
-void disk_thread_post(struct disk_thread *d, struct disk_mail *m)
+void disk_thread_post(struct disk_thread *d, struct disk_message *m)
 {
     /* The queue is bounded, because the owner has at most one write, one sync and one snapshot
      * outstanding. */
-    if (!mailbox_post_response(d->inbox, &m->mail))
+    if (!mailbox_post_response(d->inbox, &m->envelope))
         ASSERT(!"posted to a disk thread that was stopped");
 }
 

@@ -12,8 +12,8 @@
 #include "io/os/mailbox.h"
 
 /* The message that carries a job. The owner provides one for each job that may be outstanding. */
-struct disk_mail {
-    struct mail mail;
+struct disk_message {
+    struct mailbox_message envelope;
     struct engine_job *job;
 };
 
@@ -24,7 +24,7 @@ struct disk_thread;
 MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner,
                                                  void (*done)(void *arg, struct engine_job *job),
                                                  void *arg, struct err *err);
-void disk_thread_post(struct disk_thread *d, struct disk_mail *m);
+void disk_thread_post(struct disk_thread *d, struct disk_message *m);
 
 /* Finishes the posted jobs, joins the thread and frees it. d may be NULL. */
 void disk_thread_stop(struct disk_thread *d);

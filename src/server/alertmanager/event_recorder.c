@@ -23,7 +23,7 @@
 #define POST_BYTES_MAX (1 << 20)
 
 struct recorder_message {
-    struct mail mail;
+    struct mailbox_message envelope;
     const struct config *config; /* A new configuration, or NULL if the message carries events. */
     struct buf lines;
 };
@@ -447,10 +447,10 @@ static void message_free(struct recorder_message *message)
     mem_free(message);
 }
 
-static void deliver(void *arg, struct mail *m)
+static void deliver(void *arg, struct mailbox_message *m)
 {
     struct event_recorder *r = arg;
-    struct recorder_message *message = container_of(m, struct recorder_message, mail);
+    struct recorder_message *message = container_of(m, struct recorder_message, envelope);
     if (message->config)
         configure(r, message->config);
     for (struct output *o = r->outputs; o && !message->config; o = o->next)
@@ -464,7 +464,7 @@ void event_recorder_configure(struct event_recorder *r, const struct config *c)
 {
     struct recorder_message *message = MEM_NEW(struct recorder_message);
     message->config = config_retain(c);
-    if (!mailbox_post_response(r->inbox, &message->mail))
+    if (!mailbox_post_response(r->inbox, &message->envelope))
         message_free(message);
 }
 
@@ -475,7 +475,7 @@ void event_recorder_submit(struct event_recorder *r, struct buf *lines)
     struct str json, rest = buf_view(lines);
     message->lines = *lines;
     *lines = (struct buf){ 0 };
-    if (mailbox_post(r->inbox, &message->mail))
+    if (mailbox_post(r->inbox, &message->envelope))
         return;
 
     while (events_next(&rest, &type, &json)) {

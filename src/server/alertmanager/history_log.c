@@ -19,7 +19,7 @@
 #define SHARED_MAX ((size_t)256 << 10)
 
 struct history_message {
-    struct mail mail;
+    struct mailbox_message envelope;
     struct buf bytes;
 };
 struct history_log {
@@ -73,10 +73,10 @@ static bool append(struct history_log *l, struct str bytes, struct err *err)
     return true;
 }
 
-static void write_message(void *arg, struct mail *m)
+static void write_message(void *arg, struct mailbox_message *m)
 {
     struct history_log *l = arg;
-    struct history_message *message = container_of(m, struct history_message, mail);
+    struct history_message *message = container_of(m, struct history_message, envelope);
     struct err err = { 0 };
     bool ok = append(l, buf_view(&message->bytes), &err);
     if (!ok && !l->failing)
@@ -117,7 +117,7 @@ static void flush_events(void *arg)
     history_drop_before(l->history, clock_cluster_ms() - l->retention_ms);
     struct history_message *message = MEM_NEW(struct history_message);
     history_drain(l->history, &message->bytes);
-    if (message->bytes.n && mailbox_post(l->inbox, &message->mail))
+    if (message->bytes.n && mailbox_post(l->inbox, &message->envelope))
         return;
 
     /* There is nothing to write, or the writer is stalled and the events stay in memory only. */

@@ -14,8 +14,8 @@
 
 #define INBOX_MAX (1u << 20)
 
-struct send_mail {
-    struct mail mail;
+struct send_message {
+    struct mailbox_message envelope;
     bool cancel, unless_sent;
     uint64_t id;
     struct notify_attempt attempt;
@@ -56,17 +56,17 @@ static void post_results(void *arg)
     s->results_count = 0;
 }
 
-static void deliver(void *arg, struct mail *m)
+static void deliver(void *arg, struct mailbox_message *m)
 {
     struct send_thread *s = arg;
-    struct send_mail *mail = container_of(m, struct send_mail, mail);
-    if (mail->unless_sent)
-        notify_io_withdraw(s->io, mail->id);
-    else if (mail->cancel)
-        notify_io_cancel(s->io, mail->id);
+    struct send_message *envelope = container_of(m, struct send_message, envelope);
+    if (envelope->unless_sent)
+        notify_io_withdraw(s->io, envelope->id);
+    else if (envelope->cancel)
+        notify_io_cancel(s->io, envelope->id);
     else
-        notify_io_attempt(s->io, &mail->attempt);
-    mem_free(mail);
+        notify_io_attempt(s->io, &envelope->attempt);
+    mem_free(envelope);
 }
 
 struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts,
@@ -95,13 +95,13 @@ struct send_thread *send_thread_start(const struct process *p, struct alert_thre
 
 void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
 {
-    struct send_mail *m = MEM_NEW(struct send_mail);
+    struct send_message *m = MEM_NEW(struct send_message);
     m->attempt = *a;
     atomic_fetch_add(&s->in_flight, 1);
 
     /* The inbox limit does not apply. The number of attempts is bounded by the groups, which wait
      * for their results. */
-    if (mailbox_post_response(s->inbox, &m->mail))
+    if (mailbox_post_response(s->inbox, &m->envelope))
         return;
 
     notification_release(m->attempt.n);
@@ -112,11 +112,11 @@ void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
 
 void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent)
 {
-    struct send_mail *m = MEM_NEW(struct send_mail);
+    struct send_message *m = MEM_NEW(struct send_message);
     m->cancel = true;
     m->unless_sent = unless_sent;
     m->id = attempt;
-    if (!mailbox_post_response(s->inbox, &m->mail))
+    if (!mailbox_post_response(s->inbox, &m->envelope))
         mem_free(m);
 }
 

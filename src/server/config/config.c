@@ -81,10 +81,10 @@ const struct bind_type config_receiver_bind =
 
 #define TRACING_FIELD                                                                              \
     BIND_POINTER(struct config, tracing, "tracing", "Export of traces.", &tracing_config_bind,     \
-                 .afresh = true, .inactive = "accepted, but traces are not exported")
+                 .replaces = true, .inactive = "accepted, but traces are not exported")
 #define ALERTMANAGER_FIELDS(global_)                                                               \
     BIND_OBJECT(struct config, global, "global", "Defaults for other sections.", &(global_),       \
-                .always = true, .afresh = true),                                                   \
+                .always = true, .replaces = true),                                                 \
         BIND_POINTER(struct config, route, "route", "The routing tree for notifications.",         \
                      &route_config_bind),                                                          \
         BIND_LIST(struct config, inhibit_rules, "inhibit_rules",                                   \

@@ -21,7 +21,7 @@ static const struct bind webhook_fields[] = {
     WEBHOOK(BIND_SECRET, url, "URL that receives the events.",
             .required = "event_recorder webhook output requires a url"),
     WEBHOOK(BIND_POINTER, http_config, "HTTP client settings.", &http_client_config_bind,
-            .afresh = true),
+            .replaces = true),
     DURATION(timeout, "Timeout of one request. Defaults to 10s.", &duration_scalar),
     WEBHOOK(BIND_I64, workers, "Number of concurrent requests. Defaults to 4."),
     WEBHOOK(BIND_I64, max_retries, "Number of retries after a failed request. Defaults to 3."),

@@ -28,7 +28,7 @@ static const struct bind prometheus_fields[] = {
               "File of the scrape failure log."),
     FIELD(BIND_STR_MAP, external_labels, "external_labels",
           "Labels added when talking to external systems. $NAME expands an environment variable.",
-          .afresh = true),
+          .replaces = true),
     FIELD(BIND_SCALAR, scrape.limits.body_size_bytes, "body_size_limit",
           "Maximum size of a scrape response. 0 means no limit.", &size_scalar),
     LIMIT(samples, "sample_limit", "Maximum number of samples per scrape. 0 means no limit."),

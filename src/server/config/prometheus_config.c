@@ -72,7 +72,7 @@ static const struct bind tsdb_fields[] = {
                 &chunk_encoding_bind, .inactive = "accepted, but floats are written as xor"),
     BIND_POINTER(struct tsdb_config, retention, "retention",
                  "Retention limits. They take precedence over the flags.", &retention_bind,
-                 .afresh = true),
+                 .replaces = true),
 };
 _Static_assert(sizeof(struct chunk_encoding) == sizeof(struct str),
                "chunk_encoding is the text alone");
@@ -116,7 +116,7 @@ static const struct bind_type exemplars_bind =
 
 static const struct bind storage_fields[] = {
     BIND_POINTER(struct storage_config, tsdb, "tsdb", "The time series database.", &tsdb_bind,
-                 .afresh = true),
+                 .replaces = true),
     BIND_POINTER(struct storage_config, exemplars, "exemplars", "Exemplars.", &exemplars_bind),
 };
 static const struct bind_type storage_bind =
@@ -137,7 +137,7 @@ static const struct bind sections_fields[] = {
     SECTION(BIND_OBJECT, runtime, "Settings of Go's runtime.", &runtime_bind,
             .inactive = "accepted, but there is no Go runtime"),
     SECTION(BIND_OBJECT, alerting, "Alertmanagers that rules notify.", &alerting_config_bind,
-            .afresh = true),
+            .replaces = true),
     SECTION(BIND_STRS, rule_files, "Files of rules; the last part of a path may be a pattern."),
     SECTION(BIND_STRS, scrape_config_files,
             "Files of scrape_configs; the last part of a path may be a pattern."),
@@ -153,7 +153,8 @@ static const struct bind remote_fields[] = {
             .go_type = "[]*config.RemoteWriteConfig"),
     SECTION(BIND_LIST, remote_read, "Remote read endpoints.", &remote_read_config_bind,
             .go_type = "[]*config.RemoteReadConfig"),
-    SECTION(BIND_OBJECT, otlp, "Settings of the OTLP receiver.", &otlp_config_bind, .afresh = true),
+    SECTION(BIND_OBJECT, otlp, "Settings of the OTLP receiver.", &otlp_config_bind,
+            .replaces = true),
 };
 const struct bind_type prometheus_remote_bind =
     BIND_TYPE("config.plain", struct prometheus_config, remote_fields);

@@ -45,7 +45,7 @@ struct bucket_series_set {
 
     /* Limits the time range, because chunks may extend into the range of local storage. */
     struct querier *q;
-    enum view_aggregate wish;
+    enum view_aggregate aggregate;
 
     /* Repeat hourly points, because an instant selector looks back only a few minutes. */
     bool spreads;
@@ -118,7 +118,7 @@ static bool bucket_series_read(struct series *base, int64_t mint, int64_t maxt, 
     arena_init(&g.arena, ARENA_NO_LIMIT);
     bool ok = series_chunks(s->inner, mint, maxt, gather, &g, err);
     const struct view_series v = {
-        .v = g.v, .n = g.n, .aggregate = s->set->wish, .mint = mint, .maxt = maxt
+        .v = g.v, .n = g.n, .aggregate = s->set->aggregate, .mint = mint, .maxt = maxt
     };
     ok = ok && (g.n == 0 || (s->set->spreads ? read_spread(v, out, err)
                                              : view_series_read(&v, mint, maxt, out, err)));
@@ -235,7 +235,7 @@ static bool bucket_select(struct querier *base, const struct matchers *ms,
 {
     struct bucket_querier *q = querier_of(base);
     const struct select_hints none = { .function = STR_EMPTY }, *h = hints ? hints : &none;
-    enum view_aggregate wish = view_aggregate_for(h->function);
+    enum view_aggregate aggregate = view_aggregate_for(h->function);
     struct store_part *v;
     size_t n;
 
@@ -248,7 +248,7 @@ static bool bucket_select(struct querier *base, const struct matchers *ms,
         *one = (struct bucket_series_set){
             .base = { .ops = &set_ops },
             .q = base,
-            .wish = wish == VIEW_AGGREGATE_COUNTER ? VIEW_AGGREGATE_MAX : wish,
+            .aggregate = aggregate == VIEW_AGGREGATE_COUNTER ? VIEW_AGGREGATE_MAX : aggregate,
             .spreads = h->range_ms == 0 && v[i].resolution_ms == RESOLUTION_1H
         };
         if (!querier_select(v[i].querier, ms, hints, &one->inner, err))

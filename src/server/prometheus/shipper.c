@@ -129,9 +129,9 @@ static void read_many(void *arg, size_t n, void (*one)(void *job, size_t i), voi
 
 static bool open_store(struct shipper_service *s, struct err *err)
 {
-    struct path folder = { 0 };
+    struct path path = { 0 };
     struct str directory =
-        path_set(&folder, "%.*s/thanos/bucket", STR_ARG(s->process->options->tsdb_path));
+        path_set(&path, "%.*s/thanos/bucket", STR_ARG(s->process->options->tsdb_path));
     const struct bucket_store_options store = {
         .bucket = objstore_bucket(s->objstore),
         .fs = s->process->fs,
@@ -144,7 +144,7 @@ static bool open_store(struct shipper_service *s, struct err *err)
     bool ok = fs_mkdir_all(s->process->fs, directory, err);
     if (ok)
         s->store = bucket_store_new(&store);
-    path_deinit(&folder);
+    path_deinit(&path);
     return ok;
 }
 

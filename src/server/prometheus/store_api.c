@@ -57,8 +57,8 @@ static void describe_store(void *arg, struct arena *a, struct store_info *out)
 }
 
 /* Serves rules, targets and similar requests from the server's own HTTP API. */
-static bool ask(void *arg, struct arena *a, struct str path_and_query, struct str *data,
-                struct labels *external, struct err *err)
+static bool get_from_api(void *arg, struct arena *a, struct str path_and_query, struct str *data,
+                         struct labels *external, struct err *err)
 {
     struct store_api *s = arg;
     if (!reload_external_labels(s->process->reload, a, external))
@@ -94,9 +94,11 @@ bool store_api_start(struct store_api *s, struct err *err)
     struct store_server_options server = server_options_of(s->process->options, s->process->fs);
     if (server.address.n == 0)
         return true;
-    server.source = (struct store_source){
-        .open = open_parts, .info = describe_store, .api_get = ask, .arg = s, .is_leaf = true
-    };
+    server.source = (struct store_source){ .open = open_parts,
+                                           .info = describe_store,
+                                           .api_get = get_from_api,
+                                           .arg = s,
+                                           .is_leaf = true };
     s->server = store_server_start(&server, err);
     return s->server || err_wrap(err, "--grpc-address");
 }

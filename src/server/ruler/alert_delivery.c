@@ -43,7 +43,7 @@ struct alert_delivery {
 
 /* A batch in transit, which owns all of its data. */
 struct batch {
-    struct mail mail;
+    struct mailbox_message envelope;
     struct api_op request;
     struct arena arena;
     struct alert_spec *alerts;
@@ -129,10 +129,10 @@ static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *ale
 
 /* ---- delivery to other Alertmanagers ---- */
 
-static void deliver(void *arg, struct mail *m)
+static void deliver(void *arg, struct mailbox_message *m)
 {
     struct alert_delivery *d = arg;
-    struct batch *b = container_of(m, struct batch, mail);
+    struct batch *b = container_of(m, struct batch, envelope);
     notifier_io_send(d->io, b->alerts, b->n);
     batch_free(b);
 }
@@ -140,7 +140,7 @@ static void deliver(void *arg, struct mail *m)
 static void to_notifier(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
 {
     struct batch *b = batch_new(alerts, n);
-    if (mailbox_post(d->inbox, &b->mail)) {
+    if (mailbox_post(d->inbox, &b->envelope)) {
         atomic_store(&d->full, false);
         return;
     }

@@ -126,7 +126,7 @@ static enum append_status reject(struct head_appender *a, enum append_status s)
     struct head_stats *st = &a->h->stats;
     err_set(&a->base.detail, ERR_INVALID, "%.*s", STR_ARG(text));
 
-    if (a->base.options.may_be_refused)
+    if (a->base.options.may_be_rejected)
         return s;
 
     switch (s) {
@@ -320,7 +320,7 @@ static struct head_series *resolve_series(struct head_appender *a, series_ref *r
             return NULL;
         }
 
-        bool make = a->base.options.is_vital ||
+        bool make = a->base.options.is_essential ||
                     !atomic_load_explicit(&h->series_capped, memory_order_relaxed) ||
                     head_vacant_slots(h) > 0;
         do { /* Retry if the series that was found is dead; it is about to leave the index. */
@@ -333,7 +333,7 @@ static struct head_series *resolve_series(struct head_appender *a, series_ref *r
         } while (!series_by_ref(h, *ref, slot));
     }
 
-    if (UNLIKELY(has_many_chunks(s)) && !a->base.options.is_vital) {
+    if (UNLIKELY(has_many_chunks(s)) && !a->base.options.is_essential) {
         *status = reject(a, APPEND_SERIES_CAPPED);
         err_set(&a->base.detail, ERR_INVALID, "too many chunks in the head");
         return NULL;

@@ -66,7 +66,7 @@ static bool goes(const char *call, struct str path, struct err *err)
             f->after-- <= 0 && f->times-- > 0)
             code = f->code;
     if (disk.tracing && str_is_one_of(str_c(call), changing))
-        scenario_say("%s %.*s%s", call, STR_ARG(path), code ? " fails" : "");
+        scenario_print("%s %.*s%s", call, STR_ARG(path), code ? " fails" : "");
     return code == ERR_NONE || err_set(err, code, "the disk fails");
 }
 
@@ -286,7 +286,7 @@ static void files(void)
                 buf_printf(&out, "(%llu)", (unsigned long long)st.size_bytes);
         }
         buf_deinit(&names);
-        store_say(&out);
+        store_print(&out);
     }
 }
 
@@ -341,7 +341,7 @@ static void move(void)
     assert_true(below()->rename(below(), scenario_word(1), scenario_word(2), &err));
 }
 
-const struct scenario_verb store_disk_verbs[] = {
+const struct scenario_command store_disk_verbs[] = {
     { "fail", fail_calls }, { "heal", heal },
     { "trace", trace },     { "files", files },
     { "touch", touch },     { "put", put },

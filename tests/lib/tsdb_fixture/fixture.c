@@ -8,13 +8,13 @@
 #include <stdio.h>
 #include <unistd.h>
 
-struct store_world store;
+struct store_fixture store;
 
-static struct world {
+static struct fixture {
     FILE *log;
     struct metric_registry *metrics;
-    double told[128]; /* The last printed value of each metric, in name order. */
-    size_t told_at;
+    double reported[128]; /* The last printed value of each metric, in name order. */
+    size_t reported_at;
     struct storage_opening opening;
     struct str held; /* names of blocks */
     enum tsdb_end held_from;
@@ -63,10 +63,10 @@ struct matchers store_matchers(struct str text)
     return ms;
 }
 
-void store_say(struct buf *b)
+void store_print(struct buf *b)
 {
     if (b->n)
-        scenario_say("%.*s", (int)(b->n - (b->p[b->n - 1] == '\n')), b->p);
+        scenario_print("%.*s", (int)(b->n - (b->p[b->n - 1] == '\n')), b->p);
     buf_deinit(b);
 }
 
@@ -150,7 +150,7 @@ static bool start(struct err *err)
         return false;
     w.metrics = metric_registry_new();
     tsdb_register_metrics(store.db, w.metrics);
-    memset(w.told, 0, sizeof w.told);
+    memset(w.reported, 0, sizeof w.reported);
     return true;
 }
 
@@ -190,10 +190,10 @@ static void restart(void)
     take_options(&store.o);
     store.starts++;
     if (!start(&err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     if (store.o.replay)
-        scenario_say("at segment %u of %u to %u", w.opening.current, w.opening.first,
-                     w.opening.last);
+        scenario_print("at segment %u of %u to %u", w.opening.current, w.opening.first,
+                       w.opening.last);
 }
 
 static void open_store(void)
@@ -215,7 +215,7 @@ static void open_second(void)
     struct err err = { 0 };
     struct tsdb *db = NULL;
     if (!tsdb_open(&store.o, now(), &db, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     tsdb_close(db);
 }
 
@@ -302,7 +302,7 @@ static void do_work(void)
     struct err err = { 0 };
     work_at = 0;
     if (!work(&err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 static void write_failures(void *arg, const struct metric_sample *m)
@@ -315,18 +315,18 @@ static void write_failures(void *arg, const struct metric_sample *m)
  * the data found after a restart. */
 static struct str try_work(struct memfs *origin, struct disk_calls *calls, struct str *data)
 {
-    struct buf told = { 0 }, found = { 0 };
+    struct buf reported = { 0 }, found = { 0 };
     struct err err = { 0 };
     store.disk = disk_copy(origin);
     assert_true(str_eq(scenario_word(1), STR("open")) || start(&err));
     take_log(NULL, false);
     disk_watch(calls);
     if (!work(&err))
-        buf_printf(&told, "%s: %s\n", scenario_code_text(err.code), err.text);
+        buf_printf(&reported, "%s: %s\n", scenario_code_text(err.code), err.text);
     disk_watch(NULL);
-    take_log(&told, false);
+    take_log(&reported, false);
     if (store.db)
-        metric_registry_walk(w.metrics, write_failures, &told);
+        metric_registry_walk(w.metrics, write_failures, &reported);
     kill_store();
     assert_true(start(&err));
     store_write_series(&found, tsdb_storage(store.db));
@@ -334,7 +334,7 @@ static struct str try_work(struct memfs *origin, struct disk_calls *calls, struc
     take_log(NULL, false);
     memfs_free(store.disk);
     *data = arena_str_take(scenario_arena(), &found);
-    return arena_str_take(scenario_arena(), &told);
+    return arena_str_take(scenario_arena(), &reported);
 }
 
 static bool is_named_in(struct str call, const char *option)
@@ -345,14 +345,14 @@ static bool is_named_in(struct str call, const char *option)
     return named;
 }
 
-static void say_group(struct buf *calls, struct str told)
+static void print_group(struct buf *calls, struct str reported)
 {
     if (calls->n == 0)
         return;
-    store_say(calls);
-    for (struct str rest = told.n ? told : STR("nothing is told"); rest.n;) {
+    store_print(calls);
+    for (struct str rest = reported.n ? reported : STR("nothing is told"); rest.n;) {
         const struct str line = store_cut(&rest, "\n");
-        scenario_say("    %.*s", STR_ARG(line));
+        scenario_print("    %.*s", STR_ARG(line));
     }
 }
 
@@ -372,16 +372,16 @@ static void failing(void)
         if ((scenario_has("only") && !is_named_in(all.v[i], "only")) ||
             is_named_in(all.v[i], "except"))
             continue;
-        struct str told = try_work(origin, &(struct disk_calls){ .failing = i }, &data);
+        struct str reported = try_work(origin, &(struct disk_calls){ .failing = i }, &data);
         if (!str_eq(data, wanted))
-            told = arena_printf(scenario_arena(), "%.*sthe next start has other samples",
-                                STR_ARG(told));
-        if (!str_eq(told, before))
-            say_group(&group, before);
+            reported = arena_printf(scenario_arena(), "%.*sthe next start has other samples",
+                                    STR_ARG(reported));
+        if (!str_eq(reported, before))
+            print_group(&group, before);
         buf_printf(&group, "%s%.*s", group.n ? ", " : "", STR_ARG(all.v[i]));
-        before = told;
+        before = reported;
     }
-    say_group(&group, before);
+    print_group(&group, before);
     store.disk = origin;
 }
 
@@ -405,7 +405,7 @@ static void head(void)
         buf_printf(&out, ", %zu slots free", h->free_count);
     buf_c(&out, tsdb_wants_maintenance(store.db) ? ", wants maintenance" : "");
     buf_c(&out, tsdb_is_stalled(store.db) ? ", stalled" : "");
-    store_say(&out);
+    store_print(&out);
 }
 
 /* Prints what the head retains for readers and for the WAL. */
@@ -417,8 +417,8 @@ static void kept(void)
         commits += (size_t)(head_at(h, slot)->commit[0] != 0) + (head_at(h, slot)->commit[1] != 0);
     for (size_t i = 0; i < STRIPES; i++)
         pushed_out += h->stripes[i].old_count;
-    scenario_say("%zu commits in series and %zu beside them, %zu dropped files, %zu references",
-                 commits, pushed_out, h->mapper.dropped_count, (size_t)h->kept_refs.count);
+    scenario_print("%zu commits in series and %zu beside them, %zu dropped files, %zu references",
+                   commits, pushed_out, h->mapper.dropped_count, (size_t)h->kept_refs.count);
 }
 
 static void blocks(void)
@@ -440,7 +440,7 @@ static void blocks(void)
         for (size_t k = 0; k < m.parents_count; k++)
             buf_printf(&out, "%s %s", k ? "" : ", of", m.parents[k].ulid.text);
         block_meta_deinit(&m);
-        store_say(&out);
+        store_print(&out);
     }
 }
 
@@ -456,7 +456,7 @@ static void holes(void)
                storage_start_time(tsdb_storage(store.db), &t) ? store_time(t) : "no time");
     for (size_t i = 0; i < n; i++)
         buf_printf(&out, " [%s,%s]", store_time(v[i].mint), store_time(v[i].maxt));
-    store_say(&out);
+    store_print(&out);
 }
 
 /* status LIMIT */
@@ -474,7 +474,7 @@ static void status(void)
     store_write_counts(&out, "values by label", s.values_by_label, s.values_by_label_count);
     store_write_counts(&out, "bytes by label", s.bytes_by_label, s.bytes_by_label_count);
     store_write_counts(&out, "series by pair", s.series_by_pair, s.series_by_pair_count);
-    store_say(&out);
+    store_print(&out);
 }
 
 static void write_metric(void *arg, const struct metric_sample *m)
@@ -484,15 +484,15 @@ static void write_metric(void *arg, const struct metric_sample *m)
     double v = m->histogram               ? 0
                : strstr(name, "duration") ? m->value > 0
                                           : m->value,
-           *told = &w.told[w.told_at++];
+           *reported = &w.reported[w.reported_at++];
     bool chosen = scenario_word(1).n == 0;
     for (size_t i = 0; m->histogram && i < ARRAY_LEN(m->histogram->buckets); i++)
         v += (double)m->histogram->buckets[i];
     for (size_t i = 1; scenario_word(i).n; i++)
         chosen |= str_contains(str_c(name), scenario_word(i));
-    if (!chosen || v == *told)
+    if (!chosen || v == *reported)
         return;
-    *told = v;
+    *reported = v;
     buf_printf(out, "%s%s", out->n ? ", " : "", name);
     if (m->labels_count)
         buf_printf(out, "{%.*s}", STR_ARG(m->label_values[0]));
@@ -506,14 +506,14 @@ static void write_metric(void *arg, const struct metric_sample *m)
 static void metrics(void)
 {
     struct buf out = { 0 };
-    w.told_at = 0;
+    w.reported_at = 0;
     metric_registry_walk(w.metrics, write_metric, &out);
     if (scenario_has("quietly"))
         buf_reset(&out);
-    store_say(&out);
+    store_print(&out);
 }
 
-static const struct scenario_verb store_verbs[] = {
+static const struct scenario_command store_verbs[] = {
     { "open", open_store },  { "open-second", open_second },
     { "restart", restart },  { "close", close_store },
     { "kill", kill_store },  { "reconfigure", reconfigure },
@@ -584,19 +584,19 @@ static void check_free(struct rwlock *l)
     rwlock_write_unlock(l);
 }
 
-static const struct scenario_verb *const tables[] = { store_verbs,       store_disk_verbs,
-                                                      store_write_verbs, store_read_verbs,
-                                                      store_log_verbs,   store_tool_verbs };
+static const struct scenario_command *const tables[] = { store_verbs,       store_disk_verbs,
+                                                         store_write_verbs, store_read_verbs,
+                                                         store_log_verbs,   store_tool_verbs };
 
 static void step(void)
 {
     struct buf log = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(tables); i++)
-        for (const struct scenario_verb *v = tables[i]; v->name; v++)
+        for (const struct scenario_command *v = tables[i]; v->name; v++)
             if (str_eq(str_c(v->name), scenario_word(0)))
                 v->run();
     take_log(&log, true);
-    store_say(&log);
+    store_print(&log);
     if (!store.db)
         return;
     check_memory(&store.db->head);
@@ -606,11 +606,11 @@ static void step(void)
 
 static void begin(void)
 {
-    w = (struct world){ .log = tmpfile() };
+    w = (struct fixture){ .log = tmpfile() };
     assert_non_null(w.log);
     (void)setvbuf(w.log, NULL, _IONBF, 0);
     log_set_fd(fileno(w.log));
-    store = (struct store_world){ .disk = memfs_new() };
+    store = (struct store_fixture){ .disk = memfs_new() };
     store.o.fs = disk_begin();
 }
 
@@ -622,12 +622,12 @@ static void end(void)
     (void)fclose(w.log);
 }
 
-int tsdb_world_main(const char *const *paths)
+int tsdb_fixture_main(const char *const *paths)
 {
-    static struct scenario_verb verbs[80];
+    static struct scenario_command commands[80];
     size_t n = 0;
     for (size_t i = 0; i < ARRAY_LEN(tables); i++)
-        for (const struct scenario_verb *v = tables[i]; v->name; v++)
-            verbs[n++] = (struct scenario_verb){ v->name, step };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+        for (const struct scenario_command *v = tables[i]; v->name; v++)
+            commands[n++] = (struct scenario_command){ v->name, step };
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -13,15 +13,15 @@
 /* Appenders, queriers and WAL tailers that stay open between steps are numbered 0 to 3. */
 enum { STORE_USERS = 4 };
 
-struct store_world {
+struct store_fixture {
     struct memfs *disk;
     struct tsdb_options o;
     struct tsdb *db;
     int64_t starts;
 };
-extern struct store_world store;
+extern struct store_fixture store;
 
-extern const struct scenario_verb store_disk_verbs[], store_write_verbs[], store_read_verbs[],
+extern const struct scenario_command store_disk_verbs[], store_write_verbs[], store_read_verbs[],
     store_log_verbs[], store_tool_verbs[];
 
 /* ---- fixture.c ---- */
@@ -37,7 +37,7 @@ struct str store_cut(struct str *rest,
 struct matchers store_matchers(struct str text);
 
 /* Prints the lines in b, if any, and frees b. */
-void store_say(struct buf *b);
+void store_print(struct buf *b);
 const char *store_time(int64_t t);
 void store_write_counts(struct buf *out, const char *title, const struct storage_count *v,
                         size_t n);

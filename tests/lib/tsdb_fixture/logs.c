@@ -91,7 +91,7 @@ static void show_log(void)
     bool got, ok;
     assert_true(wal_segments_list(fs, scenario_word(1), &s, &err));
     if (s.n == 0) {
-        scenario_say("no segments");
+        scenario_print("no segments");
         return;
     }
     assert_true(wal_reader_open(&r, fs, scenario_word(1), s.v[0], s.v[s.n - 1], 0, &err));
@@ -110,9 +110,9 @@ static void show_log(void)
             write_record(&out, &record, bytes);
         buf_byte(&out, '\n');
     }
-    store_say(&out);
+    store_print(&out);
     if (!ok)
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     record_deinit(&record);
     wal_reader_close(&r);
     wal_segments_deinit(&s);
@@ -283,7 +283,7 @@ static void open_tail(void)
     if (*t)
         tail_close(*t);
     if (!tsdb_tail_open(store.db, scenario_word(2).n ? &from : NULL, t, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 static void write_batch(struct buf *out, const struct tail_batch *b)
@@ -334,7 +334,7 @@ static void follow(void)
         buf_c(&out, "the end is at ");
         write_place(&out, b.next);
     }
-    store_say(&out);
+    store_print(&out);
 }
 
 /* need [PLACE...] */
@@ -355,7 +355,7 @@ static void next_segment(void)
         assert_true(wal_cut(&store.db->head.wal, &err));
 }
 
-const struct scenario_verb store_log_verbs[] = {
+const struct scenario_command store_log_verbs[] = {
     { "log", show_log },
     { "make-segment", make_segment },
     { "make-chunks", make_chunks },

@@ -51,9 +51,9 @@ static struct querier *enter(void)
 
 static void leave(struct querier *q, bool ok, const struct err *err, struct buf *out)
 {
-    store_say(out);
+    store_print(out);
     if (!ok)
-        scenario_say_err(err);
+        scenario_print_err(err);
     if (!scenario_has("in"))
         querier_close(q);
     if (scenario_has("room"))
@@ -62,7 +62,7 @@ static void leave(struct querier *q, bool ok, const struct err *err, struct buf 
 
 /* ---- series ---- */
 
-struct asked {
+struct requested {
     struct matchers ms;
     const struct select_hints *hints;
     int64_t mint, maxt;
@@ -113,7 +113,8 @@ static bool write_chunks(struct buf *out, struct series *s, int64_t mint, int64_
     return series_chunks(s, mint, maxt, write_chunk, out, err);
 }
 
-static bool write_set(struct buf *out, struct querier *q, const struct asked *a, struct err *err)
+static bool write_set(struct buf *out, struct querier *q, const struct requested *a,
+                      struct err *err)
 {
     struct series_set *set;
     struct series *s;
@@ -132,7 +133,7 @@ void store_write_series(struct buf *out, struct storage *st)
     struct querier *q = new_querier(st, scenario_arena(), INT64_MIN, INT64_MAX);
     assert_true(write_set(
         out, q,
-        &(struct asked){ store_matchers(STR_EMPTY), NULL, INT64_MIN, INT64_MAX, write_samples },
+        &(struct requested){ store_matchers(STR_EMPTY), NULL, INT64_MIN, INT64_MAX, write_samples },
         &err));
     querier_close(q);
 }
@@ -157,10 +158,11 @@ static void read_series(void)
     struct buf out = { 0 };
     struct select_hints hints;
     const bool narrows = scenario_has("in");
-    const struct asked a = { store_matchers(scenario_word(1)), hints_of(&hints),
-                             narrows ? scenario_number("from", INT64_MIN) : INT64_MIN,
-                             narrows ? scenario_number("to", INT64_MAX) : INT64_MAX,
-                             str_eq(scenario_word(0), STR("read")) ? write_samples : write_chunks };
+    const struct requested a = { store_matchers(scenario_word(1)), hints_of(&hints),
+                                 narrows ? scenario_number("from", INT64_MIN) : INT64_MIN,
+                                 narrows ? scenario_number("to", INT64_MAX) : INT64_MAX,
+                                 str_eq(scenario_word(0), STR("read")) ? write_samples
+                                                                       : write_chunks };
     leave(q, write_set(&out, q, &a, &err), &err, &out);
 }
 
@@ -196,11 +198,11 @@ static void recent(void)
     for (uint32_t slot = 0; h->recents.segments[0] && slot < head_slots(h); slot++) {
         const struct recent *r = h->recents.segments[0][slot];
         if (r)
-            scenario_say("slot %u: from %s on, %u of %u", slot, store_time(r->from), r->n,
-                         r->capacity);
+            scenario_print("slot %u: from %s on, %u of %u", slot, store_time(r->from), r->n,
+                           r->capacity);
     }
-    scenario_say("%zu selections of %zu series", h->select_cache.by_text.count,
-                 h->select_cache.ids);
+    scenario_print("%zu selections of %zu series", h->select_cache.by_text.count,
+                   h->select_cache.ids);
 }
 
 /* ---- labels, exemplars and metadata ---- */
@@ -261,7 +263,7 @@ static void metadata(void)
     leave(q, true, NULL, &out);
 }
 
-const struct scenario_verb store_read_verbs[] = {
+const struct scenario_command store_read_verbs[] = {
     { "querier", open_querier },
     { "done", close_querier },
     { "read", read_series },

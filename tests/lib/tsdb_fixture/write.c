@@ -32,9 +32,9 @@ static struct appender *new_appender(void)
     struct appender *a = NULL;
     struct err err = { 0 };
     if (!storage_appender(tsdb_storage(store.db),
-                          o.discard_out_of_order || o.may_be_refused || o.is_vital ? &o : NULL, &a,
-                          &err))
-        scenario_say_err(&err);
+                          o.discard_out_of_order || o.may_be_rejected || o.is_essential ? &o : NULL,
+                          &a, &err))
+        scenario_print_err(&err);
     else
         assert_int_equal(a->detail.code, ERR_NONE);
     return a;
@@ -44,7 +44,7 @@ static void commit(struct appender *a)
 {
     struct err err = { 0 };
     if (!append_commit(a, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 /* Returns the appender that --in=USER names, or a new one for this step. */
@@ -59,16 +59,16 @@ static void leave(struct appender *a)
         commit(a);
 }
 
-static void say_status(struct appender *a, const char *what, enum append_status status)
+static void print_status(struct appender *a, const char *what, enum append_status status)
 {
     if (status == APPEND_OK)
         return;
     const struct str text = append_status_text(status);
     assert_int_equal(a->detail.code, ERR_INVALID);
     if (str_eq(text, err_text(&a->detail)))
-        scenario_say("%s: %s", what, a->detail.text);
+        scenario_print("%s: %s", what, a->detail.text);
     else
-        scenario_say("%s: %.*s (%s)", what, STR_ARG(text), a->detail.text);
+        scenario_print("%s: %.*s (%s)", what, STR_ARG(text), a->detail.text);
 }
 
 static enum append_status add_exemplar(struct appender *a, series_ref ref,
@@ -93,7 +93,7 @@ static void add_one(struct appender *a, series_ref *ref, const struct labels *ls
                                     ? append_histogram(a, ref, ls, s->t, s->h, s->fh)
                                     : append_sample(a, ref, ls, s->t, f64_from_bits(s->v));
     if (status != APPEND_OK)
-        say_status(a, store_time(s->t), status);
+        print_status(a, store_time(s->t), status);
 }
 
 /* Parses labels without normalizing them. A leading underscore gives an empty set. */
@@ -174,7 +174,7 @@ static void describe(void)
     const struct labels ls = scenario_labels(scenario_word(1));
     while (!str_eq(series_type_text(m.type), scenario_word(2)))
         m.type++;
-    say_status(a, "metadata", append_metadata(a, append_find(a, &ls), &m));
+    print_status(a, "metadata", append_metadata(a, append_find(a, &ls), &m));
     leave(a);
 }
 
@@ -205,20 +205,20 @@ static void backlog(void)
     store.db->head.mapper.pending_bytes = (uint64_t)store_int(scenario_word(1));
 }
 
-static void say_commit(void *arg, const struct tsdb_commit *c)
+static void print_commit(void *arg, const struct tsdb_commit *c)
 {
     assert_ptr_equal(arg, &writers);
-    scenario_say("committed %llu floats, %llu histograms, %llu exemplars, up to %s",
-                 (unsigned long long)c->floats, (unsigned long long)c->histograms,
-                 (unsigned long long)c->exemplars, store_time(c->maxt));
+    scenario_print("committed %llu floats, %llu histograms, %llu exemplars, up to %s",
+                   (unsigned long long)c->floats, (unsigned long long)c->histograms,
+                   (unsigned long long)c->exemplars, store_time(c->maxt));
 }
 
 static void listen_to_commits(void)
 {
-    tsdb_on_commit(store.db, say_commit, &writers);
+    tsdb_on_commit(store.db, print_commit, &writers);
 }
 
-const struct scenario_verb store_write_verbs[] = {
+const struct scenario_command store_write_verbs[] = {
     { "add", add },
     { "add-many", add_many },
     { "describe", describe },
@@ -254,7 +254,7 @@ static void backfill(void)
     struct tsdb_builder *b = tsdb_builder_new(store.o.fs, STR("d"), scenario_number("block", 1000),
                                               STORE_NOW + store.starts * 1000, &rng, &err);
     if (!b) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         return;
     }
     assert_true(tsdb_builder_appender(b, &a, &err));
@@ -264,10 +264,10 @@ static void backfill(void)
     if (scenario_has("abandon"))
         tsdb_builder_abandon(b);
     else if (!tsdb_builder_finish(b, scenario_arena(), &info, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     else if (info.ulid.n)
         write_info(&out, &info);
-    store_say(&out);
+    store_print(&out);
 }
 
 static void list_blocks(void)
@@ -277,11 +277,11 @@ static void list_blocks(void)
     struct tsdb_block_info *v;
     size_t n = SIZE_MAX;
     if (!tsdb_list_blocks(store.o.fs, STR("d"), scenario_arena(), &v, &n, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     else
         for (size_t i = 0; i < n; i++)
             write_info(&out, &v[i]);
-    store_say(&out);
+    store_print(&out);
 }
 
 static void write_sizes(struct buf *out, const char *title, const struct tsdb_sizes *s)
@@ -324,11 +324,11 @@ static void analyze(void)
                            scenario_has("chunks"), scenario_arena(), &x, &err))
         write_analysis(&out, &x);
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     tsdb_analysis_deinit(&x);
-    store_say(&out);
+    store_print(&out);
 }
 
-const struct scenario_verb store_tool_verbs[] = {
+const struct scenario_command store_tool_verbs[] = {
     { "backfill", backfill }, { "list-blocks", list_blocks }, { "analyze", analyze }, { 0 }
 };

@@ -25,7 +25,7 @@ struct replica_side {
     bool up;
 };
 
-struct mail {
+struct mailbox_message {
     size_t to;
     struct str key, bytes;
 };
@@ -34,7 +34,7 @@ static struct replica_side sides[REPLICAS_MAX];
 static size_t count;
 static mono_ms now;
 static wall_ms wall;
-static struct mail mails[100000];
+static struct mailbox_message mails[100000];
 static size_t mails_count;
 static size_t bytes_sent, steps;
 
@@ -126,7 +126,7 @@ static void step(size_t i, const struct alert_sync_event *ev)
     alert_sync_step(r->sync, now, wall, ev, &r->out);
     steps++;
     for (size_t k = 0; k < r->out.count; k++) {
-        struct mail m = { .key = r->out.msgs[k].key };
+        struct mailbox_message m = { .key = r->out.msgs[k].key };
         for (m.to = 0; m.to < count && !str_eq(str_c(sides[m.to].name), r->out.msgs[k].to);)
             m.to++;
         assert_true(m.to < count && m.to != i);
@@ -145,7 +145,7 @@ static void records(size_t i, struct str bytes)
             (wall_ms)get_le64(bytes.p + at + 16));
 }
 
-static void mail_free(struct mail *m)
+static void envelope_free(struct mailbox_message *m)
 {
     union {
         const char *in;
@@ -162,7 +162,7 @@ static void pass(int64_t ms)
         wall += 100;
         size_t n = mails_count;
         for (size_t k = 0; k < n; k++) {
-            struct mail m = mails[k];
+            struct mailbox_message m = mails[k];
             if (sides[m.to].up && str_eq(m.key, STR(ALERT_SYNC_RECORDS))) {
                 records(m.to, m.bytes);
             } else if (sides[m.to].up) {
@@ -172,7 +172,7 @@ static void pass(int64_t ms)
                                                .bytes = m.bytes };
                 step(m.to, &ev);
             }
-            mail_free(&m);
+            envelope_free(&m);
         }
         memmove(mails, mails + n, (mails_count - n) * sizeof *mails);
         mails_count -= n;
@@ -219,7 +219,7 @@ static int stop(void **state)
 {
     (void)state;
     for (size_t k = 0; k < mails_count; k++)
-        mail_free(&mails[k]);
+        envelope_free(&mails[k]);
     mails_count = 0;
     for (size_t i = 0; i < count; i++) {
         drop_all(i);

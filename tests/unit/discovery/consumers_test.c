@@ -31,7 +31,7 @@ static void release(void *owner)
     assert_true(--*(int *)owner >= 0);
 }
 
-static bool was_told(const struct target_group *g)
+static bool was_reported(const struct target_group *g)
 {
     for (size_t i = 0; i < w.sets_count; i++)
         for (size_t k = 0; k < w.sets[i]->groups_count; k++)
@@ -46,27 +46,27 @@ static void updated(void *arg, struct str consumer, const struct target_set *s)
     assert_ptr_equal(arg, &w);
     for (size_t i = 0; i < s->groups_count; i++) {
         const struct target_group *g = s->groups[i];
-        buf_printf(&b, "; %s %.*s%s", was_told(g) ? "same" : "new", STR_ARG(g->source),
+        buf_printf(&b, "; %s %.*s%s", was_reported(g) ? "same" : "new", STR_ARG(g->source),
                    scenario_show(g->labels));
         for (size_t k = 0; k < g->targets_count; k++)
             buf_printf(&b, " %.*s", STR_ARG(labels_get(g->targets[k], STR("__address__"))));
     }
-    scenario_say("tells %s%s", consumer.p, arena_str_take(scenario_arena(), &b).p);
+    scenario_print("tells %s%s", consumer.p, arena_str_take(scenario_arena(), &b).p);
     w.sets[w.sets_count++] = s;
 }
 
-static void tell(void)
+static void report(void)
 {
     manager_send_updates(&w.m, w.now, (double)w.now.ms / 1000, updated, &w);
     if (manager_deadline(&w.m).ms != MONO_NEVER.ms)
-        scenario_say("more in %lld ms", (long long)(manager_deadline(&w.m).ms - w.now.ms));
+        scenario_print("more in %lld ms", (long long)(manager_deadline(&w.m).ms - w.now.ms));
 }
 
 static void follow_providers(void)
 {
     for (size_t i = 0; i < w.providers_count; i++)
         if (w.providers[i] && !w.providers[i]->wanted) {
-            scenario_say("%zu ends", i);
+            scenario_print("%zu ends", i);
             manager_free_provider(&w.m, w.providers[i]);
             w.providers[i] = NULL;
         }
@@ -77,11 +77,11 @@ static void follow_providers(void)
     for (struct provider *p = w.m.providers; at > before; p = p->next)
         (w.providers[--at] = p)->started = true;
     for (; at < w.providers_count; at++)
-        scenario_say("%zu begins: %s for %.*s", at, w.providers[at]->m->kind->name,
-                     STR_ARG(w.providers[at]->m->consumer));
+        scenario_print("%zu begins: %s for %.*s", at, w.providers[at]->m->kind->name,
+                       STR_ARG(w.providers[at]->m->consumer));
 }
 
-/* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--folder=] */
+/* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--directory=] */
 static void apply(void)
 {
     struct arena *a = scenario_arena();
@@ -95,18 +95,18 @@ static void apply(void)
         if (!bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind,
                            doc->root->pairs[i].value, c, &err))
             fail_msg("%s", err.text);
-        discovery_configs_resolve(c, scenario_option("folder"), a);
+        discovery_configs_resolve(c, scenario_option("directory"), a);
         consumers[i] =
             (struct discovery_consumer){ doc->root->pairs[i].key->text, c, retain, release, owner };
     }
     manager_apply(&w.m, w.now, consumers, doc->root->n);
     follow_providers();
-    tell();
+    report();
 }
 
 /* hear PROVIDER [ADDRESS] [--partial] [--unasked]: reports provider data. With --unasked, the
  * groups change without a response. */
-static void hear(void)
+static void receive(void)
 {
     struct provider *p = w.providers[scenario_word(1).p[0] - '0'];
     struct group_builder g;
@@ -119,24 +119,24 @@ static void hear(void)
     p->m->partial = scenario_has("partial");
     manager_provider_updated(&w.m, p, w.now);
     assert_false(p->m->changed || p->m->received);
-    tell();
+    report();
 }
 
 static void pass(void)
 {
     w.now = mono_add(w.now, scenario_ms(scenario_word(1)));
-    tell();
+    report();
 }
 
 static void references(void)
 {
     for (size_t i = 0; i < w.docs_count; i++)
-        scenario_say("%d to configuration %zu", w.references[i], i);
+        scenario_print("%d to configuration %zu", w.references[i], i);
 }
 
 static void metrics(void)
 {
-    scenario_say_metrics(w.metrics, scenario_word(1));
+    scenario_print_metrics(w.metrics, scenario_word(1));
 }
 
 static void begin(void)
@@ -166,10 +166,10 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
-        { "apply", apply },           { "hear", hear },       { "pass", pass },
+    static const struct scenario_command commands[] = {
+        { "apply", apply },           { "receive", receive }, { "pass", pass },
         { "references", references }, { "metrics", metrics }, { 0 },
     };
     static const char *const paths[] = { "tests/unit/discovery/consumers.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -24,7 +24,7 @@ struct fixture {
 
     /* The last sets that consumers "a" and "b" received. */
     const struct target_set *sets[CONSUMERS];
-    unsigned told[CONSUMERS];
+    unsigned reported[CONSUMERS];
     int retained;
 };
 
@@ -34,7 +34,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
     size_t i = (size_t)(consumer.p[0] - 'a');
     target_set_release(f->sets[i]);
     f->sets[i] = set;
-    f->told[i]++;
+    f->reported[i]++;
 }
 
 static void count_up(void *owner)
@@ -76,9 +76,9 @@ static void apply(struct fixture *f, const char *a, const char *b)
     discovery_apply(f->d, consumers, n);
 }
 
-static void wait_for(struct fixture *f, size_t consumer, unsigned told)
+static void wait_for(struct fixture *f, size_t consumer, unsigned reported)
 {
-    for (int i = 0; f->told[consumer] < told; i++) {
+    for (int i = 0; f->reported[consumer] < reported; i++) {
         assert_true(i < 1000);
         loop_run_once(f->loop, 100);
     }

@@ -22,17 +22,17 @@ struct fixture {
     struct manager m;
     mono_ms now;
     int64_t targets; /* Target count in the last update for "job", or -1 before the first. */
-    unsigned told;
+    unsigned reported;
 };
 
 static void begin(struct fixture *f)
 {
     *f = (struct fixture){ .files = memfs_new(), .now = { 1000 }, .targets = -1 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
-    struct mechanism_env world = { .fs = memfs_fs(f->files),
-                                   .stats = discovery_stats_new(NULL),
-                                   .seed = 1 };
-    manager_init(&f->m, &world, STR("scrape"), SETTLE_MS);
+    struct mechanism_env fx = { .fs = memfs_fs(f->files),
+                                .stats = discovery_stats_new(NULL),
+                                .seed = 1 };
+    manager_init(&f->m, &fx, STR("scrape"), SETTLE_MS);
 }
 
 static void updated(void *arg, struct str consumer, const struct target_set *s)
@@ -40,7 +40,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *s)
     struct fixture *f = arg;
     (void)consumer;
     f->targets = (int64_t)target_set_targets(s);
-    f->told++;
+    f->reported++;
     target_set_release(s);
 }
 
@@ -161,7 +161,7 @@ static void frequent_changes_increase_update_delay(void **state)
         report_targets(&f, 1 + (size_t)i % 7, false);
         pass(&f, 100);
     }
-    assert_in_range(f.told, 12, 30);
+    assert_in_range(f.reported, 12, 30);
     pass(&f, SETTLE_MS);
     pass(&f, SETTLE_MS);
     report_targets(&f, 9, false); /* After a quiet period, the update is immediate. */

@@ -28,11 +28,11 @@ struct reply {
 };
 struct open_request {
     struct str text;
-    struct sd_request *ask;
+    struct sd_request *request;
 };
 struct run { /* A mechanism and its simulated I/O driver. */
     struct mechanism *m;
-    bool quiet, has_heard;
+    bool quiet, has_received;
     mono_ms now, wake;
     struct open_request open[LIST_MAX];
     size_t open_count;
@@ -45,7 +45,7 @@ static struct {
     bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st,
                  struct err *err); /* The file system's original stat(). */
     struct metric_registry *metrics;
-    struct mechanism_env world;
+    struct mechanism_env fixture;
     const char *environ[LIST_MAX];
     struct yaml_doc doc;
     struct discovery_walk found;
@@ -197,7 +197,7 @@ static void write_client(struct buf *b, const struct http_client_config *c)
     buf_c(b, c->follow_redirects ? "" : ", without redirects");
 }
 
-static void write_question(struct buf *b, struct str message)
+static void write_query(struct buf *b, struct str message)
 {
     size_t at = DNS_HEADER;
     buf_byte(b, ' ');
@@ -224,7 +224,7 @@ static struct str print_request(const struct sd_request *a)
     buf_printf(&b, "%s %.*s", a->kind == SD_REQUEST_HTTP ? a->method.p : kinds[a->kind],
                STR_ARG(a->url));
     if (a->kind == SD_REQUEST_UDP || a->kind == SD_REQUEST_TCP)
-        write_question(&b, a->body);
+        write_query(&b, a->body);
     if (a->unix_socket.n)
         buf_printf(&b, " at %.*s", STR_ARG(a->unix_socket));
     if (a->timeout_ms)
@@ -266,20 +266,20 @@ static struct str show_group(const struct target_group *g)
 static void print_groups(struct run *r)
 {
     struct str now[LIST_MAX];
-    size_t n = 0, news = 0;
+    size_t n = 0, updates = 0;
     const struct target_group *g;
     for (size_t i = 0; (g = map_next(&r->m->groups, &i)) != NULL;)
         now[n++] = show_group(g);
     str_sort(now, n);
     for (size_t i = 0; i < r->groups_count; i++) {
         struct str source = str_sub(r->groups[i], 0, str_find(r->groups[i], STR(" {")));
-        if (!map_get(&r->m->groups, source) && ++news)
-            scenario_say("%.*s is gone", STR_ARG(source));
+        if (!map_get(&r->m->groups, source) && ++updates)
+            scenario_print("%.*s is gone", STR_ARG(source));
     }
     for (size_t i = 0; i < n; i++)
-        if (!str_among(r->groups, r->groups_count, now[i]) && ++news)
-            scenario_say("%s", now[i].p);
-    assert_int_equal(r->m->changed, news > 0);
+        if (!str_among(r->groups, r->groups_count, now[i]) && ++updates)
+            scenario_print("%s", now[i].p);
+    assert_int_equal(r->m->changed, updates > 0);
     memcpy(r->groups, now, n * sizeof *now);
     r->groups_count = n;
 }
@@ -294,7 +294,7 @@ static int by_text(const void *a, const void *b)
 static void close_request(struct run *r, const struct sd_request *a)
 {
     size_t i = 0;
-    while (i < r->open_count && r->open[i].ask != a)
+    while (i < r->open_count && r->open[i].request != a)
         i++;
     assert_true(i < r->open_count);
     memmove(&r->open[i], &r->open[i + 1], (--r->open_count - i) * sizeof *r->open);
@@ -307,25 +307,25 @@ static void perform(struct run *r)
         m->dropped = a->next;
         close_request(r, a);
         if (!r->quiet)
-            scenario_say("drops %.*s", STR_ARG(a->url));
+            scenario_print("drops %.*s", STR_ARG(a->url));
     }
     size_t before = r->open_count;
     for (; m->requests; m->requests = m->requests->next)
         r->open[r->open_count++] = (struct open_request){ print_request(m->requests), m->requests };
     qsort(r->open + before, r->open_count - before, sizeof *r->open, by_text);
-    bool heard = m->received;
-    r->has_heard |= heard;
+    bool seen = m->received;
+    r->has_received |= seen;
     m->received = false;
     if (r->quiet)
         return;
     for (size_t i = before; i < r->open_count; i++)
-        scenario_say("%s", r->open[i].text.p);
+        scenario_print("%s", r->open[i].text.p);
     print_groups(r);
-    if (heard)
-        scenario_say(m->partial ? "has heard a part" : "has heard");
+    if (seen)
+        scenario_print(m->partial ? "has heard a part" : "has heard");
     if (m->wake.ms != r->wake.ms)
-        scenario_say("wakes %s%s", m->wake.ms == MONO_NEVER.ms ? "no more" : "in ",
-                     m->wake.ms == MONO_NEVER.ms ? "" : show_span(m->wake.ms - r->now.ms).p);
+        scenario_print("wakes %s%s", m->wake.ms == MONO_NEVER.ms ? "no more" : "in ",
+                       m->wake.ms == MONO_NEVER.ms ? "" : show_span(m->wake.ms - r->now.ms).p);
     r->wake = m->wake;
     m->changed = false;
 }
@@ -340,7 +340,7 @@ static struct mechanism *enter(struct run *r)
 static void launch(struct run *r, bool quiet)
 {
     *r = (struct run){ .quiet = quiet, .now = { START_MS }, .wake = MONO_NEVER };
-    r->m = mechanism_new(w.found.kind, w.found.config, &w.world, STR("job"));
+    r->m = mechanism_new(w.found.kind, w.found.config, &w.fixture, STR("job"));
     r->m->type->start(enter(r));
     perform(r);
 }
@@ -362,11 +362,11 @@ static struct sd_request *find_request(const struct run *r, struct str part)
 {
     for (size_t i = 0; i < r->open_count; i++)
         if (str_contains(r->open[i].text, part))
-            return r->open[i].ask;
+            return r->open[i].request;
     return NULL;
 }
 
-static struct sd_request *asked(struct str part)
+static struct sd_request *requested(struct str part)
 {
     struct sd_request *a = find_request(&w.run, part);
     if (!a)
@@ -389,7 +389,7 @@ static void deliver(struct run *r, struct sd_request *a, struct reply reply)
     else if (!a->streamed)
         buf_str(&a->response.body, reply.body);
     else if (reply.body.n && !r->m->type->on_data(enter(r), a, reply.body) && !r->quiet)
-        scenario_say("wants no more");
+        scenario_print("wants no more");
     close_request(r, a);
     r->m->type->on_response(enter(r), a);
     perform(r);
@@ -412,7 +412,7 @@ static bool configure(struct str kind, struct str text, struct err *err)
     return discovery_configs_next(c, &w.found);
 }
 
-static const char *verdict(struct str kind, struct str text)
+static const char *outcome(struct str kind, struct str text)
 {
     struct err err = { 0 };
     return configure(kind, text, &err) ? "fine" : arena_cstr(scenario_arena(), str_c(err.text));
@@ -421,7 +421,7 @@ static const char *verdict(struct str kind, struct str text)
 /* check KIND CONFIGURATION */
 static void check(void)
 {
-    scenario_say("%s", verdict(scenario_word(1), given(2)));
+    scenario_print("%s", outcome(scenario_word(1), given(2)));
 }
 
 /* needs KIND CONFIGURATION: checks the configuration unchanged, with each value empty in turn, and
@@ -434,12 +434,12 @@ static void needs(void)
     json_object_foreach (all, key, value) {
         json_t *less = json_copy(all);
         json_object_set_new(less, key, json_null());
-        scenario_say("no %s: %s", key, verdict(scenario_word(1), encoded(less)));
+        scenario_print("no %s: %s", key, outcome(scenario_word(1), encoded(less)));
     }
     json_object_update_new(all, read_value(STR("{bearer_token: a, bearer_token_file: b}")));
-    const char *of_http = verdict(scenario_word(1), encoded(all));
-    scenario_say("two tokens: %s",
-                 strstr(of_http, "not found in type") ? "there is no http block" : of_http);
+    const char *of_http = outcome(scenario_word(1), encoded(all));
+    scenario_print("two tokens: %s",
+                   strstr(of_http, "not found in type") ? "there is no http block" : of_http);
 }
 
 /* ---- Events ---- */
@@ -461,7 +461,7 @@ static void send(struct str body)
                        scenario_option("header"), body };
     w.replies[w.replies_count++] = r;
     w.run.quiet = scenario_has("quiet");
-    deliver(&w.run, asked(r.to), r);
+    deliver(&w.run, requested(r.to), r);
     w.run.quiet = false;
 }
 
@@ -485,8 +485,8 @@ static void spoil(void)
                                       .body = STR("no") };
             deliver(&r, a, i == bad ? no : w.replies[i]);
         }
-        if (r.has_heard || r.open_count)
-            scenario_say("does without %s", w.replies[bad].to.p);
+        if (r.has_received || r.open_count)
+            scenario_print("does without %s", w.replies[bad].to.p);
         stop(&r);
     }
 }
@@ -511,8 +511,8 @@ static void wake(void)
 
 static void stream(struct str bytes)
 {
-    if (!w.run.m->type->on_data(enter(&w.run), asked(scenario_word(1)), bytes))
-        scenario_say("wants no more");
+    if (!w.run.m->type->on_data(enter(&w.run), requested(scenario_word(1)), bytes))
+        scenario_print("wants no more");
     perform(&w.run);
 }
 
@@ -550,19 +550,19 @@ static void list(void)
  * type. */
 static void resolve(void)
 {
-    struct str question = asked(scenario_word(1))->body, record;
+    struct str query = requested(scenario_word(1))->body, record;
     struct buf b = { 0 };
-    size_t end = DNS_HEADER + strlen(question.p + DNS_HEADER) + 5, count = 0;
+    size_t end = DNS_HEADER + strlen(query.p + DNS_HEADER) + 5, count = 0;
     while (scenario_word(2 + count).n)
         count++;
-    buf_append(&b, question.p, 2);
+    buf_append(&b, query.p, 2);
     buf_be16(&b, (uint16_t)((scenario_has("cut") ? 0x8200 : 0x8000) | scenario_number("code", 0)));
     buf_be64(&b, (UINT64_C(1) << 16 | count) << 32);
-    buf_append(&b, question.p + DNS_HEADER, end - DNS_HEADER);
+    buf_append(&b, query.p + DNS_HEADER, end - DNS_HEADER);
     for (size_t i = 0; (record = scenario_word(2 + i)).n; i++) {
         struct buf data = { 0 };
         struct ip ip;
-        char type = question.p[end - 3];
+        char type = query.p[end - 3];
         buf_str(&data, type == DNS_SRV  ? STR("\0\1\0\2\x23\x8c")
                        : type == DNS_MX ? STR("\0\1")
                                         : STR_EMPTY);
@@ -571,7 +571,7 @@ static void resolve(void)
         else
             buf_printf(&data, "%c%s%c", (char)record.n, record.p, 0);
         buf_be16(&b, 0xC000 | DNS_HEADER);
-        buf_append(&b, question.p + end - 4, 4);
+        buf_append(&b, query.p + end - 4, 4);
         buf_be32(&b, 60);
         buf_be16(&b, (uint16_t)data.n);
         buf_str(&b, kept(&data));
@@ -589,7 +589,7 @@ static void put_file(void)
 
 static void remove_file(void)
 {
-    assert_true(w.world.fs->remove(w.world.fs, scenario_word(1), &(struct err){ 0 }));
+    assert_true(w.fixture.fs->remove(w.fixture.fs, scenario_word(1), &(struct err){ 0 }));
 }
 
 static void env(void)
@@ -610,7 +610,7 @@ static void let(void)
 
 static void metrics(void)
 {
-    scenario_say_metrics(w.metrics, scenario_word(1));
+    scenario_print_metrics(w.metrics, scenario_word(1));
 }
 
 static bool stat_with_time(struct fs *fs, struct str path, struct fs_stat *st, struct err *err)
@@ -625,10 +625,10 @@ static void begin(void)
     memset(&w, 0, sizeof w);
     w.files = memfs_new();
     w.metrics = metric_registry_new();
-    w.world = (struct mechanism_env){ memfs_fs(w.files), w.environ, STR("here"),
-                                      discovery_stats_new(w.metrics), 1 };
-    w.stat = w.world.fs->stat;
-    w.world.fs->stat = stat_with_time;
+    w.fixture = (struct mechanism_env){ memfs_fs(w.files), w.environ, STR("here"),
+                                        discovery_stats_new(w.metrics), 1 };
+    w.stat = w.fixture.fs->stat;
+    w.fixture.fs->stat = stat_with_time;
 }
 
 static void end(void)
@@ -636,22 +636,22 @@ static void end(void)
     stop(&w.run);
     yaml_doc_deinit(&w.doc);
     metric_registry_free(w.metrics);
-    discovery_stats_free(w.world.stats);
+    discovery_stats_free(w.fixture.stats);
     memfs_free(w.files);
     memset(&w, 0, sizeof w);
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "check", check },
         { "needs", needs },
         { "start", start },
         { "reply", reply },
-        { "spoil", spoil },
+        { "corrupt", spoil },
         { "pass", pass },
         { "wake", wake },
-        { "piece", piece },
+        { "fragment", piece },
         { "event", event },
         { "list", list },
         { "resolve", resolve },
@@ -674,5 +674,5 @@ int main(void)
         "tests/unit/discovery/kubernetes/roles.scn",
         NULL,
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -13,10 +13,11 @@ static size_t requests_wanted;
 static struct err seen;
 
 static void begin(struct sd_fixture *h,
-                  enum refresh_next (*step)(struct refresh *r, struct err *err), size_t asks)
+                  enum refresh_next (*step)(struct refresh *r, struct err *err),
+                  size_t request_count)
 {
     kind.refresh = step;
-    requests_wanted = asks;
+    requests_wanted = request_count;
     seen = (struct err){ 0 };
     sd_fixture_begin(h, &kind, "{}");
     sd_fixture_start(h);

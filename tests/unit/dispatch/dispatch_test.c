@@ -23,13 +23,13 @@ static const char *const BASIC =
 static const struct lease_member PAIR[] = { { STR_INIT("a"), true, false },
                                             { STR_INIT("b"), false, false } };
 
-static void begin(struct alert_world *w)
+static void begin(struct alert_fixture *w)
 {
-    alert_world_init(w, 1);
-    alert_world_configure(w, BASIC);
+    alert_fixture_init(w, 1);
+    alert_fixture_configure(w, BASIC);
 }
 
-static void expect_sent(const struct alert_world *w, size_t i, int64_t at_ms, const char *alerts,
+static void expect_sent(const struct alert_fixture *w, size_t i, int64_t at_ms, const char *alerts,
                         enum notify_reason why)
 {
     assert_true(i < w->sent_count);
@@ -42,79 +42,80 @@ static void expect_sent(const struct alert_world *w, size_t i, int64_t at_ms, co
 static void group_flushes_after_group_wait_then_each_interval(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 5000);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS); /* This does not move the timer. */
-    alert_world_run(&w, 15000);
-    alert_world_post(&w, "alertname=A,n=c", HOUR_MS);
-    alert_world_run(&w, 60000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 5000);
+    alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS); /* This does not move the timer. */
+    alert_fixture_run(&w, 15000);
+    alert_fixture_post(&w, "alertname=A,n=c", HOUR_MS);
+    alert_fixture_run(&w, 60000);
     assert_int_equal(w.sent_count, 2);
     expect_sent(&w, 0, 10000, "a b", NOTIFY_REASON_FIRST);
     expect_sent(&w, 1, 40000, "a b c", NOTIFY_REASON_NEW_ALERTS);
     assert_true(str_eq(w.sent[0].group_key, STR("{}:{alertname=\"A\"}")));
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void old_alert_is_flushed_at_once(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post_at(&w, "alertname=A,n=a", -10001, HOUR_MS);
-    alert_world_run(&w, 0);
+    alert_fixture_post_at(&w, "alertname=A,n=a", -10001, HOUR_MS);
+    alert_fixture_run(&w, 0);
     expect_sent(&w, 0, 0, "a", NOTIFY_REASON_FIRST);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void resolution_is_sent_at_next_flush_and_ends_group(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 12000);
-    alert_world_post_at(&w, "alertname=A,n=a", -12000, 0);
-    alert_world_run(&w, 20000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 12000);
+    alert_fixture_post_at(&w, "alertname=A,n=a", -12000, 0);
+    alert_fixture_run(&w, 20000);
     assert_int_equal(w.sent_count, 1);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_run(&w, 10000);
+    alert_fixture_run(&w, 10000);
     expect_sent(&w, 1, 40000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
     assert_int_equal(dispatch_groups_count(w.d), 0);
 
     /* This creates a new group with group_wait. */
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 10000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 10000);
     expect_sent(&w, 2, 52000, "a", NOTIFY_REASON_FIRST);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void unknown_resolved_alert_sends_nothing(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post_at(&w, "alertname=A,n=a", -1000, 0);
+    alert_fixture_post_at(&w, "alertname=A,n=a", -1000, 0);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_run(&w, 60000);
+    alert_fixture_run(&w, 60000);
     assert_int_equal(w.sent_count, 0);
     assert_int_equal(dispatch_groups_count(w.d), 0);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void expired_alert_is_resolved(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", 20000);
-    alert_world_run(&w, 60000);
+    alert_fixture_post(&w, "alertname=A,n=a", 20000);
+    alert_fixture_run(&w, 60000);
     expect_sent(&w, 1, 40000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
-static enum send_outcome refuse_until_60s(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome reject_until_60s(void *arg, struct alert_fixture_sent *s,
+                                          int64_t *delay_ms)
 {
     (void)arg;
     (void)delay_ms;
@@ -124,21 +125,21 @@ static enum send_outcome refuse_until_60s(void *arg, struct alert_world_sent *s,
 static void failed_flush_keeps_resolved_alerts_for_the_next(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    w.answer = refuse_until_60s;
-    alert_world_post(&w, "alertname=A,n=a", 20000);
-    alert_world_run(&w, 69000);
+    w.respond = reject_until_60s;
+    alert_fixture_post(&w, "alertname=A,n=a", 20000);
+    alert_fixture_run(&w, 69000);
     assert_int_equal(w.sent_count, 2);
     assert_int_equal(w.notices[NOTIFY_NOTICE_FLUSH_FAILED], 1);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_run(&w, 2000);
+    alert_fixture_run(&w, 2000);
     expect_sent(&w, 2, 70000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
     assert_int_equal(dispatch_groups_count(w.d), 0);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
-static enum send_outcome slowly(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome slowly(void *arg, struct alert_fixture_sent *s, int64_t *delay_ms)
 {
     (void)s;
     *delay_ms = *(int64_t *)arg;
@@ -148,109 +149,109 @@ static enum send_outcome slowly(void *arg, struct alert_world_sent *s, int64_t *
 static void alert_refiring_during_flush_stays_in_group(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     int64_t delay_ms = 5000;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", 20000);
-    alert_world_run(&w, 38000);
-    w.answer = slowly;
-    w.answer_arg = &delay_ms;
-    alert_world_run(&w, 4000); /* At 40 s the resolution is sent; the response takes 5 s. */
+    alert_fixture_post(&w, "alertname=A,n=a", 20000);
+    alert_fixture_run(&w, 38000);
+    w.respond = slowly;
+    w.respond_arg = &delay_ms;
+    alert_fixture_run(&w, 4000); /* At 40 s the resolution is sent; the response takes 5 s. */
     assert_int_equal(w.sent_count, 2);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 10000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 10000);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_run(&w, 20000);
+    alert_fixture_run(&w, 20000);
     expect_sent(&w, 2, 70000, "a",
                 NOTIFY_REASON_FIRST); /* The group still exists, so group_interval applies. */
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void slow_flush_delays_next_which_starts_immediately(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     int64_t delay_ms = 29000;
     begin(&w);
-    w.answer = slowly;
-    w.answer_arg = &delay_ms;
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 20000);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
+    w.respond = slowly;
+    w.respond_arg = &delay_ms;
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 20000);
+    alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS);
     delay_ms = 2;
-    alert_world_run(&w, 100000);
+    alert_fixture_run(&w, 100000);
     expect_sent(&w, 0, 10000, "a", NOTIFY_REASON_FIRST);
     expect_sent(&w, 1, 40000, "a b", NOTIFY_REASON_NEW_ALERTS);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void repeat_depends_on_tick_and_repeat_interval(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(
         &w, "route: {receiver: r, group_wait: 0s, group_interval: 10s, repeat_interval: 20s}\n"
             "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 61000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 61000);
 
     /* The entry is 2 ms newer than its tick, so each repeat slips by one interval. */
     expect_sent(&w, 1, 30000, "a", NOTIFY_REASON_REPEAT);
     expect_sent(&w, 2, 60000, "a", NOTIFY_REASON_REPEAT);
     assert_int_equal(w.sent_count, 3);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_goes_to_every_route_that_it_matches(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(
         &w, "route:\n  receiver: r0\n  group_wait: 0s\n  routes:\n"
             "  - {receiver: r1, matchers: ['t=\"1\"'], continue: true}\n"
             "  - {receiver: r2, matchers: ['t=~\"1|2\"'], group_by: ['...']}\n"
             "receivers:\n- {name: r0, webhook_configs: [{url: 'http://x/'}]}\n"
             "- {name: r1, webhook_configs: [{url: 'http://x/'}, {url: 'http://y/'}]}\n"
             "- {name: r2, webhook_configs: [{url: 'http://x/'}]}\n");
-    alert_world_post(&w, "alertname=A,t=1", HOUR_MS);
-    alert_world_post(&w, "alertname=B,t=3", HOUR_MS);
-    alert_world_run(&w, 100);
-    assert_int_equal(alert_world_sent_to(&w, "r0"), 1);
-    assert_int_equal(alert_world_sent_to(&w, "r1"), 2); /* two integrations */
-    assert_int_equal(alert_world_sent_to(&w, "r2"), 1);
-    alert_world_deinit(&w);
+    alert_fixture_post(&w, "alertname=A,t=1", HOUR_MS);
+    alert_fixture_post(&w, "alertname=B,t=3", HOUR_MS);
+    alert_fixture_run(&w, 100);
+    assert_int_equal(alert_fixture_sent_to(&w, "r0"), 1);
+    assert_int_equal(alert_fixture_sent_to(&w, "r1"), 2); /* two integrations */
+    assert_int_equal(alert_fixture_sent_to(&w, "r2"), 1);
+    alert_fixture_deinit(&w);
 }
 
 static void unchanged_resends_allocate_nothing(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    char labels[ALERT_WORLD_START][32];
+    char labels[ALERT_FIXTURE_START][32];
     struct alert_spec spec[100];
     struct dispatch_alert v[100];
     for (size_t i = 0; i < 100; i++) {
         (void)snprintf(labels[i], sizeof labels[i], "alertname=A%zu,n=a", i % 10);
-        spec[i] = (struct alert_spec){ .labels = alert_world_labels(&w, labels[i]),
+        spec[i] = (struct alert_spec){ .labels = alert_fixture_labels(&w, labels[i]),
                                        .generator_url = STR_EMPTY,
-                                       .starts_at = alert_world_wall(&w),
-                                       .ends_at = alert_world_at(&w, HOUR_MS),
-                                       .updated_at = alert_world_wall(&w) };
+                                       .starts_at = alert_fixture_wall(&w),
+                                       .ends_at = alert_fixture_at(&w, HOUR_MS),
+                                       .updated_at = alert_fixture_wall(&w) };
         v[i] = (struct dispatch_alert){ .spec = &spec[i] };
     }
     struct dispatch_event ev = { .kind = DISPATCH_ALERTS, .alerts = v, .alerts_count = 100 };
-    alert_world_step(&w, &ev);
-    alert_world_step(&w, &ev);
+    alert_fixture_step(&w, &ev);
+    alert_fixture_step(&w, &ev);
     for (size_t i = 0; i < 100; i++)
-        spec[i].ends_at = alert_world_at(&w, HOUR_MS + 1000);
+        spec[i].ends_at = alert_fixture_at(&w, HOUR_MS + 1000);
     uint64_t before = alloc_count();
-    alert_world_step(&w, &ev);
+    alert_fixture_step(&w, &ev);
     assert_int_equal(alloc_count() - before, 0);
     assert_int_equal(v[0].change, ALERT_RESENT);
     assert_non_null(v[0].slot);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Conditions for flushing ---- */
@@ -258,40 +259,40 @@ static void unchanged_resends_allocate_nothing(void **state)
 static void nothing_is_flushed_before_the_cluster_has_settled(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_peers(&w, NULL, false);
-    alert_world_configure(&w, BASIC);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 25000);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_peers(&w, NULL, false);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 25000);
     assert_int_equal(w.sent_count, 0);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS); /* This arrives before the first flush. */
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 100);
+    alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS); /* This arrives before the first flush. */
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 100);
     expect_sent(&w, 0, 25000, "a b", NOTIFY_REASON_FIRST);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void pending_alert_does_not_extend_firing_until_settled(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(&w, BASIC);
-    alert_world_post(&w, "alertname=A,n=a", 60000);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_post(&w, "alertname=A,n=a", 60000);
     for (int settled = 0; settled < 2; settled++) {
-        const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"),
-                                         .starts_at = alert_world_at(&w, 0),
-                                         .ends_at = alert_world_at(&w, HOUR_MS),
-                                         .updated_at = alert_world_wall(&w),
+        const struct alert_spec spec = { .labels = alert_fixture_labels(&w, "alertname=A,n=a"),
+                                         .starts_at = alert_fixture_at(&w, 0),
+                                         .ends_at = alert_fixture_at(&w, HOUR_MS),
+                                         .updated_at = alert_fixture_wall(&w),
                                          .pending = true };
         struct dispatch_alert a = { .spec = &spec };
-        alert_world_peers(&w, NULL, settled);
-        alert_world_step(&w, &(struct dispatch_event){
-                                 .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+        alert_fixture_peers(&w, NULL, settled);
+        alert_fixture_step(&w, &(struct dispatch_event){
+                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, settled ? ALERT_RESENT : ALERT_OLDER);
     }
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* A resolution is sent only once, and during a rolling restart no replica is settled for a while.
@@ -299,40 +300,40 @@ static void pending_alert_does_not_extend_firing_until_settled(void **state)
 static void pending_alert_resolution_applies_before_settling(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(&w, BASIC);
-    alert_world_post(&w, "alertname=A,n=a", 60000);
-    alert_world_peers(&w, NULL, false);
-    alert_world_run(&w, 1000);
-    const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"),
-                                     .starts_at = alert_world_at(&w, 0),
-                                     .ends_at = alert_world_wall(&w),
-                                     .updated_at = alert_world_wall(&w),
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_post(&w, "alertname=A,n=a", 60000);
+    alert_fixture_peers(&w, NULL, false);
+    alert_fixture_run(&w, 1000);
+    const struct alert_spec spec = { .labels = alert_fixture_labels(&w, "alertname=A,n=a"),
+                                     .starts_at = alert_fixture_at(&w, 0),
+                                     .ends_at = alert_fixture_wall(&w),
+                                     .updated_at = alert_fixture_wall(&w),
                                      .pending = true };
     struct dispatch_alert a = { .spec = &spec };
-    alert_world_step(
+    alert_fixture_step(
         &w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
     assert_int_equal(a.change, ALERT_CHANGED);
-    assert_int_equal(alert_slot_state(a.slot, alert_world_wall(&w)), ALERT_RESOLVED);
-    alert_world_deinit(&w);
+    assert_int_equal(alert_slot_state(a.slot, alert_fixture_wall(&w)), ALERT_RESOLVED);
+    alert_fixture_deinit(&w);
 }
 
 static void start_delay_postpones_first_flush(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init_stores(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init_stores(&w, 1);
     w.options.start_delay_ms = 40000;
-    alert_world_init_dispatch(&w);
-    alert_world_peers(&w, NULL, true);
-    alert_world_configure(&w, BASIC);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 39999);
+    alert_fixture_init_dispatch(&w);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 39999);
     assert_int_equal(w.sent_count, 0);
-    alert_world_run(&w, 1);
+    alert_fixture_run(&w, 1);
     expect_sent(&w, 0, 40000, "a", NOTIFY_REASON_FIRST);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Reload ---- */
@@ -340,92 +341,92 @@ static void start_delay_postpones_first_flush(void **state)
 static void reload_rebuilds_groups_without_duplicates(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 15000);
-    alert_world_configure(&w, BASIC);
-    alert_world_run(&w, 120000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 15000);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_run(&w, 120000);
     assert_int_equal(w.sent_count, 1);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_configure(&w, "route: {receiver: new}\nreceivers: [{name: new, webhook_configs: "
-                              "[{url: 'http://x/'}]}]\n");
+    alert_fixture_configure(&w, "route: {receiver: new}\nreceivers: [{name: new, webhook_configs: "
+                                "[{url: 'http://x/'}]}]\n");
 
     /* The alert is older than group_wait, so its new receiver is notified at once. */
-    alert_world_run(&w, 0);
-    assert_int_equal(alert_world_sent_to(&w, "new"), 1);
-    alert_world_deinit(&w);
+    alert_fixture_run(&w, 0);
+    assert_int_equal(alert_fixture_sent_to(&w, "new"), 1);
+    alert_fixture_deinit(&w);
 }
 
 static void reload_with_lower_group_wait_counts_elapsed_time(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(&w, "route: {receiver: r, group_by: [alertname], group_wait: 1h}\n"
-                              "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 15000);
-    alert_world_configure(&w, BASIC);
-    alert_world_run(&w, 0);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(&w, "route: {receiver: r, group_by: [alertname], group_wait: 1h}\n"
+                                "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 15000);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_run(&w, 0);
     assert_int_equal(w.sent_count, 1);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void new_rules_apply_to_old_alerts(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,s=1", HOUR_MS);
-    alert_world_post(&w, "alertname=B,t=1", HOUR_MS);
-    struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
+    alert_fixture_post(&w, "alertname=A,s=1", HOUR_MS);
+    alert_fixture_post(&w, "alertname=B,t=1", HOUR_MS);
+    struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), false);
     assert_false(v->alerts[0].inhibited || v->alerts[1].inhibited);
     dispatch_view_release(v);
     struct buf yaml = { 0 };
     buf_c(&yaml, BASIC);
     buf_c(&yaml, "inhibit_rules: [{source_matchers: ['s=\"1\"'], target_matchers: ['t=\"1\"']}]\n");
-    alert_world_configure(&w, yaml.p);
-    alert_world_run(&w, 20000);
-    v = dispatch_view(w.d, alert_world_wall(&w), false);
+    alert_fixture_configure(&w, yaml.p);
+    alert_fixture_run(&w, 20000);
+    v = dispatch_view(w.d, alert_fixture_wall(&w), false);
     assert_int_equal(v->alerts[0].inhibited + v->alerts[1].inhibited, 1);
     dispatch_view_release(v);
     assert_int_equal(w.sent_count, 1); /* B is muted */
     assert_true(str_eq(w.sent[0].alerts, STR("A")));
     buf_deinit(&yaml);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void reload_during_a_send_does_not_send_again(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     int64_t delay_ms = 8000;
     begin(&w);
-    w.answer = slowly;
-    w.answer_arg = &delay_ms;
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 12000);
-    alert_world_configure(&w, BASIC); /* The old alert is flushed again at once. */
-    alert_world_run(&w, 60000);
+    w.respond = slowly;
+    w.respond_arg = &delay_ms;
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 12000);
+    alert_fixture_configure(&w, BASIC); /* The old alert is flushed again at once. */
+    alert_fixture_run(&w, 60000);
     assert_int_equal(w.sent_count, 1);
     assert_int_equal(w.records, 1);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Restart ---- */
 
-static void restart_process(struct alert_world *w, int64_t down_ms)
+static void restart_process(struct alert_fixture *w, int64_t down_ms)
 {
     struct buf timers = { 0 };
     size_t cursor = 0;
-    while (dispatch_snapshot_timers(w->d, w->now, alert_world_wall(w), &cursor, 7, &timers))
+    while (dispatch_snapshot_timers(w->d, w->now, alert_fixture_wall(w), &cursor, 7, &timers))
         continue;
-    struct wire_time alive = alert_world_wall(w);
-    alert_world_stop_dispatch(w);
+    struct wire_time alive = alert_fixture_wall(w);
+    alert_fixture_stop_dispatch(w);
     w->now = mono_add(w->now, down_ms);
-    alert_world_init_dispatch(w);
-    alert_store_restored(w->alerts, alive, alert_world_wall(w));
+    alert_fixture_init_dispatch(w);
+    alert_store_restored(w->alerts, alive, alert_fixture_wall(w));
     struct str rest = buf_view(&timers), record;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -437,8 +438,8 @@ static void restart_process(struct alert_world *w, int64_t down_ms)
     }
     arena_deinit(&a);
     buf_deinit(&timers);
-    alert_world_peers(w, NULL, false);
-    alert_world_configure(w, BASIC);
+    alert_fixture_peers(w, NULL, false);
+    alert_fixture_configure(w, BASIC);
 }
 
 /* 1,000 alerts fire, the process is down for ten minutes, and the senders return within a minute.
@@ -447,120 +448,121 @@ static void restart_after_downtime_notifies_only_changes(void **state)
 {
     (void)state;
     enum { ALERTS = 1000 };
-    struct alert_world w;
+    struct alert_fixture w;
     char labels[48];
     begin(&w);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
-        alert_world_post(&w, labels, 240000);
+        alert_fixture_post(&w, labels, 240000);
     }
-    alert_world_run(&w, 60000);
+    alert_fixture_run(&w, 60000);
     assert_int_equal(w.sent_count, 100);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
-        alert_world_post_at(&w, labels, -60000,
-                            i == 7 ? 0 : 240000); /* The sender resolves one alert. */
+        alert_fixture_post_at(&w, labels, -60000,
+                              i == 7 ? 0 : 240000); /* The sender resolves one alert. */
     }
     restart_process(&w, 600000);
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), ALERTS - 1);
-    alert_world_run(&w, 10000);
+    alert_fixture_run(&w, 10000);
     assert_int_equal(w.sent_count, 100); /* not settled yet */
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 20000);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 20000);
     assert_int_equal(w.sent_count, 101);
     assert_true(str_contains(w.sent[100].alerts, STR("7(resolved)")));
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
         if (i != 7 && i != 8)
-            alert_world_post_at(&w, labels, -690000, 240000);
+            alert_fixture_post_at(&w, labels, -690000, 240000);
         if (i % 20 == 0)
-            alert_world_run(&w, 500);
+            alert_fixture_run(&w, 500);
     }
-    alert_world_run(&w, 100000);
+    alert_fixture_run(&w, 100000);
     assert_int_equal(w.sent_count, 101);
 
     /* Alert 8 has not been resent. */
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), 1);
-    alert_world_run(&w, 120000);
+    alert_fixture_run(&w, 120000);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
         if (i != 7 && i != 8)
-            alert_world_post_at(&w, labels, -900000, 240000);
+            alert_fixture_post_at(&w, labels, -900000, 240000);
     }
-    alert_world_run(&w, 120000);
+    alert_fixture_run(&w, 120000);
 
     /* Notified once, resolve_timeout after the replica became ready. */
     assert_int_equal(w.sent_count, 102);
     assert_true(str_contains(w.sent[101].alerts, STR("8(resolved)")));
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void timer_that_fell_due_while_down_fires_when_settled(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 8000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 8000);
     restart_process(&w, 5000); /* due at 10 s, back at 13 s */
-    alert_world_run(&w, 2000);
+    alert_fixture_run(&w, 2000);
     assert_int_equal(w.sent_count, 0);
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 0);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 0);
     expect_sent(&w, 0, 15000, "a", NOTIFY_REASON_FIRST);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void restarted_replica_returns_to_peers_flush_schedule(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 12000);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 12000);
 
     /* The peers flush at 40 s, 70 s and 100 s; this replica is back at 77 s. */
     restart_process(&w, 65000);
-    alert_world_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
-    alert_world_run(&w, 5000);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
-    alert_world_run(&w, 30000);
+    alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
+    alert_fixture_run(&w, 5000);
+    alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS);
+    alert_fixture_run(&w, 30000);
     expect_sent(&w, 1, 100000, "a b", NOTIFY_REASON_NEW_ALERTS);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void future_timer_keeps_its_time_after_restart(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 12000); /* Notified at 10 s; the next flush is at 40 s. */
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 12000); /* Notified at 10 s; the next flush is at 40 s. */
+    alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS);
     restart_process(&w, 5000);
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 30000);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 30000);
     assert_int_equal(w.sent_count, 2);
     expect_sent(&w, 1, 40000, "a b", NOTIFY_REASON_NEW_ALERTS);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void stop_keeps_timers_and_makes_flushing_group_due(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     int64_t delay_ms = 5000;
     begin(&w);
-    w.answer = slowly;
-    w.answer_arg = &delay_ms;
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 9000);
-    alert_world_post(&w, "alertname=B,n=b", HOUR_MS);
-    alert_world_run(&w, 2000); /* At 11 s, A is being sent and B is due at 19 s. */
-    alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_STOP });
+    w.respond = slowly;
+    w.respond_arg = &delay_ms;
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 9000);
+    alert_fixture_post(&w, "alertname=B,n=b", HOUR_MS);
+    alert_fixture_run(&w, 2000); /* At 11 s, A is being sent and B is due at 19 s. */
+    alert_fixture_step(&w, &(struct dispatch_event){ .kind = DISPATCH_STOP });
     struct buf timers = { 0 };
     size_t cursor = 0;
-    assert_false(dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &cursor, 10, &timers));
+    assert_false(
+        dispatch_snapshot_timers(w.d, w.now, alert_fixture_wall(&w), &cursor, 10, &timers));
     struct str rest = buf_view(&timers), record;
     struct arena a;
     struct err err;
@@ -570,77 +572,77 @@ static void stop_keeps_timers_and_makes_flushing_group_due(void **state)
         struct alert_record r;
         assert_true(alert_snapshot_next(&rest, &record) &&
                     alert_record_parse(&a, record, &r, &err));
-        due_ms[i] = wire_time_sub_ns(r.timer.due, alert_world_wall(&w)) / 1000000;
+        due_ms[i] = wire_time_sub_ns(r.timer.due, alert_fixture_wall(&w)) / 1000000;
     }
     assert_int_equal(due_ms[0], 0);
     assert_int_equal(due_ms[1], 8000);
-    alert_world_run(&w, 60000);
+    alert_fixture_run(&w, 60000);
     assert_int_equal(w.sent_count, 1); /* No new attempt starts. */
     assert_int_equal(w.records, 1);    /* The attempt in flight is still logged. */
     arena_deinit(&a);
     buf_deinit(&timers);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* Alerts that are unconfirmed when a process stops are unconfirmed in the next process too. */
 static void unconfirmed_alerts_stay_so_after_second_restart(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", 240000);
-    alert_world_run(&w, 20000);
-    struct wire_time alive = alert_store_alive(w.alerts, alert_world_wall(&w));
+    alert_fixture_post(&w, "alertname=A,n=a", 240000);
+    alert_fixture_run(&w, 20000);
+    struct wire_time alive = alert_store_alive(w.alerts, alert_fixture_wall(&w));
     restart_process(&w, 600000);
-    assert_int_equal(wire_time_cmp(alert_store_alive(w.alerts, alert_world_wall(&w)), alive), 0);
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 60000);
-    alive = alert_store_alive(w.alerts, alert_world_wall(&w));
+    assert_int_equal(wire_time_cmp(alert_store_alive(w.alerts, alert_fixture_wall(&w)), alive), 0);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 60000);
+    alive = alert_store_alive(w.alerts, alert_fixture_wall(&w));
 
     /* This is the state that a new process loads from disk. */
     alert_store_resolve_unconfirmed(w.alerts);
-    assert_int_equal(alert_store_restored(w.alerts, alive, alert_world_wall(&w)), 1);
-    alert_world_deinit(&w);
+    assert_int_equal(alert_store_restored(w.alerts, alive, alert_fixture_wall(&w)), 1);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_expiring_soon_after_downtime_is_unconfirmed(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", 240000);
-    alert_world_run(&w, 20000);
-    alert_world_post(&w, "alertname=B,n=b", 240000);
+    alert_fixture_post(&w, "alertname=A,n=a", 240000);
+    alert_fixture_run(&w, 20000);
+    alert_fixture_post(&w, "alertname=B,n=b", 240000);
     restart_process(&w, 210000);
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 55000); /* Both expire before their sender resends them. */
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 55000); /* Both expire before their sender resends them. */
     assert_int_equal(w.sent_count, 2);
     expect_sent(&w, 1, 230000, "b", NOTIFY_REASON_FIRST); /* Until then they fire normally. */
-    alert_world_post_at(&w, "alertname=A,n=a", -285000, HOUR_MS);
-    alert_world_run(&w, 300000);
+    alert_fixture_post_at(&w, "alertname=A,n=a", -285000, HOUR_MS);
+    alert_fixture_run(&w, 300000);
     assert_int_equal(w.sent_count, 3);
     assert_true(str_eq(w.sent[2].alerts, STR("b(resolved)")));
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_expiring_during_suspension_is_unconfirmed(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", 60000);
-    alert_world_post(&w, "alertname=B,n=b", 60000);
-    alert_world_run(&w, 40000);
+    alert_fixture_post(&w, "alertname=A,n=a", 60000);
+    alert_fixture_post(&w, "alertname=B,n=b", 60000);
+    alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
     w.now = mono_add(w.now, 90000); /* No resend could be received. */
-    alert_world_run(&w, 40000);
+    alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), 2);
-    alert_world_post_at(&w, "alertname=A,n=a", -170000, HOUR_MS);
-    alert_world_run(&w, 300000); /* The other alert is not resent. */
+    alert_fixture_post_at(&w, "alertname=A,n=a", -170000, HOUR_MS);
+    alert_fixture_run(&w, 300000); /* The other alert is not resent. */
     assert_int_equal(w.sent_count, 3);
     assert_true(str_contains(w.sent[2].alerts, STR("b(resolved)")));
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Slices ---- */
@@ -649,12 +651,12 @@ static void many_due_groups_are_flushed_in_slices(void **state)
 {
     (void)state;
     enum { GROUPS = 20000 };
-    struct alert_world w;
+    struct alert_fixture w;
     char labels[48];
     begin(&w);
     for (int i = 0; i < GROUPS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=a", i);
-        alert_world_post(&w, labels, HOUR_MS);
+        alert_fixture_post(&w, labels, HOUR_MS);
     }
     assert_int_equal(dispatch_groups_count(w.d), GROUPS);
     size_t before = w.steps, most = 0;
@@ -663,12 +665,12 @@ static void many_due_groups_are_flushed_in_slices(void **state)
         size_t sent = w.sent_count;
         assert_false(
             mono_before(w.now, dispatch_deadline(w.d))); /* Work remains, so the deadline is due. */
-        alert_world_step(&w, NULL);
+        alert_fixture_step(&w, NULL);
         most = w.sent_count - sent > most ? w.sent_count - sent : most;
     }
     assert_true(w.steps - before > 20);
     assert_true(most <= 1000);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Views ---- */
@@ -676,42 +678,42 @@ static void many_due_groups_are_flushed_in_slices(void **state)
 static void view_is_shared_until_something_changes(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", 50000);
-    struct dispatch_view *a = dispatch_view(w.d, alert_world_wall(&w), false);
-    struct dispatch_view *b = dispatch_view(w.d, alert_world_at(&w, 1000), false);
+    alert_fixture_post(&w, "alertname=A,n=a", 50000);
+    struct dispatch_view *a = dispatch_view(w.d, alert_fixture_wall(&w), false);
+    struct dispatch_view *b = dispatch_view(w.d, alert_fixture_at(&w, 1000), false);
     assert_ptr_equal(a, b);
     struct dispatch_view *c =
-        dispatch_view(w.d, alert_world_at(&w, 50000), false); /* an alert has ended */
+        dispatch_view(w.d, alert_fixture_at(&w, 50000), false); /* an alert has ended */
     assert_ptr_not_equal(a, c);
-    alert_world_silence(&w, "alertname=A", 0, HOUR_MS);
-    struct dispatch_view *d = dispatch_view(w.d, alert_world_at(&w, 50001), false);
+    alert_fixture_silence(&w, "alertname=A", 0, HOUR_MS);
+    struct dispatch_view *d = dispatch_view(w.d, alert_fixture_at(&w, 50001), false);
     assert_int_equal(d->alerts[0].silenced_by_count, 1);
     assert_int_equal(a->alerts[0].silenced_by_count, 0); /* An old view does not change. */
     dispatch_view_release(a);
     dispatch_view_release(b);
     dispatch_view_release(c);
     dispatch_view_release(d);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void view_shows_groups_with_their_alerts_and_mutes(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(
         &w,
         "route:\n  receiver: r\n  group_by: [alertname]\n  group_wait: 1s\n  group_interval: 10s\n"
         "  routes:\n  - {matchers: ['m=\"1\"'], mute_time_intervals: [always]}\n"
         "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
         "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n");
-    alert_world_post(&w, "alertname=B,instance=2", HOUR_MS);
-    alert_world_post(&w, "alertname=B,instance=1", HOUR_MS);
-    alert_world_post(&w, "alertname=C,m=1", HOUR_MS);
-    alert_world_run(&w, 5000);
-    struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), true);
+    alert_fixture_post(&w, "alertname=B,instance=2", HOUR_MS);
+    alert_fixture_post(&w, "alertname=B,instance=1", HOUR_MS);
+    alert_fixture_post(&w, "alertname=C,m=1", HOUR_MS);
+    alert_fixture_run(&w, 5000);
+    struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), true);
     assert_int_equal(v->groups_count, 2);
     const struct dispatch_group_row *b = &v->groups[0], *c = &v->groups[1];
     assert_int_equal(b->route->index, 0);
@@ -724,29 +726,29 @@ static void view_shows_groups_with_their_alerts_and_mutes(void **state)
     assert_true(str_eq(c->key, STR("{}/{m=\"1\"}:{alertname=\"C\"}")));
     assert_int_equal(w.sent_count, 1);
     dispatch_view_release(v);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_metrics_reflect_last_flush(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_silence(&w, "alertname=B", 0, HOUR_MS);
-    alert_world_post(&w, "alertname=B,n=b", HOUR_MS);
-    alert_world_run(&w, 12000);
-    alert_world_post(&w, "alertname=C,n=c", HOUR_MS);
-    dispatch_collect(w.d, alert_world_wall(&w));
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_silence(&w, "alertname=B", 0, HOUR_MS);
+    alert_fixture_post(&w, "alertname=B,n=b", HOUR_MS);
+    alert_fixture_run(&w, 12000);
+    alert_fixture_post(&w, "alertname=C,n=c", HOUR_MS);
+    dispatch_collect(w.d, alert_fixture_wall(&w));
     static const struct str states[] = { STR_INIT("active"), STR_INIT("suppressed"),
                                          STR_INIT("unprocessed") };
     for (size_t i = 0; i < 3; i++)
         assert_true(gauge_get(metric_vec_gauge(dispatch_stats(w.d)->alerts, &states[i])) == 1);
     assert_true(gauge_get(&dispatch_stats(w.d)->groups) == 3);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
-static enum send_outcome refusing(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome refusing(void *arg, struct alert_fixture_sent *s, int64_t *delay_ms)
 {
     (void)arg, (void)s;
     *delay_ms = 2;
@@ -756,33 +758,33 @@ static enum send_outcome refusing(void *arg, struct alert_world_sent *s, int64_t
 static void failed_flush_is_retried_at_once_after_restart(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    w.answer = refusing;
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 11000);
+    w.respond = refusing;
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 11000);
     restart_process(&w, 1000);
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 1000);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 1000);
     assert_int_equal(w.sent_count, 2);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Timers ---- */
 
-static fingerprint group_of(struct alert_world *w, const char *labels)
+static fingerprint group_of(struct alert_fixture *w, const char *labels)
 {
-    return labels_fingerprint(alert_world_labels(w, labels));
+    return labels_fingerprint(alert_fixture_labels(w, labels));
 }
 
 /* Returns the next flush time in ms since the start of the test, or -1 if there is none. */
-static int64_t next_flush(struct alert_world *w, const char *labels)
+static int64_t next_flush(struct alert_fixture *w, const char *labels)
 {
     mono_ms at = dispatch_next_flush(w->d, route_tree_at(w->routes, 0), group_of(w, labels));
-    return at.ms == MONO_NEVER.ms ? -1 : at.ms - ALERT_WORLD_START;
+    return at.ms == MONO_NEVER.ms ? -1 : at.ms - ALERT_FIXTURE_START;
 }
 
-static void configure_timing(struct alert_world *w, int wait_s, int interval_s)
+static void configure_timing(struct alert_fixture *w, int wait_s, int interval_s)
 {
     char yaml[256];
     (void)snprintf(
@@ -791,17 +793,17 @@ static void configure_timing(struct alert_world *w, int wait_s, int interval_s)
         "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
         "inhibit_rules: [{source_matchers: ['s=\"1\"'], target_matchers: ['t=\"1\"']}]\n",
         wait_s, interval_s);
-    alert_world_configure(w, yaml);
+    alert_fixture_configure(w, yaml);
 }
 
-static void post_many(struct alert_world *w, const char *name, int n)
+static void post_many(struct alert_fixture *w, const char *name, int n)
 {
     for (int i = 0; i < n; i++)
-        alert_world_post(w, arena_printf(&w->arena, "%s=%d,s=1%c", name, i, 0).p, HOUR_MS);
+        alert_fixture_post(w, arena_printf(&w->arena, "%s=%d,s=1%c", name, i, 0).p, HOUR_MS);
 }
 
 /* Consumes the records and compares each, formatted as "due", "due flushed" or "gone". */
-static void expect_timers(struct alert_world *w, struct buf *records, const char *want)
+static void expect_timers(struct alert_fixture *w, struct buf *records, const char *want)
 {
     struct buf got = { 0 };
     struct str rest = buf_view(records), record;
@@ -814,7 +816,7 @@ static void expect_timers(struct alert_world *w, struct buf *records, const char
             buf_c(&got, "gone;");
         else
             buf_printf(&got, "%lld%s;",
-                       (long long)wire_time_to_ms(r.timer.due) - ALERT_WORLD_EPOCH * 1000LL,
+                       (long long)wire_time_to_ms(r.timer.due) - ALERT_FIXTURE_EPOCH * 1000LL,
                        r.timer.flushed ? " flushed" : "");
     }
     assert_string_equal(buf_view(&got).p, want);
@@ -825,84 +827,84 @@ static void expect_timers(struct alert_world *w, struct buf *records, const char
 static void group_wait_is_skipped_if_first_alert_is_older(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post_at(&w, "alertname=A", -10000, HOUR_MS);
+    alert_fixture_post_at(&w, "alertname=A", -10000, HOUR_MS);
     assert_int_equal(next_flush(&w, "alertname=A"), 10000);
     assert_int_equal(next_flush(&w, "alertname=B"), -1);
     struct route_tree *old = route_tree_retain(w.routes);
-    alert_world_configure(&w, BASIC);
-    alert_world_run(&w, 0);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_run(&w, 0);
     assert_int_equal(
         dispatch_next_flush(w.d, route_tree_at(old, 0), group_of(&w, "alertname=A")).ms,
         MONO_NEVER.ms);
     route_tree_release(old);
     const struct route beyond = { .index = 1 }; /* A route of a larger tree. */
     assert_int_equal(dispatch_next_flush(w.d, &beyond, 0).ms, MONO_NEVER.ms);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void timers_are_journaled_except_after_failed_flush(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    w.answer = refuse_until_60s;
-    alert_world_post(&w, "alertname=A", 20000);
-    alert_world_run(&w, 80000);
+    w.respond = reject_until_60s;
+    alert_fixture_post(&w, "alertname=A", 20000);
+    alert_fixture_run(&w, 80000);
     expect_timers(&w, dispatch_timer_records(w.d), "10000;40000 flushed;gone;");
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void timers_firing_during_flush_keep_time_and_order(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     struct buf timers = { 0 };
     int64_t delay_ms = 2500;
-    alert_world_init(&w, 1);
+    alert_fixture_init(&w, 1);
     configure_timing(&w, 0, 1);
-    w.answer = slowly;
-    w.answer_arg = &delay_ms;
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 500);
+    w.respond = slowly;
+    w.respond_arg = &delay_ms;
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_run(&w, 500);
     assert_int_equal(next_flush(&w, "alertname=A"), 0);
     assert_false(
-        dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &(size_t){ 0 }, 1, &timers));
-    alert_world_post(&w, "alertname=A,n=b", 1000);
-    alert_world_run(&w, 1500);
+        dispatch_snapshot_timers(w.d, w.now, alert_fixture_wall(&w), &(size_t){ 0 }, 1, &timers));
+    alert_fixture_post(&w, "alertname=A,n=b", 1000);
+    alert_fixture_run(&w, 1500);
     assert_int_equal(next_flush(&w, "alertname=A"), 1000);
     assert_false(
-        dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &(size_t){ 0 }, 1, &timers));
+        dispatch_snapshot_timers(w.d, w.now, alert_fixture_wall(&w), &(size_t){ 0 }, 1, &timers));
     expect_timers(&w, &timers, "500 flushed;1000 flushed;");
-    alert_world_post_at(&w, "alertname=A,n=a", -2000, 0);
-    alert_world_run(&w, 10000);
+    alert_fixture_post_at(&w, "alertname=A,n=a", -2000, 0);
+    alert_fixture_run(&w, 10000);
     expect_sent(&w, 1, 2500, "a(resolved) b(resolved)", NOTIFY_REASON_ALL_RESOLVED);
     expect_timers(&w, dispatch_timer_records(w.d),
                   "0;1000 flushed;gone;"); /* The group ended while it was due again. */
     buf_deinit(&timers);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void repeat_uses_scheduled_time_not_flush_time(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(
         &w, "route: {receiver: r, group_wait: 0s, group_interval: 10s, repeat_interval: 11s}\n"
             "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
-    alert_world_post(&w, "n=a", HOUR_MS);
-    alert_world_run(&w, 5000);
-    alert_world_peers(&w, NULL, false);
-    alert_world_run(&w, 10000);
-    alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 10000);
+    alert_fixture_post(&w, "n=a", HOUR_MS);
+    alert_fixture_run(&w, 5000);
+    alert_fixture_peers(&w, NULL, false);
+    alert_fixture_run(&w, 10000);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_run(&w, 10000);
     expect_sent(&w, 1, 25000, "a", NOTIFY_REASON_REPEAT);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
-static enum send_outcome never(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome never(void *arg, struct alert_fixture_sent *s, int64_t *delay_ms)
 {
     (void)arg, (void)s;
     *delay_ms = HOUR_MS;
@@ -913,14 +915,14 @@ static void flush_timeout_is_group_interval_or_ten_seconds(void **state)
 {
     (void)state;
     for (int interval_s = 9; interval_s <= 11; interval_s += 2) {
-        struct alert_world w;
-        alert_world_init(&w, 1);
+        struct alert_fixture w;
+        alert_fixture_init(&w, 1);
         configure_timing(&w, 0, interval_s);
-        w.answer = never;
-        alert_world_post(&w, "alertname=A", HOUR_MS);
-        alert_world_run(&w, 12000);
+        w.respond = never;
+        alert_fixture_post(&w, "alertname=A", HOUR_MS);
+        alert_fixture_run(&w, 12000);
         expect_sent(&w, 1, interval_s == 9 ? 10000 : 11000, "A", NOTIFY_REASON_FIRST);
-        alert_world_deinit(&w);
+        alert_fixture_deinit(&w);
     }
 }
 
@@ -938,26 +940,26 @@ static void restored_timer_is_capped_and_keeps_peer_schedule(void **state)
         { -47000, true, false, false, 0, 30000 },   { 3000, true, true, true, 10000, 40000 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct alert_world w;
-        alert_world_init(&w, 1);
-        alert_world_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
-        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 777),
+        struct alert_fixture w;
+        alert_fixture_init(&w, 1);
+        alert_fixture_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_fixture_at(&w, 777),
                                  false, 0 };
         dispatch_restore_timer(w.d, &t); /* The last record wins. */
-        t.due = alert_world_at(&w, cases[i].due_ms);
+        t.due = alert_fixture_at(&w, cases[i].due_ms);
         t.flushed = cases[i].flushed;
         dispatch_restore_timer(w.d, &t);
         t.due = WIRE_TIME_ZERO;
         t.route_id = cases[i].gone ? STR("{}") : STR("{]");
         dispatch_restore_timer(w.d, &t);
-        alert_world_configure(&w, BASIC);
-        alert_world_post(&w, "alertname=A", HOUR_MS);
-        alert_world_run(&w, cases[i].first_ms + 10);
+        alert_fixture_configure(&w, BASIC);
+        alert_fixture_post(&w, "alertname=A", HOUR_MS);
+        alert_fixture_run(&w, cases[i].first_ms + 10);
         expect_sent(&w, 0, cases[i].first_ms, "A", NOTIFY_REASON_FIRST);
         assert_int_equal(next_flush(&w, "alertname=A"), cases[i].second_ms);
-        alert_world_run(&w, 30000);
+        alert_fixture_run(&w, 30000);
         assert_int_equal(next_flush(&w, "alertname=A"), cases[i].second_ms + 30000);
-        alert_world_deinit(&w);
+        alert_fixture_deinit(&w);
     }
 }
 
@@ -971,18 +973,18 @@ static void restart_with_new_config_flushes_like_reload(void **state)
                   { true, false, 0, 30000 },
                   { false, true, 7000, 37000 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct alert_world w;
-        alert_world_init(&w, 1);
-        alert_world_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        struct alert_fixture w;
+        alert_fixture_init(&w, 1);
+        alert_fixture_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
         dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
-                                                           alert_world_at(&w, 7000),
+                                                           alert_fixture_at(&w, 7000),
                                                            cases[i].flushed, 42 });
-        alert_world_configure(&w, BASIC);
-        alert_world_post_at(&w, "alertname=A", -60000, HOUR_MS);
-        alert_world_run(&w, cases[i].first_ms + 10);
+        alert_fixture_configure(&w, BASIC);
+        alert_fixture_post_at(&w, "alertname=A", -60000, HOUR_MS);
+        alert_fixture_run(&w, cases[i].first_ms + 10);
         expect_sent(&w, 0, cases[i].first_ms, "A", NOTIFY_REASON_FIRST);
         assert_int_equal(next_flush(&w, "alertname=A"), cases[i].second_ms);
-        alert_world_deinit(&w);
+        alert_fixture_deinit(&w);
     }
 }
 
@@ -990,15 +992,15 @@ static void restored_timers_are_kept_until_grace_period_ends(void **state)
 {
     (void)state;
     for (int64_t ms = 299999; ms <= 300000; ms++) {
-        struct alert_world w;
-        alert_world_init(&w, 1);
+        struct alert_fixture w;
+        alert_fixture_init(&w, 1);
         dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
-                                                           alert_world_at(&w, 305000), true, 0 });
-        alert_world_configure(&w, BASIC);
-        alert_world_run(&w, ms);
-        alert_world_post(&w, "alertname=A", HOUR_MS);
+                                                           alert_fixture_at(&w, 305000), true, 0 });
+        alert_fixture_configure(&w, BASIC);
+        alert_fixture_run(&w, ms);
+        alert_fixture_post(&w, "alertname=A", HOUR_MS);
         assert_int_equal(next_flush(&w, "alertname=A"), ms < 300000 ? 305000 : 310000);
-        alert_world_deinit(&w);
+        alert_fixture_deinit(&w);
     }
 }
 
@@ -1012,60 +1014,60 @@ static void reload_keeps_wait_of_unflushed_group(void **state)
     } cases[] = { { 4000, 10, 10000 },  { 4000, 60, 10000 },  { 4000, 5, 9000 },
                   { 15000, 20, 35000 }, { 15000, 60, 40000 }, { 15000, 10, 45000 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct alert_world w;
+        struct alert_fixture w;
         begin(&w);
-        alert_world_post(&w, "alertname=A", HOUR_MS);
-        alert_world_run(&w, cases[i].reload_ms);
+        alert_fixture_post(&w, "alertname=A", HOUR_MS);
+        alert_fixture_run(&w, cases[i].reload_ms);
         configure_timing(&w, cases[i].wait_s, 30);
-        alert_world_run(&w, 0);
+        alert_fixture_run(&w, 0);
         assert_int_equal(next_flush(&w, "alertname=A"), cases[i].next_ms);
-        alert_world_deinit(&w);
+        alert_fixture_deinit(&w);
     }
 }
 
 static void notified_resolution_creates_no_group_after_reload(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", 20000);
-    alert_world_post(&w, "alertname=B", HOUR_MS);
-    alert_world_post(&w, "alertname=C", 50000);
-    alert_world_run(&w, 60000);
+    alert_fixture_post(&w, "alertname=A", 20000);
+    alert_fixture_post(&w, "alertname=B", HOUR_MS);
+    alert_fixture_post(&w, "alertname=C", 50000);
+    alert_fixture_run(&w, 60000);
     assert_int_equal(next_flush(&w, "alertname=A"), -1);
-    alert_world_configure(&w, BASIC);
+    alert_fixture_configure(&w, BASIC);
     assert_int_equal(next_flush(&w, "alertname=B"), -1); /* not routed yet */
-    alert_world_peers(&w, NULL, false);
-    alert_world_run(&w, 0);
+    alert_fixture_peers(&w, NULL, false);
+    alert_fixture_run(&w, 0);
     assert_int_equal(dispatch_groups_count(w.d), 2);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void timers_are_written_in_slices(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     struct buf timers = { 0 };
     size_t cursor = 0;
     begin(&w);
     post_many(&w, "alertname", 3);
-    assert_true(dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &cursor, 2, &timers));
+    assert_true(dispatch_snapshot_timers(w.d, w.now, alert_fixture_wall(&w), &cursor, 2, &timers));
     expect_timers(&w, &timers, "10000;10000;");
-    assert_false(dispatch_snapshot_timers(w.d, w.now, alert_world_wall(&w), &cursor, 2, &timers));
+    assert_false(dispatch_snapshot_timers(w.d, w.now, alert_fixture_wall(&w), &cursor, 2, &timers));
     expect_timers(&w, &timers, "10000;");
     buf_deinit(&timers);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Suspension ---- */
 
 struct paused {
-    struct alert_world w;
+    struct alert_fixture w;
     uint64_t id; /* ID of the last sync request; the test has to complete it. */
     size_t questions;
 };
 
-static void note_question(void *arg, uint64_t id)
+static void note_query(void *arg, uint64_t id)
 {
     struct paused *p = arg;
     p->id = id;
@@ -1073,20 +1075,20 @@ static void note_question(void *arg, uint64_t id)
 }
 
 /* A group is due at 10 s. */
-static struct alert_world *begin_with_peers(struct paused *p, size_t members)
+static struct alert_fixture *begin_with_peers(struct paused *p, size_t members)
 {
     *p = (struct paused){ 0 };
     begin(&p->w);
-    p->w.on_hear = note_question;
+    p->w.on_sync = note_query;
     p->w.peer_arg = p;
-    alert_world_peers(&p->w, &(struct lease_members){ PAIR, members, 0 }, true);
-    alert_world_post(&p->w, "alertname=A", HOUR_MS);
+    alert_fixture_peers(&p->w, &(struct lease_members){ PAIR, members, 0 }, true);
+    alert_fixture_post(&p->w, "alertname=A", HOUR_MS);
     return &p->w;
 }
 
-static void event(struct alert_world *w, enum dispatch_event_kind kind, uint64_t heard)
+static void event(struct alert_fixture *w, enum dispatch_event_kind kind, uint64_t received)
 {
-    alert_world_step(w, &(struct dispatch_event){ .kind = kind, .sync_id = heard });
+    alert_fixture_step(w, &(struct dispatch_event){ .kind = kind, .sync_id = received });
 }
 
 static void late_step_syncs_with_peers_for_at_most_3_seconds(void **state)
@@ -1098,11 +1100,11 @@ static void late_step_syncs_with_peers_for_at_most_3_seconds(void **state)
     } cases[] = { { 2, 1000, 11000 }, { 2, 1001, 14001 }, { 1, 1001, 11001 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct paused p;
-        struct alert_world *w = begin_with_peers(&p, cases[i].members);
+        struct alert_fixture *w = begin_with_peers(&p, cases[i].members);
         w->now = mono_add(w->now, 10000 + cases[i].late_ms);
-        alert_world_run(w, 5000);
+        alert_fixture_run(w, 5000);
         expect_sent(w, 0, cases[i].sent_ms, "A", NOTIFY_REASON_FIRST);
-        alert_world_deinit(w);
+        alert_fixture_deinit(w);
     }
 }
 
@@ -1112,10 +1114,10 @@ static void wall_clock_jump_over_one_second_is_suspension(void **state)
     static const int64_t jumps_ms[] = { -5000, 1000, 1001 };
     for (size_t i = 0; i < ARRAY_LEN(jumps_ms); i++) {
         struct paused p;
-        struct alert_world *w = begin_with_peers(&p, 2);
-        dispatch_step(w->d, w->now, alert_world_at(w, jumps_ms[i]), NULL, &w->out);
+        struct alert_fixture *w = begin_with_peers(&p, 2);
+        dispatch_step(w->d, w->now, alert_fixture_at(w, jumps_ms[i]), NULL, &w->out);
         assert_int_equal(dispatch_is_syncing(w->d), jumps_ms[i] == 1001);
-        alert_world_deinit(w);
+        alert_fixture_deinit(w);
     }
 }
 
@@ -1123,38 +1125,38 @@ static void only_latest_sync_response_ends_sync(void **state)
 {
     (void)state;
     struct paused p;
-    struct alert_world *w = begin_with_peers(&p, 2);
-    alert_world_run(w, 9000);
+    struct alert_fixture *w = begin_with_peers(&p, 2);
+    alert_fixture_run(w, 9000);
     event(w, DISPATCH_PAUSED, 0);
     event(w, DISPATCH_PAUSED, 0); /* The same suspension is reported again. */
     assert_int_equal(p.questions, 1);
     const uint64_t first = p.id;
-    alert_world_run(w, 500);
+    alert_fixture_run(w, 500);
     event(w, DISPATCH_PAUSED, 0);
     event(w, DISPATCH_SYNCED, first);
-    alert_world_run(w, 2000);
+    alert_fixture_run(w, 2000);
     event(w, DISPATCH_SYNCED, p.id);
     expect_sent(w, 0, 11500, "A", NOTIFY_REASON_FIRST);
     event(w, DISPATCH_STOP, 0);
     event(w, DISPATCH_PAUSED, 0);
     assert_int_equal(p.questions, 2);
-    alert_world_deinit(w);
+    alert_fixture_deinit(w);
 }
 
 static void suspension_delays_retry_and_stall_detection(void **state)
 {
     (void)state;
     struct paused p;
-    struct alert_world *w = begin_with_peers(&p, 2);
-    w->answer = never;
-    alert_world_run(w, 24000); /* Half a second before the attempt would stall. */
+    struct alert_fixture *w = begin_with_peers(&p, 2);
+    w->respond = never;
+    alert_fixture_run(w, 24000); /* Half a second before the attempt would stall. */
     event(w, DISPATCH_PAUSED, 0);
-    alert_world_run(w, 1000);
+    alert_fixture_run(w, 1000);
     assert_int_equal(w->notices[NOTIFY_NOTICE_STALLED], 0);
     w->pending[0].at = w->now;
-    alert_world_run(w, 5000);
+    alert_fixture_run(w, 5000);
     expect_sent(w, 1, 27000, "A", NOTIFY_REASON_FIRST);
-    alert_world_deinit(w);
+    alert_fixture_deinit(w);
 }
 
 static void long_suspension_lets_peer_resolve_stale_sources(void **state)
@@ -1162,41 +1164,41 @@ static void long_suspension_lets_peer_resolve_stale_sources(void **state)
     (void)state;
     for (int64_t ms = 4999; ms <= 5000; ms++) {
         struct paused p;
-        struct alert_world *w = begin_with_peers(&p, 2);
-        struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"),
-                                   .starts_at = alert_world_wall(w),
-                                   .updated_at = alert_world_wall(w),
-                                   .ends_at = alert_world_at(w, HOUR_MS),
+        struct alert_fixture *w = begin_with_peers(&p, 2);
+        struct alert_spec spec = { .labels = alert_fixture_labels(w, "alertname=B"),
+                                   .starts_at = alert_fixture_wall(w),
+                                   .updated_at = alert_fixture_wall(w),
+                                   .ends_at = alert_fixture_at(w, HOUR_MS),
                                    .source = 1 };
         struct dispatch_alert a = { .spec = &spec };
-        alert_world_step(w, &(struct dispatch_event){
-                                .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+        alert_fixture_step(w, &(struct dispatch_event){
+                                  .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         w->now = mono_add(w->now, ms);
         event(w, DISPATCH_PAUSED, 0);
-        spec.ends_at = spec.updated_at = alert_world_wall(w);
-        alert_world_step(w, &(struct dispatch_event){
-                                .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
+        spec.ends_at = spec.updated_at = alert_fixture_wall(w);
+        alert_fixture_step(w, &(struct dispatch_event){
+                                  .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, ms < 5000 ? ALERT_OLDER : ALERT_CHANGED);
-        alert_world_deinit(w);
+        alert_fixture_deinit(w);
     }
 }
 
 static void grace_period_restarts_only_if_alerts_expired(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", 310000);
-    alert_world_run(&w, 305000); /* The first grace period is over. */
+    alert_fixture_post(&w, "alertname=A", 310000);
+    alert_fixture_run(&w, 305000); /* The first grace period is over. */
     w.now = mono_add(w.now, 10000);
-    alert_world_run(&w, 100000);
+    alert_fixture_run(&w, 100000);
     event(&w, DISPATCH_PAUSED, 0);
-    alert_world_run(&w, 199999);
-    dispatch_collect(w.d, alert_world_wall(&w));
+    alert_fixture_run(&w, 199999);
+    dispatch_collect(w.d, alert_fixture_wall(&w));
     assert_true(gauge_get(&dispatch_stats(w.d)->unconfirmed) == 1);
-    alert_world_run(&w, 1);
+    alert_fixture_run(&w, 1);
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Phases ---- */
@@ -1204,100 +1206,100 @@ static void grace_period_restarts_only_if_alerts_expired(void **state)
 static void loading_routes_200_alerts_per_step_before_flushing(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     post_many(&w, "alertname", 401);
-    assert_null(dispatch_view(w.d, alert_world_wall(&w), false));
+    assert_null(dispatch_view(w.d, alert_fixture_wall(&w), false));
     assert_int_equal(counter_get(&dispatch_stats(w.d)->writes_dispatcher), 0);
     configure_timing(&w, 0, 30);
     for (size_t groups = 200; groups <= 400; groups += 200) {
         assert_int_equal(dispatch_groups_count(w.d), groups);
         assert_true(!dispatch_loaded(w.d) && w.sent_count == 0 &&
                     mono_before(dispatch_deadline(w.d), w.now));
-        alert_world_step(&w, NULL);
+        alert_fixture_step(&w, NULL);
     }
     assert_true(dispatch_loaded(w.d) && w.sent_count > 0);
-    alert_world_run(&w, 10);
+    alert_fixture_run(&w, 10);
     assert_int_equal(w.sent_count, 401);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void state_of_repeated_reloads_is_freed_in_slices(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     configure_timing(&w, 10, 30);
     post_many(&w, "alertname", 1500);
-    const struct alert_slot *first = alert_world_slot(&w, "alertname=0,s=1"),
-                            *last = alert_world_slot(&w, "alertname=1499,s=1");
+    const struct alert_slot *first = alert_fixture_slot(&w, "alertname=0,s=1"),
+                            *last = alert_fixture_slot(&w, "alertname=1499,s=1");
     for (int i = 0; i < 6; i++)
-        alert_world_configure(&w, BASIC);
+        alert_fixture_configure(&w, BASIC);
     assert_int_equal(dispatch_groups_count(w.d), 0);
     assert_int_equal(first->refs + last->refs,
                      3); /* The old inhibitor holds both, and an old group holds one. */
-    alert_world_run(&w, 0);
+    alert_fixture_run(&w, 0);
     assert_int_equal(dispatch_groups_count(w.d), 1500);
     assert_int_equal(first->refs + last->refs, 2);
     assert_int_equal(next_flush(&w, "alertname=0"), 10000);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void resolved_inhibit_source_is_freed_every_15_minutes(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     configure_timing(&w, 10, 30);
     assert_true(gauge_get(&dispatch_inhibit_stats(w.d)->rules) == 1);
     for (int i = 0; i < 2; i++) {
-        alert_world_post(&w, "s=1", 1000);
-        alert_world_run(&w, INHIBIT_GC_INTERVAL_MS - 1);
-        assert_int_equal(alert_world_slot(&w, "s=1")->refs, 1);
-        alert_world_run(&w, 1);
-        assert_int_equal(alert_world_slot(&w, "s=1")->refs, 0);
+        alert_fixture_post(&w, "s=1", 1000);
+        alert_fixture_run(&w, INHIBIT_GC_INTERVAL_MS - 1);
+        assert_int_equal(alert_fixture_slot(&w, "s=1")->refs, 1);
+        alert_fixture_run(&w, 1);
+        assert_int_equal(alert_fixture_slot(&w, "s=1")->refs, 0);
     }
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void stop_ends_routing_and_second_stop_cancels(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    w.answer = never;
-    alert_world_post(&w, "alertname=A", HOUR_MS);
-    alert_world_run(&w, 11000);
+    w.respond = never;
+    alert_fixture_post(&w, "alertname=A", HOUR_MS);
+    alert_fixture_run(&w, 11000);
     event(&w, DISPATCH_STOP, 0);
-    alert_world_configure(&w, BASIC);
-    assert_int_equal(alert_world_post(&w, "alertname=B", HOUR_MS), ALERT_NEW);
-    alert_world_run(&w, 1000);
-    assert_true(dispatch_groups_count(w.d) == 1 && !dispatch_loaded(w.d) && !w.sent[0].answered);
+    alert_fixture_configure(&w, BASIC);
+    assert_int_equal(alert_fixture_post(&w, "alertname=B", HOUR_MS), ALERT_NEW);
+    alert_fixture_run(&w, 1000);
+    assert_true(dispatch_groups_count(w.d) == 1 && !dispatch_loaded(w.d) && !w.sent[0].responded);
     event(&w, DISPATCH_STOP, 0);
-    alert_world_run(&w, 0);
-    assert_true(w.sent[0].answered);
+    alert_fixture_run(&w, 0);
+    assert_true(w.sent[0].responded);
     assert_int_equal(w.notices[NOTIFY_NOTICE_FLUSH_CANCELLED], 1);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void next_dedup_time_is_end_of_peer_wait(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_peers(
+    alert_fixture_peers(
         &w, &(struct lease_members){ (const struct lease_member[]){ PAIR[1], PAIR[0] }, 2, 1 },
         true);
-    alert_world_post(&w, "alertname=A", HOUR_MS);
+    alert_fixture_post(&w, "alertname=A", HOUR_MS);
     assert_int_equal(dispatch_next_dedup_time(w.d).ms, MONO_NEVER.ms);
-    alert_world_run(&w, 10000);
-    assert_int_equal(dispatch_next_dedup_time(w.d).ms, ALERT_WORLD_START + 25000);
-    alert_world_deinit(&w);
+    alert_fixture_run(&w, 10000);
+    assert_int_equal(dispatch_next_dedup_time(w.d).ms, ALERT_FIXTURE_START + 25000);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- Metrics and events ---- */
 
-static double gauge_of(struct alert_world *w, const char *first, const char *second)
+static double gauge_of(struct alert_fixture *w, const char *first, const char *second)
 {
     return gauge_get(metric_vec_gauge(dispatch_stats(w->d)->alerts,
                                       (struct str[]){ str_c(first), str_c(second) }));
@@ -1306,30 +1308,30 @@ static double gauge_of(struct alert_world *w, const char *first, const char *sec
 static void alert_metrics_are_optionally_split_by_group(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init_stores(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init_stores(&w, 1);
     alert_store_free(w.alerts);
     w.alerts = alert_store_new(&(struct alert_store_options){ .per_alertname_limit = 4 });
     w.options.group_keys_in_metrics = true;
-    alert_world_init_dispatch(&w);
-    alert_world_peers(&w, NULL, true);
-    alert_world_configure(&w, BASIC);
-    alert_world_silence(&w, "n=b", 0, HOUR_MS);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
-    alert_world_post(&w, "alertname=A,n=c", HOUR_MS);
-    alert_world_post(&w, "alertname=A,n=d", 11000);
-    assert_int_equal(alert_world_post(&w, "alertname=A,n=e", HOUR_MS), ALERT_REJECTED);
+    alert_fixture_init_dispatch(&w);
+    alert_fixture_peers(&w, NULL, true);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_silence(&w, "n=b", 0, HOUR_MS);
+    alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS);
+    alert_fixture_post(&w, "alertname=A,n=c", HOUR_MS);
+    alert_fixture_post(&w, "alertname=A,n=d", 11000);
+    assert_int_equal(alert_fixture_post(&w, "alertname=A,n=e", HOUR_MS), ALERT_REJECTED);
     assert_int_equal(w.notices[NOTIFY_NOTICE_ALERT_REJECTED], 1);
-    alert_world_run(&w, 12000);
-    alert_world_post(&w, "alertname=B", 1000);
-    dispatch_collect(w.d, alert_world_wall(&w));
+    alert_fixture_run(&w, 12000);
+    alert_fixture_post(&w, "alertname=B", 1000);
+    dispatch_collect(w.d, alert_fixture_wall(&w));
     assert_true(gauge_of(&w, "{}:{alertname=\"A\"}", "active") == 2 &&
                 gauge_of(&w, "{}:{alertname=\"A\"}", "suppressed") == 1);
     assert_true(gauge_of(&w, "{}:{alertname=\"A\"}", "unprocessed") == 0 &&
                 gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 1);
-    alert_world_run(&w, 12000);
-    dispatch_collect(w.d, alert_world_wall(&w));
+    alert_fixture_run(&w, 12000);
+    dispatch_collect(w.d, alert_fixture_wall(&w));
 
     /* The series is removed with its group. */
     assert_true(gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 0);
@@ -1337,47 +1339,47 @@ static void alert_metrics_are_optionally_split_by_group(void **state)
     assert_true(counter_get(&stats->writes_dispatcher) == 6 &&
                 counter_get(&stats->writes_inhibitor) == 6);
     assert_int_equal(stats->processing.buckets[0], 6);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void refiring_alert_is_unprocessed_resolved_is_uncounted(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", 20000);
-    alert_world_post(&w, "alertname=B", 45000);
-    alert_world_run(&w, 50000);
-    alert_world_post(&w, "alertname=A", HOUR_MS);
-    dispatch_collect(w.d, alert_world_wall(&w));
+    alert_fixture_post(&w, "alertname=A", 20000);
+    alert_fixture_post(&w, "alertname=B", 45000);
+    alert_fixture_run(&w, 50000);
+    alert_fixture_post(&w, "alertname=A", HOUR_MS);
+    dispatch_collect(w.d, alert_fixture_wall(&w));
     assert_true(gauge_of(&w, "unprocessed", "") == 1 && gauge_of(&w, "active", "") == 0);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_lifecycle_events_are_recorded(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     struct event_lines lines = { .instance = STR("vm") };
     struct buf got = { 0 };
-    alert_world_init_stores(&w, 1);
+    alert_fixture_init_stores(&w, 1);
     w.options.events = &lines;
-    alert_world_init_dispatch(&w);
-    alert_world_peers(&w, NULL, true);
+    alert_fixture_init_dispatch(&w);
+    alert_fixture_peers(&w, NULL, true);
     configure_timing(&w, 10, 30);
-    alert_world_silence(&w, "n=silenced", 0, HOUR_MS);
-    alert_world_post(&w, "n=silenced", 20000);
-    alert_world_post(&w, "t=1", 20000);
-    alert_world_post(&w, "s=1", 20000);
-    alert_world_post(&w, "s=1", 20000);
-    alert_world_run(&w, 60000);
+    alert_fixture_silence(&w, "n=silenced", 0, HOUR_MS);
+    alert_fixture_post(&w, "n=silenced", 20000);
+    alert_fixture_post(&w, "t=1", 20000);
+    alert_fixture_post(&w, "s=1", 20000);
+    alert_fixture_post(&w, "s=1", 20000);
+    alert_fixture_run(&w, 60000);
     enum event_type type;
     size_t with_muted = 0;
     for (struct str rest = buf_view(&lines.lines), json; events_next(&rest, &type, &json);) {
         buf_printf(&got, "%.*s ", STR_ARG(event_type_name(type)));
-        const struct str hash =
-            arena_printf(&w.arena, "{\"hash\":\"%llu\"}",
-                         (unsigned long long)alert_world_slot(&w, "n=silenced")->value->nflog_hash);
+        const struct str hash = arena_printf(
+            &w.arena, "{\"hash\":\"%llu\"}",
+            (unsigned long long)alert_fixture_slot(&w, "n=silenced")->value->nflog_hash);
         with_muted += str_contains(json, STR("\"mutedAlerts\"")) && str_contains(json, hash);
     }
     assert_string_equal(
@@ -1388,14 +1390,14 @@ static void alert_lifecycle_events_are_recorded(void **state)
     assert_int_equal(with_muted, 2);
     buf_deinit(&got);
     buf_deinit(&lines.lines);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 /* ---- View contents ---- */
 
-static uint64_t view_version(struct alert_world *w, int64_t ms, bool groups)
+static uint64_t view_version(struct alert_fixture *w, int64_t ms, bool groups)
 {
-    struct dispatch_view *v = dispatch_view(w->d, alert_world_at(w, ms), groups);
+    struct dispatch_view *v = dispatch_view(w->d, alert_fixture_at(w, ms), groups);
     uint64_t version = v->version;
     assert_true(!groups || v->groups);
     dispatch_view_release(v);
@@ -1405,35 +1407,35 @@ static uint64_t view_version(struct alert_world *w, int64_t ms, bool groups)
 static void view_is_built_once_per_change(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", 5000);
-    alert_world_post(&w, "alertname=B", 7000);
-    alert_world_silence(&w, "alertname=A", 6000, HOUR_MS);
+    alert_fixture_post(&w, "alertname=A", 5000);
+    alert_fixture_post(&w, "alertname=B", 7000);
+    alert_fixture_silence(&w, "alertname=A", 6000, HOUR_MS);
     static const struct {
         int64_t ms;
         bool groups;
         uint64_t version;
-    } asks[] = { { 0, false, 1 },    { 0, false, 1 },    { 1, true, 2 },     { 4999, false, 2 },
-                 { 5000, false, 3 }, { 5999, false, 3 }, { 6000, false, 4 }, { 7000, false, 5 },
-                 { 9000, false, 5 }, { 6999, false, 6 } };
-    for (size_t i = 0; i < ARRAY_LEN(asks); i++)
-        assert_int_equal(view_version(&w, asks[i].ms, asks[i].groups), asks[i].version);
-    alert_world_run(&w, 9000);
+    } requests[] = { { 0, false, 1 },    { 0, false, 1 },    { 1, true, 2 },     { 4999, false, 2 },
+                     { 5000, false, 3 }, { 5999, false, 3 }, { 6000, false, 4 }, { 7000, false, 5 },
+                     { 9000, false, 5 }, { 6999, false, 6 } };
+    for (size_t i = 0; i < ARRAY_LEN(requests); i++)
+        assert_int_equal(view_version(&w, requests[i].ms, requests[i].groups), requests[i].version);
+    alert_fixture_run(&w, 9000);
     assert_int_equal(view_version(&w, 0, true), 7);
-    alert_world_run(&w, 2000); /* they have left their groups */
+    alert_fixture_run(&w, 2000); /* they have left their groups */
     assert_int_equal(view_version(&w, 0, true), 8);
-    alert_world_configure(&w, BASIC);
+    alert_fixture_configure(&w, BASIC);
     assert_int_equal(view_version(&w, 0, true), 9);
-    alert_world_silence(&w, "alertname=B", 0, HOUR_MS);
+    alert_fixture_silence(&w, "alertname=B", 0, HOUR_MS);
     assert_int_equal(view_version(&w, 0, true), 10);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
-static void expect_as_stored(struct alert_world *w, const struct dispatch_view *v)
+static void expect_as_stored(struct alert_fixture *w, const struct dispatch_view *v)
 {
     size_t in_groups = 0;
-    assert_int_equal(wire_time_cmp(v->now, alert_world_wall(w)), 0);
+    assert_int_equal(wire_time_cmp(v->now, alert_fixture_wall(w)), 0);
     assert_int_equal(v->alerts_count, alert_store_count(w->alerts));
     for (const struct dispatch_alert_row *row = v->alerts; row < v->alerts + v->alerts_count;
          row++) {
@@ -1444,7 +1446,7 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
                     wire_time_cmp(row->updated_at, s->updated_at) == 0);
         assert_true(row->unconfirmed == s->unconfirmed && row->routes->n == 1);
         assert_int_equal(row->inhibited_by,
-                         row->inhibited ? alert_world_slot(w, "alertname=S,s=1")->fp : 0);
+                         row->inhibited ? alert_fixture_slot(w, "alertname=S,s=1")->fp : 0);
         assert_int_equal(
             row->silenced_by_count,
             silence_store_match(w->silences, v->now, alert_labels(s->value, &w->arena), ids, 4));
@@ -1464,32 +1466,32 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
 static void view_matches_stores_with_new_or_reused_rows(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     struct dispatch_view *kept = NULL;
-    alert_world_init(&w, 1);
+    alert_fixture_init(&w, 1);
     configure_timing(&w, 3600, 3600);
-    alert_world_post(&w, "alertname=S,s=1", HOUR_MS);
-    alert_world_silence(&w, "alertname=1", 0, HOUR_MS);
-    alert_world_silence(&w, "t=0", 0, HOUR_MS);
+    alert_fixture_post(&w, "alertname=S,s=1", HOUR_MS);
+    alert_fixture_silence(&w, "alertname=1", 0, HOUR_MS);
+    alert_fixture_silence(&w, "t=0", 0, HOUR_MS);
     for (int round = 0; round < 12; round++) {
         for (int i = 0; i < round % 4 * 50; i++) {
             unsigned n = (unsigned)rng_below(&w.rng, 300);
-            alert_world_post(
+            alert_fixture_post(
                 &w, arena_printf(&w.arena, "alertname=%u,n=%u,t=%u%c", n % 7, n, n % 2, 0).p,
                 1000 + 1000 * (i % 2));
         }
-        const struct wire_time before = alert_world_wall(&w);
-        alert_world_run(&w, 1000);
+        const struct wire_time before = alert_fixture_wall(&w);
+        alert_fixture_run(&w, 1000);
         if (round == 10)
-            alert_store_restored(w.alerts, before, alert_world_wall(&w));
-        alert_store_gc(w.alerts, ALERT_GC_ALL, alert_world_wall(&w), &(uint32_t){ 0 }, SIZE_MAX);
-        struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), true);
+            alert_store_restored(w.alerts, before, alert_fixture_wall(&w));
+        alert_store_gc(w.alerts, ALERT_GC_ALL, alert_fixture_wall(&w), &(uint32_t){ 0 }, SIZE_MAX);
+        struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), true);
         expect_as_stored(&w, v);
         dispatch_view_release(kept);
         kept = round % 3 == 2 ? v : NULL;
         dispatch_view_release(kept ? NULL : v);
     }
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
     assert_true(str_eq(kept->groups[0].key, STR("{}:{alertname=\"S\"}")) &&
                 kept->alerts[0].routes->v[0] == 0); /* The view outlives the dispatcher. */
     assert_true(str_eq(kept->groups[0].route->receiver, kept->receivers->v[0].name));
@@ -1499,50 +1501,50 @@ static void view_matches_stores_with_new_or_reused_rows(void **state)
 static void group_muted_by_reflects_last_flush(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(
         &w,
         "route: {receiver: r, group_wait: 0s, group_interval: 1m, routes: [{mute_time_intervals: "
         "[two, one]}]}\n"
         "receivers: [{name: r}]\ntime_intervals:\n"
         "- {name: one, time_intervals: [{times: [{start_time: '00:00', end_time: '00:01'}]}]}\n"
         "- {name: two, time_intervals: [{times: [{start_time: '00:00', end_time: '00:02'}]}]}\n");
-    alert_world_post(&w, "n=a", HOUR_MS);
-    for (size_t muting = 3; muting-- > 0; alert_world_run(&w, 60000)) {
-        struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), true);
+    alert_fixture_post(&w, "n=a", HOUR_MS);
+    for (size_t muting = 3; muting-- > 0; alert_fixture_run(&w, 60000)) {
+        struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), true);
         assert_int_equal(v->groups[0].muted_by_count, muting);
         for (size_t i = 0; i < muting; i++)
             assert_true(str_eq(v->groups[0].muted_by[i], i ? STR("one") : STR("two")));
         dispatch_view_release(v);
     }
     const uint64_t version = view_version(&w, 0, true);
-    alert_world_run(&w, 60000);
+    alert_fixture_run(&w, 60000);
     assert_int_equal(view_version(&w, 0, true), version);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_leaves_each_group_after_notified_resolution(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_configure(
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_configure(
         &w, "route: {receiver: r, group_wait: 0s, routes: [{group_interval: 10s, continue: true}, "
             "{matchers: [n=a], group_interval: 20s}]}\n"
             "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
-    alert_world_post(&w, "n=a", 5000);
-    alert_world_run(&w, 15000);
+    alert_fixture_post(&w, "n=a", 5000);
+    alert_fixture_run(&w, 15000);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_post(&w, "n=a", 1000); /* It is added only to the groups that lack it. */
-    assert_int_equal(alert_world_slot(&w, "n=a")->mark, ALERT_ACTIVE);
-    alert_world_run(&w, 15000);
+    alert_fixture_post(&w, "n=a", 1000); /* It is added only to the groups that lack it. */
+    assert_int_equal(alert_fixture_slot(&w, "n=a")->mark, ALERT_ACTIVE);
+    alert_fixture_run(&w, 15000);
     expect_sent(&w, 2, 10000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
     expect_sent(&w, 3, 15000, "a", NOTIFY_REASON_FIRST);
     expect_sent(&w, 4, 20000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
     assert_int_equal(dispatch_groups_count(w.d), 0);
-    assert_int_equal(alert_world_slot(&w, "n=a")->refs, 0);
-    alert_world_deinit(&w);
+    assert_int_equal(alert_fixture_slot(&w, "n=a")->refs, 0);
+    alert_fixture_deinit(&w);
 }
 
 /* A client can post two label sets with the same fingerprint. As in Alertmanager, they are one
@@ -1552,18 +1554,18 @@ static void alert_with_fingerprint_collision_leaves_its_group(void **state)
     (void)state;
     static const char *const twins[] = { "8yn0iYCKYHlIj4-BwPqk=1,n=twin",
                                          "GReLUrM4wMqfg9yzV3KQ=1,n=twin" };
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
     assert_int_equal(group_of(&w, twins[0]), group_of(&w, twins[1]));
-    alert_world_post(&w, twins[0], 20000);
-    alert_world_post(&w, "A=1,n=between", HOUR_MS);
-    alert_world_run(&w, 15000);
-    alert_world_post_at(&w, twins[1], -16000, 0);
-    alert_world_run(&w, 30000);
-    alert_world_post(&w, "B=1,n=new", HOUR_MS);
-    alert_world_run(&w, 30000);
+    alert_fixture_post(&w, twins[0], 20000);
+    alert_fixture_post(&w, "A=1,n=between", HOUR_MS);
+    alert_fixture_run(&w, 15000);
+    alert_fixture_post_at(&w, twins[1], -16000, 0);
+    alert_fixture_run(&w, 30000);
+    alert_fixture_post(&w, "B=1,n=new", HOUR_MS);
+    alert_fixture_run(&w, 30000);
     expect_sent(&w, 2, 70000, "new between", NOTIFY_REASON_NEW_ALERTS);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void group_id_is_fnv_of_route_and_labels(void **state)
@@ -1577,33 +1579,37 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
     (void)state;
     for (enum dispatch_event_kind kind = DISPATCH_TIMER; kind <= DISPATCH_STOP; kind++) {
         struct paused p;
-        struct alert_world *w = begin_with_peers(&p, 2);
-        alert_world_peers(w,
-                          &(struct lease_members){
-                              (struct lease_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 },
-                          true);
-        struct dispatch_config config = alert_world_read(BASIC);
-        const struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"),
-                                         .starts_at = alert_world_wall(w),
-                                         .updated_at = alert_world_wall(w),
-                                         .ends_at = alert_world_at(w, HOUR_MS) };
-        const struct lease_message claims[] = { { .kind = LEASE_RELEASE, .holder = STR("b") },
-                                                { .kind = LEASE_RELEASE, .holder = STR("b") } };
-        alert_world_step(w, &(struct dispatch_event){
-                                kind, &config, &(struct dispatch_alert){ .spec = &spec }, 1,
-                                &(struct lease_members){ PAIR, 2, 0 }, false,
-                                &(struct notify_result){ 0 }, claims, ARRAY_LEN(claims), 1 });
+        struct alert_fixture *w = begin_with_peers(&p, 2);
+        alert_fixture_peers(
+            w,
+            &(struct lease_members){ (struct lease_member[]){ PAIR[0], { STR("b"), true, false } },
+                                     2, 0 },
+            true);
+        struct dispatch_config config = alert_fixture_read(BASIC);
+        const struct alert_spec spec = { .labels = alert_fixture_labels(w, "alertname=B"),
+                                         .starts_at = alert_fixture_wall(w),
+                                         .updated_at = alert_fixture_wall(w),
+                                         .ends_at = alert_fixture_at(w, HOUR_MS) };
+        const struct lease_message lease_messages[] = {
+            { .kind = LEASE_RELEASE, .holder = STR("b") },
+            { .kind = LEASE_RELEASE, .holder = STR("b") }
+        };
+        alert_fixture_step(
+            w, &(struct dispatch_event){ kind, &config, &(struct dispatch_alert){ .spec = &spec },
+                                         1, &(struct lease_members){ PAIR, 2, 0 }, false,
+                                         &(struct notify_result){ 0 }, lease_messages,
+                                         ARRAY_LEN(lease_messages), 1 });
         assert_int_equal(dispatch_is_syncing(w->d), kind == DISPATCH_PAUSED);
         assert_int_equal(alert_store_count(w->alerts),
                          1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
         assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->lease_messages_received),
                          kind == DISPATCH_LEASES ? 2 : 0);
         assert_int_equal(dispatch_loaded(w->d), kind != DISPATCH_CONFIG && kind != DISPATCH_STOP);
-        alert_world_run(w, 10000);
+        alert_fixture_run(w, 10000);
         assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP);
         route_tree_release(config.routes);
         notify_receivers_release(config.receivers);
-        alert_world_deinit(w);
+        alert_fixture_deinit(w);
     }
     dispatch_free(NULL);
 }
@@ -1611,59 +1617,59 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
 static void peer_times_apply_and_older_update_creates_no_group(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", 5000);
-    alert_world_run(&w, 20000);
+    alert_fixture_post(&w, "alertname=A", 5000);
+    alert_fixture_run(&w, 20000);
     const fingerprint fp = group_of(&w, "alertname=A");
     const struct {
         fingerprint fp;
         int64_t updated_ms;
         enum alert_change change;
-    } told[] = { { fp + 1, 0, ALERT_UNKNOWN },
-                 { fp, -30000, ALERT_OLDER },
-                 { fp, 0, ALERT_CHANGED } };
-    for (size_t i = 0; i < ARRAY_LEN(told); i++) {
-        struct dispatch_alert a = { .times = { .fp = told[i].fp,
-                                               .ends_at = alert_world_at(&w, HOUR_MS),
+    } reported[] = { { fp + 1, 0, ALERT_UNKNOWN },
+                     { fp, -30000, ALERT_OLDER },
+                     { fp, 0, ALERT_CHANGED } };
+    for (size_t i = 0; i < ARRAY_LEN(reported); i++) {
+        struct dispatch_alert a = { .times = { .fp = reported[i].fp,
+                                               .ends_at = alert_fixture_at(&w, HOUR_MS),
                                                .updated_at =
-                                                   alert_world_at(&w, told[i].updated_ms) } };
-        alert_world_step(&w, &(struct dispatch_event){
-                                 .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
-        assert_int_equal(a.change, told[i].change);
+                                                   alert_fixture_at(&w, reported[i].updated_ms) } };
+        alert_fixture_step(&w, &(struct dispatch_event){
+                                   .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
+        assert_int_equal(a.change, reported[i].change);
         assert_int_equal(dispatch_groups_count(w.d), a.change == ALERT_CHANGED);
     }
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void groups_queued_while_blocked_are_flushed_once(void **state)
 {
     (void)state;
     for (int reload = 0; reload < 2; reload++) {
-        struct alert_world w;
+        struct alert_fixture w;
         int64_t delay_ms = 2500;
-        alert_world_init(&w, 1);
+        alert_fixture_init(&w, 1);
         configure_timing(&w, 0, 1);
-        w.answer = slowly;
-        w.answer_arg = &delay_ms;
-        alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-        alert_world_post(&w, "alertname=B,n=b", HOUR_MS);
-        alert_world_run(&w, 2000); /* both are due again */
-        alert_world_peers(&w, NULL, false);
-        alert_world_run(&w, 1000);
-        alert_world_post(&w, "alertname=A,n=c", HOUR_MS);
+        w.respond = slowly;
+        w.respond_arg = &delay_ms;
+        alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
+        alert_fixture_post(&w, "alertname=B,n=b", HOUR_MS);
+        alert_fixture_run(&w, 2000); /* both are due again */
+        alert_fixture_peers(&w, NULL, false);
+        alert_fixture_run(&w, 1000);
+        alert_fixture_post(&w, "alertname=A,n=c", HOUR_MS);
         if (reload)
             configure_timing(&w, 0, 1);
-        alert_world_run(&w, 0);
-        alert_world_peers(&w, NULL, true);
-        alert_world_run(&w, 10000); /* The first group is queued again, alone. */
+        alert_fixture_run(&w, 0);
+        alert_fixture_peers(&w, NULL, true);
+        alert_fixture_run(&w, 10000); /* The first group is queued again, alone. */
         assert_int_equal(w.sent_count, 3);
         expect_sent(&w, 2, 3000, "a c", NOTIFY_REASON_NEW_ALERTS);
-        alert_world_deinit(&w);
+        alert_fixture_deinit(&w);
     }
 }
 
-static size_t references(const struct alert_world *w)
+static size_t references(const struct alert_fixture *w)
 {
     size_t n = 0;
     const struct alert_slot *s;
@@ -1676,146 +1682,146 @@ static size_t references(const struct alert_world *w)
 static void step_flushes_or_frees_200_single_alert_groups(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
     post_many(&w, "alertname", 300);
     w.now = mono_add(w.now, 10000);
-    alert_world_step(&w, NULL);
+    alert_fixture_step(&w, NULL);
     assert_int_equal(references(&w), 300 + 200);
-    alert_world_run(&w, 1000);
-    alert_world_configure(&w, BASIC);
+    alert_fixture_run(&w, 1000);
+    alert_fixture_configure(&w, BASIC);
     assert_int_equal(references(&w), 300 - 200);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void new_silence_makes_deadline_due(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", HOUR_MS);
-    alert_world_run(&w, 11000);
-    alert_world_silence(&w, "alertname=A", 0, HOUR_MS);
+    alert_fixture_post(&w, "alertname=A", HOUR_MS);
+    alert_fixture_run(&w, 11000);
+    alert_fixture_silence(&w, "alertname=A", 0, HOUR_MS);
     assert_int_equal(dispatch_deadline(w.d).ms, 0);
-    alert_world_step(&w, NULL);
-    assert_int_equal(dispatch_deadline(w.d).ms, ALERT_WORLD_START + 40000);
-    alert_world_deinit(&w);
+    alert_fixture_step(&w, NULL);
+    assert_int_equal(dispatch_deadline(w.d).ms, ALERT_FIXTURE_START + 40000);
+    alert_fixture_deinit(&w);
 }
 
 static void reload_after_grace_period_drops_unused_timers(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_run(&w, 300000);
-    alert_world_post(&w, "alertname=A", HOUR_MS);
-    alert_world_run(&w, 4000);
-    alert_world_configure(
+    alert_fixture_run(&w, 300000);
+    alert_fixture_post(&w, "alertname=A", HOUR_MS);
+    alert_fixture_run(&w, 4000);
+    alert_fixture_configure(
         &w, "route: {receiver: r, group_by: [n], group_wait: 1m}\nreceivers: [{name: r}]\n");
-    alert_world_run(&w, 0);
-    alert_world_configure(&w, BASIC);
-    alert_world_run(&w, 0);
+    alert_fixture_run(&w, 0);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_run(&w, 0);
     assert_int_equal(next_flush(&w, "alertname=A"), 314000);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void restored_timer_at_full_interval_keeps_schedule(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
-    alert_world_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, false);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
+    alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, false);
     dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
-                                                       alert_world_at(&w, 30000), true, 0 });
-    alert_world_configure(&w, BASIC);
-    alert_world_post(&w, "alertname=A", HOUR_MS);
+                                                       alert_fixture_at(&w, 30000), true, 0 });
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_post(&w, "alertname=A", HOUR_MS);
     expect_timers(&w, dispatch_timer_records(w.d), "30000 flushed;");
-    alert_world_run(&w, 35000);
-    alert_world_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
-    alert_world_run(&w, 1000);
+    alert_fixture_run(&w, 35000);
+    alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
+    alert_fixture_run(&w, 1000);
     assert_int_equal(next_flush(&w, "alertname=A"), 60000);
-    alert_world_post_at(&w, "alertname=B", -1000, HOUR_MS);
-    alert_world_run(&w, 5000);
+    alert_fixture_post_at(&w, "alertname=B", -1000, HOUR_MS);
+    alert_fixture_run(&w, 5000);
     configure_timing(&w, 5, 30);
-    alert_world_run(&w, 0);
+    alert_fixture_run(&w, 0);
     assert_int_equal(next_flush(&w, "alertname=B"), 46000);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alert_expired_before_suspension_is_not_unconfirmed(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     begin(&w);
-    alert_world_post(&w, "alertname=A", 20000);
-    alert_world_run(&w, 20000);
-    alert_world_step(&w, NULL);
+    alert_fixture_post(&w, "alertname=A", 20000);
+    alert_fixture_run(&w, 20000);
+    alert_fixture_step(&w, NULL);
     w.now = mono_add(w.now, 90000);
-    alert_world_run(&w, 0);
+    alert_fixture_run(&w, 0);
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void alerts_are_not_counted_by_state_before_config(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     struct metric_registry *r = metric_registry_new();
-    alert_world_init(&w, 1);
+    alert_fixture_init(&w, 1);
     metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(w.d), NULL,
                         NULL);
     post_many(&w, "alertname", 201);
-    alert_world_run(&w, INHIBIT_GC_INTERVAL_MS);
-    dispatch_collect(w.d, alert_world_wall(&w));
+    alert_fixture_run(&w, INHIBIT_GC_INTERVAL_MS);
+    dispatch_collect(w.d, alert_fixture_wall(&w));
     assert_true(isnan(metric_seen_in(r, "alertmanager_alerts", "unprocessed")));
-    alert_world_peers(&w, NULL, false);
-    alert_world_configure(&w, BASIC);
-    for (int routed = 200; routed <= 201; routed++, alert_world_step(&w, NULL)) {
-        struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
+    alert_fixture_peers(&w, NULL, false);
+    alert_fixture_configure(&w, BASIC);
+    for (int routed = 200; routed <= 201; routed++, alert_fixture_step(&w, NULL)) {
+        struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), false);
         assert_int_equal(v->alerts[200].routes != NULL, routed == 201);
         dispatch_view_release(v);
-        dispatch_collect(w.d, alert_world_wall(&w));
+        dispatch_collect(w.d, alert_fixture_wall(&w));
         assert_true(metric_seen_in(r, "alertmanager_alerts", "unprocessed") == routed);
     }
     metric_registry_free(r);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void routing_and_views_do_not_accumulate_memory(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     size_t routing[2], viewing[2];
     begin(&w);
-    alert_world_post(&w, "alertname=S", HOUR_MS);
-    alert_world_silence(&w, "alertname=S", 0, HOUR_MS);
+    alert_fixture_post(&w, "alertname=S", HOUR_MS);
+    alert_fixture_silence(&w, "alertname=S", 0, HOUR_MS);
     for (size_t i = 0; i < 2; i++) {
-        alert_world_post(&w, i ? "alertname=A" : "alertname=B", HOUR_MS);
+        alert_fixture_post(&w, i ? "alertname=A" : "alertname=B", HOUR_MS);
         routing[i] = w.d->scratch.used_bytes;
-        struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
+        struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), false);
         viewing[i] = v->arena.used_bytes;
         dispatch_view_release(v);
     }
     assert_true(routing[0] == routing[1] && viewing[0] == viewing[1]);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void rows_of_released_view_are_reused(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     struct dispatch_view *v[3];
     const struct dispatch_alert_row *first = NULL;
     begin(&w);
     for (size_t i = 0; i < 3; i++) {
-        alert_world_post(&w, "alertname=A", HOUR_MS);
-        v[i] = dispatch_view(w.d, alert_world_wall(&w), i == 0);
+        alert_fixture_post(&w, "alertname=A", HOUR_MS);
+        v[i] = dispatch_view(w.d, alert_fixture_wall(&w), i == 0);
         first = i == 0 ? v[0]->alerts : first;
         dispatch_view_release(i ? v[i - 1] : NULL);
     }
     assert_true(v[2]->alerts == first && !v[2]->groups);
     dispatch_view_release(v[2]);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 int main(void)

@@ -9,18 +9,18 @@
 
 enum { HOUR_MS = 3600000 };
 
-struct world {
-    struct alert_world w;
+struct fixture {
+    struct alert_fixture w;
     struct history *history;
     int64_t seen_ms; /* Events up to this time have been checked. */
 };
 
-static struct alert_world *begin(struct world *f)
+static struct alert_fixture *begin(struct fixture *f)
 {
-    *f = (struct world){ .history = history_new(0), .seen_ms = -1 };
-    alert_world_init(&f->w, 1);
+    *f = (struct fixture){ .history = history_new(0), .seen_ms = -1 };
+    alert_fixture_init(&f->w, 1);
     dispatch_set_history(f->w.d, f->history);
-    alert_world_configure(
+    alert_fixture_configure(
         &f->w, "route: {receiver: r, group_wait: 10s, group_interval: 30s, routes: [{matchers: "
                "[m=1], mute_time_intervals: [always]}]}\n"
                "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
@@ -29,15 +29,15 @@ static struct alert_world *begin(struct world *f)
     return &f->w;
 }
 
-static void end(struct world *f)
+static void end(struct fixture *f)
 {
-    alert_world_deinit(&f->w);
+    alert_fixture_deinit(&f->w);
     history_free(f->history);
 }
 
 /* Runs for `ms` and returns the new events, oldest first, each as "second kind subject seconds
  * text;". */
-static const char *found(struct world *f, int64_t ms)
+static const char *found(struct fixture *f, int64_t ms)
 {
     static const char *const kinds[HISTORY_KINDS] = {
         [HISTORY_FIRING] = "firing", [HISTORY_RESOLVED] = "resolved", [HISTORY_MUTED] = "muted"
@@ -45,9 +45,9 @@ static const char *found(struct world *f, int64_t ms)
     struct arena *a = &f->w.arena;
     struct history_event e;
     const char *text = "";
-    alert_world_run(&f->w, ms);
+    alert_fixture_run(&f->w, ms);
     struct history_view *v = history_view(f->history);
-    while (history_view_next(v, a, &e) && (e.at -= ALERT_WORLD_EPOCH * 1000LL) > f->seen_ms)
+    while (history_view_next(v, a, &e) && (e.at -= ALERT_FIXTURE_EPOCH * 1000LL) > f->seen_ms)
         text = e.kind == HISTORY_DUE
                    ? arena_printf(a, "%d due %.*s %.*s %d;%s%c", (int)(e.at / 1000),
                                   STR_ARG(e.group), STR_ARG(e.receiver), (int)e.count, text, 0)
@@ -57,21 +57,21 @@ static const char *found(struct world *f, int64_t ms)
                                   e.text.n ? " " : "", STR_ARG(e.text), text, 0)
                          .p;
     history_view_free(v);
-    f->seen_ms = f->w.now.ms - ALERT_WORLD_START;
+    f->seen_ms = f->w.now.ms - ALERT_FIXTURE_START;
     return text;
 }
 
 static void due_event_is_recorded_only_if_group_gained_alerts(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    alert_world_post_at(w, "n=a", -3000, HOUR_MS);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    alert_fixture_post_at(w, "n=a", -3000, HOUR_MS);
     assert_string_equal(found(&f, 50000), "10 firing a 13;10 due {}:{} r 1;");
-    alert_world_post(w, "n=b", HOUR_MS);
-    alert_world_post(w, "n=over", 0);
+    alert_fixture_post(w, "n=b", HOUR_MS);
+    alert_fixture_post(w, "n=over", 0);
     assert_string_equal(found(&f, 60000), "70 firing b 20;70 due {}:{} r 3;");
-    alert_world_configure(w, "route: {receiver: r}\nreceivers: [{name: r}]\n");
+    alert_fixture_configure(w, "route: {receiver: r}\nreceivers: [{name: r}]\n");
     assert_string_equal(found(&f, 60000), "");
     end(&f);
 }
@@ -79,15 +79,15 @@ static void due_event_is_recorded_only_if_group_gained_alerts(void **state)
 static void end_over_one_second_after_update_counts_as_expiry(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    alert_world_post(w, "n=a", HOUR_MS);
-    alert_world_post(w, "n=b", HOUR_MS);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    alert_fixture_post(w, "n=a", HOUR_MS);
+    alert_fixture_post(w, "n=b", HOUR_MS);
     found(&f, 20000);
-    alert_world_post_at(w, "n=a", -20000, 0);
-    alert_world_post_at(w, "n=b", -20000, 0);
-    alert_world_post(w, "n=a", 1000);
-    alert_world_post(w, "n=b", 1001);
+    alert_fixture_post_at(w, "n=a", -20000, 0);
+    alert_fixture_post_at(w, "n=b", -20000, 0);
+    alert_fixture_post(w, "n=a", 1000);
+    alert_fixture_post(w, "n=b", 1001);
     assert_string_equal(found(&f, 60000),
                         "40 resolved a 19;40 resolved b 19 because no sender repeated it;");
     end(&f);
@@ -96,11 +96,11 @@ static void end_over_one_second_after_update_counts_as_expiry(void **state)
 static void alert_resent_after_expiry_fires_again(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    alert_world_post(w, "n=a", HOUR_MS);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    alert_fixture_post(w, "n=a", HOUR_MS);
     found(&f, 20000);
-    history_add_alert(f.history, alert_world_slot(w, "n=a")->fp,
+    history_add_alert(f.history, alert_fixture_slot(w, "n=a")->fp,
                       &(struct history_event){ .kind = HISTORY_RESOLVED });
     assert_string_equal(found(&f, 60000), "40 firing a 0;");
     end(&f);
@@ -109,13 +109,13 @@ static void alert_resent_after_expiry_fires_again(void **state)
 static void mute_cause_is_recorded_once(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    alert_world_post(w, "n=a", HOUR_MS);
-    alert_world_post(w, "n=b,t=1", HOUR_MS);
-    alert_world_post(w, "n=c,s=1", HOUR_MS);
-    struct str id = alert_world_silence(w, "n=a", 4000, HOUR_MS);
-    alert_world_run(w, 10000);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    alert_fixture_post(w, "n=a", HOUR_MS);
+    alert_fixture_post(w, "n=b,t=1", HOUR_MS);
+    alert_fixture_post(w, "n=c,s=1", HOUR_MS);
+    struct str id = alert_fixture_silence(w, "n=a", 4000, HOUR_MS);
+    alert_fixture_run(w, 10000);
     f.seen_ms = 10000;
     assert_string_equal(
         found(&f, 60000),
@@ -124,7 +124,7 @@ static void mute_cause_is_recorded_once(void **state)
                      "because of {n=\"c\", s=\"1\"};%c",
                      STR_ARG(id), 0)
             .p);
-    alert_world_post(w, "n=d,m=1", HOUR_MS);
+    alert_fixture_post(w, "n=d,m=1", HOUR_MS);
     assert_string_equal(found(&f, 60000), "80 firing d 10;80 due {}/{m=\"1\"}:{} r 1;80 muted d 10 "
                                           "for r by the time interval always;");
     end(&f);
@@ -133,11 +133,11 @@ static void mute_cause_is_recorded_once(void **state)
 static void mute_events_are_limited_to_1000_per_flush(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
     for (int i = 0; i <= 1000; i++)
-        alert_world_post(w, arena_printf(&w->arena, "m=1,n=%04d%c", i, 0).p, HOUR_MS);
-    alert_world_run(w, 10000);
+        alert_fixture_post(w, arena_printf(&w->arena, "m=1,n=%04d%c", i, 0).p, HOUR_MS);
+    alert_fixture_run(w, 10000);
     f.seen_ms = 10000;
     assert_string_equal(found(&f, 60000), "40 muted 1000 40 for r by the time interval always;");
     end(&f);
@@ -146,11 +146,11 @@ static void mute_events_are_limited_to_1000_per_flush(void **state)
 static void events_have_full_alert_age_and_one_silence(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    const struct str ids[] = { alert_world_silence(w, "n=a", 0, HOUR_MS),
-                               alert_world_silence(w, "n=a", 0, HOUR_MS) };
-    alert_world_post_at(w, "n=a", -HOUR_MS, HOUR_MS);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    const struct str ids[] = { alert_fixture_silence(w, "n=a", 0, HOUR_MS),
+                               alert_fixture_silence(w, "n=a", 0, HOUR_MS) };
+    alert_fixture_post_at(w, "n=a", -HOUR_MS, HOUR_MS);
     assert_string_equal(
         found(&f, 0),
         arena_printf(&w->arena,
@@ -163,9 +163,9 @@ static void events_have_full_alert_age_and_one_silence(void **state)
 static void resolved_alert_is_not_recorded_as_muted(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    alert_world_post(w, "n=a,m=1", 0);
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    alert_fixture_post(w, "n=a,m=1", 0);
     assert_string_equal(found(&f, 60000), "10 due {}/{m=\"1\"}:{} r 1;");
     end(&f);
 }
@@ -173,11 +173,11 @@ static void resolved_alert_is_not_recorded_as_muted(void **state)
 static void unconfirmed_alert_is_not_recorded_as_firing(void **state)
 {
     (void)state;
-    struct world f;
-    struct alert_world *w = begin(&f);
-    const struct wire_time alive = alert_world_wall(w);
-    alert_world_post(w, "n=a", 10000);
-    alert_store_restored(w->alerts, alive, alert_world_at(w, 10000));
+    struct fixture f;
+    struct alert_fixture *w = begin(&f);
+    const struct wire_time alive = alert_fixture_wall(w);
+    alert_fixture_post(w, "n=a", 10000);
+    alert_store_restored(w->alerts, alive, alert_fixture_at(w, 10000));
     assert_string_equal(found(&f, 10000), "10 due {}:{} r 1;"); /* This is exactly its end time. */
     end(&f);
 }

@@ -12,9 +12,9 @@ static void config_is_accepted_up_to_its_limits(void **state)
                                          "node meta data is longer than 512 bytes",
                                          "label is longer than 255 bytes", "no advertise address",
                                          "intervals and timeouts of the cluster must be positive" };
-    static const size_t says[] = { 0, 0, 0, 1, 2, 3, 4, 4, 4, 4 };
+    static const size_t message[] = { 0, 0, 0, 1, 2, 3, 4, 4, 4, 4 };
     static const char zeros[513];
-    struct gossip_config most = one_config(), v[ARRAY_LEN(says)];
+    struct gossip_config most = one_config(), v[ARRAY_LEN(message)];
     struct gossip_stats stats = { 0 };
     struct err err;
     most.name = most.label = str_of(zeros, 255);
@@ -37,7 +37,7 @@ static void config_is_accepted_up_to_its_limits(void **state)
         0;
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
         assert_null(gossip_new(&v[i], &stats, &err));
-        assert_string_equal(err.text, texts[says[i]]);
+        assert_string_equal(err.text, texts[message[i]]);
     }
 }
 
@@ -49,14 +49,15 @@ static void events_before_start_are_ignored_and_effects_persist(void **state)
     struct gossip_out out = { 0 };
     struct err err;
     static char packet[5000] = "\x08\x0a\1k\x12\x81\x27";
-    const struct gossip_event heard = { .kind = GOSSIP_PACKET, .bytes = { packet, sizeof packet } };
+    const struct gossip_event received = { .kind = GOSSIP_PACKET,
+                                           .bytes = { packet, sizeof packet } };
     struct gossip *g = gossip_new(&config, &stats, &err);
-    gossip_step(g, (mono_ms){ 1 }, &heard, &out);
+    gossip_step(g, (mono_ms){ 1 }, &received, &out);
     assert_true(out.count == 0 && gossip_deadline(g).ms == MONO_NEVER.ms);
     for (int i = 0; i < 2; i++)
         gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
     for (int i = 0; i < 20; i++)
-        gossip_step(g, (mono_ms){ 1 }, &heard, &out);
+        gossip_step(g, (mono_ms){ 1 }, &received, &out);
     assert_true(out.count == 21 && str_eq(out.effects[0].name, STR("self")) &&
                 str_eq(out.effects[0].bytes, STR(GOSSIP_META)));
     assert_true(str_eq(out.effects[1].key, STR("k")) &&

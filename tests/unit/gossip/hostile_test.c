@@ -84,7 +84,7 @@ static void watch_unit(struct str unit, unsigned depth)
     struct msg_alive alive;
     struct msg_ping ping;
     struct msg_ack ack;
-    struct msg_failure accuse;
+    struct msg_failure suspect;
     switch ((uint8_t)unit.p[0]) {
     case MSG_HAS_CRC:
         assert_int_equal(depth, 0);
@@ -112,9 +112,9 @@ static void watch_unit(struct str unit, unsigned depth)
         break;
     case MSG_SUSPECT:
     case MSG_DEAD:
-        assert_true(msg_failure_decode(body, &accuse));
-        assert_true(accuse.node.n <= GOSSIP_NAME_BYTES_MAX &&
-                    accuse.from.n <= GOSSIP_NAME_BYTES_MAX);
+        assert_true(msg_failure_decode(body, &suspect));
+        assert_true(suspect.node.n <= GOSSIP_NAME_BYTES_MAX &&
+                    suspect.from.n <= GOSSIP_NAME_BYTES_MAX);
         break;
     case MSG_INDIRECT_PING:
     case MSG_NACK:
@@ -357,7 +357,7 @@ static void mutated_traffic_does_no_harm(void **state)
     struct msg_indirect_ping ind = {
         .node = STR("z"), .seq = 5, .nack = true, .target = STR("\x0a\x01\x01\x02"), .port = 7
     };
-    struct msg_failure accuse = { .node = STR("a"), .from = STR("b"), .incarnation = 2 };
+    struct msg_failure suspect = { .node = STR("a"), .from = STR("b"), .incarnation = 2 };
     struct msg_node node = { .name = STR("a"),
                              .addr = STR("\x0a\x00\x00\x02"),
                              .port = 9094,
@@ -366,8 +366,8 @@ static void mutated_traffic_does_no_harm(void **state)
     struct msg_push_pull h = { .join = true, .nodes = 1, .user_state_bytes = 0 };
     msg_ping_encode(&samples[0], &ping);
     msg_indirect_ping_encode(&samples[1], &ind);
-    msg_failure_encode(&samples[2], MSG_SUSPECT, &accuse);
-    msg_failure_encode(&samples[3], MSG_DEAD, &accuse);
+    msg_failure_encode(&samples[2], MSG_SUSPECT, &suspect);
+    msg_failure_encode(&samples[3], MSG_DEAD, &suspect);
     put_alive(&samples[4], "a", STR("\x0a\x00\x00\x02"), STR(GOSSIP_META),
               str_of((const char *)vsn_own, 6));
     msg_push_pull_encode(&samples[5], &h);
@@ -420,7 +420,7 @@ static uint32_t any_incarnation(struct str name)
     return ANY(v);
 }
 
-static void any_message(struct buf *b, uint32_t asked)
+static void any_message(struct buf *b, uint32_t requested)
 {
     static const struct str versions[] = { STR_INIT("\1\5\2\0\0\0"), STR_INIT("\1\2\2\0\0\0"),
                                            STR_INIT("\1\5\2\0\0\0more") };
@@ -439,7 +439,7 @@ static void any_message(struct buf *b, uint32_t asked)
         msg_failure_encode(b, kind == 3 ? MSG_SUSPECT : MSG_DEAD,
                            &(struct msg_failure){ name, ANY(names), incarnation });
     } else if (kind == 5) {
-        msg_ack_encode(b, &(struct msg_ack){ .seq = asked });
+        msg_ack_encode(b, &(struct msg_ack){ .seq = requested });
     } else if (kind == 6) {
         msg_nack_encode(b, &(struct msg_nack){ o.g->probe.seq });
     } else if (kind == 7) {
@@ -501,8 +501,8 @@ static void well_formed_forgeries_preserve_invariants(void **state)
                 i == 800 ? (struct gossip_event){ .kind = GOSSIP_LEAVE } : any_event(buf_view(&b));
             o.now.ms += i % 250 == 249 ? 2 * GOSSIP_TO_DEAD_MS : ANY(pauses_ms);
             one_step(&o, &ev);
-            const struct sent *asked = one_sent_first(&o, MSG_PING);
-            assert_true(!asked || msg_ping_decode(buf_view(&asked->body), &ping));
+            const struct sent *requested = one_sent_first(&o, MSG_PING);
+            assert_true(!requested || msg_ping_decode(buf_view(&requested->body), &ping));
             assert_int_equal(one_node_state(&o, "self"), i < 800 ? GOSSIP_ALIVE : GOSSIP_GONE);
         }
     }

@@ -30,8 +30,8 @@ static enum stream_result trickle(struct stream_reader *r, const struct seal *s,
     return stream_read(r, s);
 }
 
-static void expect_refused(const struct seal *s, struct str bytes, enum stream_result result,
-                           const char *why)
+static void expect_rejected(const struct seal *s, struct str bytes, enum stream_result result,
+                            const char *why)
 {
     struct stream_reader r = { .accepted = true };
     assert_int_equal(trickle(&r, s, bytes), result);
@@ -98,52 +98,52 @@ static void invalid_stream_is_rejected_at_first_bad_byte(void **state)
     (void)state;
     const struct seal open = seal_of("", ""), labelled = seal_of("ab", ""),
                       secret = seal_of("", "0123456789abcdef");
-    expect_refused(&open, STR("\xf4\x00"), STREAM_LABEL, "empty label");
-    expect_refused(&open, STR("\xf4\x01x"), STREAM_LABEL, "label mismatch");
-    expect_refused(&labelled, STR("\xf4\x02xy"), STREAM_LABEL, "label mismatch");
-    expect_refused(&labelled, STR("\x06"), STREAM_LABEL, "label mismatch");
-    expect_refused(&open, STR("\x0a"), STREAM_OUTER,
-                   "Remote state is encrypted and encryption is not configured");
-    expect_refused(&secret, STR("\x06"), STREAM_OUTER,
-                   "Encryption is configured but remote state is not encrypted");
-    expect_refused(&secret, STR("\x0a\x02\x80\x00\x01"), STREAM_OUTER,
-                   "Remote node state is larger than limit");
-    expect_refused(&secret, STR("\x0a\0\0\0\x02xx"), STREAM_OUTER,
-                   "No installed keys could decrypt the message");
-    expect_refused(&open, STR("\x09\xc1"), STREAM_OUTER, "msgpack decode error");
-    expect_refused(&open,
-                   STR("\x09\x81\xa4"
-                       "Algo\x07"),
-                   STREAM_OUTER, "Cannot decompress unknown algorithm 7");
-    expect_refused(&open,
-                   STR("\x09\x81\xa3"
-                       "Buf\xa2\xff\xff"),
-                   STREAM_OUTER, "lzw: invalid code");
-    expect_refused(&open,
-                   STR("\x09\x81\xa3"
-                       "Buf\xa2\x01\x01"),
-                   STREAM_BAD, "empty message");
-    expect_refused(&open,
-                   STR("\x09\x81\xa3"
-                       "Buf\xa3\x06\x02\x02"),
-                   STREAM_BAD, "message is truncated");
-    expect_refused(&open, STR("\x63"), STREAM_BAD, "unknown message type");
-    expect_refused(&open, STR("\x06\xc1"), STREAM_BAD, "msgpack decode error");
-    expect_refused(&open, STR("\x06\x81\xa5Nodes\x01\xc1"), STREAM_BAD, "msgpack decode error");
-    expect_refused(&open, STR("\x08\xc1"), STREAM_BAD, "msgpack decode error");
-    expect_refused(&open, STR("\x0d\xc1"), STREAM_BAD, "msgpack decode error");
-    expect_refused(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD,
-                   "push/pull header has an invalid size");
-    expect_refused(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD,
-                   "push/pull header has an invalid size");
-    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD,
-                   "push/pull header has an invalid size");
-    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD,
-                   "push/pull header has an invalid size");
-    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD,
-                   "user message header has an invalid size");
-    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD,
-                   "user message header has an invalid size");
+    expect_rejected(&open, STR("\xf4\x00"), STREAM_LABEL, "empty label");
+    expect_rejected(&open, STR("\xf4\x01x"), STREAM_LABEL, "label mismatch");
+    expect_rejected(&labelled, STR("\xf4\x02xy"), STREAM_LABEL, "label mismatch");
+    expect_rejected(&labelled, STR("\x06"), STREAM_LABEL, "label mismatch");
+    expect_rejected(&open, STR("\x0a"), STREAM_OUTER,
+                    "Remote state is encrypted and encryption is not configured");
+    expect_rejected(&secret, STR("\x06"), STREAM_OUTER,
+                    "Encryption is configured but remote state is not encrypted");
+    expect_rejected(&secret, STR("\x0a\x02\x80\x00\x01"), STREAM_OUTER,
+                    "Remote node state is larger than limit");
+    expect_rejected(&secret, STR("\x0a\0\0\0\x02xx"), STREAM_OUTER,
+                    "No installed keys could decrypt the message");
+    expect_rejected(&open, STR("\x09\xc1"), STREAM_OUTER, "msgpack decode error");
+    expect_rejected(&open,
+                    STR("\x09\x81\xa4"
+                        "Algo\x07"),
+                    STREAM_OUTER, "Cannot decompress unknown algorithm 7");
+    expect_rejected(&open,
+                    STR("\x09\x81\xa3"
+                        "Buf\xa2\xff\xff"),
+                    STREAM_OUTER, "lzw: invalid code");
+    expect_rejected(&open,
+                    STR("\x09\x81\xa3"
+                        "Buf\xa2\x01\x01"),
+                    STREAM_BAD, "empty message");
+    expect_rejected(&open,
+                    STR("\x09\x81\xa3"
+                        "Buf\xa3\x06\x02\x02"),
+                    STREAM_BAD, "message is truncated");
+    expect_rejected(&open, STR("\x63"), STREAM_BAD, "unknown message type");
+    expect_rejected(&open, STR("\x06\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_rejected(&open, STR("\x06\x81\xa5Nodes\x01\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_rejected(&open, STR("\x08\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_rejected(&open, STR("\x0d\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_rejected(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD,
+                    "push/pull header has an invalid size");
+    expect_rejected(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD,
+                    "push/pull header has an invalid size");
+    expect_rejected(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD,
+                    "push/pull header has an invalid size");
+    expect_rejected(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD,
+                    "push/pull header has an invalid size");
+    expect_rejected(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD,
+                    "user message header has an invalid size");
+    expect_rejected(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD,
+                    "user message header has an invalid size");
     gossip_keyring_free(secret.keyring);
 }
 

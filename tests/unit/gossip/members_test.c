@@ -587,7 +587,7 @@ static void address_lookup_finds_members_and_self_never_ends(void **state)
     assert_non_null(node_by_addr(o.g, one_addr(2)));
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_null(node_by_addr(o.g, one_addr(2)));
-    members_refused(o.g, one_addr(1));
+    members_rejected(o.g, one_addr(1));
     assert_false(o.g->self->ended);
 }
 

@@ -280,7 +280,7 @@ static void key_files_are_checked_line_by_line(void **state)
     assert_int_equal(k->count, 2);
     gossip_keyring_free(k);
     static const struct {
-        const char *file, *say;
+        const char *file, *emit;
     } bad[] = {
         { "", "no keys" },
         { "# only\n", "no keys" },
@@ -290,7 +290,7 @@ static void key_files_are_checked_line_by_line(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         assert_null(gossip_keyring_parse(str_c(bad[i].file), &err));
-        assert_string_equal(err.text, bad[i].say);
+        assert_string_equal(err.text, bad[i].emit);
     }
 }
 

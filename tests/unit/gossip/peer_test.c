@@ -279,18 +279,18 @@ static void empty_lookup_is_retried_every_2s_then_fatal(void **state)
     static const char *const peers[] = { "empty.example:9094" };
     begin(peers, 1);
     resolved(first(PEER_RESOLVE)->tag, true, 0);
-    size_t asked = 0, fatal = 0;
+    size_t requested = 0, fatal = 0;
     struct peer_event ev = { .kind = PEER_TIMER };
     for (int64_t t = 0; t < 20000; t += 100) {
         now.ms += 100;
         step(&ev);
-        asked += count(PEER_RESOLVE);
+        requested += count(PEER_RESOLVE);
         fatal += count(PEER_FATAL);
         if (count(PEER_RESOLVE))
             /* A result with only the local address counts as empty. */
             resolved(first(PEER_RESOLVE)->tag, true, 1, 1u);
     }
-    assert_int_equal(asked, 7);
+    assert_int_equal(requested, 7);
     assert_int_equal(fatal, 1);
 }
 

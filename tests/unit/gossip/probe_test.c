@@ -516,7 +516,7 @@ static void piggyback_only_to_sender_host_or_member(void **state)
     static const struct {
         unsigned host;
         uint16_t port;
-        bool news;
+        bool updates;
     } sources[] = { { 3, 1234, true }, { 2, 9094, true }, { 2, 1234, false }, { 9, 0, true } };
     for (size_t i = 0; i < ARRAY_LEN(sources); i++) {
         const struct gossip_addr source = one_addr(sources[i].host);
@@ -524,7 +524,8 @@ static void piggyback_only_to_sender_host_or_member(void **state)
         one_forget(&o);
         ping_from(one_addr(3), (struct msg_ping){ .source_addr = { (const char *)source.ip, 4 },
                                                   .source_port = sources[i].port });
-        assert_true(one_sent(&o, MSG_ACK) == 1 && (one_sent(&o, MSG_ALIVE) > 0) == sources[i].news);
+        assert_true(one_sent(&o, MSG_ACK) == 1 &&
+                    (one_sent(&o, MSG_ALIVE) > 0) == sources[i].updates);
     }
     one_forget(&o);
     ping_from(one_addr(3), (struct msg_ping){ .source_addr = STR("bad"), .source_port = 1 });
@@ -647,7 +648,7 @@ static void ack_cancels_an_earlier_refused_connection(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    members_refused(o.g, one_addr(2));
+    members_rejected(o.g, one_addr(2));
     ack(until_ping());
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);

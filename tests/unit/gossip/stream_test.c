@@ -99,7 +99,7 @@ static void response_omits_records_present_in_request(void **state)
 {
     (void)state;
     static const struct {
-        const char *own, *answered;
+        const char *own, *responded;
     } cases[] = {
         { "\1b\1a", "" },
         { "\1a\1b", "" },
@@ -114,7 +114,7 @@ static void response_omits_records_present_in_request(void **state)
         gossip_full_state_add(&request, STR("sil"), STR("\1a\1b"));
         gossip_full_state_add(&own, STR("sil"), str_c(cases[i].own));
         gossip_full_state_add(&own, STR("tocsin.x"), STR("\1a\1b"));
-        gossip_full_state_add(&wanted, STR("sil"), str_c(cases[i].answered));
+        gossip_full_state_add(&wanted, STR("sil"), str_c(cases[i].responded));
         gossip_full_state_add(&wanted, STR("tocsin.x"), STR("\1a\1b"));
         buf_reset(&b);
         put_push_pull(&b, true, NULL, 0, buf_view(&request));
@@ -212,7 +212,7 @@ static void joins_fail_with_a_reason(void **state)
 
 /* ---- refused connections, which show that a process has exited ---- */
 
-static void refused_by(unsigned n)
+static void rejected_by(unsigned n)
 {
     struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = one_addr(n), .tag = 1 };
     one_step(&o, &ev);
@@ -225,18 +225,18 @@ static void refused_connection_marks_peer_as_exited(void **state)
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "b", 3, 1);
-    refused_by(2);
+    rejected_by(2);
     assert_false(one_effect(&o, GOSSIP_JOINED)->ok);
     assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* The node is still a member. */
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_false(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
     one_failure(&o, MSG_DEAD, "b", "a", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-    refused_by(3);
+    rejected_by(3);
     const struct gossip_effect *e = one_effect(&o, GOSSIP_MEMBER_ENDED);
     assert_non_null(e);
     assert_true(str_eq(e->name, STR("b")));
-    refused_by(3);
+    rejected_by(3);
     assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* The exit is reported only once. */
 }
 
@@ -244,7 +244,7 @@ static void alive_after_refused_connection_clears_exit_mark(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    refused_by(2);
+    rejected_by(2);
     one_alive(&o, "a", 2, 2);
     one_failure(&o, MSG_DEAD, "a", "b", 2);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
@@ -627,16 +627,16 @@ static void full_list_is_sent_and_dead_entries_are_suspected(void **state)
     one_add_members(&o, 0, 4, true);
     struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT),
                                 node("n2", 4, GOSSIP_GONE), node("n3", 5, 4) };
-    struct buf damaged = { 0 };
-    gossip_full_state_add(&damaged, STR("sil"), STR("x"));
-    buf_c(&damaged, "\x0a\x05");
-    put_push_pull(&b, false, nodes, 4, buf_view(&damaged));
+    struct buf corrupted = { 0 };
+    gossip_full_state_add(&corrupted, STR("sil"), STR("x"));
+    buf_c(&corrupted, "\x0a\x05");
+    put_push_pull(&b, false, nodes, 4, buf_view(&corrupted));
     one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
     one_expect_log(&o, LOG_WARN, "Failed to decode full state received from peer");
     assert_true(one_effects(&o, GOSSIP_DELIVER) == 1 &&
                 gossip_addr_eq(one_effect(&o, GOSSIP_DELIVER)->addr, one_addr(2)));
     assert_true(counter_get(&o.stats.received_full) == 1 &&
-                counter_get(&o.stats.received_size_full) == damaged.n);
+                counter_get(&o.stats.received_size_full) == corrupted.n);
     (void)join();
     size_t used, seen = 0;
     struct msg_node m;
@@ -649,7 +649,7 @@ static void full_list_is_sent_and_dead_entries_are_suspected(void **state)
                     str_eq(m.meta, STR(GOSSIP_META)));
     }
     assert_int_equal(seen, 5);
-    buf_deinit(&damaged);
+    buf_deinit(&corrupted);
 }
 
 static void versions_in_use_must_suit_all_live_nodes(void **state)
@@ -797,7 +797,7 @@ static void decode_errors_are_counted_and_reported_by_layer(void **state)
         bool encrypted;
         struct str bytes; /* The stream ends after these bytes. */
         int counted;
-        const char *answer;
+        const char *response;
     } cases[] = {
         { false, STR_INIT("\xf4\0"), LABEL, NULL },
         { false, STR_INIT("\xf4\1n"), LABEL, NULL },
@@ -823,11 +823,11 @@ static void decode_errors_are_counted_and_reported_by_layer(void **state)
         one_stream(&o, GOSSIP_STREAM_BYTES, id, cases[i].bytes);
         if (o.out.count == 0)
             one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
-        assert_int_equal(o.out.count, cases[i].answer ? 2 : 1);
+        assert_int_equal(o.out.count, cases[i].response ? 2 : 1);
         assert_int_equal(o.out.effects[o.out.count - 1].kind, GOSSIP_CLOSE);
-        assert_true(!cases[i].answer ||
+        assert_true(!cases[i].response ||
                     (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK &&
-                     str_eq(text, str_c(cases[i].answer))));
+                     str_eq(text, str_c(cases[i].response))));
         const struct counter *dropped[] = { &o.stats.streams_dropped_label,
                                             &o.stats.streams_dropped_crypt,
                                             &o.stats.streams_dropped_bad };

@@ -111,14 +111,14 @@ static bool read_all(struct str yaml)
                                   .env = scenario_has("no-env") ? NULL : &env };
     bool ok = bind_document(&w.binding, &all_bind, w.doc.root, &w.all, &err);
     if (!ok)
-        scenario_say("%s", err.text);
+        scenario_print("%s", err.text);
     if (scenario_has("line"))
-        scenario_say("line %u", err.line);
+        scenario_print("line %u", err.line);
     for (size_t i = 0; i < notices.n; i++)
         for (size_t k = 0; notices.v[i].kind == NOTICE_WARNING && k < notices.v[i].fields_count;
              k++)
-            scenario_say("%.24s: %s=%.*s", notices.v[i].text.p, notices.v[i].fields[k].key,
-                         STR_ARG(notices.v[i].fields[k].value));
+            scenario_print("%.24s: %s=%.*s", notices.v[i].text.p, notices.v[i].fields[k].key,
+                           STR_ARG(notices.v[i].fields[k].value));
     notices_deinit(&notices);
     return ok;
 }
@@ -139,7 +139,7 @@ static void load(void)
             buf_byte(&b, '\n');
             matchers_write(&b, lists[i]);
         }
-    scenario_say_take(&b);
+    scenario_print_take(&b);
 }
 
 static void within(void)
@@ -155,7 +155,7 @@ static void within(void)
             for (size_t k = 0; k < c->intervals_count; k++)
                 if (time_interval_contains(&c->compiled[k], t.s))
                     buf_printf(&b, " %.*s/%zu", STR_ARG(c->name), k);
-        scenario_say_take(&b);
+        scenario_print_take(&b);
     }
 }
 
@@ -171,7 +171,7 @@ static void relabel(void)
             labels_write_prometheus(&b, out);
         else
             buf_c(&b, "dropped");
-        scenario_say_take(&b);
+        scenario_print_take(&b);
     }
 }
 
@@ -190,7 +190,7 @@ static void matchers(void)
         if (ok)
             matchers_write(&b, &ms);
         buf_c(&b, err.text);
-        scenario_say_take(&b);
+        scenario_print_take(&b);
         matchers_deinit(&ms);
     }
 }
@@ -207,13 +207,13 @@ static void quantities(void)
             (size ? size_write : duration_write)(&b, v);
         }
         buf_c(&b, err.text);
-        scenario_say_take(&b);
+        scenario_print_take(&b);
     }
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "load", load },           { "within", within },
         { "relabel", relabel },     { "matchers", matchers },
         { "matcher", matchers },    { "size", quantities },
@@ -222,5 +222,5 @@ int main(void)
     static const char *const paths[] = { "tests/unit/model/config.scn",
                                          "tests/unit/model/relabel.scn",
                                          "tests/unit/model/matchers.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

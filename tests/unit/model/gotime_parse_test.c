@@ -74,7 +74,7 @@ static void make_zone(void)
     zone_release(zone);
     zone = zone_parse(STR("Test"), buf_view(&tzif), &err);
     if (!zone)
-        scenario_say("%s", err.text);
+        scenario_print("%s", err.text);
     buf_deinit(&tzif);
 }
 
@@ -89,7 +89,7 @@ static void format(void)
         t.offset_s = t.fixed ? (int32_t)cut_number(&rest, ':') : 0;
         t.abbreviation = rest;
         go_time_format(&b, scenario_bytes(1), &t);
-        scenario_say_take(&b);
+        scenario_print_take(&b);
     }
 }
 
@@ -107,7 +107,7 @@ static void parse(void)
         } else {
             buf_str(&b, str_from(err_text(&err), strlen("parsing time ")));
         }
-        scenario_say_take(&b);
+        scenario_print_take(&b);
         test_free(exact);
     }
 }
@@ -142,17 +142,17 @@ static void changes(void)
             buf_str(&b, now);
         }
     }
-    scenario_say_take(&b);
+    scenario_print_take(&b);
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "zone", make_zone },
-                                                  { "format", format },
-                                                  { "parse", parse },
-                                                  { "changes", changes },
-                                                  { 0 } };
+    static const struct scenario_command commands[] = { { "zone", make_zone },
+                                                        { "format", format },
+                                                        { "parse", parse },
+                                                        { "changes", changes },
+                                                        { 0 } };
     return scenario_main(
-        &(struct scenario_world){ begin, end, verbs },
+        &(struct scenario_fixture){ begin, end, commands },
         (const char *[]){ "tests/unit/model/gotime.scn", "tests/unit/model/timezone.scn", NULL });
 }

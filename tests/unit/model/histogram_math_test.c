@@ -158,9 +158,9 @@ static void combine(void)
         struct histogram_notes notes = { true, true };
         bool ok = (adds ? float_histogram_add : float_histogram_sub)(scenario_arena(), &h, &other,
                                                                      &notes);
-        scenario_say("%s%s%s", ok ? shown(&h, false) : "incompatible",
-                     notes.reset_collision ? ", collision" : "",
-                     notes.bounds_reconciled ? ", reconciled" : "");
+        scenario_print("%s%s%s", ok ? shown(&h, false) : "incompatible",
+                       notes.reset_collision ? ", collision" : "",
+                       notes.bounds_reconciled ? ", reconciled" : "");
         assert_true(float_histogram_eq(&other, &before));
     }
 }
@@ -181,7 +181,7 @@ static void sum(void)
     assert_true(float_histogram_add(scenario_arena(), &added, &c, NULL));
     float_histogram_kahan_finish(&h, &c);
     assert_true(float_histogram_eq(&h, &added));
-    scenario_say("%s", shown(&h, false));
+    scenario_print("%s", shown(&h, false));
 }
 
 static void scale(void)
@@ -190,7 +190,7 @@ static void scale(void)
         struct float_histogram h = operand(1);
         (str_eq(scenario_word(0), STR("mul")) ? float_histogram_mul : float_histogram_div)(
             &h, scenario_f64(scenario_word(i)));
-        scenario_say("%s", shown(&h, false));
+        scenario_print("%s", shown(&h, false));
     }
 }
 
@@ -201,7 +201,7 @@ static void print_both_forms(const struct float_histogram *h, const struct int_h
     struct float_histogram converted;
     float_histogram_from_int(scenario_arena(), ints, &converted);
     assert_string_equal(shown(h, spans), shown(&converted, spans));
-    scenario_say("%s", shown(h, spans));
+    scenario_print("%s", shown(h, spans));
 }
 
 static void compact(void)
@@ -231,7 +231,7 @@ static void print_matching(bool (*holds)(struct float_histogram a, struct float_
     for (size_t i = 2; scenario_word(i).n; i++)
         if (holds(operand(1), operand(i)))
             buf_printf(&b, b.n ? " %.*s" : "%.*s", STR_ARG(scenario_word(i)));
-    scenario_say("%s", b.n ? b.p : "none");
+    scenario_print("%s", b.n ? b.p : "none");
     buf_deinit(&b);
 }
 
@@ -270,7 +270,7 @@ static void check(void)
     } else {
         ok = float_histogram_check(&h, &err);
     }
-    scenario_say("%s", ok ? "good" : err.text);
+    scenario_print("%s", ok ? "good" : err.text);
 }
 
 /* Prints the text form, the size and the buckets in both directions. */
@@ -279,7 +279,7 @@ static void show(void)
     const struct float_histogram h = operand(1);
     struct buf b = { 0 };
     float_histogram_write(&b, &h);
-    scenario_say("%s, %zu bytes", b.p, float_histogram_size(&h));
+    scenario_print("%s, %zu bytes", b.p, float_histogram_size(&h));
     for (int descending = 0; descending < 2; descending++) {
         struct histogram_walk w;
         struct histogram_bucket k;
@@ -290,14 +290,14 @@ static void show(void)
             assert_true(h.schema == HISTOGRAM_SCHEMA_CUSTOM ||
                         k.side == (k.lower > 0) - (k.upper < 0));
         }
-        scenario_say("%s%.*s", descending ? "down" : "up", STR_ARG(buf_view(&b)));
+        scenario_print("%s%.*s", descending ? "down" : "up", STR_ARG(buf_view(&b)));
     }
     buf_deinit(&b);
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "let", let },
         { "add", combine },
         { "sub", combine },
@@ -312,6 +312,6 @@ int main(void)
         { "show", show },
         { 0 },
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs },
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands },
                          (const char *[]){ "tests/unit/model/histogram.scn", NULL });
 }

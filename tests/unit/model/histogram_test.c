@@ -481,11 +481,11 @@ static void size_matches_prometheus(void **state)
 static void nan_threshold_is_left_unchanged(void **state)
 {
     (void)state;
-    struct float_histogram h = two_sided(), damaged = { .zero_threshold = NAN, .zero_count = 1 };
-    assert_true(float_histogram_add(&arena, &h, &damaged, NULL));
+    struct float_histogram h = two_sided(), corrupted = { .zero_threshold = NAN, .zero_count = 1 };
+    assert_true(float_histogram_add(&arena, &h, &corrupted, NULL));
     assert_true(h.zero_threshold == 0.6 && h.zero_count == 3);
-    assert_true(float_histogram_add(&arena, &damaged, &h, NULL));
-    assert_true(isnan(damaged.zero_threshold) && damaged.zero_count == 4);
+    assert_true(float_histogram_add(&arena, &corrupted, &h, NULL));
+    assert_true(isnan(corrupted.zero_threshold) && corrupted.zero_count == 4);
 }
 
 static void iteration_stops_at_shorter_of_spans_and_buckets(void **state)
@@ -493,9 +493,9 @@ static void iteration_stops_at_shorter_of_spans_and_buckets(void **state)
     (void)state;
     for (size_t buckets = 1; buckets <= 3; buckets += 2)
         for (int descending = 0; descending < 2; descending++) {
-            const struct float_side damaged = { &(struct histogram_span){ 0, 2 }, 1,
-                                                (double[]){ 1, 1, 1 }, buckets };
-            struct float_histogram h = { .positive = damaged, .negative = damaged };
+            const struct float_side corrupted = { &(struct histogram_span){ 0, 2 }, 1,
+                                                  (double[]){ 1, 1, 1 }, buckets };
+            struct float_histogram h = { .positive = corrupted, .negative = corrupted };
             struct histogram_walk w;
             struct histogram_bucket b;
             double total = 0;

@@ -180,7 +180,7 @@ static void limits_accept_maximum_and_reject_one_more(void **state)
     static const struct {
         const char *parts[5];
         size_t most;
-        const char *refusal;
+        const char *rejection;
     } rows[] = {
         { { "", "(", "x", ")", "" }, PROMQL_DEPTH_MAX - 1, "1:1001: parse error: " TOO_DEEP },
         { { "", "x+", "x", "", "" }, PROMQL_DEPTH_MAX - 1, "1:1: parse error: " TOO_DEEP },
@@ -199,7 +199,7 @@ static void limits_accept_maximum_and_reject_one_more(void **state)
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_null(error_of_repeated(rows[i].parts, rows[i].most));
-        assert_string_equal(error_of_repeated(rows[i].parts, rows[i].most + 1), rows[i].refusal);
+        assert_string_equal(error_of_repeated(rows[i].parts, rows[i].most + 1), rows[i].rejection);
     }
 }
 

@@ -28,7 +28,7 @@ static struct {
     struct storage base;
     struct script_store *samples;
     struct map texts;
-    bool tells;
+    bool reports;
     size_t calls, fails_at, stops_at; /* Calls are numbered from 1. */
     _Atomic int stop;
 } store;
@@ -73,8 +73,8 @@ static bool strict_next(struct series_set *base, struct series **out, struct err
 {
     static const struct series_ops ops = { .read = strict_read };
     struct strict_set *set = container_of(base, struct strict_set, base);
-    if (store.tells && base->may_reuse && !set->of)
-        scenario_say("  lends its series");
+    if (store.reports && base->may_reuse && !set->of)
+        scenario_print("  lends its series");
     mem_free(set->lent);
     set->lent = NULL;
     if (!storage_call_succeeds(err) || !series_set_next(set->inner, &set->of, err))
@@ -101,7 +101,7 @@ static void print_select(const struct matchers *ms, const struct select_hints *h
                h->by ? " by" : "");
     for (size_t i = 0; i < h->grouping_count; i++)
         buf_printf(&b, " %.*s", STR_ARG(h->grouping[i]));
-    scenario_say("select %s%s", b.p, h->newest ? " newest" : "");
+    scenario_print("select %s%s", b.p, h->newest ? " newest" : "");
     buf_deinit(&b);
 }
 
@@ -116,7 +116,7 @@ static bool strict_select(struct querier *base, const struct matchers *ms,
     };
     q->sets = set;
     *out = &set->base;
-    if (store.tells)
+    if (store.reports)
         print_select(ms, h);
     return storage_call_succeeds(err) && querier_select(q->inner, ms, h, &set->inner, err);
 }
@@ -147,8 +147,8 @@ static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, in
                                             .warnings = strict_warnings,
                                             .close = strict_close };
     (void)st;
-    if (store.tells)
-        scenario_say("querier %lld..%lld", (long long)mint, (long long)maxt);
+    if (store.reports)
+        scenario_print("querier %lld..%lld", (long long)mint, (long long)maxt);
     if (!storage_call_succeeds(err))
         return false;
     struct strict_querier *q = MEM_NEW(struct strict_querier);
@@ -344,13 +344,13 @@ static void query(void)
     struct promql_run run;
     struct err err = { 0 };
     struct promql_expr *e = prepare(&run);
-    store.tells = scenario_has("tells");
+    store.reports = scenario_has("tells");
     struct promql_result *r = try_query(e, &run, &err);
-    store.tells = false;
+    store.reports = false;
     if (r)
-        scenario_say("%s%s", format_result(&run, r).p, statistics(&run, &r->stats));
+        scenario_print("%s%s", format_result(&run, r).p, statistics(&run, &r->stats));
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     assert_true(!r || r->stats.samples_peak < 2 ||
                 is_too_many(e, run, STR_EMPTY, r->stats.samples_peak - 1));
     promql_result_free(r);
@@ -403,7 +403,7 @@ static void end(void)
 int main(void)
 {
 #define HERE "tests/unit/promql/queries/"
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "load", load }, { "query", query }, { "starve", starve }, { NULL, NULL }
     };
     static const char *const paths[] = {
@@ -419,5 +419,5 @@ int main(void)
         HERE "limits.scn",
         NULL,
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

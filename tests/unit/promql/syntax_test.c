@@ -21,7 +21,7 @@ static struct str text(void)
 
 static void print_buffer(struct buf *b)
 {
-    scenario_say("%s", arena_str_take(scenario_arena(), b).p);
+    scenario_print("%s", arena_str_take(scenario_arena(), b).p);
 }
 
 static void print_parse_error(const struct err *err)
@@ -30,7 +30,7 @@ static void print_parse_error(const struct err *err)
     assert_true(text().n == 0 ||
                 str_starts(err_text(err),
                            arena_printf(scenario_arena(), "%u:%u: ", err->line, err->column)));
-    scenario_say("%s", err->text);
+    scenario_print("%s", err->text);
 }
 
 static void parse_and_print(void (*write)(struct buf *b, const struct promql_node *n))
@@ -130,7 +130,7 @@ static void metric(void)
     struct err err = { 0 };
     struct labels ls = { 0 };
     if (promql_parse_metric(scenario_arena(), text(), &ls, &err))
-        scenario_say("%s", scenario_show(ls));
+        scenario_print("%s", scenario_show(ls));
     else
         print_parse_error(&err);
     assert_true(err.code == ERR_NONE || !ls.v);
@@ -143,11 +143,11 @@ static void no_op(void)
 int main(void)
 {
 #define HERE "tests/unit/promql/syntax/"
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "parse", parse },   { "shape", shape },       { "pretty", pretty }, { "json", json },
         { "tokens", tokens }, { "selector", selector }, { "metric", metric }, { NULL, NULL },
     };
     static const char *const paths[] = { HERE "words.scn", HERE "grammar.scn", HERE "printing.scn",
                                          NULL };
-    return scenario_main(&(struct scenario_world){ no_op, no_op, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ no_op, no_op, commands }, paths);
 }

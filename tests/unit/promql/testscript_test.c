@@ -14,13 +14,13 @@ static void script(void)
     struct testscript_counts counts = { 0 };
     struct err err = { 0 };
     bool ok = testscript_run(scenario_more(), &report, &counts, &err);
-    scenario_say("%.*s%zu passed, %zu failed", STR_ARG(buf_view(&report)), counts.passed,
-                 counts.failed);
+    scenario_print("%.*s%zu passed, %zu failed", STR_ARG(buf_view(&report)), counts.passed,
+                   counts.failed);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok) {
         assert_true(
             str_starts(err_text(&err), arena_printf(scenario_arena(), "line %u: ", err.line)));
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     }
     buf_deinit(&report);
 }
@@ -48,7 +48,7 @@ static void line(void)
                   : script_line_parse(scenario_arena(), text, &l, &err);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         return;
     }
     for (size_t i = 0; i < l.n; i++) {
@@ -58,7 +58,7 @@ static void line(void)
         else
             write_item(&b, &l.v[i]);
     }
-    scenario_say("%s%s", scenario_show(l.labels), arena_str_take(scenario_arena(), &b).p);
+    scenario_print("%s%s", scenario_show(l.labels), arena_str_take(scenario_arena(), &b).p);
 }
 
 static void no_op(void)
@@ -67,10 +67,10 @@ static void no_op(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "script", script },
-                                                  { "line", line },
-                                                  { NULL, NULL } };
+    static const struct scenario_command commands[] = { { "script", script },
+                                                        { "line", line },
+                                                        { NULL, NULL } };
     static const char *const paths[] = { "tests/unit/promql/testscript.scn",
                                          "tests/unit/promql/testscript_line.scn", NULL };
-    return scenario_main(&(struct scenario_world){ no_op, no_op, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ no_op, no_op, commands }, paths);
 }

@@ -25,19 +25,19 @@ static void set(struct api_groups *g, const char *space, const char *name, const
 /* Exchanges messages between two replicas until neither responds, and returns their number. */
 static int exchange(struct api_groups *x, struct api_groups *y, wall_ms at)
 {
-    struct api_groups *who[] = { x, y };
-    struct buf said = { 0 };
+    struct api_groups *peer[] = { x, y };
+    struct buf output = { 0 };
     struct err err;
     int n = 0;
-    api_groups_summary(x, NOW + at, &said);
-    for (; said.n && n < 10; n++) {
+    api_groups_summary(x, NOW + at, &output);
+    for (; output.n && n < 10; n++) {
         struct buf response = { 0 };
         assert_true(
-            api_groups_receive(who[(n + 1) % 2], buf_view(&said), NOW + at, &response, &err));
-        buf_deinit(&said);
-        said = response;
+            api_groups_receive(peer[(n + 1) % 2], buf_view(&output), NOW + at, &response, &err));
+        buf_deinit(&output);
+        output = response;
     }
-    buf_deinit(&said);
+    buf_deinit(&output);
     return n;
 }
 
@@ -260,7 +260,7 @@ static void tombstones_are_kept_for_a_week_and_until_saved(void **state)
 static void peer_receives_only_missing_groups(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 }, listener = { 0 };
-    struct buf summary = { 0 }, listing = { 0 }, told = { 0 }, nothing = { 0 };
+    struct buf summary = { 0 }, listing = { 0 }, reported = { 0 }, nothing = { 0 };
     struct err err;
     (void)state;
     set(&x, "s", "same", "1\n", 0), set(&y, "s", "same", "1\n", 0);
@@ -268,8 +268,8 @@ static void peer_receives_only_missing_groups(void **state)
     set(&x, "s", "newer", "1\n", 1), set(&y, "s", "newer", "1\n", 0);
     api_groups_summary(&x, NOW, &summary);
     assert_true(api_groups_receive(&y, buf_view(&summary), NOW, &listing, &err));
-    assert_true(api_groups_receive(&x, buf_view(&listing), NOW, &told, &err));
-    assert_true(api_groups_receive(&listener, buf_view(&told), NOW, &nothing, &err));
+    assert_true(api_groups_receive(&x, buf_view(&listing), NOW, &reported, &err));
+    assert_true(api_groups_receive(&listener, buf_view(&reported), NOW, &nothing, &err));
     assert_true(listener.n == 1 && nothing.n == 0);
     expect(&listener, "s", "newer", "1\n");
     api_groups_deinit(&y);
@@ -279,7 +279,7 @@ static void peer_receives_only_missing_groups(void **state)
     assert_int_equal(nothing.n, 0);
     buf_deinit(&summary);
     buf_deinit(&listing);
-    buf_deinit(&told);
+    buf_deinit(&reported);
     api_groups_deinit(&x);
     api_groups_deinit(&y);
     api_groups_deinit(&listener);

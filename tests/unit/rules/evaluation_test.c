@@ -7,7 +7,7 @@
 #include "rules/rule_file.h"
 
 static struct {
-    struct rule_env world;
+    struct rule_env set_environment;
     struct rule_list *groups;
     struct metric_registry *registry;
     struct rule_stats *stats;
@@ -21,26 +21,26 @@ static const char *show_time(rule_time t)
     return t == RULE_NEVER ? "never" : arena_printf(scenario_arena(), "%.15gs", (double)t / 1e9).p;
 }
 
-static void tell(void *arg, const struct alert_spec *v, size_t n)
+static void trace(void *arg, const struct alert_spec *v, size_t n)
 {
     (void)arg;
     for (const struct alert_spec *a = v; a < v + n; a++)
-        scenario_say("tell %s%s %s from %s until %s%s%.*s",
-                     a->withdrawn ? "withdrawn "
-                     : a->pending ? "pending "
-                                  : "",
-                     scenario_show(a->labels), scenario_show(a->annotations),
-                     show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
-                     show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS),
-                     scenario_has("url") ? " " : "",
-                     STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
+        scenario_print("tell %s%s %s from %s until %s%s%.*s",
+                       a->withdrawn ? "withdrawn "
+                       : a->pending ? "pending "
+                                    : "",
+                       scenario_show(a->labels), scenario_show(a->annotations),
+                       show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
+                       show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS),
+                       scenario_has("url") ? " " : "",
+                       STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
 }
 
 static size_t query_begins(void *arg, struct str query)
 {
     (void)arg;
     if (scenario_has("queries"))
-        scenario_say("query %zu begins: %.*s", w.queries + 1, STR_ARG(query));
+        scenario_print("query %zu begins: %.*s", w.queries + 1, STR_ARG(query));
     return ++w.queries;
 }
 
@@ -48,18 +48,19 @@ static void report(void *arg, const struct rule_report *r)
 {
     (void)arg;
     if (r->what)
-        scenario_say("%.*s;%.*s[%zu] %.*s: %s: %s", STR_ARG(r->file), STR_ARG(r->group), r->index,
-                     STR_ARG(r->rule), r->what, r->err->text);
+        scenario_print("%.*s;%.*s[%zu] %.*s: %s: %s", STR_ARG(r->file), STR_ARG(r->group), r->index,
+                       STR_ARG(r->rule), r->what, r->err->text);
     else if (scenario_has("queries"))
-        scenario_say("query %zu of %.*s for %lld has ended%s%s", r->begun, STR_ARG(r->query),
-                     (long long)r->at, r->stats ? " with statistics" : "", r->err ? " badly" : "");
+        scenario_print("query %zu of %.*s for %lld has ended%s%s", r->begun, STR_ARG(r->query),
+                       (long long)r->at, r->stats ? " with statistics" : "",
+                       r->err ? " badly" : "");
 }
 
 /* Runs a batch in reverse to show that the order does not matter. */
 static void run_reversed(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
 {
     (void)arg;
-    scenario_say("%zu side by side", n);
+    scenario_print("%zu side by side", n);
     while (n)
         run(ctx, --n);
 }
@@ -72,8 +73,8 @@ static bool remote_query(void *arg, struct arena *a, const struct rule_remote_qu
     struct rule_element *v = arena_alloc_array(a, 8, sizeof *v);
     (void)arg;
     *out = (struct rule_elements){ v, 0 };
-    scenario_say("ask %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms,
-                 q->partial ? ", partly" : "");
+    scenario_print("ask %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms,
+                   q->partial ? ", partly" : "");
     for (struct str rest = str_trim(scenario_more()), line, begins, labels;
          rest.n && str_split(&rest, '\n', &line);)
         if (str_split(&line, ' ', &begins) && str_starts(q->query, begins) &&
@@ -99,7 +100,7 @@ static void rules(void)
     struct rule_list *before = w.groups;
     w.groups = given_rules();
     if (str_eq(scenario_word(0), STR("reload"))) {
-        scenario_say("%s", rule_group_eq(w.groups->v[0], before->v[0]) ? "the same" : "another");
+        scenario_print("%s", rule_group_eq(w.groups->v[0], before->v[0]) ? "the same" : "another");
         rule_group_inherit(w.groups->v[0], before->v[0]);
     }
     rule_list_release(before);
@@ -107,15 +108,15 @@ static void rules(void)
 }
 
 /* world [--offset=] [--resend=] [--grace=] [--own-page] [--side-by-side] [--asks] [--cancelled] [--takes-pending] */
-static void world(void)
+static void set_environment(void)
 {
     w.sink.takes_pending = scenario_has("takes-pending");
-    w.world.query_offset_ms = scenario_span("offset", 0);
-    w.world.resend_ms = scenario_span("resend", 60000);
-    w.world.grace_ms = scenario_span("grace", 0);
-    w.world.graph_before = scenario_has("own-page") ? STR("/q?e=") : STR_EMPTY;
-    w.world.run_concurrently = scenario_has("side-by-side") ? run_reversed : NULL;
-    w.world.remote_query = scenario_has("asks") ? remote_query : NULL;
+    w.set_environment.query_offset_ms = scenario_span("offset", 0);
+    w.set_environment.resend_ms = scenario_span("resend", 60000);
+    w.set_environment.grace_ms = scenario_span("grace", 0);
+    w.set_environment.graph_before = scenario_has("own-page") ? STR("/q?e=") : STR_EMPTY;
+    w.set_environment.run_concurrently = scenario_has("side-by-side") ? run_reversed : NULL;
+    w.set_environment.remote_query = scenario_has("asks") ? remote_query : NULL;
     w.stop = scenario_has("cancelled") ? PROMQL_CANCELLED : PROMQL_CONTINUE;
 }
 
@@ -123,37 +124,38 @@ static void world(void)
 static void evaluate(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++)
-        given_rules_evaluate(w.groups, &w.world, scenario_ms(scenario_word(i)));
+        given_rules_evaluate(w.groups, &w.set_environment, scenario_ms(scenario_word(i)));
 }
 
 static void retire(void)
 {
-    rule_group_retire(w.groups->v[0], &w.world, scenario_ms(scenario_word(1)) * RULE_NS_PER_MS + 1);
+    rule_group_retire(w.groups->v[0], &w.set_environment,
+                      scenario_ms(scenario_word(1)) * RULE_NS_PER_MS + 1);
     rule_stats_forget(w.stats, w.groups->v[0]);
 }
 
-static void say_group(void *arg, const struct rule_group_view *g)
+static void print_group(void *arg, const struct rule_group_view *g)
 {
     (void)arg;
-    scenario_say("group evaluated at %s%s", show_time(g->evaluated_at),
-                 g->evaluation_s > 0 ? ", which took time" : "");
+    scenario_print("group evaluated at %s%s", show_time(g->evaluated_at),
+                   g->evaluation_s > 0 ? ", which took time" : "");
 }
 
-static void say_rule(void *arg, const struct rule_view *r)
+static void print_rule(void *arg, const struct rule_view *r)
 {
     (void)arg;
-    scenario_say("%.*s: %.*s%s%.*s", STR_ARG(r->name), STR_ARG(r->health),
-                 r->last_error.n ? ", " : "", STR_ARG(r->last_error));
+    scenario_print("%.*s: %.*s%s%.*s", STR_ARG(r->name), STR_ARG(r->health),
+                   r->last_error.n ? ", " : "", STR_ARG(r->last_error));
     if (scenario_has("times"))
-        scenario_say("  %.*s, evaluated at %s", STR_ARG(rule_state_text(r->state)),
-                     show_time(r->evaluated_at));
+        scenario_print("  %.*s, evaluated at %s", STR_ARG(rule_state_text(r->state)),
+                       show_time(r->evaluated_at));
     for (size_t i = 0; i < r->alerts_count; i++) {
         const struct rule_alert *a = r->alerts[i];
-        scenario_say("  %s %s %.*s %g: active %s, fired %s, missed %s, resolved %s",
-                     scenario_show(a->labels), scenario_show(a->annotations),
-                     STR_ARG(rule_state_text(a->state)), a->value, show_time(a->active_at),
-                     show_time(a->fired_at), show_time(a->keep_firing_since),
-                     show_time(a->resolved_at));
+        scenario_print("  %s %s %.*s %g: active %s, fired %s, missed %s, resolved %s",
+                       scenario_show(a->labels), scenario_show(a->annotations),
+                       STR_ARG(rule_state_text(a->state)), a->value, show_time(a->active_at),
+                       show_time(a->fired_at), show_time(a->keep_firing_since),
+                       show_time(a->resolved_at));
     }
 }
 
@@ -161,13 +163,13 @@ static void say_rule(void *arg, const struct rule_view *r)
 static void state(void)
 {
     rule_group_read(w.groups->v[0],
-                    &(struct rule_reader){ .group = scenario_has("group") ? say_group : NULL,
-                                           .rule = say_rule });
+                    &(struct rule_reader){ .group = scenario_has("group") ? print_group : NULL,
+                                           .rule = print_rule });
 }
 
 static void counters(void)
 {
-    scenario_say_metrics(w.registry, scenario_word(1));
+    scenario_print_metrics(w.registry, scenario_word(1));
 }
 
 /* check [--legacy] [--group] [--ruler]: validates a rule file. */
@@ -181,11 +183,11 @@ static void check(void)
     struct buf text = { 0 };
     bool ok = rule_file_parse(&f, scenario_more(), &options);
     for (size_t i = 0; i < f.errors_count; i++)
-        scenario_say("%.*s", STR_ARG(f.errors[i]));
+        scenario_print("%.*s", STR_ARG(f.errors[i]));
     for (size_t i = 0; ok && i < f.groups_count; i++)
         rule_file_write_group(&f, i, &text);
     if (text.n)
-        scenario_say("%.*s", STR_ARG(str_trim(buf_view(&text))));
+        scenario_print("%.*s", STR_ARG(str_trim(buf_view(&text))));
     buf_deinit(&text);
     rule_file_deinit(&f);
 }
@@ -193,19 +195,19 @@ static void check(void)
 static void begin(void)
 {
     memset(&w, 0, sizeof w);
-    w.sink.send = tell;
+    w.sink.send = trace;
     w.registry = metric_registry_new();
     w.stats = rule_stats_new(w.registry);
-    w.world = (struct rule_env){ .storage = spy_store_begin(),
-                                 .sink = &w.sink,
-                                 .external_url = STR("http://p"),
-                                 .path_prefix = STR("/x"),
-                                 .external_labels = scenario_labels(STR("site=s")),
-                                 .resend_ms = 60000,
-                                 .outage_tolerance_ms = 3600000,
-                                 .query.stop = &w.stop,
-                                 .query_begins = query_begins,
-                                 .report = report };
+    w.set_environment = (struct rule_env){ .storage = spy_store_begin(),
+                                           .sink = &w.sink,
+                                           .external_url = STR("http://p"),
+                                           .path_prefix = STR("/x"),
+                                           .external_labels = scenario_labels(STR("site=s")),
+                                           .resend_ms = 60000,
+                                           .outage_tolerance_ms = 3600000,
+                                           .query.stop = &w.stop,
+                                           .query_begins = query_begins,
+                                           .report = report };
 }
 
 static void end(void)
@@ -218,10 +220,10 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "rules", rules },
         { "reload", rules },
-        { "world", world },
+        { "environment", set_environment },
         { "evaluate", evaluate },
         { "retire", retire },
         { "state", state },
@@ -234,5 +236,5 @@ int main(void)
     static const char *const paths[] = { "tests/unit/rules/recording.scn",
                                          "tests/unit/rules/alerting.scn",
                                          "tests/unit/rules/rule_file.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -186,7 +186,7 @@ struct scraper {
     int64_t scrapes;
 };
 
-static void scrape_meanwhile(void *arg, const struct rule_report *r)
+static void scrape_concurrently(void *arg, const struct rule_report *r)
 {
     static const char *const names[] = { "a", "b" };
     struct scraper *s = arg;
@@ -220,7 +220,7 @@ static void rule_sees_all_or_none_of_a_scrape(void **state)
         { .is_alert = true, .name = STR("Torn"), .expr = STR("a != b") }
     };
     struct scraper s = { .storage = memory_storage_new() };
-    const struct rule_env w = { .storage = s.storage, .arg = &s, .report = scrape_meanwhile };
+    const struct rule_env w = { .storage = s.storage, .arg = &s, .report = scrape_concurrently };
     struct rule_group *g = group_of(&(struct rule_group_spec){
         .name = STR("g"), .rules = rules, .rules_count = ARRAY_LEN(rules) });
     size_t alerts = 0;

@@ -11,16 +11,16 @@
 
 static const struct rule_file_options options = { .names = NAMES_UTF8 };
 
-static void refuses(const char *text, const char *want)
+static void rejects(const char *text, const char *want)
 {
     struct rule_file f;
-    struct buf says = { 0 };
+    struct buf message = { 0 };
     assert_false(rule_file_parse(&f, str_c(text), &options));
     for (size_t i = 0; i < f.errors_count; i++)
-        buf_printf(&says, "%s%.*s", i ? "|" : "", STR_ARG(f.errors[i]));
-    buf_byte(&says, '\0');
-    assert_string_equal(says.p, want);
-    buf_deinit(&says);
+        buf_printf(&message, "%s%.*s", i ? "|" : "", STR_ARG(f.errors[i]));
+    buf_byte(&message, '\0');
+    assert_string_equal(message.p, want);
+    buf_deinit(&message);
     rule_file_deinit(&f);
 }
 
@@ -84,29 +84,29 @@ static void ruler_groups_accept_partial_response_strategy(void **state)
 static void every_error_is_reported_with_its_position(void **state)
 {
     (void)state;
-    refuses("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, "
+    rejects("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, "
             "annotations: {s: '{{ $x }}'}}\n",
             "4:23: group \"a\", rule 1, \"x\": could not parse expression: 1:5: parse error: "
             "unclosed left parenthesis|"
             "group \"a\", rule 2, \"y\": annotation \"s\": template: __alert_y:1: undefined "
             "variable \"$x\"");
-    refuses("groups:\n- name: a\n  rules: [{expr: up}]\n- name: a\n",
+    rejects("groups:\n- name: a\n  rules: [{expr: up}]\n- name: a\n",
             "0:0: 0:0: group \"a\", rule 1, \"\": one of 'record' or 'alert' must be set|"
             "0:0: groupname: \"a\" is repeated in the same file");
-    refuses("groups:\n- name: a\n  rules: [{record: 'x{}', expr: up, for: 1m, labels: {__name__: "
+    rejects("groups:\n- name: a\n  rules: [{record: 'x{}', expr: up, for: 1m, labels: {__name__: "
             "y}}]\n",
             "3:20: group \"a\", rule 1, \"x{}\": invalid field 'for' in recording rule|"
             "3:20: group \"a\", rule 1, \"x{}\": braces present in the recording rule name; should "
             "it be in expr?: x{}|"
             "group \"a\", rule 1, \"x{}\": invalid label name: __name__");
-    refuses("groups:\n- nam: a\n",
+    rejects("groups:\n- nam: a\n",
             "yaml: unmarshal errors:\n  line 2: field nam not found in type rulefmt.RuleGroup");
 }
 
 static void error_in_both_passes_is_reported_twice(void **state)
 {
     (void)state;
-    refuses("groups:\n- name: a\n  interval: 5\n",
+    rejects("groups:\n- name: a\n  interval: 5\n",
             "not a valid duration string: \"5\"|not a valid duration string: \"5\"");
 }
 

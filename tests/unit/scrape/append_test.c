@@ -69,7 +69,7 @@ struct fixture {
     struct scrape_append_rules rules;
     struct scrape_cache cache;
     struct scrape_stats stats;
-    struct scrape_appender intake;
+    struct scrape_appender scrape_append;
     wall_ms t;
     struct err err;
 };
@@ -84,7 +84,7 @@ static int set_up(void **state)
                                              .target = { &w->job, 1 },
                                              .schema_max = 8 };
     cache_init(&w->cache);
-    scrape_append_init(&w->intake, 7);
+    scrape_append_init(&w->scrape_append, 7);
     *state = w;
     return 0;
 }
@@ -96,7 +96,7 @@ static int tear_down(void **state)
         mem_free((void *)(uintptr_t)w->store.names[i].p);
     buf_deinit(&w->store.text);
     cache_deinit(&w->cache);
-    scrape_append_deinit(&w->intake);
+    scrape_append_deinit(&w->scrape_append);
     mem_free(w);
     return 0;
 }
@@ -117,14 +117,14 @@ static bool scrape_text(struct fixture *w, struct str body)
     buf_reset(&w->store.text);
     w->err.code = ERR_NONE;
     if (body.n) {
-        scrape_append_begin(&w->intake, &page);
+        scrape_append_begin(&w->scrape_append, &page);
         while (state == SCRAPE_APPEND_MORE)
-            state = scrape_append_step(&w->intake, 3, &w->err);
+            state = scrape_append_step(&w->scrape_append, 3, &w->err);
     }
     if (state == SCRAPE_APPEND_DONE)
         return true;
     buf_reset(&w->store.text); /* rolled back */
-    scrape_append_mark_all_stale(&w->intake, &page);
+    scrape_append_mark_all_stale(&w->scrape_append, &page);
     return false;
 }
 
@@ -153,7 +153,7 @@ static void missing_series_gets_staleness_marker(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a 1\nb 1\nc 1\n");
-    assert_int_equal(w->intake.counts.added, 3);
+    assert_int_equal(w->scrape_append.counts.added, 3);
     scrape(w, "a 2\nc 2\n");
     expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"c\", job=\"j\"} 2@2\n{__name__=\"b\", "
               "job=\"j\"} ended@2\n");
@@ -161,7 +161,7 @@ static void missing_series_gets_staleness_marker(void **state)
     expect(w, "{__name__=\"a\", job=\"j\"} 3@3\n{__name__=\"c\", job=\"j\"} 3@3\n");
     scrape(w, "c 4\na 4\n");
     expect(w, "{__name__=\"c\", job=\"j\"} 4@4\n{__name__=\"a\", job=\"j\"} 4@4\n");
-    assert_int_equal(w->intake.counts.added, 0);
+    assert_int_equal(w->scrape_append.counts.added, 0);
     scrape(w, "c 5\n");
     expect(w, "{__name__=\"c\", job=\"j\"} 5@5\n{__name__=\"a\", job=\"j\"} ended@5\n");
 }
@@ -175,7 +175,7 @@ static void failed_scrape_marks_all_series_stale_once(void **state)
     assert_false(scrape(w, ""));
     expect(w, "");
     assert_true(scrape(w, "a 4\nb 4\n"));
-    assert_int_equal(w->intake.counts.added, 0); /* The series were still cached. */
+    assert_int_equal(w->scrape_append.counts.added, 0); /* The series were still cached. */
 }
 
 /* Observed in Prometheus 3.14: series before the line that fails the scrape get no staleness
@@ -210,10 +210,10 @@ static void a_repeated_line_counts_once(void **state)
     struct fixture *w = *state;
     for (int i = 0; i < 3; i++) {
         scrape(w, "a 1\na 2\nb 3\na 4\n");
-        assert_int_equal(w->intake.counts.scraped, 4);
-        assert_int_equal(w->intake.counts.kept, 4);
-        assert_int_equal(w->intake.counts.duplicates, 2);
-        assert_int_equal(w->intake.counts.added, i ? 0 : 2);
+        assert_int_equal(w->scrape_append.counts.scraped, 4);
+        assert_int_equal(w->scrape_append.counts.kept, 4);
+        assert_int_equal(w->scrape_append.counts.duplicates, 2);
+        assert_int_equal(w->scrape_append.counts.added, i ? 0 : 2);
     }
     expect(w, "{__name__=\"a\", job=\"j\"} 1@3\n{__name__=\"b\", job=\"j\"} 3@3\n");
 
@@ -242,7 +242,7 @@ static void sample_limit_fails_scrape_after_reading_it(void **state)
     assert_true(scrape(w, "a 1\nb 1\n"));
     assert_false(scrape(w, "a 2\nb 2\nc 2\nd 2\n"));
     assert_string_equal(w->err.text, "sample limit exceeded");
-    assert_int_equal(w->intake.counts.scraped, 4);
+    assert_int_equal(w->scrape_append.counts.scraped, 4);
     assert_int_equal(counter_get(&w->stats.exceeded_samples), 1);
 }
 
@@ -253,7 +253,7 @@ static void series_limit_keeps_existing_series(void **state)
     assert_true(scrape(w, "a 1\nb 1\n"));
     assert_true(scrape(w, "c 2\na 2\nd 2\nb 2\n"));
     expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"b\", job=\"j\"} 2@2\n");
-    assert_int_equal(w->intake.counts.series_limit_dropped, 2);
+    assert_int_equal(w->scrape_append.counts.series_limit_dropped, 2);
     assert_true(scrape(w, "a 3\n"));
     assert_true(scrape(w, "a 4\nd 4\n")); /* The target is below the limit again. */
     expect(w, "{__name__=\"a\", job=\"j\"} 4@4\n{__name__=\"d\", job=\"j\"} 4@4\n");
@@ -327,10 +327,10 @@ static void unchanged_response_allocates_nothing(void **state)
 static enum scrape_append_state read_some(struct fixture *w, enum expfmt_syntax syntax,
                                           struct str body, size_t lines)
 {
-    scrape_append_begin(&w->intake,
+    scrape_append_begin(&w->scrape_append,
                         &(struct scrape_append_input){ &w->rules, &w->cache, &w->store.base,
                                                        &w->stats, syntax, body, ++w->t, 1000000 });
-    return scrape_append_step(&w->intake, lines, &w->err);
+    return scrape_append_step(&w->scrape_append, lines, &w->err);
 }
 
 #define ROOM "# enough room behind the last sample for it to be read by the short way\n"
@@ -341,11 +341,11 @@ static void response_is_processed_in_slices(void **state)
     for (int page = 0; page < 2; page++) {
         assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3),
                          SCRAPE_APPEND_MORE);
-        assert_int_equal(w->intake.counts.scraped, 3);
-        assert_int_equal(scrape_append_step(&w->intake, 3, &w->err), SCRAPE_APPEND_MORE);
-        assert_true(w->intake.counts.kept == 5 && !w->store.base.options.may_be_refused);
-        assert_int_equal(scrape_append_step(&w->intake, 1, &w->err), SCRAPE_APPEND_DONE);
-        assert_int_equal(w->intake.walk.differs, page == 0);
+        assert_int_equal(w->scrape_append.counts.scraped, 3);
+        assert_int_equal(scrape_append_step(&w->scrape_append, 3, &w->err), SCRAPE_APPEND_MORE);
+        assert_true(w->scrape_append.counts.kept == 5 && !w->store.base.options.may_be_rejected);
+        assert_int_equal(scrape_append_step(&w->scrape_append, 1, &w->err), SCRAPE_APPEND_DONE);
+        assert_int_equal(w->scrape_append.walk.differs, page == 0);
     }
 }
 
@@ -355,7 +355,7 @@ static void fast_path_lines_count_towards_limit_and_stay_fresh(void **state)
     static const char page[] = "a 1\nb 1\nb 2\nc 1\nd 1\n" ROOM;
     for (uint64_t limit = 4; limit > 0; limit--) {
         w->config.limits.samples = 0;
-        assert_true(scrape(w, page) && w->intake.counts.duplicates == 1);
+        assert_true(scrape(w, page) && w->scrape_append.counts.duplicates == 1);
         w->config.limits.samples = limit;
         w->store.samples = 0;
         assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99),
@@ -372,7 +372,7 @@ static void comments_that_move_keep_their_families_and_types(void **state)
     scrape(w, "# TYPE h histogram\n# any\n# HELP g text\n");
     for (int i = 0; i <= FAMILY_ROUNDS + 1; i++) {
         assert_true(scrape(w, "# HELP g text\n# any\n# TYPE h histogram\n# unended"));
-        assert_true(w->cache.n == 3 && w->intake.walk.differs == (i == 0));
+        assert_true(w->cache.n == 3 && w->scrape_append.walk.differs == (i == 0));
     }
     scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     assert_int_equal(w->cache.families_by_name.count, 2);
@@ -388,10 +388,10 @@ static void expected_lines_are_not_parsed_again(void **state)
         assert_int_equal(
             read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2),
             SCRAPE_APPEND_MORE);
-        assert_int_equal(w->intake.parser.type, EXPFMT_SUMMARY);
-        assert_int_equal(w->intake.parser.family.n, page == 0);
-        assert_int_equal(w->intake.parser.spans_known, page == 0);
-        assert_int_equal(scrape_append_step(&w->intake, 1, &w->err), SCRAPE_APPEND_DONE);
+        assert_int_equal(w->scrape_append.parser.type, EXPFMT_SUMMARY);
+        assert_int_equal(w->scrape_append.parser.family.n, page == 0);
+        assert_int_equal(w->scrape_append.parser.spans_known, page == 0);
+        assert_int_equal(scrape_append_step(&w->scrape_append, 1, &w->err), SCRAPE_APPEND_DONE);
     }
 }
 
@@ -408,7 +408,7 @@ static void dropped_line_is_not_a_series_and_survives_flush(void **state)
     w->config.metric_relabel_count = 1;
     scrape(w, "# old\n# any\na 1\nb 1\n");
     assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series == 0 &&
-                !w->intake.walk.differs);
+                !w->scrape_append.walk.differs);
     buf_c(&page, "# any\nb 1\n");
     for (int i = 0; i < 1005; i++)
         buf_printf(&page, "m%d 1\n", i);
@@ -423,35 +423,35 @@ static void scratch_memory_is_bounded_by_one_series(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a 1\n");
-    const size_t bytes = w->intake.memory.used_bytes;
+    const size_t bytes = w->scrape_append.memory.used_bytes;
     scrape(w, "b 1\nc 1\n");
-    assert_int_equal(w->intake.memory.used_bytes, bytes);
+    assert_int_equal(w->scrape_append.memory.used_bytes, bytes);
 }
 
-#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+#define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(series_get_the_targets_labels),
-        CLAIM(missing_series_gets_staleness_marker),
-        CLAIM(failed_scrape_marks_all_series_stale_once),
-        CLAIM(parse_error_marks_only_unreached_series_stale),
-        CLAIM(series_with_two_spellings_is_stale_after_both_go),
-        CLAIM(a_repeated_line_counts_once),
-        CLAIM(series_unknown_to_storage_is_recreated),
-        CLAIM(sample_limit_fails_scrape_after_reading_it),
-        CLAIM(series_limit_keeps_existing_series),
-        CLAIM(metadata_is_kept_for_ten_scrapes),
-        CLAIM(many_families_allocate_and_reuse_slots_quickly),
-        CLAIM(types_are_known_in_repeated_responses),
-        CLAIM(unchanged_response_allocates_nothing),
-        CLAIM(response_is_processed_in_slices),
-        CLAIM(fast_path_lines_count_towards_limit_and_stay_fresh),
-        CLAIM(comments_that_move_keep_their_families_and_types),
-        CLAIM(expected_lines_are_not_parsed_again),
-        CLAIM(dropped_line_is_not_a_series_and_survives_flush),
-        CLAIM(scratch_memory_is_bounded_by_one_series),
+        FIXTURE_TEST(series_get_the_targets_labels),
+        FIXTURE_TEST(missing_series_gets_staleness_marker),
+        FIXTURE_TEST(failed_scrape_marks_all_series_stale_once),
+        FIXTURE_TEST(parse_error_marks_only_unreached_series_stale),
+        FIXTURE_TEST(series_with_two_spellings_is_stale_after_both_go),
+        FIXTURE_TEST(a_repeated_line_counts_once),
+        FIXTURE_TEST(series_unknown_to_storage_is_recreated),
+        FIXTURE_TEST(sample_limit_fails_scrape_after_reading_it),
+        FIXTURE_TEST(series_limit_keeps_existing_series),
+        FIXTURE_TEST(metadata_is_kept_for_ten_scrapes),
+        FIXTURE_TEST(many_families_allocate_and_reuse_slots_quickly),
+        FIXTURE_TEST(types_are_known_in_repeated_responses),
+        FIXTURE_TEST(unchanged_response_allocates_nothing),
+        FIXTURE_TEST(response_is_processed_in_slices),
+        FIXTURE_TEST(fast_path_lines_count_towards_limit_and_stay_fresh),
+        FIXTURE_TEST(comments_that_move_keep_their_families_and_types),
+        FIXTURE_TEST(expected_lines_are_not_parsed_again),
+        FIXTURE_TEST(dropped_line_is_not_a_series_and_survives_flush),
+        FIXTURE_TEST(scratch_memory_is_bounded_by_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

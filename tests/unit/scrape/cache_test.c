@@ -36,7 +36,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+#define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 /* Processes one line and traces "=" if it was expected, "?" if it was looked up, or "+" if it is
  * new. The hashes collide on purpose. */
@@ -175,8 +175,8 @@ static void memory_shrinks_with_a_much_smaller_response(void **state)
 
 /* ---- metadata ---- */
 
-static size_t say(enum expfmt_entry entry, const char *family, enum expfmt_type type,
-                  const char *text)
+static size_t emit(enum expfmt_entry entry, const char *family, enum expfmt_type type,
+                   const char *text)
 {
     return cache_set_metadata(
         &w.cache, entry,
@@ -212,7 +212,7 @@ static void metadata_line_changes_only_its_own_field(void **state)
         { EXPFMT_HELP, EXPFMT_GAUGE, "i", "a:2,i,u " },
     };
     for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
-        assert_int_equal(say(lines[i].entry, "a", lines[i].type, lines[i].text), 0);
+        assert_int_equal(emit(lines[i].entry, "a", lines[i].type, lines[i].text), 0);
         assert_string_equal(families(), lines[i].families);
         run_round("");
     }
@@ -222,7 +222,7 @@ static void family_lives_while_seen_and_its_slot_is_reused(void **state)
 {
     (void)state;
     for (const char *name = "a\0b\0c\0d\0"; *name; name += 2)
-        say(EXPFMT_HELP, name, EXPFMT_UNKNOWN, "");
+        emit(EXPFMT_HELP, name, EXPFMT_UNKNOWN, "");
     run_round("#a#b#c#d");
     for (size_t i = 0; i < 4; i++)
         w.cache.v[i].ref = 1 + i;
@@ -236,9 +236,9 @@ static void family_lives_while_seen_and_its_slot_is_reused(void **state)
         run_round("#b#d");
     for (int i = 0; i < FAMILY_ROUNDS; i++)
         run_round("#d");
-    assert_int_equal(say(EXPFMT_HELP, "e", EXPFMT_UNKNOWN, ""), 0);
-    assert_int_equal(say(EXPFMT_HELP, "f", EXPFMT_UNKNOWN, ""), 2);
-    assert_int_equal(say(EXPFMT_HELP, "g", EXPFMT_UNKNOWN, ""), 4);
+    assert_int_equal(emit(EXPFMT_HELP, "e", EXPFMT_UNKNOWN, ""), 0);
+    assert_int_equal(emit(EXPFMT_HELP, "f", EXPFMT_UNKNOWN, ""), 2);
+    assert_int_equal(emit(EXPFMT_HELP, "g", EXPFMT_UNKNOWN, ""), 4);
     assert_int_equal(w.cache.families_first_free, 5);
     run_round("#d");
     assert_string_equal(families(), "e:0,, f:0,, d:0,, g:0,, ");
@@ -248,8 +248,8 @@ static void family_lives_while_seen_and_its_slot_is_reused(void **state)
 static void failed_scrapes_grow_cache_to_double_plus_1000(void **state)
 {
     (void)state;
-    say(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
-    say(EXPFMT_HELP, "passed", EXPFMT_UNKNOWN, "");
+    emit(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
+    emit(EXPFMT_HELP, "passed", EXPFMT_UNKNOWN, "");
     run_round("a#b");
     w.cache.v[1].ref = 2;
     for (int i = 0; i < FAMILY_ROUNDS; i++)
@@ -266,13 +266,13 @@ static void failed_scrapes_grow_cache_to_double_plus_1000(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(lookup_makes_previous_successor_expected),
-        CLAIM(repeated_lines_resynchronize_within_16_lines),
-        CLAIM(any_response_is_expected_after_one_read),
-        CLAIM(memory_shrinks_with_a_much_smaller_response),
-        CLAIM(metadata_line_changes_only_its_own_field),
-        CLAIM(family_lives_while_seen_and_its_slot_is_reused),
-        CLAIM(failed_scrapes_grow_cache_to_double_plus_1000),
+        FIXTURE_TEST(lookup_makes_previous_successor_expected),
+        FIXTURE_TEST(repeated_lines_resynchronize_within_16_lines),
+        FIXTURE_TEST(any_response_is_expected_after_one_read),
+        FIXTURE_TEST(memory_shrinks_with_a_much_smaller_response),
+        FIXTURE_TEST(metadata_line_changes_only_its_own_field),
+        FIXTURE_TEST(family_lives_while_seen_and_its_slot_is_reused),
+        FIXTURE_TEST(failed_scrapes_grow_cache_to_double_plus_1000),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -17,7 +17,7 @@ static struct {
     struct scrape_pools *pools;
     struct target *target; /* The target that started last. */
     struct scrape_cache cache;
-    struct scrape_appender intake;
+    struct scrape_appender scrape_append;
     wall_ms now;
 } w;
 
@@ -29,25 +29,25 @@ static void on_start(void *arg, struct target *t, struct scrape_job *job)
     t->cache = &w.cache;
     if (scenario_has("quiet"))
         return;
-    scenario_say("start %.*s %s every %lld ms, within %lld%s%s%s", STR_ARG(t->url),
-                 scenario_show(t->visible), (long long)t->interval_ms, (long long)t->timeout_ms,
-                 t->native_histograms ? ", native" : "",
-                 t->always_classic_histograms ? ", classic" : "",
-                 t->classic_to_nhcb ? ", converted" : "");
+    scenario_print("start %.*s %s every %lld ms, within %lld%s%s%s", STR_ARG(t->url),
+                   scenario_show(t->visible), (long long)t->interval_ms, (long long)t->timeout_ms,
+                   t->native_histograms ? ", native" : "",
+                   t->always_classic_histograms ? ", classic" : "",
+                   t->classic_to_nhcb ? ", converted" : "");
     if (scenario_has("all"))
-        scenario_say("%s", scenario_show(t->labels));
+        scenario_print("%s", scenario_show(t->labels));
 }
 
 static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
 {
     (void)arg, (void)job;
-    scenario_say("change %.*s%s", STR_ARG(t->url), keep_series ? "" : ", with other series");
+    scenario_print("change %.*s%s", STR_ARG(t->url), keep_series ? "" : ", with other series");
 }
 
 static void on_stop(void *arg, struct target *t, bool mark)
 {
     (void)arg;
-    scenario_say("stop %.*s%s", STR_ARG(t->url), mark ? "" : ", unmarked");
+    scenario_print("stop %.*s%s", STR_ARG(t->url), mark ? "" : ", unmarked");
 }
 
 static void release_config(void *config)
@@ -72,7 +72,7 @@ static void configure(void)
                                  (void *)(uintptr_t)config_retain(w.config), release_config);
         scrape_job_release(scrape_job_retain(jobs[i]));
         if (scenario_has("accept"))
-            scenario_say("%.*s", STR_ARG(jobs[i]->accept));
+            scenario_print("%.*s", STR_ARG(jobs[i]->accept));
     }
     scrape_pools_apply(w.pools, jobs, w.config->prometheus.jobs_count);
 }
@@ -98,25 +98,25 @@ static void discover(void)
     target_group_release(g);
 }
 
-static void say_pool(void *arg, const struct scrape_pool_view *v)
+static void print_pool(void *arg, const struct scrape_pool_view *v)
 {
     (void)arg;
-    scenario_say("%.*s: %zu dropped, %zu of them kept", STR_ARG(v->name), v->dropped_total,
-                 v->dropped_count);
+    scenario_print("%.*s: %zu dropped, %zu of them kept", STR_ARG(v->name), v->dropped_total,
+                   v->dropped_count);
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
-        scenario_say("  %u: %.*s%s%.*s", p->position.at, STR_ARG(p->target->url),
-                     p->target->forced_error.n ? ", " : "", STR_ARG(p->target->forced_error));
+        scenario_print("  %u: %.*s%s%.*s", p->position.at, STR_ARG(p->target->url),
+                       p->target->forced_error.n ? ", " : "", STR_ARG(p->target->forced_error));
 }
 
 static void pools(void)
 {
-    scrape_pools_read(w.pools, say_pool, NULL);
+    scrape_pools_read(w.pools, print_pool, NULL);
 }
 
 static void counters(void)
 {
     scrape_pools_collect(w.pools, &w.stats);
-    scenario_say_metrics(w.registry, scenario_word(1));
+    scenario_print_metrics(w.registry, scenario_word(1));
 }
 
 /* ---- Scrape responses ---- */
@@ -127,11 +127,11 @@ static void content_type(void)
     enum expfmt_syntax syntax;
     struct err err = { 0 };
     if (content_syntax(job(), scenario_word(1), scenario_arena(), &syntax, &err))
-        scenario_say("%s", syntax == EXPFMT_SYNTAX_TEXT          ? "text"
-                           : syntax == EXPFMT_SYNTAX_OPENMETRICS ? "OpenMetrics"
-                                                                 : "protobuf");
+        scenario_print("%s", syntax == EXPFMT_SYNTAX_TEXT          ? "text"
+                             : syntax == EXPFMT_SYNTAX_OPENMETRICS ? "OpenMetrics"
+                                                                   : "protobuf");
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 static struct str body(void)
@@ -148,7 +148,7 @@ static struct str body(void)
                     1); /* Write one metric family, preceded by its length. */
 }
 
-static void say_counts(const struct scrape_append_counts *c)
+static void print_counts(const struct scrape_append_counts *c)
 {
     const struct {
         const char *name;
@@ -167,7 +167,7 @@ static void say_counts(const struct scrape_append_counts *c)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (rows[i].n || i == 0)
             buf_printf(&b, "%s%llu %s", i ? ", " : "", (unsigned long long)rows[i].n, rows[i].name);
-    scenario_say("%s", arena_str_take(scenario_arena(), &b).p);
+    scenario_print("%s", arena_str_take(scenario_arena(), &b).p);
 }
 
 /* page [--om] [--pb] [--series=N --from=] [--blank=LINES] [--schema=] [--type-and-unit] [--times=]
@@ -193,13 +193,13 @@ static void one_page(void)
     enum scrape_append_state state = SCRAPE_APPEND_MORE;
     struct err err = { 0 };
     assert_true(storage_appender(w.store, NULL, &p.appender, &err));
-    for (scrape_append_begin(&w.intake, &p); state == SCRAPE_APPEND_MORE;)
-        state = scrape_append_step(&w.intake, 4, &err);
+    for (scrape_append_begin(&w.scrape_append, &p); state == SCRAPE_APPEND_MORE;)
+        state = scrape_append_step(&w.scrape_append, 4, &err);
     if (state == SCRAPE_APPEND_FAILED) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         append_rollback(p.appender);
         assert_true(storage_appender(w.store, NULL, &p.appender, &err));
-        scrape_append_mark_all_stale(&w.intake, &p);
+        scrape_append_mark_all_stale(&w.scrape_append, &p);
     }
     assert_true(append_commit(p.appender, &err));
 }
@@ -208,25 +208,25 @@ static void page(void)
 {
     for (int64_t i = 0; i < scenario_number("times", 1); i++)
         one_page();
-    say_counts(&w.intake.counts);
+    print_counts(&w.scrape_append.counts);
 }
 
-static void say_family(void *arg, const struct target_metadata *m)
+static void print_family(void *arg, const struct target_metadata *m)
 {
     (void)arg;
-    scenario_say("%.*s: %.*s [%.*s] [%.*s]", STR_ARG(m->family), STR_ARG(series_type_text(m->type)),
-                 STR_ARG(m->unit), STR_ARG(m->help));
+    scenario_print("%.*s: %.*s [%.*s] [%.*s]", STR_ARG(m->family),
+                   STR_ARG(series_type_text(m->type)), STR_ARG(m->unit), STR_ARG(m->help));
 }
 
 static void metadata(void)
 {
-    target_metadata_read(w.target, scenario_word(1), say_family, NULL);
+    target_metadata_read(w.target, scenario_word(1), print_family, NULL);
 }
 
 static void report_series(void)
 {
-    scenario_say("%s",
-                 scenario_show(series_of_report(w.target->visible, STR("up"), scenario_arena())));
+    scenario_print("%s",
+                   scenario_show(series_of_report(w.target->visible, STR("up"), scenario_arena())));
 }
 
 static void begin(void)
@@ -239,12 +239,12 @@ static void begin(void)
     w.pools = scrape_pools_new(&(struct scrape_pools_options){
         .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
     cache_init(&w.cache);
-    scrape_append_init(&w.intake, 7);
+    scrape_append_init(&w.scrape_append, 7);
 }
 
 static void end(void)
 {
-    scrape_append_deinit(&w.intake);
+    scrape_append_deinit(&w.scrape_append);
     cache_deinit(&w.cache);
     target_release(w.target);
     scrape_pools_free(w.pools);
@@ -259,13 +259,13 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "config", configure },
         { "discover", discover },
         { "pools", pools },
         { "counters", counters },
         { "type", content_type },
-        { "page", page },
+        { "scrape", page },
         { "metadata", metadata },
         { "up", report_series },
         { "series", spy_store_series },
@@ -273,6 +273,6 @@ int main(void)
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/scrape/targets.scn",
-                                         "tests/unit/scrape/pages.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+                                         "tests/unit/scrape/responses.scn", NULL };
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -12,27 +12,27 @@
 struct fixture {
     struct scrape_stats stats;
     struct scrape_pools *pools;
-    struct buf told;
+    struct buf reported;
     struct arena memory;
 };
 
 static void on_start(void *arg, struct target *t, struct scrape_job *job)
 {
     (void)job;
-    buf_printf(&((struct fixture *)arg)->told, "+%.*s ",
+    buf_printf(&((struct fixture *)arg)->reported, "+%.*s ",
                STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
 {
     (void)job;
-    buf_printf(&((struct fixture *)arg)->told, "%c%.*s ", keep_series ? '=' : '~',
+    buf_printf(&((struct fixture *)arg)->reported, "%c%.*s ", keep_series ? '=' : '~',
                STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static void on_stop(void *arg, struct target *t, bool mark)
 {
-    buf_printf(&((struct fixture *)arg)->told, "%c%.*s ", mark ? '-' : '!',
+    buf_printf(&((struct fixture *)arg)->reported, "%c%.*s ", mark ? '-' : '!',
                STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
@@ -54,7 +54,7 @@ static int tear_down(void **state)
     struct fixture *w = *state;
     scrape_pools_free(w->pools);
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &w->stats);
-    buf_deinit(&w->told);
+    buf_deinit(&w->reported);
     arena_deinit(&w->memory);
     mem_free(w);
     return 0;
@@ -93,11 +93,11 @@ static void discover(struct fixture *w, const char *job, const char *const *addr
     target_group_release(group);
 }
 
-static void expect(struct fixture *w, const char *told)
+static void expect(struct fixture *w, const char *reported)
 {
-    buf_byte(&w->told, '\0');
-    assert_string_equal(w->told.p, told);
-    buf_reset(&w->told);
+    buf_byte(&w->reported, '\0');
+    assert_string_equal(w->reported.p, reported);
+    buf_reset(&w->reported);
 }
 
 static void only_changed_targets_trigger_callbacks(void **state)
@@ -172,10 +172,10 @@ struct seen {
 static void look(void *arg, const struct scrape_pool_view *v)
 {
     struct fixture *w = arg;
-    buf_printf(&w->told, "%.*s: %zu active, %zu of %zu dropped", STR_ARG(v->name), v->active_count,
-               v->dropped_count, v->dropped_total);
+    buf_printf(&w->reported, "%.*s: %zu active, %zu of %zu dropped", STR_ARG(v->name),
+               v->active_count, v->dropped_count, v->dropped_total);
     for (size_t i = 0; i < v->active_count; i++)
-        buf_printf(&w->told, ", %.*s%s%.*s", STR_ARG(v->active[i].target->url),
+        buf_printf(&w->reported, ", %.*s%s%.*s", STR_ARG(v->active[i].target->url),
                    v->active[i].target->forced_error.n ? " " : "",
                    STR_ARG(v->active[i].target->forced_error));
 }
@@ -214,16 +214,16 @@ static void targets_are_relabeled_limited_and_shown(void **state)
     relabel_rule_deinit(&rule);
 }
 
-static void tell_places(void *arg, const struct scrape_pool_view *v)
+static void report_places(void *arg, const struct scrape_pool_view *v)
 {
     struct fixture *w = arg;
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
-        buf_printf(&w->told, "%.*s@%u.%u ",
+        buf_printf(&w->reported, "%.*s@%u.%u ",
                    STR_ARG(labels_get(p->target->labels, STR("__address__"))), p->position.group,
                    p->position.at);
-    buf_c(&w->told, "dropped");
+    buf_c(&w->reported, "dropped");
     for (size_t i = 0; i < v->dropped_count; i++)
-        buf_printf(&w->told, " %u.%u", v->dropped[i].group, v->dropped[i].at);
+        buf_printf(&w->reported, " %u.%u", v->dropped[i].group, v->dropped[i].at);
 }
 
 static void fully_dropped_group_is_not_relabeled_again(void **state)
@@ -252,15 +252,15 @@ static void fully_dropped_group_is_not_relabeled_again(void **state)
     c->relabel = &rule;
     c->relabel_count = 1;
     apply(w, c);
-    static const char *const told[] = { "+a a@0.1 dropped 0.0 1.0 1.1",
-                                        "+x3 x3@0.0 a@0.1 dropped 1.0 1.1",
-                                        "x3@0.0 a@0.1 dropped 1.0 1.1" };
-    for (size_t i = 0; i < ARRAY_LEN(told); i++) {
+    static const char *const reported[] = { "+a a@0.1 dropped 0.0 1.0 1.1",
+                                            "+x3 x3@0.0 a@0.1 dropped 1.0 1.1",
+                                            "x3@0.0 a@0.1 dropped 1.0 1.1" };
+    for (size_t i = 0; i < ARRAY_LEN(reported); i++) {
         const struct target_set *set = target_set_new(groups, 2);
         scrape_pools_update(w->pools, STR("j"), set);
         target_set_release(set);
-        scrape_pools_read(w->pools, tell_places, w);
-        expect(w, told[i]);
+        scrape_pools_read(w->pools, report_places, w);
+        expect(w, reported[i]);
         c->relabel_count = 0; /* Change the rules without notifying the pools. */
     }
     target_group_release(groups[0]);
@@ -268,16 +268,16 @@ static void fully_dropped_group_is_not_relabeled_again(void **state)
     relabel_rule_deinit(&rule);
 }
 
-#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+#define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(only_changed_targets_trigger_callbacks),
-        CLAIM(dropped_target_is_rechecked_when_it_or_job_changes),
-        CLAIM(reload_keeps_unchanged_targets_running),
-        CLAIM(targets_are_relabeled_limited_and_shown),
-        CLAIM(fully_dropped_group_is_not_relabeled_again),
+        FIXTURE_TEST(only_changed_targets_trigger_callbacks),
+        FIXTURE_TEST(dropped_target_is_rechecked_when_it_or_job_changes),
+        FIXTURE_TEST(reload_keeps_unchanged_targets_running),
+        FIXTURE_TEST(targets_are_relabeled_limited_and_shown),
+        FIXTURE_TEST(fully_dropped_group_is_not_relabeled_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

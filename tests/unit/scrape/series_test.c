@@ -33,10 +33,10 @@ static void expect(struct scrape_config config, const char *target, const char *
     struct err err = { 0 };
     struct buf b = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    const enum series_outcome fate =
+    const enum series_outcome outcome =
         series_for(&config, labels_of(target), labels_of(exposed), true, &arena, &ls, &err);
-    buf_printf(&b, "%s%s", fates[fate], err.text);
-    for (size_t i = 0; fate == SERIES_KEPT && i < ls.n; i++)
+    buf_printf(&b, "%s%s", fates[outcome], err.text);
+    for (size_t i = 0; outcome == SERIES_KEPT && i < ls.n; i++)
         buf_printf(&b, "%s%.*s=%.*s", i ? "," : "", STR_ARG(ls.v[i].name), STR_ARG(ls.v[i].value));
     assert_string_equal(b.p, wanted);
     buf_deinit(&b);

@@ -183,7 +183,7 @@ static void expiry_preserves_all_fields(void **state)
 static void corruption_anywhere_rejects_record(void **state)
 {
     (void)state;
-    static const char *const damaged[] = {
+    static const char *const corrupted[] = {
         "1{1=1}",
         "1{1'\xff' 8'a'}",
         "1{2=1}",
@@ -214,9 +214,9 @@ static void corruption_anywhere_rejects_record(void **state)
     };
     struct fixture w;
     begin(&w, 0);
-    for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
-        if (w.row.check(pb_literal(&w.arena, "{1{}} {%s}", damaged[i]), &w.err))
-            fail_msg("taken: %s", damaged[i]);
+    for (size_t i = 0; i < ARRAY_LEN(corrupted); i++) {
+        if (w.row.check(pb_literal(&w.arena, "{1{}} {%s}", corrupted[i]), &w.err))
+            fail_msg("taken: %s", corrupted[i]);
         assert_string_equal(w.err.text, "silence: damaged message");
     }
     assert_false(w.row.check(pb_literal(&w.arena, "{1=1 2{}}"), &w.err));

@@ -414,19 +414,19 @@ static void write_record(struct buf *b, const char *id, int64_t updated, int64_t
     pb_end(b, record);
 }
 
-struct heard {
+struct received {
     struct buf bytes;
     size_t n;
 };
 
 static void receive(void *arg, struct str record)
 {
-    struct heard *h = arg;
+    struct received *h = arg;
     buf_str(&h->bytes, record);
     h->n++;
 }
 
-static size_t merge(struct fixture *w, int64_t now, const struct buf *b, struct heard *h)
+static size_t merge(struct fixture *w, int64_t now, const struct buf *b, struct received *h)
 {
     struct replicated_state r = silence_store_replica(w->st);
     struct err err;
@@ -448,7 +448,7 @@ static void peer_record_wins_only_if_newer_and_retained(void **state)
     (void)state;
     struct fixture w;
     struct buf first = { 0 }, older = { 0 }, newer = { 0 }, gone = { 0 };
-    struct heard h = { 0 };
+    struct received h = { 0 };
     begin(&w);
     write_record(&first, "id", 10, 500, OLD_FIELD);
     write_record(&older, "id", 9, 900, OLD_FIELD);
@@ -494,7 +494,7 @@ static void record_is_relayed_unchanged_with_unknown_fields(void **state)
     (void)state;
     struct fixture w;
     struct buf in = { 0 };
-    struct heard h = { 0 };
+    struct received h = { 0 };
     begin(&w);
     write_record(&in, "id", 10, 500, OLD_FIELD | NEW_FIELD | UNKNOWN);
     merge(&w, 10, &in, &h);
@@ -517,7 +517,7 @@ static void first_set_is_copied_before_sending(void **state)
     (void)state;
     struct fixture w;
     struct buf in = { 0 }, want = { 0 };
-    struct heard h = { 0 };
+    struct received h = { 0 };
     begin(&w);
     write_record(&in, "id", 10, 500, NEW_FIELD | UNKNOWN);
     merge(&w, 10, &in, &h);
@@ -569,7 +569,7 @@ static void silence_without_matchers_matches_nothing_and_is_never_sent(void **st
     (void)state;
     struct fixture w;
     struct buf in = { 0 }, out = { 0 }, file = { 0 };
-    struct heard h = { 0 };
+    struct received h = { 0 };
     begin(&w);
     write_record(&in, "none", 10, 500, 0);
     write_record(&in, "empty", 10, 500, OLD_FIELD | NEW_FIELD | EMPTY_SET);
@@ -1191,7 +1191,7 @@ static void records_are_relayed_singly_and_extra_set_replaces(void **state)
     (void)state;
     struct fixture w;
     struct buf in = { 0 };
-    struct heard h = { 0 };
+    struct received h = { 0 };
     begin(&w);
     write_record(&in, "a", 10, 500, OLD_FIELD);
     write_record(&in, "b", 10, 500, OLD_FIELD);

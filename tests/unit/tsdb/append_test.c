@@ -11,5 +11,5 @@ int main(void)
         "tests/unit/tsdb/querier.scn",
         NULL,
     };
-    return tsdb_world_main(paths);
+    return tsdb_fixture_main(paths);
 }

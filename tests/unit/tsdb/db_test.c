@@ -19,13 +19,13 @@
 #define MINUTE   INT64_C(60000)
 #define RANGE_MS (20 * MINUTE)
 
-struct world {
+struct fixture {
     struct memfs *fs;
     struct tsdb_options o;
     struct tsdb *db;
 };
 
-static void write_at(struct world *w, int64_t t)
+static void write_at(struct fixture *w, int64_t t)
 {
     struct label name = { STR("__name__"), STR("m") };
     struct appender *a;
@@ -37,9 +37,9 @@ static void write_at(struct world *w, int64_t t)
 }
 
 /* Writes two hours of samples, which become five blocks that are merged up to block_max_ms. */
-static struct world begin(int64_t block_max_ms)
+static struct fixture begin(int64_t block_max_ms)
 {
-    struct world w = { .fs = memfs_new() };
+    struct fixture w = { .fs = memfs_new() };
     struct err err = { 0 };
     w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs),
                                  .dir = STR("d"),
@@ -55,7 +55,7 @@ static struct world begin(int64_t block_max_ms)
 
 static void corrupt_block_error_names_block_and_cause(void **state)
 {
-    struct world w = begin(3 * RANGE_MS);
+    struct fixture w = begin(3 * RANGE_MS);
     struct buf meta = { 0 };
     struct err err = { 0 };
     (void)state;
@@ -81,7 +81,7 @@ static void retention_is_counted_once_for_the_exceeded_limit(void **state)
 {
     (void)state;
     for (int by_size = 0; by_size < 2; by_size++) {
-        struct world w = begin(RANGE_MS);
+        struct fixture w = begin(RANGE_MS);
         struct err err = { 0 };
         assert_int_equal(w.db->blocks_count, 5);
         tsdb_reconfigure(w.db, 0, (by_size ? 5 : 2) * RANGE_MS, by_size ? 1 : 1u << 30, 0);
@@ -97,7 +97,7 @@ static void retention_is_counted_once_for_the_exceeded_limit(void **state)
 
 static void overlapping_compaction_is_counted_as_vertical(void **state)
 {
-    struct world w = begin(3 * RANGE_MS);
+    struct fixture w = begin(3 * RANGE_MS);
     (void)state;
     assert_int_equal(counter_get(&w.db->stats.vertical_compactions), 0);
     tsdb_reconfigure(w.db, 300 * MINUTE, 0, 0, 0);
@@ -111,16 +111,16 @@ static void overlapping_compaction_is_counted_as_vertical(void **state)
     memfs_free(w.fs);
 }
 
-static struct world begin_empty(void)
+static struct fixture begin_empty(void)
 {
-    struct world w = { .fs = memfs_new() };
+    struct fixture w = { .fs = memfs_new() };
     struct err err = { 0 };
     w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs), .dir = STR("d") };
     assert_true(tsdb_open(&w.o, NOW, &w.db, &err));
     return w;
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     tsdb_close(w->db);
     memfs_free(w->fs);
@@ -140,7 +140,7 @@ static void max_block_is_tenth_of_retention_up_to_31_days(void **state)
 static void block_ulids_ascend_when_clock_stalls_or_goes_back(void **state)
 {
     static const int64_t cases[][2] = { { -5, 0 }, { 0, 1 }, { 1, 2 }, { 9, 9 }, { 3, 10 } };
-    struct world w = begin_empty();
+    struct fixture w = begin_empty();
     struct rng rng;
     (void)state;
     rng_seed(&rng, w.o.seed);
@@ -153,7 +153,7 @@ static void block_ulids_ascend_when_clock_stalls_or_goes_back(void **state)
 
 static void exhausted_appenders_and_series_ids_are_rejected(void **state)
 {
-    struct world w = begin_empty();
+    struct fixture w = begin_empty();
     struct label name = { STR("__name__"), STR("m") };
     struct appender *a, *other;
     struct err err = { 0 };
@@ -181,7 +181,7 @@ static void label_hash_collision_creates_separate_series(void **state)
                                { STR("b"), STR("x") }, { STR("a"), STR("x") },
                                { STR("b"), STR("y") } };
     const struct labels others[] = { { v, 1 }, { v, 3 }, { v + 3, 2 }, { v + 5, 2 } };
-    struct world w = begin_empty();
+    struct fixture w = begin_empty();
     struct head *h = &w.db->head;
     uint32_t slot;
     bool created;
@@ -198,7 +198,7 @@ static void label_hash_collision_creates_separate_series(void **state)
 
 static void series_beyond_first_huge_page_are_distinct(void **state)
 {
-    struct world w = begin_empty();
+    struct fixture w = begin_empty();
     struct head *h = &w.db->head;
     const uint32_t n = MEM_HUGE_BYTES / sizeof(struct head_series) + SERIES_PER_SEGMENT + 1;
     uint32_t slot;
@@ -252,7 +252,7 @@ static void reused_appender_allocates_nothing_and_frees_large_buffers(void **sta
 
 static void select_cache_is_cleared_at_its_limit(void **state)
 {
-    struct world w = begin_empty();
+    struct fixture w = begin_empty();
     struct select_cache *s = &w.db->head.select_cache;
     struct matcher names[] = { { .name = STR("a"), .value = STR("x") },
                                { .name = STR("b"), .value = STR("x") } };
@@ -290,5 +290,5 @@ int main(void)
     static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn",
                                          NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    return failed + tsdb_world_main(paths);
+    return failed + tsdb_fixture_main(paths);
 }

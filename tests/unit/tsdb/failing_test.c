@@ -10,5 +10,5 @@ int main(void)
         "tests/unit/tsdb/failing.scn",
         NULL,
     };
-    return tsdb_world_main(paths);
+    return tsdb_fixture_main(paths);
 }

@@ -106,12 +106,12 @@ static void reader_sees_completed_commits_across_wraparound(void **state)
         if (seed % 2)
             m.iso.watermark = m.iso.next_commit = UINT32_MAX - 20;
         for (int step = 0; step < STEPS; step++) {
-            const uint64_t what = rng_below(&r, 8), who = rng_below(&r, USERS);
+            const uint64_t what = rng_below(&r, 8), peer = rng_below(&r, USERS);
             if (what < 4)
-                turn_user(&m, what < 3 ? &m.readers[who] : &m.appenders[who], what < 3,
+                turn_user(&m, what < 3 ? &m.readers[peer] : &m.appenders[peer], what < 3,
                           (int64_t)rng_below(&r, 4));
             else if (what < 7)
-                turn_commit(&m, (size_t)who);
+                turn_commit(&m, (size_t)peer);
             else
                 assert_int_equal(isolation_next_epoch(&m.iso), m.epoch++);
             check_commits(&m);

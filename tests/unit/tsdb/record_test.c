@@ -139,7 +139,7 @@ static void encode(struct buf *b, const struct record *r, uint8_t type)
 }
 
 struct known {
-    const char *hex, *says;
+    const char *hex, *message;
     size_t whole; /* The number of nonempty proper prefixes that are valid records too. */
 };
 
@@ -215,16 +215,16 @@ static const struct known only_read[] = {
 
 static void check(struct record *r, const struct known *k, bool is_written)
 {
-    struct buf bytes = { 0 }, says = { 0 }, again = { 0 };
+    struct buf bytes = { 0 }, message = { 0 }, again = { 0 };
     struct err err = { 0 };
     size_t whole = 0;
     buf_unhex(&bytes, k->hex);
     for (size_t n = 1; n < bytes.n; n++) {
-        describe(r, str_of(bytes.p, n), &says);
-        whole += strcmp(says.p, "corrupt") != 0;
+        describe(r, str_of(bytes.p, n), &message);
+        whole += strcmp(message.p, "corrupt") != 0;
     }
-    describe(r, buf_view(&bytes), &says);
-    assert_string_equal(says.p, k->says);
+    describe(r, buf_view(&bytes), &message);
+    assert_string_equal(message.p, k->message);
     assert_int_equal(whole, k->whole);
     if (is_written) {
         assert_true(record_decode(r, buf_view(&bytes), &err));
@@ -232,7 +232,7 @@ static void check(struct record *r, const struct known *k, bool is_written)
         assert_true(str_eq(buf_view(&again), buf_view(&bytes)));
     }
     buf_deinit(&bytes);
-    buf_deinit(&says);
+    buf_deinit(&message);
     buf_deinit(&again);
 }
 

@@ -12,5 +12,5 @@ int main(void)
         "tests/unit/tsdb/wal_watch.scn",
         NULL,
     };
-    return tsdb_world_main(paths);
+    return tsdb_fixture_main(paths);
 }

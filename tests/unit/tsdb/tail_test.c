@@ -124,5 +124,5 @@ int main(void)
     };
     static const char *const paths[] = { "tests/unit/tsdb/tail.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    return failed + tsdb_world_main(paths);
+    return failed + tsdb_fixture_main(paths);
 }

@@ -20,7 +20,7 @@
 /* Each round writes one sample of each kind, with the round number as its value. */
 enum { STEADY, CHURNING, MIXED, KINDS };
 
-struct world {
+struct fixture {
     struct memfs *fs;
     struct tsdb_options o;
     struct tsdb *db;
@@ -30,7 +30,7 @@ struct world {
     bool skipped;
 };
 
-static void start(struct world *w)
+static void start(struct fixture *w)
 {
     struct err err = { 0 };
     if (w->db)
@@ -38,9 +38,9 @@ static void start(struct world *w)
     assert_true(tsdb_open(&w->o, NOW, &w->db, &err));
 }
 
-static struct world begin(uint64_t log_max_bytes)
+static struct fixture begin(uint64_t log_max_bytes)
 {
-    struct world w = { .fs = memfs_new() };
+    struct fixture w = { .fs = memfs_new() };
     w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs),
                                  .dir = STR("d"),
                                  .block_ms = 20 * 60000,
@@ -50,19 +50,19 @@ static struct world begin(uint64_t log_max_bytes)
     return w;
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     tsdb_close(w->db);
     memfs_free(w->fs);
 }
 
-static void maintain(struct world *w)
+static void maintain(struct fixture *w)
 {
     tsdb_set_tail_positions(w->db, &w->place, 1);
     tsdb_maintain(w->db, NOW + w->written * STEP_MS, NULL);
 }
 
-static void write_rounds(struct world *w, int count)
+static void write_rounds(struct fixture *w, int count)
 {
     for (; count; count--) {
         struct appender *a;
@@ -94,13 +94,13 @@ static void write_rounds(struct world *w, int count)
     }
 }
 
-struct told {
+struct reported {
     bool known;
     int kind;
     uint32_t segment;
 };
 
-static void take(struct world *w, struct told series, double value)
+static void take(struct fixture *w, struct reported series, double value)
 {
     assert_true(series.known);
     assert_true(w->skipped ? value >= w->read[series.kind] : value == w->read[series.kind]);
@@ -108,9 +108,9 @@ static void take(struct world *w, struct told series, double value)
 }
 
 /* Opens a new tail and reads approximately `most` samples. */
-static void read_samples(struct world *w, size_t most)
+static void read_samples(struct fixture *w, size_t most)
 {
-    struct told refs[256] = { 0 };
+    struct reported refs[256] = { 0 };
     struct tail *t;
     struct tail_batch b;
     struct err err = { 0 };
@@ -121,7 +121,7 @@ static void read_samples(struct world *w, size_t most)
         w->skipped |= b.skipped;
         for (size_t i = 0; i < b.series_count; i++)
             refs[b.series[i].ref] =
-                (struct told){ true, b.series[i].labels.v[0].value.p[0] - 'a', b.segment };
+                (struct reported){ true, b.series[i].labels.v[0].value.p[0] - 'a', b.segment };
         for (size_t i = 0; b.series_collected && i < ARRAY_LEN(refs); i++)
             refs[i].known &= refs[i].segment >= b.collected_before;
         for (size_t i = 0; i < b.samples_count; i++)
@@ -134,7 +134,7 @@ static void read_samples(struct world *w, size_t most)
     tail_close(t);
 }
 
-static void read_the_rest(struct world *w, bool skipped)
+static void read_the_rest(struct fixture *w, bool skipped)
 {
     read_samples(w, SIZE_MAX);
     assert_int_equal(w->skipped, skipped);
@@ -142,14 +142,14 @@ static void read_the_rest(struct world *w, bool skipped)
         assert_int_equal(w->read[kind], w->written);
 }
 
-static bool has(struct world *w, const char *path)
+static bool has(struct fixture *w, const char *path)
 {
     return fs_exists(w->o.fs, str_c(path));
 }
 
 static void wal_limit_counts_bytes_not_segments(void **state)
 {
-    struct world w = begin(1u << 20);
+    struct fixture w = begin(1u << 20);
     (void)state;
     write_rounds(&w, ROUNDS);
     assert_true(has(&w, "d/wal/00000000"));
@@ -159,7 +159,7 @@ static void wal_limit_counts_bytes_not_segments(void **state)
 
 static void samples_beyond_wal_limit_are_read_from_blocks(void **state)
 {
-    struct world w = begin(1);
+    struct fixture w = begin(1);
     (void)state;
     write_rounds(&w, 50);
     read_samples(&w, 100);
@@ -176,7 +176,7 @@ static void slow_tail_survives_truncations_and_restarts(void **state)
 {
     (void)state;
     for (uint64_t bound = 1; bound < UINT32_MAX; bound <<= 24) {
-        struct world w = begin(bound);
+        struct fixture w = begin(bound);
         while (w.written < ROUNDS) {
             write_rounds(&w, 170);
             read_samples(&w, 250);
@@ -191,7 +191,7 @@ static void samples_dropped_by_retention_or_agent_report_skip(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
-        struct world w = begin(1);
+        struct fixture w = begin(1);
         w.o.agent_mode = agent;
         w.o.retention_ms = 3600000;
         start(&w);
@@ -204,7 +204,7 @@ static void samples_dropped_by_retention_or_agent_report_skip(void **state)
 
 static void agent_forwards_series_that_lags_by_hours(void **state)
 {
-    struct world w = begin(UINT64_MAX);
+    struct fixture w = begin(UINT64_MAX);
     (void)state;
     w.o.agent_mode = true;
     w.late_ms = 5 * 3600000;
@@ -220,7 +220,7 @@ static void agent_forwards_series_that_lags_by_hours(void **state)
 
 static void agent_writes_no_out_of_order_blocks(void **state)
 {
-    struct world w = begin(0);
+    struct fixture w = begin(0);
     struct label name = { STR("__name__"), STR("z") };
     struct appender *a;
     struct err err = { 0 };
@@ -244,7 +244,7 @@ static void agent_writes_no_out_of_order_blocks(void **state)
 
 static void corrupt_summary_loses_only_its_segment(void **state)
 {
-    struct world w = begin(1);
+    struct fixture w = begin(1);
     (void)state;
     write_rounds(&w, ROUNDS);
     memfs_put(w.fs, STR("d/unsent/outlines/00000002"), STR("tocsinO1, but then nothing that fits"));
@@ -258,7 +258,7 @@ static void wal_rewrite_keeps_unsent_samples(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
-        struct world w = begin(1u << 20);
+        struct fixture w = begin(1u << 20);
         w.o.agent_mode = agent;
         start(&w);
         write_rounds(&w, 50);

@@ -42,7 +42,7 @@ static struct str numbered(struct buf *b, uint32_t i)
 
 /* Returns how many numbered records can be read in order from 0, and reports whether corruption
  * stopped the read. */
-static uint32_t count(struct fs *fs, bool *damaged, uint32_t *segment, uint64_t *record_end)
+static uint32_t count(struct fs *fs, bool *corrupted, uint32_t *segment, uint64_t *record_end)
 {
     struct wal_segments s;
     struct wal_reader r;
@@ -50,7 +50,7 @@ static uint32_t count(struct fs *fs, bool *damaged, uint32_t *segment, uint64_t 
     struct str record;
     bool got = true;
     uint32_t n = 0;
-    *damaged = false;
+    *corrupted = false;
     assert_true(wal_segments_list(fs, DIR, &s, &err));
     if (s.n == 0)
         return 0;
@@ -58,7 +58,7 @@ static uint32_t count(struct fs *fs, bool *damaged, uint32_t *segment, uint64_t 
     while (got) {
         if (!wal_reader_next(&r, &record, &got, &err)) {
             assert_int_equal(err.code, ERR_CORRUPT);
-            *damaged = true;
+            *corrupted = true;
             break;
         }
         if (got) {
@@ -94,12 +94,12 @@ static void records_round_trip_across_pages_and_segments(void **state)
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
     for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
         struct memfs *m = memfs_new();
-        bool damaged;
+        bool corrupted;
         uint32_t segment;
         uint64_t end;
         write_numbered(m, 300, ways[i], 4 * WAL_PAGE_BYTES);
-        assert_int_equal(count(memfs_fs(m), &damaged, &segment, &end), 300);
-        assert_false(damaged);
+        assert_int_equal(count(memfs_fs(m), &corrupted, &segment, &end), 300);
+        assert_false(corrupted);
         memfs_free(m);
     }
 }
@@ -111,7 +111,7 @@ static void every_flipped_byte_is_found_and_repaired(void **state)
     struct fs *fs = memfs_fs(m);
     struct buf whole = { 0 };
     struct err err = { 0 };
-    bool damaged;
+    bool corrupted;
     uint32_t segment;
     uint64_t end;
     write_numbered(m, 40, WAL_SNAPPY, 64 * WAL_PAGE_BYTES);
@@ -121,11 +121,11 @@ static void every_flipped_byte_is_found_and_repaired(void **state)
         buf_str(&bad, buf_view(&whole));
         bad.p[at] = (char)(bad.p[at] ^ 0x15);
         memfs_put(m, STR("wal/00000000"), buf_view(&bad));
-        uint32_t before = count(fs, &damaged, &segment, &end);
-        if (damaged) {
+        uint32_t before = count(fs, &corrupted, &segment, &end);
+        if (corrupted) {
             assert_true(wal_repair(fs, DIR, segment, end, &err));
-            assert_int_equal(count(fs, &damaged, &segment, &end), before);
-            assert_false(damaged);
+            assert_int_equal(count(fs, &corrupted, &segment, &end), before);
+            assert_false(corrupted);
         } else {
             assert_int_equal(before, 40);
         }
@@ -142,21 +142,21 @@ static void truncation_keeps_prefix_and_is_repaired_on_full_disk(void **state)
     struct fs *fs = memfs_fs(m);
     struct buf whole = { 0 };
     struct err err = { 0 };
-    bool damaged;
+    bool corrupted;
     uint32_t segment, last = 0;
     uint64_t end;
     write_numbered(m, 40, WAL_PLAIN, 64 * WAL_PAGE_BYTES);
     assert_true(memfs_get(m, STR("wal/00000000"), &whole));
     for (size_t n = 0; n < whole.n; n += 997) {
         memfs_put(m, STR("wal/00000000"), str_of(whole.p, n));
-        uint32_t got = count(fs, &damaged, &segment, &end);
+        uint32_t got = count(fs, &corrupted, &segment, &end);
         assert_true(got >= last);
         last = got;
-        if (damaged) {
+        if (corrupted) {
             memfs_set_faults(m, &(struct memfs_faults){ .capacity_bytes = n });
             assert_true(wal_repair(fs, DIR, segment, end, &err));
-            assert_int_equal(count(fs, &damaged, &segment, &end), got);
-            assert_false(damaged);
+            assert_int_equal(count(fs, &corrupted, &segment, &end), got);
+            assert_false(corrupted);
         }
     }
     buf_deinit(&whole);
@@ -189,7 +189,7 @@ static void full_disk_keeps_batches_in_memory_up_to_the_bound(void **state)
     struct err err = { 0 };
     struct buf b = { 0 };
     struct wal_options o = { .segment_bytes = 4 * WAL_PAGE_BYTES, .pending_max_bytes = 400000 };
-    bool damaged;
+    bool corrupted;
     uint32_t segment, n = 0;
     uint64_t end;
     assert_true(wal_open(&w, fs, DIR, &o, &err));
@@ -211,8 +211,8 @@ static void full_disk_keeps_batches_in_memory_up_to_the_bound(void **state)
     for (uint32_t k = 0; k < 30; k++, n++)
         put(&w, numbered(&b, n), WAL_PLAIN);
     wal_close(&w);
-    assert_int_equal(count(fs, &damaged, &segment, &end), n);
-    assert_false(damaged);
+    assert_int_equal(count(fs, &corrupted, &segment, &end), n);
+    assert_false(corrupted);
     buf_deinit(&b);
     memfs_free(m);
 }
@@ -225,7 +225,7 @@ static void partial_write_is_retried(void **state)
         struct wal w;
         struct err err = { 0 };
         struct buf b = { 0 };
-        bool damaged;
+        bool corrupted;
         uint32_t segment;
         uint64_t end;
         assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err));
@@ -234,8 +234,8 @@ static void partial_write_is_retried(void **state)
         for (uint32_t i = 0; i < 150; i++)
             put(&w, numbered(&b, i), WAL_PLAIN);
         wal_close(&w);
-        assert_int_equal(count(memfs_fs(m), &damaged, &segment, &end), 150);
-        assert_false(damaged);
+        assert_int_equal(count(memfs_fs(m), &corrupted, &segment, &end), 150);
+        assert_false(corrupted);
         buf_deinit(&b);
         memfs_free(m);
     }
@@ -290,7 +290,7 @@ static void inherited_segments_are_durable_after_maintenance(void **state)
     struct wal w;
     struct err err = { 0 };
     struct buf b = { 0 };
-    bool damaged;
+    bool corrupted;
     uint32_t segment;
     uint64_t end;
     assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err) &&
@@ -304,7 +304,7 @@ static void inherited_segments_are_durable_after_maintenance(void **state)
     assert_true(wal_maintain(&w, &err));
     memfs_crash(m, NULL);
     wal_close(&w);
-    assert_int_equal(count(memfs_fs(m), &damaged, &segment, &end), 20);
+    assert_int_equal(count(memfs_fs(m), &corrupted, &segment, &end), 20);
     buf_deinit(&b);
     memfs_free(m);
 }

@@ -5,7 +5,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { send, useChange, useLive } from "../api";
 import { remember, remembered } from "../author";
-import { Loaded, Text, Time, Trouble, alertsCount } from "../parts";
+import { Loaded, Text, Time, ErrorMessage, alertsCount } from "../parts";
 import type { Acks, Alert, Session, Silence } from "../types";
 
 /* The server accepts at most this many alerts in one acknowledgement. */
@@ -71,7 +71,7 @@ export function UnackButton({
   return (
     <>
       <button onClick={() => act(remove)}>Unacknowledge</button>
-      <Trouble text={error} />
+      <ErrorMessage text={error} />
     </>
   );
 }
@@ -187,7 +187,7 @@ function AckDialog({
             onInput={(e) => setComment(e.currentTarget.value)}
           />
         </label>
-        <Trouble text={error} />
+        <ErrorMessage text={error} />
         <div class="actions">
           <button class="primary" disabled={!selection.data?.alerts.length}>
             Acknowledge
@@ -232,7 +232,7 @@ export function AckDetails({ silence, again }: { silence: Silence; again: () => 
         {fingerprints.length > shown.length && `and ${fingerprints.length - shown.length} more`}
       </p>
       {!expired && <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>}{" "}
-      <Trouble text={error} />
+      <ErrorMessage text={error} />
     </article>
   );
 }

@@ -77,22 +77,22 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const [chosen, choose] = useState<{ receiver: string; id: string }>();
   const open = chosen?.receiver === receiver ? chosen.id : null;
 
-  const ask = filterParams(filter.matchers);
-  if (receiver) ask.set("receiver", receiver);
+  const groupParams = filterParams(filter.matchers);
+  if (receiver) groupParams.set("receiver", receiver);
   const words = place.params.get("search") ?? "";
-  if (words) ask.set("search", words);
-  for (const [s] of STATES) ask.set(s, String(on(place, s)));
-  if (by) ask.set("by", by.join(","));
-  const live = useOwn<Groups>("groups?" + ask);
+  if (words) groupParams.set("search", words);
+  for (const [s] of STATES) groupParams.set(s, String(on(place, s)));
+  if (by) groupParams.set("by", by.join(","));
+  const live = useOwn<Groups>("groups?" + groupParams);
 
-  const [lost, told] =
+  const [lost, sent] =
     useLive(
       (signal) =>
         Promise.all([
           fetchLastNotifications("failed=true&limit=500", signal),
           fetchLastNotifications("limit=200", signal),
         ]),
-      "told",
+      "last-notifications",
     ).data ?? [];
   const lossOf = (g: Group) => lost?.find((e) => belongsTo(e, g));
   const undelivered = (live.data?.groups ?? []).filter(lossOf).reduce((n, g) => n + g.count, 0);
@@ -106,11 +106,11 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   /* A notification's link names only the receiver. Expand the group of that receiver's last
    * notification, and keep it expanded across refreshes. */
   const paged = useMemo(
-    () => (receiver ? told?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined),
-    [receiver, !told, !live.data],
+    () => (receiver ? sent?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined),
+    [receiver, !sent, !live.data],
   );
   const opened = open ?? (groups.length === 1 ? groups[0].id : paged);
-  const [rows, news] = useSteady(
+  const [rows, updateButton] = useSteady(
     [...groups].sort((a, b) => Number(b.id === paged) - Number(a.id === paged)),
     place.query,
   );
@@ -127,18 +127,18 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   );
   /* The group of the last notification may have resolved or been muted. In that case, point out
    * that it is not among the rows. */
-  const toldLast = receiverName
-    ? told?.find((e) => e.receiver?.replace(/\/[^/]*$/, "") === receiverName)
+  const lastNotification = receiverName
+    ? sent?.find((e) => e.receiver?.replace(/\/[^/]*$/, "") === receiverName)
     : undefined;
   const gone =
     !filter.matchers.length &&
     !words &&
     !by &&
     !onlyLost &&
-    toldLast &&
+    lastNotification &&
     groups.length > 0 &&
-    !groups.some((g) => g.id === toldLast.groupId)
-      ? toldLast
+    !groups.some((g) => g.id === lastNotification.groupId)
+      ? lastNotification
       : undefined;
   const total = live.data?.totals.active ?? 0;
   useEffect(() => showInTab(total), [total]);
@@ -215,11 +215,11 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           </span>
         )}
       </div>
-      {news}
+      {updateButton}
       {gone && (
         <section class="card">
           <h2>The last notification was for a group that is not shown</h2>
-          <Told e={gone} />
+          <NotificationLine e={gone} />
         </section>
       )}
       {!!live.data?.totals.silenced && <EndingSoon />}
@@ -233,13 +233,13 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
                   <GroupRow
                     key={g.id}
                     g={g}
-                    last={lossOf(g) ?? told?.find((e) => belongsTo(e, g))}
+                    last={lossOf(g) ?? sent?.find((e) => belongsTo(e, g))}
                     hours={day[g.id]}
                     filter={filter.matchers}
                     acks={d.acks}
                     open={opened === g.id}
                     pick={pick}
-                    query={ask}
+                    query={groupParams}
                     toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })}
                     silence={silence}
                     session={session}
@@ -267,7 +267,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
                 )}
               </Empty>
               {(receiverName || place.arg) && (
-                <ToldLast
+                <LastNotification
                   query={new URLSearchParams({ receiver: receiverName ?? "", group: place.arg })}
                 />
               )}
@@ -315,19 +315,19 @@ function EndingSoon() {
 }
 
 /* Lists recent notifications, so that a link remains useful after its alerts have resolved. */
-function ToldLast({ query }: { query: URLSearchParams }) {
+function LastNotification({ query }: { query: URLSearchParams }) {
   const events = useLastNotifications("limit=5&" + query);
   return events?.length ? (
     <section class="card">
       <h2>Recent notifications</h2>
       {events.map((e) => (
-        <Told e={e} />
+        <NotificationLine e={e} />
       ))}
     </section>
   ) : null;
 }
 
-const Told = ({ e }: { e: Event }) => (
+const NotificationLine = ({ e }: { e: Event }) => (
   <p class="head">
     <Attempt e={e} /> <LabelList labels={e.labels} />{" "}
     <a href={labelsLink("why", e.labels)}>Show details</a>
@@ -352,10 +352,10 @@ export function FilterBox({
   hints?: string[];
 }) {
   const [text, type] = useState(rest || words);
-  const [bad, complain] = useState("");
+  const [bad, setBad] = useState("");
   useEffect(() => {
     if (rest) type(rest);
-    complain(rest ? `“${rest}” is not a matcher` : "");
+    setBad(rest ? `“${rest}” is not a matcher` : "");
   }, [rest]);
   const isMatcher = /[=!~{]/.test(text);
   useEffect(() => {
@@ -366,7 +366,7 @@ export function FilterBox({
   const add = () => {
     if (find && !isMatcher) return;
     const f = parseFilter(text);
-    complain(f.rest ? `“${f.rest}” is not a matcher: name="value"` : "");
+    setBad(f.rest ? `“${f.rest}” is not a matcher: name="value"` : "");
     if (f.rest || !f.matchers.length) return;
     type("");
     set([...matchers, ...f.matchers]);

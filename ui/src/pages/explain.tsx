@@ -118,13 +118,17 @@ function textOf(n: Node): string {
 }
 
 function useCount(expr: string | false, at: number | null): number | undefined {
-  const ask = { query: `count(${expr})`, timeout: "10s", ...(at && { time: String(at / 1000) }) };
-  const answer = useLive(
-    expr ? (signal) => post1<{ result: Series[] }>("query", ask, signal) : null,
-    JSON.stringify(ask),
+  const params = {
+    query: `count(${expr})`,
+    timeout: "10s",
+    ...(at && { time: String(at / 1000) }),
+  };
+  const response = useLive(
+    expr ? (signal) => post1<{ result: Series[] }>("query", params, signal) : null,
+    JSON.stringify(params),
     0,
   ).data;
-  return answer && Number(answer.data.result[0]?.value?.[1] ?? 0);
+  return response && Number(response.data.result[0]?.value?.[1] ?? 0);
 }
 
 /* Renders a node and its children. `partner` is the text to append after `unless` to find the

@@ -366,7 +366,7 @@ function ExpandedGroup(props: GroupProps) {
         </p>
       )}
       {notifications && (
-        <p class="told">
+        <p class="notified">
           {notifications.map((e) =>
             belongsTo(e, g) || !e.ok ? (
               <Attempt e={e} />

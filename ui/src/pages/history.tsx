@@ -29,7 +29,7 @@ const shortened = (text: string) =>
 interface Lane {
   name: string;
   fires: [number, number][];
-  told: { at: number; ok: boolean; text: string }[];
+  notifications: { at: number; ok: boolean; text: string }[];
 }
 
 /* Builds one timeline lane per alert name from events ordered newest first. A lane shows the
@@ -38,7 +38,7 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
   const lanes = new Map<string, Lane & { firing: Set<string>; since: number }>();
   const laneOf = (name: string) => {
     if (!lanes.has(name))
-      lanes.set(name, { name, fires: [], told: [], firing: new Set(), since: from });
+      lanes.set(name, { name, fires: [], notifications: [], firing: new Set(), since: from });
     return lanes.get(name)!;
   };
   for (const e of [...events].reverse()) {
@@ -46,23 +46,23 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
     if (e.kind === "notification") {
       /* The labels of a notification are those of its group, which need not include the alert name. */
       for (const name of e.labels.alertname ? [e.labels.alertname] : (e.alertNames ?? []))
-        laneOf(name).told.push({ at, ok: e.ok, text: e.text });
+        laneOf(name).notifications.push({ at, ok: e.ok, text: e.text });
       continue;
     }
     if (!e.labels.alertname) continue;
     const lane = laneOf(e.labels.alertname),
-      who = JSON.stringify(e.labels);
+      alertKey = JSON.stringify(e.labels);
     if (e.text.startsWith("firing")) {
       if (!lane.firing.size) lane.since = at;
-      lane.firing.add(who);
+      lane.firing.add(alertKey);
     } else if (e.text.startsWith("resolved")) {
-      const was = lane.firing.delete(who) || !lane.fires.length;
+      const was = lane.firing.delete(alertKey) || !lane.fires.length;
       if (was && !lane.firing.size) lane.fires.push([lane.since, at]);
     }
   }
   for (const lane of lanes.values()) if (lane.firing.size) lane.fires.push([lane.since, to]);
   return [...lanes.values()].sort(
-    (a, b) => b.fires.length + b.told.length - a.fires.length - a.told.length,
+    (a, b) => b.fires.length + b.notifications.length - a.fires.length - a.notifications.length,
   );
 }
 
@@ -127,7 +127,7 @@ function Lanes({
                     height={HEIGHT - 6}
                   />
                 ))}
-                {l.told.map((t) => (
+                {l.notifications.map((t) => (
                   <rect
                     class={t.ok ? "sent" : "refused"}
                     x={x(t.at) - 1}
@@ -176,17 +176,21 @@ export default function HistoryPage({ place }: { place: Place }) {
   const span = place.params.get("span") ?? "1d";
   const given = place.params.get("to");
   const chosen = place.params.has("span") || place.params.has("from"); // otherwise start at the first event
-  const ask = new URLSearchParams(place.params);
-  ask.set("alertNames", "true");
-  ask.delete("span");
-  ask.delete("filter");
-  filterParams(filter.matchers).forEach((m) => ask.append("filter", m));
-  if (!ask.has("limit")) ask.set("limit", "1000");
+  const eventParams = new URLSearchParams(place.params);
+  eventParams.set("alertNames", "true");
+  eventParams.delete("span");
+  eventParams.delete("filter");
+  filterParams(filter.matchers).forEach((m) => eventParams.append("filter", m));
+  if (!eventParams.has("limit")) eventParams.set("limit", "1000");
   const load = async (signal: AbortSignal) => {
     const to = given ? Date.parse(given) : now();
     const from = Date.parse(place.params.get("from") ?? "") || to - (parseSpan(span) ?? 86400e3);
-    ask.set("from", new Date(from).toISOString());
-    return { from, to, ...(await get<{ events: Event[] }>("api/v2/tocsin/events?" + ask, signal)) };
+    eventParams.set("from", new Date(from).toISOString());
+    return {
+      from,
+      to,
+      ...(await get<{ events: Event[] }>("api/v2/tocsin/events?" + eventParams, signal)),
+    };
   };
   const live = useLive(load, "events?" + place.params);
   return (
@@ -257,7 +261,8 @@ export default function HistoryPage({ place }: { place: Place }) {
                     ))}
                 </tbody>
               </table>
-              {(runsOf(d.events).length > ROWS || d.events.length >= Number(ask.get("limit"))) && (
+              {(runsOf(d.events).length > ROWS ||
+                d.events.length >= Number(eventParams.get("limit"))) && (
                 <p class="dim">More events exist. Narrow the filter or time range.</p>
               )}
             </>

@@ -1,7 +1,7 @@
 /* The Query page. Panels are stored in the same URL parameters as in Prometheus (g0.expr,
  * g0.tab, ...), so existing links keep working. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Answer, post1 } from "../api";
+import { type ApiResponse, post1 } from "../api";
 import { areBuckets } from "../heat";
 import { Copy, Empty, LabelList, Outside, Time } from "../parts";
 import { type Place, go } from "../router";
@@ -138,7 +138,7 @@ function QueryPanel({
   set: (to: Partial<Panel>) => void;
   remove?: () => void;
 }) {
-  const [answer, put] = useState<Answer<QueryResult> | null>(null);
+  const [response, put] = useState<ApiResponse<QueryResult> | null>(null);
   const [exemplars, show] = useState<Exemplar[]>([]);
   const [error, fail] = useState("");
   const [took, time] = useState(0);
@@ -150,7 +150,7 @@ function QueryPanel({
     if (!p.expr.trim() || p.tab === "explain") return;
     const abort = new AbortController();
     const began = performance.now();
-    const ask =
+    const pending =
       p.tab === "graph"
         ? post1<QueryResult>(
             "query_range",
@@ -167,7 +167,7 @@ function QueryPanel({
             { query: p.expr, time: String(end / 1000), limit: "10000" },
             abort.signal,
           );
-    ask
+    pending
       .then(
         (a) => {
           put(a);
@@ -197,7 +197,7 @@ function QueryPanel({
     if (expr === p.expr) again(turn + 1);
     else set({ expr });
   };
-  const result = answer?.data;
+  const result = response?.data;
   const buckets = result?.resultType === "matrix" && areBuckets(result.result),
     mode = p.mode === "heatmap" && !buckets ? "lines" : p.mode;
   const count =
@@ -249,7 +249,7 @@ function QueryPanel({
           ))}
         </select>
         {remove && <button onClick={remove}>Remove</button>}
-        {answer && p.tab !== "explain" && (
+        {response && p.tab !== "explain" && (
           <span class="dim as-of">
             {(took / 1000).toFixed(2)} s · {count} series
           </span>
@@ -346,7 +346,7 @@ function QueryPanel({
           {error}
         </p>
       )}
-      {[...(answer?.warnings ?? []), ...(answer?.infos ?? [])].map((w) => (
+      {[...(response?.warnings ?? []), ...(response?.infos ?? [])].map((w) => (
         <p class="warn">{w}</p>
       ))}
       {p.tab === "explain" ? (

@@ -108,7 +108,7 @@ function RuleRow({
 }) {
   const [open, toggle] = useState(false);
   const state = stateOf(rule);
-  const ask =
+  const path =
     "rules?" +
     new URLSearchParams({
       "file[]": group.file,
@@ -116,8 +116,8 @@ function RuleRow({
       "rule_name[]": rule.name,
     });
   const whole = useLive(
-    open ? (signal) => get1<{ groups: RuleGroup[] }>(ask, signal) : null,
-    open ? ask : "",
+    open ? (signal) => get1<{ groups: RuleGroup[] }>(path, signal) : null,
+    open ? path : "",
   );
   const alerts =
     whole.data?.data.groups[0]?.rules[group.rules.filter((r) => r.name === rule.name).indexOf(rule)]

@@ -12,7 +12,17 @@ import {
   showFilter,
   showMatcher,
 } from "../matchers";
-import { Copy, Empty, Loaded, Paged, Search, Text, Time, Trouble, alertsCount } from "../parts";
+import {
+  Copy,
+  Empty,
+  Loaded,
+  Paged,
+  Search,
+  Text,
+  Time,
+  ErrorMessage,
+  alertsCount,
+} from "../parts";
 import { ALL_STATES, type Place, alertsLink, go, withParams } from "../router";
 import { clock, fromField, full, now, parseSpan, relative, span, toField } from "../time";
 import type { Match, Matcher, Mutes, Session, Silence } from "../types";
@@ -43,7 +53,7 @@ export function SilenceForm({
   const [firstDuration] = useState(start.duration ?? "2h");
   const [duration, last] = useState(firstDuration);
   const [author, by] = useState(session.user ?? start.author ?? old?.createdBy ?? remembered());
-  const [comment, say] = useState(start.comment ?? old?.comment ?? "");
+  const [comment, setComment] = useState(start.comment ?? old?.comment ?? "");
   const [error, fail] = useState("");
   const [muted, preview] = useState<Match | Error | null>(null);
   const ticked = matchers.filter((m) => m.used).map(({ used: _, ...m }) => m);
@@ -56,7 +66,7 @@ export function SilenceForm({
   const [later, postpone] = useState(
     old?.status.state === "pending" ? Date.parse(old.startsAt) : 0,
   );
-  const [act, refusal] = useChange();
+  const [act, changeError] = useChange();
   /* An edit preserves the end time unless the user changes the duration or start. */
   const sameEnd =
     old &&
@@ -69,8 +79,8 @@ export function SilenceForm({
     const abort = new AbortController();
     const timer = setTimeout(() => {
       if (!used.length) return preview(null);
-      const ask = filterParams(used);
-      get<Match>("api/v2/tocsin/match?" + ask, abort.signal).then(
+      const matchParams = filterParams(used);
+      get<Match>("api/v2/tocsin/match?" + matchParams, abort.signal).then(
         preview,
         (e: Error) => abort.signal.aborted || preview(e),
       );
@@ -226,11 +236,11 @@ export function SilenceForm({
         Comment{" "}
         <input
           value={comment}
-          onInput={(e) => say(e.currentTarget.value)}
+          onInput={(e) => setComment(e.currentTarget.value)}
           placeholder="reason or ticket"
         />
       </label>
-      <Trouble text={error || refusal} />
+      <ErrorMessage text={error || changeError} />
       <div class="actions">
         <button class="primary" disabled={!used.length}>
           {old && old.status.state !== "expired" ? "Save" : "Silence"}
@@ -402,7 +412,7 @@ function Actions({ s, again }: { s: Silence; again: () => void }) {
         {over ? "Recreate" : "Edit"}
       </a>
       {!over && <button onClick={() => act(() => expire([s]))}>Expire</button>}
-      <Trouble text={error} />
+      <ErrorMessage text={error} />
     </span>
   );
 }
@@ -471,7 +481,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
           </Copy>
         </div>
       )}
-      <Trouble text={error} />
+      <ErrorMessage text={error} />
       <Loaded live={live}>
         {() => {
           return some.length ? (

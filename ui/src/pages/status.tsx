@@ -247,7 +247,8 @@ interface Tsdb {
 }
 const largest = (by: string, m: Matcher) =>
   `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${showFilter([m])})))`)}&g0.tab=table`;
-const whoHas = (label: string) => largest("__name__", { ...equals(label, ""), isEqual: false });
+const seriesWithLabel = (label: string) =>
+  largest("__name__", { ...equals(label, ""), isEqual: false });
 export function TsdbPage() {
   const live = useLive((signal) => get1<Tsdb>("status/tsdb?limit=20", signal), "tsdb");
   return (
@@ -270,8 +271,12 @@ export function TsdbPage() {
             stats={d.seriesCountByMetricName}
             link={(n) => largest("job, instance", equals("__name__", n))}
           />
-          <Bars title="Values by label" stats={d.labelValueCountByLabelName} link={whoHas} />
-          <Bars title="Bytes by label" stats={d.memoryInBytesByLabelName} link={whoHas} />
+          <Bars
+            title="Values by label"
+            stats={d.labelValueCountByLabelName}
+            link={seriesWithLabel}
+          />
+          <Bars title="Bytes by label" stats={d.memoryInBytesByLabelName} link={seriesWithLabel} />
           <Bars
             title="Series by label and value"
             stats={d.seriesCountByLabelValuePair}

@@ -43,8 +43,8 @@ export function TargetsPage({ place }: { place: Place }) {
     "pools",
     60_000,
   );
-  const ask = new URLSearchParams({ state: "active", ...(pool ? { scrapePool: pool } : {}) });
-  const live = useLive((signal) => get1<Targets>("targets?" + ask, signal), "targets?" + ask);
+  const query = new URLSearchParams({ state: "active", ...(pool ? { scrapePool: pool } : {}) });
+  const live = useLive((signal) => get1<Targets>("targets?" + query, signal), "targets?" + query);
   const has = (t: Target) =>
     (!health.length || health.includes(t.health)) &&
     (!words ||
@@ -137,10 +137,10 @@ export function TargetsPage({ place }: { place: Place }) {
 
 /* Shows the effect of each relabeling rule, up to the one that dropped the target. */
 function Steps({ pool, labels }: { pool: string; labels: Labels }) {
-  const ask = new URLSearchParams({ scrapePool: pool, labels: JSON.stringify(labels) });
+  const query = new URLSearchParams({ scrapePool: pool, labels: JSON.stringify(labels) });
   const live = useLive(
-    (signal) => get1<{ steps: RelabelStep[] }>("targets/relabel_steps?" + ask, signal),
-    "steps?" + ask,
+    (signal) => get1<{ steps: RelabelStep[] }>("targets/relabel_steps?" + query, signal),
+    "steps?" + query,
     0,
   );
   return (
@@ -214,8 +214,8 @@ export function DiscoveryPage({ place }: { place: Place }) {
   const has = (t: { discoveredLabels: Labels; labels: Labels | null }) =>
     (!states.length || states.includes(t.labels ? "active" : "dropped")) &&
     JSON.stringify([t.discoveredLabels, t.labels]).toLowerCase().includes(words);
-  const ask = new URLSearchParams(pool ? { scrapePool: pool } : {});
-  const live = useLive((signal) => get1<Targets>("targets?" + ask, signal), "discovery?" + ask);
+  const query = new URLSearchParams(pool ? { scrapePool: pool } : {});
+  const live = useLive((signal) => get1<Targets>("targets?" + query, signal), "discovery?" + query);
   return (
     <Loaded live={live}>
       {({ data }) => (

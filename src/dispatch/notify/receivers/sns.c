@@ -26,7 +26,7 @@ static const struct bind fields[] = {
     BIND_STR(struct sns_config, api_url, "api_url",
              "URL of the SNS API. Defaults to the endpoint of the region.", .templated = true),
     BIND_OBJECT(struct sns_config, sigv4, "sigv4", "Credentials of AWS.", &sigv4_config_bind,
-                .always = true, .afresh = true),
+                .always = true, .replaces = true),
     BIND_STR(struct sns_config, topic_arn, "topic_arn", "Topic to publish to.", .templated = true),
     BIND_STR(struct sns_config, phone_number, "phone_number", "Phone to send to.",
              .templated = true),

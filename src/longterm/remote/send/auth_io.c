@@ -97,7 +97,7 @@ static void cache_put(void *arg, struct str key, struct str value)
     buf_str(&k->value, value);
 }
 
-static struct aws_env aws_world(struct remote_auth *s)
+static struct aws_env make_aws_env(struct remote_auth *s)
 {
     return (struct aws_env){ &s->memory, clock_wall(), s,        environment,
                              read_file,  cache_get,    cache_put };
@@ -146,16 +146,16 @@ static void send_aws_request(struct remote_auth *s, const struct aws_request *q)
 static void on_aws_response(void *arg, const struct http_result *r)
 {
     struct remote_auth *s = arg;
-    struct aws_env w = aws_world(s);
-    const struct aws_response answer = { .arrived = r->arrived,
-                                         .status = r->status,
-                                         .body = arena_str(&s->memory, r->body),
-                                         .err = r->err };
+    struct aws_env w = make_aws_env(s);
+    const struct aws_response response = { .arrived = r->arrived,
+                                           .status = r->status,
+                                           .body = arena_str(&s->memory, r->body),
+                                           .err = r->err };
     struct aws_request q;
     struct err err = { 0 };
     s->fetching = false;
 
-    enum aws_step step = aws_credentials_resume(&s->aws, &w, &answer, &q, &err);
+    enum aws_step step = aws_credentials_resume(&s->aws, &w, &response, &q, &err);
     if (step == AWS_SEND_REQUEST) {
         send_aws_request(s, &q);
         return;
@@ -172,7 +172,7 @@ static void on_aws_response(void *arg, const struct http_result *r)
  * false if a request is in flight. */
 static bool begin_aws(struct remote_auth *s, struct err *err)
 {
-    struct aws_env w = aws_world(s);
+    struct aws_env w = make_aws_env(s);
     struct aws_request q;
     s->aws =
         (struct aws_credentials){ .config = s->config->sigv4, .http = &identity_service_config };

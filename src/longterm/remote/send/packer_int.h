@@ -37,14 +37,14 @@ static inline void packer_tag(struct packer *k, size_t tag, uint64_t number, siz
 /* Writes the open copy, if any, as one or more elements. */
 static inline void packer_close(struct packer *k)
 {
-    const size_t far = k->distance > UINT16_MAX;
+    const size_t wide = k->distance > UINT16_MAX;
     size_t n = k->at - k->copy_at;
     for (; n > PACKER_COPY_MAX; n -= PACKER_COPY_MAX)
-        packer_tag(k, (PACKER_COPY_MAX - 1) << 2 | (2 + far), k->distance, 2 + 2 * far);
+        packer_tag(k, (PACKER_COPY_MAX - 1) << 2 | (2 + wide), k->distance, 2 + 2 * wide);
     if (n >= 4 && n < 12 && k->distance < 2048)
         packer_tag(k, k->distance >> 8 << 5 | (n - 4) << 2 | 1, k->distance, 1);
     else if (n)
-        packer_tag(k, (n - 1) << 2 | (2 + far), k->distance, 2 + 2 * far);
+        packer_tag(k, (n - 1) << 2 | (2 + wide), k->distance, 2 + 2 * wide);
     k->copy_at = k->at;
 }
 

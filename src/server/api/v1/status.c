@@ -158,7 +158,7 @@ static void write_dropped_series(struct api_call *c, struct json_writer *w)
     if (c->v1->pools)
         scrape_pools_read(c->v1->pools, count_dropped_series, &l);
     if (l.n)
-        write_counts(w, "seriesLeftOutByScrapePool", l.v, l.n);
+        write_counts(w, "seriesDroppedByScrapePool", l.v, l.n);
 }
 
 /* Runs as a job because it visits every series. */

@@ -476,23 +476,23 @@ static void credit_limits_change_and_due_events(void **state)
 static void alert_stays_muted_and_annotation_versions_are_limited(void **state)
 {
     (void)state;
-    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED,
-                                              HISTORY_FIRING,   HISTORY_MUTED,  HISTORY_RESOLVED,
-                                              HISTORY_MUTED };
+    static const enum history_kind output[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED,
+                                                HISTORY_FIRING,   HISTORY_MUTED,  HISTORY_RESOLVED,
+                                                HISTORY_MUTED };
     const struct labels labels = { &(struct label){ STR("a"), STR("b") }, 1 };
     const fingerprint fp = labels_fingerprint(labels);
     struct fixture w, again;
     begin(&w, 0);
     begin(&again, 0);
     assert_false(history_note_annotations(w.h, fp, 1) || history_note_annotations(w.h, fp, 2));
-    for (size_t i = 0; i < ARRAY_LEN(said); i++, buf_reset(&w.bytes)) {
-        history_add_alert(w.h, fp,
-                          &(struct history_event){ .kind = said[i], .count = i, .labels = labels });
+    for (size_t i = 0; i < ARRAY_LEN(output); i++, buf_reset(&w.bytes)) {
+        history_add_alert(
+            w.h, fp, &(struct history_event){ .kind = output[i], .count = i, .labels = labels });
         history_add(
             w.h, &(struct history_event){ .kind = HISTORY_CHANGED, .count = 9, .labels = labels });
         history_drain(w.h, &w.bytes);
         history_restore(again.h, buf_view(&w.bytes));
-        assert_int_equal(history_last_of(again.h, fp), i == 3 ? HISTORY_MUTED : said[i]);
+        assert_int_equal(history_last_of(again.h, fp), i == 3 ? HISTORY_MUTED : output[i]);
     }
     assert_string_equal(order(&w), "91929995969");
     for (uint64_t i = 0; i < 12; i++)
@@ -654,7 +654,7 @@ static void last_4096_received_events_are_deduplicated(void **state)
 static void sorting_starts_at_earliest_late_event(void **state)
 {
     (void)state;
-    for (int heard = 0; heard < 2; heard++) {
+    for (int received = 0; received < 2; received++) {
         struct fixture w;
         begin(&w, 0);
         for (int n = 1; n <= 6; n++)
@@ -668,7 +668,7 @@ static void sorting_starts_at_earliest_late_event(void **state)
         buf_reset(&w.bytes);
         write_one(&w, HISTORY_SENT, 1, 0, "b");
         write_one(&w, HISTORY_SENT, 5, 0, "b");
-        if (heard)
+        if (received)
             history_merge(w.h, 200000, buf_view(&w.bytes));
         else
             history_restore(w.h, buf_view(&w.bytes));

@@ -23,7 +23,7 @@ static struct str with_bytes(struct str text)
     return exact;
 }
 
-static void say_verdict(struct str shown, struct str text)
+static void print_outcome(struct str shown, struct str text)
 {
     struct str pattern = with_bytes(text);
     struct buf out = { 0 };
@@ -38,11 +38,11 @@ static void say_verdict(struct str shown, struct str text)
     struct str why = str_sub(str_from(err_text(&err), strlen("error parsing regexp: ")), 0, 72);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok)
-        scenario_say("%s  %.*s", shown.p, STR_ARG(why));
+        scenario_print("%s  %.*s", shown.p, STR_ARG(why));
     else if (!str_eq(buf_view(&out), pattern))
-        scenario_say("%s  becomes %s, effort %zu", shown.p, buf_view(&out).p, effort);
+        scenario_print("%s  becomes %s, effort %zu", shown.p, buf_view(&out).p, effort);
     else if (effort)
-        scenario_say("%s  effort %zu", shown.p, effort);
+        scenario_print("%s  effort %zu", shown.p, effort);
     buf_deinit(&out);
     mem_free((void *)(uintptr_t)pattern.p);
 }
@@ -51,7 +51,7 @@ static void say_verdict(struct str shown, struct str text)
 static void check(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++)
-        say_verdict(scenario_word(i), scenario_word(i));
+        print_outcome(scenario_word(i), scenario_word(i));
 }
 
 /* repeated PIECE... --times=N [--translate-only]: repeats each piece N times. The option skips a slow compilation. */
@@ -61,7 +61,7 @@ static void repeated(void)
     for (size_t i = 1; scenario_word(i).n; i++)
         for (int64_t k = scenario_number("times", 0); k > 0; k--)
             buf_str(&text, scenario_word(i));
-    say_verdict(STR("it"), arena_str_take(scenario_arena(), &text));
+    print_outcome(STR("it"), arena_str_take(scenario_arena(), &text));
 }
 
 static void nothing(void)
@@ -70,9 +70,9 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "check", check },
-                                                  { "repeated", repeated },
-                                                  { 0 } };
+    static const struct scenario_command commands[] = { { "check", check },
+                                                        { "repeated", repeated },
+                                                        { 0 } };
     static const char *const paths[] = { "tests/unit/base/regex/syntax.scn", NULL };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ nothing, nothing, commands }, paths);
 }

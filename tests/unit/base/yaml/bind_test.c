@@ -116,7 +116,7 @@ static void done(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-static void refuses(const char *text, const char *want)
+static void rejects(const char *text, const char *want)
 {
     struct fixture f;
     if (bind(&f, text))
@@ -186,7 +186,7 @@ static void defaults_apply_and_null_clears_them(void **state)
 static void type_errors_are_collected(void **state)
 {
     (void)state;
-    refuses("flag: maybe\ntext: [a]\nfoo: 1\ncount: x\nitems: {a: b}\nlist: a=b\nwait: 1d\n",
+    rejects("flag: maybe\ntext: [a]\nfoo: 1\ncount: x\nitems: {a: b}\nlist: a=b\nwait: 1d\n",
             "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `maybe` into bool\n"
             "  line 2: cannot unmarshal !!seq into string\n  line 3: field foo not found in type "
             "test.Thing\n"
@@ -194,24 +194,24 @@ static void type_errors_are_collected(void **state)
             "[]test.Item\n"
             "  line 6: cannot unmarshal !!str `a=b` into []string\n"
             "  line 7: cannot unmarshal !!str `1d` into time.Duration");
-    refuses("text: a\ntext: b\nmap: {a: 1, a: 2}\ntree: {x: 1, x: 2}\n",
+    rejects("text: a\ntext: b\nmap: {a: 1, a: 2}\ntree: {x: 1, x: 2}\n",
             "yaml: unmarshal errors:\n  line 2: field text already set in type test.Thing\n"
             "  line 3: key \"a\" already set in map\n  line 4: key \"x\" already set in map");
-    refuses(
+    rejects(
         "object: a long text indeed\n",
         "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `a long ...` into test.Item");
-    refuses("count: -9223372036854775809\nsize: -1\n",
+    rejects("count: -9223372036854775809\nsize: -1\n",
             "yaml: unmarshal errors:\n  line 2: cannot unmarshal !!int `-1` into uint64");
 }
 
 static void failed_check_stops_decoding(void **state)
 {
     (void)state;
-    refuses("flag: maybe\nobject: {name: x, n: 13}\ntext: []\n", "13 brings bad luck");
-    refuses("object: {}\n", "missing name");
-    refuses("color: blue\n", "unknown colour: blue");
+    rejects("flag: maybe\nobject: {name: x, n: 13}\ntext: []\n", "13 brings bad luck");
+    rejects("object: {}\n", "missing name");
+    rejects("color: blue\n", "unknown colour: blue");
     /* An object with a type error is not checked. */
-    refuses("object: {name: [], n: 13}\n",
+    rejects("object: {name: [], n: 13}\n",
             "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string");
     struct fixture f;
     assert_false(bind(&f, "flag: yes\n\nitems:\n- name: a\n- name: b\n  n: 13\n"));
@@ -227,7 +227,7 @@ static void merged_keys_are_not_duplicates(void **state)
     assert_int_equal(f.thing.pointer->n, 2);
     assert_true(str_eq(f.thing.pointer->name, STR("a")));
     done(&f);
-    refuses("tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, "
+    rejects("tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, "
             "*b]}]\n<<: [*c, *c, *c, *c, *c]\n",
             "field count is merged more than 100 times");
 }

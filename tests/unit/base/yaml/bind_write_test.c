@@ -39,7 +39,7 @@ struct all {
 
 static void release(void *what)
 {
-    scenario_say("releases %s", (const char *)what);
+    scenario_print("releases %s", (const char *)what);
 }
 
 static bool parse_word(struct binding *b, struct str text, void *out, struct err *err)
@@ -80,7 +80,7 @@ static bool check_part(struct binding *b, void *object, struct err *err)
 {
     const struct part *p = object;
     (void)b;
-    scenario_say("checks %.*s of line %u", STR_ARG(p->name), p->line);
+    scenario_print("checks %.*s of line %u", STR_ARG(p->name), p->line);
     return p->number != 13 || err_set(err, ERR_INVALID, "13");
 }
 
@@ -166,10 +166,10 @@ static const struct bind all_fields[] = {
     BIND_ENUM(struct all, color, "color", "", colors, "no colour: "),
     BIND_STR(struct all, old, "old", "", .never = true, .inactive = "idle"),
     BIND_STRS(struct all, secrets, "secrets", "", .secret = true, .flow = true),
-    BIND_STR_MAP(struct all, fresh_map, "fresh_map", "", .afresh = true),
+    BIND_STR_MAP(struct all, fresh_map, "fresh_map", "", .replaces = true),
     BIND_STR_LISTS(struct all, secret_lists, "secret_lists", "", .secret = true),
     BIND_OBJECT(struct all, object, "object", "", &part),
-    BIND_OBJECT(struct all, fresh, "fresh", "", &part, .afresh = true),
+    BIND_OBJECT(struct all, fresh, "fresh", "", &part, .replaces = true),
     BIND_POINTER(struct all, lenient, "lenient", "", &lenient),
     BIND_POINTER(struct all, again, "again", "", &all),
     BIND_BOOL(struct all, on, "a_key_of_forty_eight_letters_which_is_the_limit_", ""),
@@ -200,12 +200,12 @@ static bool parse(struct yaml_doc *doc, struct str text)
     memset(doc, 1, sizeof *doc);
     if ((scenario_has("v3") ? yaml_parse_v3 : yaml_parse)(doc, text, &err))
         return true;
-    scenario_say("%u:%u: %s", err.line, err.column, err.text);
+    scenario_print("%u:%u: %s", err.line, err.column, err.text);
     assert_true(!doc->root);
     return false;
 }
 
-static void say_emitted(const struct bind_type *type, const void *object)
+static void print_emitted(const struct bind_type *type, const void *object)
 {
     struct buf out = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&out);
@@ -215,7 +215,7 @@ static void say_emitted(const struct bind_type *type, const void *object)
         yaml_emit_tree(e, object);
     yaml_emit_finish(e);
     yaml_emitter_free(e);
-    scenario_say("%.*s", (int)out.n - 1, out.p);
+    scenario_print("%.*s", (int)out.n - 1, out.p);
     buf_deinit(&out);
 }
 
@@ -234,13 +234,13 @@ static void bind(void)
         notices_init(b.notices = &notices);
         assert_true(parse(&doc, text_of(i)));
         if (bind_document(&b, type, doc.root, object, &err))
-            say_emitted(type, object);
+            print_emitted(type, object);
         else if (str_starts(err_text(&err), STR("yaml: unmarshal errors:\n  ")))
-            scenario_say("%s", err.text + strlen("yaml: unmarshal errors:\n"));
+            scenario_print("%s", err.text + strlen("yaml: unmarshal errors:\n"));
         else
-            scenario_say("%u:%u: %.*s: %s", err.line, err.column, STR_ARG(b.field), err.text);
+            scenario_print("%u:%u: %.*s: %s", err.line, err.column, STR_ARG(b.field), err.text);
         for (size_t k = 0; k < notices.n; k++)
-            scenario_say("notice of line %u: %s", notices.v[k].line, notices.v[k].text.p);
+            scenario_print("notice of line %u: %s", notices.v[k].line, notices.v[k].text.p);
         bind_cleanups_run(b.cleanups);
         b.cleanups = NULL;
         notices_deinit(&notices);
@@ -282,11 +282,11 @@ static void tree(void)
         struct yaml_doc doc;
         struct buf b = { 0 };
         if (parse(&doc, text_of(i)) && scenario_has("emit")) {
-            say_emitted(NULL, doc.root);
+            print_emitted(NULL, doc.root);
         } else if (doc.root) {
             write_node(&b, doc.root);
-            scenario_say("%s%s", arena_str_take(scenario_arena(), &b).p,
-                         doc.has_more_documents ? ", and more" : "");
+            scenario_print("%s%s", arena_str_take(scenario_arena(), &b).p,
+                           doc.has_more_documents ? ", and more" : "");
         }
         yaml_doc_deinit(&doc);
         assert_null(doc.root);
@@ -304,7 +304,7 @@ static void walk(void)
 {
     struct buf b = { 0 };
     bind_walk(&all, note_row, &b);
-    scenario_say("%send", arena_str_take(scenario_arena(), &b).p);
+    scenario_print("%send", arena_str_take(scenario_arena(), &b).p);
 }
 
 static void nothing(void)
@@ -313,10 +313,10 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "bind", bind }, { "tree", tree }, { "walk", walk }, { 0 }
     };
     static const char *const paths[] = { "tests/unit/base/yaml/trees.scn",
                                          "tests/unit/base/yaml/tables.scn", NULL };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ nothing, nothing, commands }, paths);
 }

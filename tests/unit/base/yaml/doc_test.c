@@ -19,7 +19,7 @@ static const struct yaml_node *parse(struct yaml_doc *doc, const char *text)
     return doc->root;
 }
 
-static void refuses(const char *text, const char *want)
+static void rejects(const char *text, const char *want)
 {
     struct yaml_doc doc;
     struct err err = { 0 };
@@ -121,16 +121,16 @@ static void merged_pairs_appear_at_position_of_merge_key(void **state)
 static void errors_use_go_yaml_wording(void **state)
 {
     (void)state;
-    refuses("a: b\nc: @x\n", "yaml: line 2: found character that cannot start any token");
-    refuses("a: [b\n", "yaml: line 1: did not find expected ',' or ']'");
-    refuses("a: b: c", "yaml: mapping values are not allowed in this context");
-    refuses("a:\n\t- b\n", "yaml: line 2: found character that cannot start any token");
-    refuses("a: *x", "yaml: unknown anchor 'x' referenced");
-    refuses("a: &x [*x]", "yaml: anchor 'x' value contains itself");
-    refuses("a: {<<: 5}", "yaml: map merge requires map or sequence of maps as the value");
-    refuses("a: !!int x", "yaml: cannot decode !!str `x` as a !!int");
-    refuses("a: !!binary '*'", "yaml: !!binary value contains invalid base64 data");
-    refuses("%YAML 1.2\n---\na: b", "yaml: found incompatible YAML document");
+    rejects("a: b\nc: @x\n", "yaml: line 2: found character that cannot start any token");
+    rejects("a: [b\n", "yaml: line 1: did not find expected ',' or ']'");
+    rejects("a: b: c", "yaml: mapping values are not allowed in this context");
+    rejects("a:\n\t- b\n", "yaml: line 2: found character that cannot start any token");
+    rejects("a: *x", "yaml: unknown anchor 'x' referenced");
+    rejects("a: &x [*x]", "yaml: anchor 'x' value contains itself");
+    rejects("a: {<<: 5}", "yaml: map merge requires map or sequence of maps as the value");
+    rejects("a: !!int x", "yaml: cannot decode !!str `x` as a !!int");
+    rejects("a: !!binary '*'", "yaml: !!binary value contains invalid base64 data");
+    rejects("%YAML 1.2\n---\na: b", "yaml: found incompatible YAML document");
 }
 
 static void only_the_first_document_is_read(void **state)
@@ -196,11 +196,11 @@ static void a_slash_may_not_be_escaped_in_double_quotes(void **state)
     for (size_t i = 0; i < list->n; i++)
         assert_true(str_eq(list->items[i]->text, str_c(want[i])));
     yaml_doc_deinit(&doc);
-    refuses("a: 1\nb: \"\\/\"\n", "yaml: line 2: found unknown escape character");
+    rejects("a: 1\nb: \"\\/\"\n", "yaml: line 2: found unknown escape character");
 }
 
 /* Parses the text, frees it and returns the error code. */
-static enum err_code verdict(struct buf *text, struct err *err)
+static enum err_code outcome(struct buf *text, struct err *err)
 {
     struct yaml_doc doc;
     *err = (struct err){ 0 };
@@ -220,14 +220,14 @@ static void depth_and_size_are_bounded(void **state)
         buf_c(&text, "- []\n- ");
         buf_fill(&text, '[', depth - 1);
         buf_fill(&text, ']', depth - 1);
-        assert_int_equal(verdict(&text, &err), depth == YAML_DEPTH_MAX ? ERR_NONE : ERR_LIMIT);
+        assert_int_equal(outcome(&text, &err), depth == YAML_DEPTH_MAX ? ERR_NONE : ERR_LIMIT);
     }
     assert_string_equal(err.text, "yaml: line 2: exceeded max depth of 100");
     assert_true(err.line == 2 && err.column == 0);
     buf_fill(&text, '@', YAML_BYTES_MAX);
-    assert_int_equal(verdict(&text, &err), ERR_INVALID);
+    assert_int_equal(outcome(&text, &err), ERR_INVALID);
     buf_fill(&text, '@', YAML_BYTES_MAX + 1);
-    assert_int_equal(verdict(&text, &err), ERR_LIMIT);
+    assert_int_equal(outcome(&text, &err), ERR_LIMIT);
     assert_string_equal(err.text, "yaml: document is larger than 16777216 bytes");
 }
 
@@ -244,7 +244,7 @@ static enum err_code with_aliases(const char *open, const char *item, const char
     for (size_t i = 0; i < aliases; i++)
         buf_c(&text, ",*a");
     buf_byte(&text, ']');
-    return verdict(&text, &err);
+    return outcome(&text, &err);
 }
 
 /* The expected values are calculated from the budget of 1,000 nodes plus 50 per byte. */

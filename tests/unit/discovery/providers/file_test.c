@@ -17,13 +17,13 @@ static void directory_change_rereads_files(void **state)
                         "{__address__=\"b:2\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
                         "{__address__=\"c:3\", __meta_filepath=\"/t/a.json\"}\n"
                         "{__address__=\"d:4\", __meta_filepath=\"/t/x.yml\"}\n");
-    struct sd_request *folder = sd_fixture_pop_request(&h, "/t/"),
+    struct sd_request *directory = sd_fixture_pop_request(&h, "/t/"),
                       *other = sd_fixture_pop_request(&h, "/t/");
     sd_fixture_wake(&h); /* The second scan catches changes made before the watch started. */
     assert_int_equal(h.now.ms, 1050);
     assert_int_equal(h.m->wake.ms, 61000);
     memfs_put(h.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:9\"]}]"));
-    assert_true(h.m->type->on_data(sd_fixture_enter(&h), folder, STR_EMPTY));
+    assert_true(h.m->type->on_data(sd_fixture_enter(&h), directory, STR_EMPTY));
     sd_fixture_wake(&h);
     assert_string_equal(sd_fixture_targets(&h),
                         "{__address__=\"a:9\", __meta_filepath=\"/t/a.json\"}\n"

@@ -142,7 +142,7 @@ static void stackit_without_a_key_uses_the_http_block(void **state)
     sd_fixture_end(&h);
 }
 
-#define ANSWER(value)                                                                              \
+#define RESPONSE(value)                                                                            \
     "<?xml version=\"1.0\"?><methodResponse><params><param><value>" value                          \
     "</value></param></params></methodResponse>"
 #define MEMBER(name, value) "<member><name>" name "</name><value>" value "</value></member>"
@@ -160,14 +160,14 @@ static void uyuni_uses_xml_rpc(void **state)
                      "value></param>"
                      "<param><value><string>a&lt;b</string></value></param><param><value><int>600</"
                      "int></value></param></params>")));
-    sd_fixture_respond(&h, a, 200, NULL, NULL, STR(ANSWER("token")));
+    sd_fixture_respond(&h, a, 200, NULL, NULL, STR(RESPONSE("token")));
     a = sd_fixture_pop_request(&h, "/rpc/api");
     assert_true(
         str_contains(a->body, STR("<string>token</string></value></"
                                   "param><param><value><string>monitoring_entitled</string>")));
     sd_fixture_respond(
         &h, a, 200, NULL, NULL,
-        STR(ANSWER(ARRAY("<struct>" MEMBER("id", "<i4>7</i4>") MEMBER(
+        STR(RESPONSE(ARRAY("<struct>" MEMBER("id", "<i4>7</i4>") MEMBER(
             "system_groups",
             ARRAY("<struct>" MEMBER("name", "<string>g</string>") "</struct>")) "</struct>"))));
     struct sd_request *endpoints = sd_fixture_pop_request(&h, "/rpc/api"),
@@ -180,13 +180,13 @@ static void uyuni_uses_xml_rpc(void **state)
     assert_true(str_contains(networks->body,
                              STR("<array><data><value><int>7</int></value></data></array>")));
     sd_fixture_respond(&h, networks, 200, NULL, NULL,
-                       STR(ANSWER(ARRAY("<struct>" MEMBER("system_id", "<i4>7</i4>")
-                                            MEMBER("hostname", "h.x") "</struct>"))));
+                       STR(RESPONSE(ARRAY("<struct>" MEMBER("system_id", "<i4>7</i4>")
+                                              MEMBER("hostname", "h.x") "</struct>"))));
     sd_fixture_respond(
         &h, endpoints, 200, NULL, NULL,
-        STR(ANSWER(ARRAY("<struct>" MEMBER("system_id", "<i4>7</i4>")
-                             MEMBER("port", "<int>9100</int>")
-                                 MEMBER("tls_enabled", "<boolean>1</boolean>") "</struct>"))));
+        STR(RESPONSE(ARRAY("<struct>" MEMBER("system_id", "<i4>7</i4>")
+                               MEMBER("port", "<int>9100</int>")
+                                   MEMBER("tls_enabled", "<boolean>1</boolean>") "</struct>"))));
     assert_string_equal(sd_fixture_targets(&h),
                         "{__address__=\"h.x:9100\", __meta_uyuni_groups=\"g\", "
                         "__meta_uyuni_minion_hostname=\"h.x\", "

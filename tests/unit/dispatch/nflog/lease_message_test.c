@@ -10,7 +10,7 @@
 
 #define NEVER { -62135596800, 0 }
 
-static const struct lease_message said[] = {
+static const struct lease_message output[] = {
     { .kind = LEASE_RELEASE,
       .key = UINT64_MAX,
       .holder = STR_INIT("node-1"),
@@ -34,7 +34,7 @@ static const struct lease_message said[] = {
       .wait_ms = LEASE_WAIT_MAX,
       .seen = NEVER },
 };
-#define SAID (sizeof said / sizeof said[0])
+#define OUTPUT (sizeof output / sizeof output[0])
 
 static void same(const struct lease_message *a, const struct lease_message *b)
 {
@@ -52,12 +52,12 @@ static void batch_round_trips(void **state)
     struct lease_batch b = { 0 };
     struct lease_reader r;
     struct lease_message m;
-    for (size_t i = 0; i < SAID; i++)
-        assert_true(lease_batch_add(&b, &said[i]));
+    for (size_t i = 0; i < OUTPUT; i++)
+        assert_true(lease_batch_add(&b, &output[i]));
     lease_reader_init(&r, buf_view(&b.bytes));
-    for (size_t i = 0; i < SAID; i++) {
+    for (size_t i = 0; i < OUTPUT; i++) {
         assert_true(lease_reader_next(&r, &m));
-        same(&m, &said[i]);
+        same(&m, &output[i]);
     }
     assert_false(lease_reader_next(&r, &m));
     assert_false(r.failed);
@@ -70,14 +70,14 @@ static void truncated_batch_is_read_up_to_truncation(void **state)
     (void)state;
     struct lease_batch b = { 0 };
     struct lease_message m;
-    for (size_t i = 0; i < SAID; i++)
-        assert_true(lease_batch_add(&b, &said[i]));
+    for (size_t i = 0; i < OUTPUT; i++)
+        assert_true(lease_batch_add(&b, &output[i]));
     for (size_t n = 0; n < b.bytes.n; n++) {
         struct lease_reader r;
         size_t i = 0;
         for (lease_reader_init(&r, str_of(b.bytes.p, n)); lease_reader_next(&r, &m); i++)
-            same(&m, &said[i]);
-        assert_true(i < SAID);
+            same(&m, &output[i]);
+        assert_true(i < OUTPUT);
     }
     lease_batch_deinit(&b);
 }
@@ -87,12 +87,12 @@ static void full_batch_fits_packet_and_rejects_more(void **state)
     (void)state;
     struct lease_batch b = { 0 };
     size_t n = 0;
-    while (lease_batch_add(&b, &said[0]))
+    while (lease_batch_add(&b, &output[0]))
         n++;
     assert_true(b.bytes.n <= LEASE_BYTES_MAX);
     assert_true(n > 50); /* A release takes 10 bytes. */
     lease_batch_reset(&b);
-    assert_true(lease_batch_add(&b, &said[0]));
+    assert_true(lease_batch_add(&b, &output[0]));
     lease_batch_deinit(&b);
 }
 
@@ -127,7 +127,7 @@ static void batch_has_expected_encoding(void **state)
                  "\2\x63\0\0\0\0\0\0\0\xac\2\x80\xd0\x97\xe7\xed\x01\xff\x93\xeb\xdc\3"
                  "\5\1\0\0\0\0\0\0\0\7\xe0\xd4\3");
     struct lease_batch b = { 0 };
-    assert_true(lease_batch_add(&b, &said[1]) && lease_batch_add(&b, &said[4]));
+    assert_true(lease_batch_add(&b, &output[1]) && lease_batch_add(&b, &output[4]));
     assert_int_equal(b.bytes.n, want.n);
     assert_memory_equal(b.bytes.p, want.p, want.n);
     assert_int_equal(lease_key(STR("foobar")), 0x85944171f73967e8); /* FNV-1a */

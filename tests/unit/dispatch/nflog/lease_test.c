@@ -11,18 +11,18 @@
 
 static const mono_ms start = { 1000 };
 
-static struct lease_message asks(const char *who, uint32_t serial)
+static struct lease_message requests(const char *peer, uint32_t serial)
 {
     return (struct lease_message){ .kind = LEASE_REQUEST_EARLY,
                                    .key = KEY,
-                                   .holder = str_c(who),
+                                   .holder = str_c(peer),
                                    .serial = serial,
                                    .seen = { 100, 0 } };
 }
 
-static bool lend(struct lease_table *c, mono_ms now, const char *who, uint32_t serial)
+static bool grant(struct lease_table *c, mono_ms now, const char *peer, uint32_t serial)
 {
-    struct lease_message m = asks(who, serial);
+    struct lease_message m = requests(peer, serial);
     return lease_grant(c, now, &m, 3000);
 }
 
@@ -30,17 +30,17 @@ static void lease_has_one_holder_until_release_or_expiry(void **state)
 {
     (void)state;
     struct lease_table *c = lease_table_new();
-    assert_true(lend(c, start, "b", 1));
+    assert_true(grant(c, start, "b", 1));
     assert_true(lease_granted_until(c, KEY).ms == start.ms + 3000);
-    assert_false(lend(c, start, "c", 1));
-    assert_true(lend(c, start, "b", 1)); /* The first grant was lost. */
+    assert_false(grant(c, start, "c", 1));
+    assert_true(grant(c, start, "b", 1)); /* The first grant was lost. */
     lease_record_release(c, start, KEY, STR("c"), 1);
-    assert_false(lend(c, start, "c", 2)); /* A release by c does not end b's lease. */
+    assert_false(grant(c, start, "c", 2)); /* A release by c does not end b's lease. */
     lease_record_release(c, start, KEY, STR("b"), 1);
     assert_true(lease_granted_until(c, KEY).ms == 0);
-    assert_true(lend(c, start, "c", 3));
-    assert_false(lend(c, mono_add(start, 2999), "b", 2));
-    assert_true(lend(c, mono_add(start, 3000), "b", 2));
+    assert_true(grant(c, start, "c", 3));
+    assert_false(grant(c, mono_add(start, 2999), "b", 2));
+    assert_true(grant(c, mono_add(start, 3000), "b", 2));
     lease_table_free(c);
 }
 
@@ -51,16 +51,16 @@ static void expired_lease_is_probed_once(void **state)
     assert_false(lease_extend_for_probe(c, start, KEY, 500));
     for (uint32_t i = 0; i < 2; i++) {
         const mono_ms lent = mono_add(start, 3500 * i);
-        assert_true(lend(c, lent, "b", i));
+        assert_true(grant(c, lent, "b", i));
         assert_false(lease_extend_for_probe(c, mono_add(lent, 2999), KEY, 500));
         assert_true(lease_extend_for_probe(c, mono_add(lent, 3000), KEY, 500));
-        assert_false(lend(c, mono_add(lent, 3499), "c", 1));
+        assert_false(grant(c, mono_add(lent, 3499), "c", 1));
         assert_false(lease_extend_for_probe(c, mono_add(lent, 3500), KEY, 500));
     }
     lease_record_holder(c, start, &(struct lease_message){ .key = KEY, .holder = STR("b") });
     assert_false(lease_extend_for_probe(c, mono_add(start, LEASE_AGE_MAX_MS), KEY, 500));
     assert_true(lease_extend_for_probe(c, start, KEY, 500));
-    assert_true(lend(c, start, "b", 5));
+    assert_true(grant(c, start, "b", 5));
     lease_record_release(c, start, KEY, STR("b"), 5);
     assert_false(lease_extend_for_probe(c, mono_add(start, 3000), KEY, 500));
     lease_table_free(c);
@@ -71,12 +71,12 @@ static void late_packets_change_nothing(void **state)
 {
     (void)state;
     struct lease_table *c = lease_table_new();
-    assert_true(lend(c, start, "b", 5));
+    assert_true(grant(c, start, "b", 5));
     lease_record_release(c, start, KEY, STR("b"), 4); /* This releases the previous attempt. */
-    assert_false(lend(c, start, "c", 1));
+    assert_false(grant(c, start, "c", 1));
     lease_record_release(c, start, KEY, STR("b"), 5);
-    assert_false(lend(c, start, "b", 5)); /* A repeat of the request arrives after its release. */
-    assert_true(lend(c, start, "b", 6));
+    assert_false(grant(c, start, "b", 5)); /* A repeat of the request arrives after its release. */
+    assert_true(grant(c, start, "b", 6));
     lease_table_free(c);
 }
 
@@ -98,13 +98,13 @@ static void log_entry_unknown_to_holder_ends_lease(void **state)
 {
     (void)state;
     struct lease_table *c = lease_table_new();
-    assert_true(lend(c, start, "b", 1));
+    assert_true(grant(c, start, "b", 1));
 
     /* A late copy of the entry arrives. */
     lease_record_logged(c, KEY, (struct wire_time){ 100, 0 });
-    assert_false(lend(c, start, "c", 1));
+    assert_false(grant(c, start, "c", 1));
     lease_record_logged(c, KEY, (struct wire_time){ 100, 1 });
-    assert_true(lend(c, start, "c", 1));
+    assert_true(grant(c, start, "c", 1));
     lease_table_free(c);
 }
 
@@ -130,7 +130,7 @@ static void ungranted_holder_keeps_lease_until_release_or_entry(void **state)
     };
     for (int logged = 0; logged < 2; logged++) {
         struct lease_table *c = lease_table_new();
-        assert_true(lend(c, start, "b", 5));
+        assert_true(grant(c, start, "b", 5));
         lease_record_holder(c, start, &busy);
         lease_record_release(c, start, KEY, STR("b"), 5);
         assert_int_equal(lease_granted_until(c, KEY).ms, start.ms + 5000);
@@ -152,14 +152,14 @@ static void release_is_kept_for_a_minute_after_last_update(void **state)
     lease_record_release(c, mono_add(start, 10), KEY, STR("b"), UINT32_MAX);
     lease_record_release(c, mono_add(start, LEASE_AGE_MAX_MS), KEY + 2, STR("b"), 0);
     assert_int_equal(lease_table_count(c), 2);
-    assert_false(lend(c, mono_add(start, LEASE_AGE_MAX_MS + 9), "b", UINT32_MAX - 1));
-    assert_true(lend(c, mono_add(start, LEASE_AGE_MAX_MS + 10), "b", UINT32_MAX));
+    assert_false(grant(c, mono_add(start, LEASE_AGE_MAX_MS + 9), "b", UINT32_MAX - 1));
+    assert_true(grant(c, mono_add(start, LEASE_AGE_MAX_MS + 10), "b", UINT32_MAX));
     lease_record_release(c, mono_add(start, LEASE_AGE_MAX_MS + 10), KEY, STR("c"), 0);
     lease_record_logged(
         c, KEY, (struct wire_time){ 100, 0 }); /* b knew this entry, but the offer still ends. */
     assert_false(lease_is_offered(c, mono_add(start, LEASE_AGE_MAX_MS + 10), KEY, 7500));
     lease_record_release(c, mono_add(start, LEASE_AGE_MAX_MS + 10), KEY, STR("b"), UINT32_MAX);
-    assert_true(lend(c, mono_add(start, LEASE_AGE_MAX_MS + 10), "b", 1)); /* serials wrap */
+    assert_true(grant(c, mono_add(start, LEASE_AGE_MAX_MS + 10), "b", 1)); /* serials wrap */
     lease_table_free(c);
 }
 
@@ -186,18 +186,18 @@ static void grant_ends_offer_and_survives_only_older_release(void **state)
     (void)state;
     struct lease_table *c = lease_table_new();
     lease_record_logged(c, KEY, (struct wire_time){ 100, 0 });
-    assert_true(lend(c, start, "b", 5));
+    assert_true(grant(c, start, "b", 5));
     assert_false(lease_is_offered(c, start, KEY, 7500));
     lease_record_release(c, start, KEY, STR("b"), 7);
-    assert_false(lend(c, start, "b", 7));
+    assert_false(grant(c, start, "b", 7));
 
     /* There is no holder, so all state is discarded. */
     lease_record_logged(c, KEY, (struct wire_time){ 100, 0 });
-    assert_true(lend(c, start, "b", 7));
+    assert_true(grant(c, start, "b", 7));
     lease_record_release(c, start, KEY, STR("b"), 7);
     lease_record_holder(c, start,
                         &(struct lease_message){ .key = KEY, .holder = STR("c"), .wait_ms = 10 });
-    assert_false(lend(c, start, "b", 8));
+    assert_false(grant(c, start, "b", 8));
     lease_table_free(c);
 }
 

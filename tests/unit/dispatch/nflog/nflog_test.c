@@ -266,7 +266,7 @@ static void oversized_entry_stays_in_memory_only(void **state)
 
 /* ---- Encoding ---- */
 
-struct world {
+struct fixture {
     struct nflog *l;
     struct replicated_state row;
     struct arena arena;
@@ -274,14 +274,14 @@ struct world {
     struct err err;
 };
 
-static void begin(struct world *w)
+static void begin(struct fixture *w)
 {
-    *w = (struct world){ .l = nflog_new(100000) };
+    *w = (struct fixture){ .l = nflog_new(100000) };
     w->row = nflog_replica(w->l);
     arena_init(&w->arena, ARENA_NO_LIMIT);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     nflog_free(w->l);
     arena_deinit(&w->arena);
@@ -302,7 +302,7 @@ static void entry_encoding_matches_alertmanager(void **state)
                                         { STR("i"), NFLOG_INT, STR_EMPTY, 3, 0 },
                                         { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 2 } };
     const struct wire_time now = { 10, 0 };
-    struct world w;
+    struct fixture w;
     begin(&w);
     nflog_log(w.l, now,
               &(struct nflog_entry){ STR("g"),
@@ -331,7 +331,7 @@ static void entry_encoding_matches_alertmanager(void **state)
 static void entry_decodes_from_all_protobuf_forms(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct nflog_entry e;
     begin(&w);
     assert_true(
@@ -355,16 +355,16 @@ static void entry_decodes_from_all_protobuf_forms(void **state)
 static void corruption_anywhere_rejects_entry(void **state)
 {
     (void)state;
-    static const char *const damaged[] = { "2{!ff} 5{}",    "2{1'\xff'}",    "2{2'\xff'}",
-                                           "5{!ff}",        "6{!ff}",        "7{!01 !ff}",
-                                           "6#1",           "8{!ff}",        "8{1'\xff'}",
-                                           "8{2{!ff} 2{}}", "8{2{1'\xff'}}", "!ff",
-                                           "} 2{!ff} 2{",   "} !ff 3{" };
-    struct world w;
+    static const char *const corrupted[] = { "2{!ff} 5{}",    "2{1'\xff'}",    "2{2'\xff'}",
+                                             "5{!ff}",        "6{!ff}",        "7{!01 !ff}",
+                                             "6#1",           "8{!ff}",        "8{1'\xff'}",
+                                             "8{2{!ff} 2{}}", "8{2{1'\xff'}}", "!ff",
+                                             "} 2{!ff} 2{",   "} !ff 3{" };
+    struct fixture w;
     begin(&w);
-    for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
-        if (w.row.check(pb_literal(&w.arena, "{1{2{}}} {1{2{} %s}}", damaged[i]), &w.err))
-            fail_msg("taken: %s", damaged[i]);
+    for (size_t i = 0; i < ARRAY_LEN(corrupted); i++) {
+        if (w.row.check(pb_literal(&w.arena, "{1{2{}}} {1{2{} %s}}", corrupted[i]), &w.err))
+            fail_msg("taken: %s", corrupted[i]);
         assert_string_equal(w.err.text, "notification log entry: corrupt message");
     }
     assert_false(w.row.check(pb_literal(&w.arena, "{1{2{}} 1{1'g'}}"), &w.err));
@@ -406,7 +406,7 @@ static void merge_callback_skips_expired_and_loaded_entries(void **state)
                   { 253370764799, 20, 705, true },
                   { 253370764800, 20, 705, false } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         nflog_on_merge(w.l, note_bytes, &w.bytes);
         struct str record =
@@ -428,7 +428,7 @@ static void merge_callback_skips_expired_and_loaded_entries(void **state)
 static void entries_keep_slots_during_incremental_scans(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct str first =
         pb_literal(&w.arena, "{1{1'a' 2{}} 2{1=9}} {1{1'b' 2{}} 2{1=5}} {1{1'c' 2{}} 2{1=9}}");
@@ -477,7 +477,7 @@ static void receiver_name_with_invalid_utf8_is_sanitized(void **state)
 static void query_duration_uses_alertmanager_buckets(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct nflog_entry e;
     uint64_t timed = 0;
     begin(&w);
@@ -495,7 +495,7 @@ static void query_duration_uses_alertmanager_buckets(void **state)
 static void freed_slots_are_reused(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (uint32_t round = 0; round < 3; round++) {
         for (uint32_t i = 0; i < 20; i++)

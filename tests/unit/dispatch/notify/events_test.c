@@ -43,9 +43,9 @@ static void alert_event_has_alertmanager_format(void **state)
     (void)state;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct alert *told = make("Told", &a);
+    struct alert *reported = make("Told", &a);
     struct event_lines ev = { .instance = STR("vm"), .position = 2 };
-    events_alert_created(&ev, now, told, (struct wire_time){ 1766592300, 0 });
+    events_alert_created(&ev, now, reported, (struct wire_time){ 1766592300, 0 });
     expect(
         &ev, EVENT_ALERT_CREATED,
         "{\"@timestamp\":\"2025-12-24T16:00:00.5Z\",\"instance\":\"vm\",\"data\":{\"alertCreated\":"
@@ -57,7 +57,7 @@ static void alert_event_has_alertmanager_format(void **state)
         "\"2025-12-24T15:59:50Z\",\"endsAt\":\"2025-12-24T16:05:00Z\"}}},\"clusterPosition\":2}");
     const struct event_group g = { .key = STR("{}:{alertname=\"Told\"}"),
                                    .receiver = STR("pager") };
-    events_alert_resolved(&ev, now, &g, told, now);
+    events_alert_resolved(&ev, now, &g, reported, now);
     struct str rest = buf_view(&ev.lines), json;
     enum event_type type;
     assert_true(events_next(&rest, &type, &json));
@@ -68,7 +68,7 @@ static void alert_event_has_alertmanager_format(void **state)
                  STR("\"groupId\":"
                      "\"e05cd2579182c3a1187fcf259460349d6bdb22c017736af969d65c36a6655d0f\"")) !=
         STR_NPOS);
-    alert_release(told);
+    alert_release(reported);
     buf_deinit(&ev.lines);
     arena_deinit(&a);
 }
@@ -185,10 +185,10 @@ static void notification_event_has_alerts_hashes_and_reason(void **state)
     struct notification n = { .alerts = (struct notification_alert[]){ { a, now, false },
                                                                        { a, now, true } },
                               .alerts_count = 2 };
-    struct event_notification told = {
+    struct event_notification reported = {
         { .key = STR("abc") }, &n, hashes, hashes + 2, hashes + 3, 2, 1, 1, 61005, 44, "slack", 1
     };
-    events_notification(&ev, now, &told);
+    events_notification(&ev, now, &reported);
     expect_data(
         &ev, EVENT_NOTIFICATION,
         "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}," DETAILS
@@ -197,12 +197,12 @@ static void notification_event_has_alerts_hashes_and_reason(void **state)
         "{'hash':'"
         "18446744073709551615'}]," BARE_GROUP
         ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
-    told = (struct event_notification){
-        .group = told.group, .n = &n, .repeat_interval_ms = 3600000, .integration = "slack"
+    reported = (struct event_notification){
+        .group = reported.group, .n = &n, .repeat_interval_ms = 3600000, .integration = "slack"
     };
     for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT;
          n.reason++, buf_reset(&want)) {
-        events_notification(&ev, now, &told);
+        events_notification(&ev, now, &reported);
         buf_printf(
             &want,
             "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}]," BARE_GROUP

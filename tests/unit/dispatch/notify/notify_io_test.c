@@ -20,12 +20,12 @@
 
 struct outcome {
     bool done;
-    enum send_outcome verdict;
+    enum send_outcome attempt_outcome;
     enum send_reason reason;
     char error[512];
     uint32_t requests;
 };
-struct world {
+struct fixture {
     struct loop *loop;
     struct notify_io *io;
     struct drive d; /* Configuration, notification and environment. */
@@ -33,7 +33,7 @@ struct world {
     struct notify_integration integration;
     struct outcome outcomes[RESULTS_MAX]; /* by attempt id */
 };
-static struct world *current;
+static struct fixture *current;
 
 static const struct receiver_env *env_of(struct notify_receivers *r)
 {
@@ -43,11 +43,11 @@ static const struct receiver_env *env_of(struct notify_receivers *r)
 
 static void on_result(void *arg, struct notify_result *r)
 {
-    struct world *w = arg;
+    struct fixture *w = arg;
     struct outcome *o = &w->outcomes[r->attempt];
     assert_false(o->done);
     *o = (struct outcome){
-        .done = true, .verdict = r->outcome, .reason = r->reason, .requests = r->requests
+        .done = true, .attempt_outcome = r->outcome, .reason = r->reason, .requests = r->requests
     };
     snprintf(o->error, sizeof o->error, "%.*s", STR_ARG(r->error));
 }
@@ -57,12 +57,12 @@ static void nothing_to_free(void *context)
     (void)context;
 }
 
-static void begin(struct world *w, enum receiver_kind kind, const char *before, uint16_t port,
+static void begin(struct fixture *w, enum receiver_kind kind, const char *before, uint16_t port,
                   const char *after)
 {
     char yaml[1024];
     snprintf(yaml, sizeof yaml, "%s127.0.0.1:%u%s", before, (unsigned)port, after);
-    *w = (struct world){ 0 };
+    *w = (struct fixture){ 0 };
     current = w;
     log_set_fd(-1);
     drive_begin(&w->d, kind, yaml, false);
@@ -78,7 +78,7 @@ static void begin(struct world *w, enum receiver_kind kind, const char *before, 
     w->io = notify_io_new(w->loop, &o);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     notify_io_free(w->io);
     assert_int_equal(atomic_load(&w->receivers.refs), 1);
@@ -86,7 +86,7 @@ static void end(struct world *w)
     drive_end(&w->d);
 }
 
-static void attempt(struct world *w, uint64_t id, mono_ms deadline)
+static void attempt(struct fixture *w, uint64_t id, mono_ms deadline)
 {
     notify_io_attempt(w->io,
                       &(struct notify_attempt){ .id = id,
@@ -98,7 +98,7 @@ static void attempt(struct world *w, uint64_t id, mono_ms deadline)
 
 static const mono_ms never = { INT64_MAX };
 
-static void wait_result(struct world *w, uint64_t id)
+static void wait_result(struct fixture *w, uint64_t id)
 {
     int64_t until = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!w->outcomes[id].done) {
@@ -108,7 +108,7 @@ static void wait_result(struct world *w, uint64_t id)
 }
 
 /* Runs the loop until fd is readable. */
-static void wait_readable(struct world *w, int fd)
+static void wait_readable(struct fixture *w, int fd)
 {
     int64_t until = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!readable_in(fd, 0)) {
@@ -117,7 +117,7 @@ static void wait_readable(struct world *w, int fd)
     }
 }
 
-static int take_call(struct world *w, int listener)
+static int take_call(struct fixture *w, int listener)
 {
     wait_readable(w, listener);
     int fd = accept(listener, NULL, NULL);
@@ -126,7 +126,7 @@ static int take_call(struct world *w, int listener)
 }
 
 /* Reads from fd into b until the data ends with `last`. */
-static void receive_until(struct world *w, int fd, struct buf *b, const char *last)
+static void receive_until(struct fixture *w, int fd, struct buf *b, const char *last)
 {
     do {
         char chunk[4096];
@@ -148,7 +148,7 @@ static void reply(int fd, const char *status, const char *body)
 
 static void sent_attempt_produces_one_result(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };
@@ -162,7 +162,7 @@ static void sent_attempt_produces_one_result(void **state)
     assert_true(str_contains(buf_view(&seen), STR("\"groupKey\":\"{}:{alertname=\\\"Down\\\"}\"")));
     reply(fd, "200 OK", "");
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_DONE);
     assert_int_equal(w.outcomes[1].requests, 1);
     assert_string_equal(w.outcomes[1].error, "");
     attempt(&w, 2, never);
@@ -170,7 +170,7 @@ static void sent_attempt_produces_one_result(void **state)
     receive_until(&w, fd, &seen, "}\n"); /* The connection is reused. */
     reply(fd, "503 Busy", "later");
     wait_result(&w, 2);
-    assert_int_equal(w.outcomes[2].verdict, SEND_RETRY);
+    assert_int_equal(w.outcomes[2].attempt_outcome, SEND_RETRY);
     assert_int_equal(w.outcomes[2].reason, SEND_REASON_SERVER);
     assert_string_equal(w.outcomes[2].error, "unexpected status code 503: later");
     end(&w);
@@ -181,7 +181,7 @@ static void sent_attempt_produces_one_result(void **state)
 
 static void unresponsive_receiver_does_not_delay_others(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };
@@ -194,11 +194,11 @@ static void unresponsive_receiver_does_not_delay_others(void **state)
     receive_until(&w, quick, &seen, "}\n");
     reply(quick, "200 OK", "");
     wait_result(&w, 2);
-    assert_int_equal(w.outcomes[2].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[2].attempt_outcome, SEND_DONE);
     assert_false(w.outcomes[1].done);
     notify_io_cancel(w.io, 1);
     assert_true(w.outcomes[1].done); /* at once */
-    assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
     assert_int_equal(w.outcomes[1].reason, SEND_REASON_CANCELED);
     assert_string_equal(w.outcomes[1].error, "context canceled");
     notify_io_cancel(w.io, 1); /* The attempt has already finished. */
@@ -215,21 +215,21 @@ static void unresponsive_receiver_does_not_delay_others(void **state)
 
 static void attempts_end_at_their_deadline(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     (void)state;
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
     attempt(&w, 1, (mono_ms){ clock_mono().ms + 100 });
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
     assert_true(str_contains(str_c(w.outcomes[1].error), STR("context deadline exceeded")));
     assert_false(str_contains(str_c(w.outcomes[1].error), STR("configured")));
     end(&w);
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\ntimeout: 100ms\n");
     attempt(&w, 1, (mono_ms){ clock_mono().ms + 60000 });
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
     assert_true(
         str_ends(str_c(w.outcomes[1].error), STR("configured webhook timeout reached (100ms)")));
     end(&w);
@@ -240,8 +240,8 @@ static void attempts_end_at_their_deadline(void **state)
  * response the next flush would send a duplicate. */
 static void request_sent_at_deadline_still_gets_response(void **state)
 {
-    struct world w;
-    struct buf heard = { 0 };
+    struct fixture w;
+    struct buf received = { 0 };
     uint16_t port;
     int listener = listen_any(&port);
     (void)state;
@@ -249,12 +249,12 @@ static void request_sent_at_deadline_still_gets_response(void **state)
     const mono_ms deadline = mono_add(clock_mono(), 300);
     attempt(&w, 1, deadline);
     int fd = take_call(&w, listener);
-    receive_until(&w, fd, &heard, "}\n");
+    receive_until(&w, fd, &received, "}\n");
     while (mono_before(clock_mono(), mono_add(deadline, 20)))
         loop_run_once(w.loop, 10);
     reply(fd, "200 OK", "");
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_DONE);
     loop_run_once(w.loop, 0);
 
     /* At the deadline, the request is either not sent or gets its response. */
@@ -265,7 +265,7 @@ static void request_sent_at_deadline_still_gets_response(void **state)
     bool has_left = recv(fd, &byte, 1, MSG_DONTWAIT) == 1;
     assert_int_equal(w.outcomes[2].done, !has_left);
     end(&w);
-    buf_deinit(&heard);
+    buf_deinit(&received);
     close(fd);
     close(listener);
 }
@@ -273,7 +273,7 @@ static void request_sent_at_deadline_still_gets_response(void **state)
 /* Its send lease would expire before the attempt ends. */
 static void attempt_queued_too_long_fails_unsent(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     (void)state;
@@ -286,7 +286,7 @@ static void attempt_queued_too_long_fails_unsent(void **state)
                                                 .deadline = never,
                                                 .begin_by = { clock_mono().ms - 1 } });
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
     assert_true(str_starts(str_c(w.outcomes[1].error), STR("timed out in the send queue")));
     notify_io_attempt(w.io,
                       &(struct notify_attempt){ .id = 2,
@@ -304,7 +304,7 @@ static void attempt_queued_too_long_fails_unsent(void **state)
 
 static void secret_url_is_redacted_in_errors(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     (void)state;
@@ -312,7 +312,7 @@ static void secret_url_is_redacted_in_errors(void **state)
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/token-of-mine\n");
     attempt(&w, 1, never);
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
     assert_true(
         str_starts(str_c(w.outcomes[1].error), STR("Post \"<redacted>\": dial tcp 127.0.0.1:")));
     assert_false(str_contains(str_c(w.outcomes[1].error), STR("token-of-mine")));
@@ -336,7 +336,7 @@ static void secret_url_is_redacted_in_errors(void **state)
 
 static void token_is_reused_across_attempts(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };
@@ -360,7 +360,7 @@ static void token_is_reused_across_attempts(void **state)
     assert_true(str_starts(buf_view(&seen), STR("POST /message/send?access_token=tok ")));
     reply(fd, "200 OK", "{\"errcode\":0}");
     wait_result(&w, 2);
-    assert_int_equal(w.outcomes[2].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[2].attempt_outcome, SEND_DONE);
     assert_int_equal(w.outcomes[2].requests, 1);
     end(&w);
     buf_deinit(&seen);
@@ -370,7 +370,7 @@ static void token_is_reused_across_attempts(void **state)
 
 static void withdrawn_attempt_awaits_response_and_sends_no_more(void **state)
 {
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };
@@ -391,7 +391,7 @@ static void withdrawn_attempt_awaits_response_and_sends_no_more(void **state)
     notify_io_withdraw(w.io, 2);
     reply(fd, "200 OK", "{\"errcode\":0}");
     wait_result(&w, 2);
-    assert_int_equal(w.outcomes[2].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[2].attempt_outcome, SEND_DONE);
     attempt(&w, 3, never);
     notify_io_withdraw(w.io, 3); /* The loop has not run yet. */
     assert_int_equal(w.outcomes[3].reason, SEND_REASON_CANCELED);
@@ -405,7 +405,7 @@ static void truncated_2xx_succeeds_unless_body_is_needed(void **state)
 {
     (void)state;
     for (int slack = 0; slack < 2; slack++) {
-        struct world w;
+        struct fixture w;
         uint16_t port;
         int listener = listen_any(&port);
         struct buf seen = { 0 };
@@ -417,7 +417,7 @@ static void truncated_2xx_succeeds_unless_body_is_needed(void **state)
         socket_send_text(fd, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok");
         close(fd);
         wait_result(&w, 1);
-        assert_int_equal(w.outcomes[1].verdict, slack ? SEND_RETRY : SEND_DONE);
+        assert_int_equal(w.outcomes[1].attempt_outcome, slack ? SEND_RETRY : SEND_DONE);
         end(&w);
         buf_deinit(&seen);
         close(listener);
@@ -427,23 +427,23 @@ static void truncated_2xx_succeeds_unless_body_is_needed(void **state)
 static void success_with_oversized_header_is_accepted(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
-    struct buf seen = { 0 }, answer = { 0 };
+    struct buf seen = { 0 }, response = { 0 };
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
     receive_until(&w, fd, &seen, "}\n");
-    buf_printf(&answer, "HTTP/1.1 200 OK\r\nX: %0110000d\r\nContent-Length: 0\r\n\r\n%c", 0, 0);
+    buf_printf(&response, "HTTP/1.1 200 OK\r\nX: %0110000d\r\nContent-Length: 0\r\n\r\n%c", 0, 0);
     assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){ 1 << 20 }, sizeof(int)),
                      0); /* The client does not read during the write. */
-    socket_send_text(fd, answer.p);
+    socket_send_text(fd, response.p);
     wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_DONE);
     end(&w);
     buf_deinit(&seen);
-    buf_deinit(&answer);
+    buf_deinit(&response);
     close(fd);
     close(listener);
 }
@@ -451,13 +451,13 @@ static void success_with_oversized_header_is_accepted(void **state)
 static void email_is_sent_by_smtp(void **state)
 {
     static const struct {
-        const char *hear, *say;
+        const char *receive, *emit;
     } dialogue[] = {
         { "\r\n", "250 mail.test\r\n" },       { "MAIL FROM:<am@example.org>\r\n", "250 ok\r\n" },
         { "RCPT TO:<t@x>\r\n", "250 ok\r\n" }, { "DATA\r\n", "354 go\r\n" },
         { "\r\n.\r\n", "250 kept\r\n" },       { "QUIT\r\n", "221 bye\r\n" }
     };
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };
@@ -468,13 +468,13 @@ static void email_is_sent_by_smtp(void **state)
     int fd = take_call(&w, listener);
     socket_send_text(fd, "220 mail.test ESMTP\r\n");
     for (size_t i = 0; i < ARRAY_LEN(dialogue); i++) {
-        receive_until(&w, fd, &seen, dialogue[i].hear);
-        socket_send_text(fd, dialogue[i].say);
+        receive_until(&w, fd, &seen, dialogue[i].receive);
+        socket_send_text(fd, dialogue[i].emit);
     }
     assert_true(str_contains(buf_view(&seen), STR("\r\nit is down")));
     wait_result(&w, 1);
     assert_string_equal(w.outcomes[1].error, "");
-    assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_DONE);
     end(&w);
     buf_deinit(&seen);
     close(fd);
@@ -485,7 +485,7 @@ static void route_labels_are_rendered_for_the_attempt(void **state)
 {
     static struct label raw[] = { { STR_INIT("bad"), STR_INIT("{{ .X }}") },
                                   { STR_INIT("n"), STR_INIT("{{ len .Alerts }}") } };
-    struct world w;
+    struct fixture w;
     uint16_t port;
     int listener = listen_any(&port);
     struct buf seen = { 0 };

@@ -14,7 +14,7 @@
 #include <stdio.h>
 
 /* A notifier with real stores and one receiver, "r", that has up to three integrations. */
-struct world {
+struct fixture {
     struct alert_store *alerts;
     struct silence_store *silences;
     struct silencer *silencer;
@@ -46,21 +46,21 @@ static const struct lease_member abc[] = { { STR_INIT("a"), true, false },
                                            { STR_INIT("b"), true, false },
                                            { STR_INIT("c"), true, false } };
 
-static struct wire_time wall(const struct world *w)
+static struct wire_time wall(const struct fixture *w)
 {
     return wire_time_add_ms((struct wire_time){ 1767225600, 0 }, w->now.ms);
 }
 
-static void peers(struct world *w, size_t n, size_t self, bool settled)
+static void peers(struct fixture *w, size_t n, size_t self, bool settled)
 {
     struct lease_members m = { abc, n, self };
     notifier_set_peers(w->nt, w->now, &m, settled);
     w->now = mono_add(w->now, 500); /* Skip the probe period that follows a membership change. */
 }
 
-static void begin_with(struct world *w, size_t integrations, struct notify_options no)
+static void begin_with(struct fixture *w, size_t integrations, struct notify_options no)
 {
-    *w = (struct world){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
+    *w = (struct fixture){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
     struct alert_store_options ao = { 0 };
     struct silence_options so = { .retention_ms = 3600 * 1000 };
     w->alerts = alert_store_new(&ao);
@@ -84,12 +84,12 @@ static void begin_with(struct world *w, size_t integrations, struct notify_optio
     peers(w, 1, 0, true);
 }
 
-static void begin(struct world *w, size_t integrations)
+static void begin(struct fixture *w, size_t integrations)
 {
     begin_with(w, integrations, (struct notify_options){ .peer_timeout_ms = 15000 });
 }
 
-static void drop_attempts(struct world *w)
+static void drop_attempts(struct fixture *w)
 {
     for (size_t i = 0; i < w->attempts_count; i++) {
         notification_release(w->attempts[i].n);
@@ -98,7 +98,7 @@ static void drop_attempts(struct world *w)
     w->attempts_count = 0;
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     drop_attempts(w);
     notifier_free(w->nt);
@@ -112,7 +112,7 @@ static void end(struct world *w)
     assert_int_equal(atomic_load(&w->receivers.refs), 1);
 }
 
-static void mark(struct world *w)
+static void mark(struct fixture *w)
 {
     w->marked = w->now;
     buf_reset(&w->trace);
@@ -120,7 +120,7 @@ static void mark(struct world *w)
 
 #define EXPECT(w, text) (assert_string_equal(buf_view(&(w)->trace).p, text), buf_reset(&(w)->trace))
 
-static void trace(struct world *w, const struct notify_effect *e)
+static void trace(struct fixture *w, const struct notify_effect *e)
 {
     static const char *const claims[] = { "", "fail", "ask", "due", "yes", "busy" };
     static const char *const notices[] = { "failed",  "cancelled", "retry",
@@ -148,7 +148,7 @@ static void trace(struct world *w, const struct notify_effect *e)
         buf_printf(&w->trace, " for %u", e->lease.wait_ms);
 }
 
-static void take_effects(struct world *w)
+static void take_effects(struct fixture *w)
 {
     for (size_t i = 0; i < w->out.n; i++) {
         const struct notify_effect *e = &w->out.v[i];
@@ -189,13 +189,13 @@ static void take_effects(struct world *w)
     notify_out_reset(&w->out);
 }
 
-static void step(struct world *w)
+static void step(struct fixture *w)
 {
     notifier_step(w->nt, w->now, wall(w), 1000, &w->out);
     take_effects(w);
 }
 
-static void advance(struct world *w, int64_t ms)
+static void advance(struct fixture *w, int64_t ms)
 {
     mono_ms until = mono_add(w->now, ms);
     for (;;) {
@@ -209,7 +209,7 @@ static void advance(struct world *w, int64_t ms)
     w->now = until;
 }
 
-static struct alert_slot *put(struct world *w, const char *name, int64_t ends_ms)
+static struct alert_slot *put(struct fixture *w, const char *name, int64_t ends_ms)
 {
     struct label l[] = { { STR("alertname"), str_c(name) } };
     struct alert_spec spec = { .labels = labels_normalize(l, 1),
@@ -222,7 +222,7 @@ static struct alert_slot *put(struct world *w, const char *name, int64_t ends_ms
     return s;
 }
 
-static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, size_t n,
+static struct notify_flush *start_flush(struct fixture *w, struct alert_slot **v, size_t n,
                                         const struct notify_window *mute,
                                         const struct notify_window *active)
 {
@@ -249,7 +249,7 @@ static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, 
     return notifier_flush(w->nt, w->now, &spec, alerts, n);
 }
 
-static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n,
+static struct notify_flush *flush_with(struct fixture *w, struct alert_slot **v, size_t n,
                                        const struct notify_window *mute,
                                        const struct notify_window *active)
 {
@@ -258,16 +258,16 @@ static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, s
     return f;
 }
 
-static struct notify_flush *flush(struct world *w, struct alert_slot *s)
+static struct notify_flush *flush(struct fixture *w, struct alert_slot *s)
 {
     return flush_with(w, &s, 1, NULL, NULL);
 }
 
-static void answer_because(struct world *w, size_t attempt, enum send_outcome verdict,
-                           enum send_reason reason, const char *error)
+static void respond_because(struct fixture *w, size_t attempt, enum send_outcome attempt_outcome,
+                            enum send_reason reason, const char *error)
 {
     struct notify_result r = { .attempt = w->attempts[attempt].id,
-                               .outcome = verdict,
+                               .outcome = attempt_outcome,
                                .reason = reason,
                                .error = str_c(error),
                                .seconds = 0.01 };
@@ -276,14 +276,14 @@ static void answer_because(struct world *w, size_t attempt, enum send_outcome ve
     step(w);
 }
 
-static void report_result(struct world *w, size_t attempt, enum send_outcome verdict,
+static void report_result(struct fixture *w, size_t attempt, enum send_outcome attempt_outcome,
                           const char *error)
 {
-    answer_because(w, attempt, verdict, SEND_REASON_SERVER, error);
+    respond_because(w, attempt, attempt_outcome, SEND_REASON_SERVER, error);
 }
 
 /* Returns 1 if the flush succeeded, 0 if it failed and -1 if it has not finished. */
-static int outcome(struct world *w)
+static int outcome(struct fixture *w)
 {
     struct notify_flush *f = notifier_done(w->nt);
     if (!f)
@@ -293,19 +293,19 @@ static int outcome(struct world *w)
     return ok;
 }
 
-static uint64_t failed(struct world *w, const char *reason)
+static uint64_t failed(struct fixture *w, const char *reason)
 {
     struct str v[] = { STR("webhook"), str_c(reason) };
     return counter_get(metric_vec_counter(notifier_stats(w->nt)->failed, v));
 }
 
-static uint64_t total(struct world *w)
+static uint64_t total(struct fixture *w)
 {
     struct str v[] = { STR("webhook") };
     return counter_get(metric_vec_counter(notifier_stats(w->nt)->notifications, v));
 }
 
-static void silence_all(struct world *w, const char *alertname)
+static void silence_all(struct fixture *w, const char *alertname)
 {
     struct matcher m = { .op = MATCH_EQ, .name = STR("alertname"), .value = str_c(alertname) };
     struct matchers set = { &m, 1 };
@@ -327,7 +327,7 @@ static void silence_all(struct world *w, const char *alertname)
 static void success_is_logged_and_not_repeated(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
@@ -349,7 +349,7 @@ static void success_is_logged_and_not_repeated(void **state)
 static void retry_backoff_counts_from_attempt_start(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     mono_ms first = w.now;
@@ -374,7 +374,7 @@ static void retry_backoff_counts_from_attempt_start(void **state)
 static void unrecoverable_error_ends_the_flush(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     report_result(&w, 0, SEND_FAIL, "unexpected status code 400");
@@ -390,7 +390,7 @@ static void unrecoverable_error_ends_the_flush(void **state)
 static void deadline_ends_the_retries_with_the_last_error(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     w.now = mono_add(w.now, 59000);
@@ -411,7 +411,7 @@ static void deadline_ends_the_retries_with_the_last_error(void **state)
 static void deadline_without_error_reports_context_deadline(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     w.now = mono_add(w.now, 60000);
@@ -426,7 +426,7 @@ static void deadline_without_error_reports_context_deadline(void **state)
 static void one_failing_integration_does_not_undo_the_other(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 2);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
@@ -445,7 +445,7 @@ static void one_failing_integration_does_not_undo_the_other(void **state)
 static void without_send_resolved_the_log_is_written_and_nothing_sent(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 2);
     w.receiver.v = &w.integrations[1];
     w.receiver.n = 1;
@@ -468,7 +468,7 @@ static void without_send_resolved_the_log_is_written_and_nothing_sent(void **sta
 static void receiver_data_carries_over_until_first_notification(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *v[2] = { put(&w, "A", 3600 * 1000) };
     flush(&w, v[0]);
@@ -506,7 +506,7 @@ static void receiver_data_carries_over_until_first_notification(void **state)
 static void silenced_alerts_are_omitted_and_flush_succeeds(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
     silence_all(&w, "A");
@@ -526,7 +526,7 @@ static void silenced_alerts_are_omitted_and_flush_succeeds(void **state)
 enum { HOUR_MS = 3600 * 1000 };
 
 /* Acknowledges one alert for ten hours. The repeat interval is one hour. */
-static void acknowledge(struct world *w, const struct alert_slot *s)
+static void acknowledge(struct fixture *w, const struct alert_slot *s)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
@@ -543,7 +543,8 @@ static void acknowledge(struct world *w, const struct alert_slot *s)
 }
 
 /* Advances the clock, collects expired log entries, and flushes. Returns the reason of the notification that was delivered. */
-static enum notify_reason flush_after(struct world *w, int64_t ms, struct alert_slot **v, size_t n)
+static enum notify_reason flush_after(struct fixture *w, int64_t ms, struct alert_slot **v,
+                                      size_t n)
 {
     advance(w, ms);
     nflog_gc(w->log, wall(w), &(size_t){ 0 }, SIZE_MAX);
@@ -560,7 +561,7 @@ static enum notify_reason flush_after(struct world *w, int64_t ms, struct alert_
 static void ack_stops_repeats_until_it_expires(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 100 * HOUR_MS);
     acknowledge(&w, s);
@@ -578,7 +579,7 @@ static void ack_stops_repeats_until_it_expires(void **state)
 static void ack_keeps_the_resolved_notification(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 5 * HOUR_MS);
     assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
@@ -593,7 +594,7 @@ static void ack_keeps_the_resolved_notification(void **state)
 static void ack_does_not_hold_back_other_alerts_of_the_group(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *v[] = { put(&w, "A", 100 * HOUR_MS), put(&w, "B", 100 * HOUR_MS) };
     assert_int_equal(flush_after(&w, 0, v, 1), NOTIFY_REASON_FIRST);
@@ -611,7 +612,7 @@ static void ack_does_not_hold_back_other_alerts_of_the_group(void **state)
 static void time_intervals_mute_group_and_are_reported(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     const struct interval_range all_days = { 1, 31 };
@@ -645,7 +646,7 @@ static void time_intervals_mute_group_and_are_reported(void **state)
 static void flush_waits_for_settled_cluster_or_deadline(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 1, 0, false);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
@@ -668,7 +669,7 @@ static void flush_waits_for_settled_cluster_or_deadline(void **state)
 static void peer_wait_delays_and_peer_entry_suppresses(void **state)
 {
     (void)state;
-    struct world w, peer;
+    struct fixture w, peer;
     begin(&w, 1);
     begin(&peer, 1);
     peers(&w, 2, 1, true);
@@ -697,7 +698,7 @@ static void peer_wait_with_many_members_is_two_minutes_at_most(void **state)
     (void)state;
     static char names[201][8];
     struct lease_member v[201];
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     for (size_t i = 0; i < 201; i++) {
         snprintf(names[i], sizeof names[i], "m%03zu", i);
@@ -714,16 +715,16 @@ static void peer_wait_with_many_members_is_two_minutes_at_most(void **state)
     end(&w);
 }
 
-static struct lease_message from(const char *who, enum lease_kind kind, uint32_t serial)
+static struct lease_message from(const char *caller, enum lease_kind kind, uint32_t serial)
 {
     return (struct lease_message){ .kind = kind,
                                    .key = lease_key(STR("{}:{}:r/webhook/0")),
-                                   .holder = str_c(who),
+                                   .holder = str_c(caller),
                                    .serial = serial,
                                    .seen = WIRE_TIME_ZERO };
 }
 
-static void receive_lease(struct world *w, struct lease_message m)
+static void receive_lease(struct fixture *w, struct lease_message m)
 {
     notifier_receive_lease(w->nt, w->now, &m, &w->out);
     take_effects(w);
@@ -731,16 +732,16 @@ static void receive_lease(struct world *w, struct lease_message m)
 }
 
 /* Delivers a peer's reply to the last lease request. */
-static void reply(struct world *w, const char *who, enum lease_kind kind, uint32_t wait_ms)
+static void reply(struct fixture *w, const char *caller, enum lease_kind kind, uint32_t wait_ms)
 {
-    struct lease_message m = from(who, kind, w->last_claim.serial);
+    struct lease_message m = from(caller, kind, w->last_claim.serial);
     m.wait_ms = wait_ms;
     assert_true(w->last_claim.kind == LEASE_REQUEST_EARLY || w->last_claim.kind == LEASE_REQUEST);
     receive_lease(w, m);
 }
 
 /* Marks the attempts as dequeued by the sender. */
-static void sender_begins(struct world *w)
+static void sender_begins(struct fixture *w)
 {
     atomic_store(&w->attempts[w->attempts_count - 1].n->begun, true);
 }
@@ -748,7 +749,7 @@ static void sender_begins(struct world *w)
 static void coordinator_sends_without_lease_messages(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -763,7 +764,7 @@ static void coordinator_sends_without_lease_messages(void **state)
 static void unanswered_lease_request_adds_no_delay(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -787,7 +788,7 @@ static void unanswered_lease_request_adds_no_delay(void **state)
 static void coordinator_marked_absent_is_waited_for_once_more(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     static const struct lease_member without_a[] = { { STR_INIT("a"), false, true },
                                                      { STR_INIT("b"), true, false } };
     const struct lease_members missing = { without_a, 2, 1 };
@@ -810,7 +811,7 @@ static void coordinator_marked_absent_is_waited_for_once_more(void **state)
 static void denied_replica_waits_for_lease_holder(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -828,7 +829,7 @@ static void denied_replica_waits_for_lease_holder(void **state)
 static void peer_failure_triggers_early_lease_request(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 2, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -849,7 +850,7 @@ static void peer_failure_triggers_early_lease_request(void **state)
 static void redundant_delivery_makes_no_request_and_no_state(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
@@ -865,7 +866,7 @@ static void redundant_delivery_makes_no_request_and_no_state(void **state)
 static void coordinator_grants_lease_to_one_peer_at_a_time(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -895,7 +896,7 @@ static void coordinator_probes_holder_before_revoking_lease(void **state)
 {
     (void)state;
     for (int wants_it = 0; wants_it < 2; wants_it++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         peers(&w, 3, 0, true);
         flush(&w, put(&w, "A", 3600 * 1000));
@@ -920,7 +921,7 @@ static void coordinator_probes_holder_before_revoking_lease(void **state)
 static void resumed_coordinator_probes_before_granting(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     notifier_hold(w.nt, w.now, true);
@@ -944,7 +945,7 @@ static void resumed_coordinator_probes_before_granting(void **state)
 static void stalled_attempt_releases_lease_and_offers_next(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
@@ -959,7 +960,7 @@ static void stalled_attempt_releases_lease_and_offers_next(void **state)
     assert_int_equal(w.last_claim.kind, LEASE_GRANT);
     notifier_abandon(w.nt, f, &w.out);
     take_effects(&w);
-    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
+    respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
     receive_lease(&w, from("b", LEASE_RELEASE, 1));
     size_t claims = w.claims;
     flush(&w, s);
@@ -977,7 +978,7 @@ static void stalled_attempt_releases_lease_and_offers_next(void **state)
 static void attempt_ended_by_flush_deadline_counts_as_stalled(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
@@ -1002,7 +1003,7 @@ static void attempt_ended_by_flush_deadline_counts_as_stalled(void **state)
 static void attempt_does_not_stall_while_receiver_responds(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
@@ -1026,7 +1027,7 @@ static void attempt_does_not_stall_while_receiver_responds(void **state)
 static void queued_attempt_does_not_stall(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1041,7 +1042,7 @@ static void queued_attempt_does_not_stall(void **state)
 static void request_with_older_entry_gets_log_entry_as_reply(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 2, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1061,7 +1062,7 @@ static void request_with_older_entry_gets_log_entry_as_reply(void **state)
 static void request_from_unknown_member_is_ignored(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 2, 0, true);
     receive_lease(&w, from("z", LEASE_REQUEST, 1));
@@ -1069,7 +1070,7 @@ static void request_from_unknown_member_is_ignored(void **state)
     end(&w);
 }
 
-static void log_for_a_peer(struct world *w)
+static void log_for_a_peer(struct fixture *w)
 {
     const uint64_t hash = alert_store_next(w->alerts, &(uint32_t){ 0 })->value->nflog_hash;
     struct nflog *peer = nflog_new(3600 * 1000);
@@ -1089,7 +1090,7 @@ static void log_for_a_peer(struct world *w)
 static void entry_from_a_peer_ends_the_wait(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1104,7 +1105,7 @@ static void entry_from_a_peer_ends_the_wait(void **state)
 static void stalled_attempt_is_withdrawn_after_peer_notifies(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1124,7 +1125,7 @@ static void success_crossing_peer_notification_is_sent_again(void **state)
 {
     (void)state;
     for (size_t n = 1; n <= 2; n++) { /* The peer notifies the first alert. */
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         peers(&w, 3, 0, true);
         struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
@@ -1146,7 +1147,7 @@ static void stalled_success_during_suspension_is_sent_again(void **state)
 {
     (void)state;
     for (size_t hung = 0; hung < 2; hung++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         peers(&w, 3, 0, true);
         struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
@@ -1171,7 +1172,7 @@ static void stalled_success_during_suspension_is_sent_again(void **state)
 static void superseded_attempt_is_withdrawn_without_failure(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1179,7 +1180,7 @@ static void superseded_attempt_is_withdrawn_without_failure(void **state)
     advance(&w, 2000);
     log_for_a_peer(&w);
     assert_int_equal(w.withdrawals, 1);
-    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
+    respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(w.claims, 0);
     const struct str names[] = { STR("webhook"), STR("r") };
@@ -1191,7 +1192,7 @@ static void superseded_attempt_is_withdrawn_without_failure(void **state)
 static void suspension_does_not_stall_attempt(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1209,7 +1210,7 @@ static void suspension_does_not_stall_attempt(void **state)
 static void waiting_delivery_applies_new_silence(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1224,7 +1225,7 @@ static void waiting_delivery_applies_new_silence(void **state)
 static void held_pipeline_starts_no_attempt(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     notifier_hold(w.nt, w.now, true);
@@ -1242,7 +1243,7 @@ static void held_pipeline_starts_no_attempt(void **state)
 static void dedup_runs_before_every_retry(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     report_result(&w, 0, SEND_RETRY, "down");
@@ -1264,7 +1265,7 @@ static void dedup_runs_before_every_retry(void **state)
 static void abandoned_attempt_is_still_logged_and_blocks_its_key(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     struct notify_flush *f = flush(&w, s);
@@ -1284,7 +1285,7 @@ static void abandoned_attempt_is_still_logged_and_blocks_its_key(void **state)
 static void abandoned_flush_that_waits_ends_at_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 2, 1, true);
     struct notify_flush *f = flush(&w, put(&w, "A", 3600 * 1000));
@@ -1300,7 +1301,7 @@ static void abandoned_flush_that_waits_ends_at_once(void **state)
 static void resolved_alert_in_notification_has_latest_end(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 100 * 1000);
     flush(&w, s);
@@ -1322,7 +1323,7 @@ static void resolved_alert_in_notification_has_latest_end(void **state)
     end(&w);
 }
 
-static void borrow_as_third(struct world *w)
+static void borrow_as_third(struct fixture *w)
 {
     begin(w, 1);
     peers(w, 3, 2, true);
@@ -1335,16 +1336,16 @@ static void borrow_as_third(struct world *w)
 static void failed_early_attempt_keeps_scheduled_attempt(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     borrow_as_third(&w);
-    answer_because(&w, 0, SEND_FAIL, SEND_REASON_CLIENT, "404");
+    respond_because(&w, 0, SEND_FAIL, SEND_REASON_CLIENT, "404");
     advance(&w, 29900);
     assert_int_equal(outcome(&w), -1);
     assert_int_equal(w.attempts_count, 1);
     reply(&w, "a", LEASE_GRANT, 0);
     advance(&w, 100);
     assert_int_equal(w.attempts_count, 2);
-    answer_because(&w, 1, SEND_FAIL, SEND_REASON_CLIENT, "404");
+    respond_because(&w, 1, SEND_FAIL, SEND_REASON_CLIENT, "404");
     assert_int_equal(outcome(&w), 0);
     end(&w);
 }
@@ -1352,13 +1353,13 @@ static void failed_early_attempt_keeps_scheduled_attempt(void **state)
 static void stalled_early_attempt_yields_to_scheduled_attempt(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     borrow_as_third(&w);
     advance(&w, 29900);
     assert_int_equal(w.cancels, 0);
     advance(&w, 100);
     assert_int_equal(w.cancels, 1);
-    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
+    respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
     reply(&w, "a", LEASE_GRANT, 0);
     assert_int_equal(w.attempts_count, 2);
     end(&w);
@@ -1367,7 +1368,7 @@ static void stalled_early_attempt_yields_to_scheduled_attempt(void **state)
 static void unconfirmed_alert_resolves_if_peer_notified_end(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf record = { 0 };
     begin(&w, 1);
     struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", 3600 * 1000) };
@@ -1386,7 +1387,7 @@ static void unconfirmed_alert_resolves_if_peer_notified_end(void **state)
     end(&w);
 }
 
-static struct alert_slot *put_by(struct world *w, const char *url, struct wire_time starts_at)
+static struct alert_slot *put_by(struct fixture *w, const char *url, struct wire_time starts_at)
 {
     struct label l[] = { { STR("alertname"), STR("A") } };
     const struct alert_spec spec = { .labels = labels_normalize(l, 1),
@@ -1406,7 +1407,7 @@ static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
     static const char rule[] = "http://p/graph?g0.expr=up";
     static const struct {
         const char *url;
-        int64_t starts_ms, told_ms;
+        int64_t starts_ms, reported_ms;
         bool of_another, pages;
         int64_t restored_ms;
     } cases[] = {
@@ -1423,20 +1424,21 @@ static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
         { "http://script", -600000, 10000, false, true, 1 }, /* This sender may never resend. */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         struct buf record = { 0 };
         begin(&w, 1);
-        const struct wire_time heard = wall(&w),
-                               starts = wire_time_add_ms(heard, cases[i].starts_ms);
+        const struct wire_time received = wall(&w),
+                               starts = wire_time_add_ms(received, cases[i].starts_ms);
         struct alert_slot *s = put_by(&w, cases[i].url, starts);
         const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
         const struct nflog_entry delivered = { .group_key = w.group_key,
                                                .receiver = { STR("r"), STR("webhook"), 0 },
                                                .resolved = &hash,
                                                .resolved_count = 1 };
-        (void)alert_store_restored(w.alerts, heard, wire_time_add_ms(heard, cases[i].restored_ms));
+        (void)alert_store_restored(w.alerts, received,
+                                   wire_time_add_ms(received, cases[i].restored_ms));
         advance(&w, 20000);
-        nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &delivered, 3600 * 1000,
+        nflog_log(w.log, wire_time_add_ms(received, cases[i].reported_ms), &delivered, 3600 * 1000,
                   &record);
         flush(&w, s);
         assert_int_equal(w.attempts_count, cases[i].pages);
@@ -1455,7 +1457,7 @@ static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
  * s, and a lease lasts 3.75 s ---- */
 
 /* Starts a flush of one alert at time 0, as member `self` of a, b and c. */
-static struct notify_flush *begin_as(struct world *w, size_t self)
+static struct notify_flush *begin_as(struct fixture *w, size_t self)
 {
     begin(w, 1);
     peers(w, 3, self, true);
@@ -1463,7 +1465,7 @@ static struct notify_flush *begin_as(struct world *w, size_t self)
     return flush(w, put(w, "A", HOUR_MS));
 }
 
-static void result(struct world *w, struct notify_result r)
+static void result(struct fixture *w, struct notify_result r)
 {
     r.attempt = w->attempts[w->attempts_count - 1].id;
     notifier_result(w->nt, w->now, wall(w), &r, &w->out);
@@ -1472,7 +1474,7 @@ static void result(struct world *w, struct notify_result r)
 }
 
 /* Completes a delivery for another group, so that the receiver's latency is known. */
-static void set_latency(struct world *w, double seconds)
+static void set_latency(struct fixture *w, double seconds)
 {
     const struct str key = w->group_key;
     char name[16];
@@ -1484,13 +1486,13 @@ static void set_latency(struct world *w, double seconds)
     w->group_key = key;
 }
 
-static int64_t next_back_off(const struct world *w, double interval_ms)
+static int64_t next_back_off(const struct fixture *w, double interval_ms)
 {
     struct rng rng = w->rng;
     return (int64_t)(interval_ms * (0.5 + rng_unit(&rng)));
 }
 
-static int64_t until_deadline(const struct world *w)
+static int64_t until_deadline(const struct fixture *w)
 {
     return notifier_deadline(w->nt).ms - w->now.ms;
 }
@@ -1501,7 +1503,7 @@ static void slow_failure_yields_to_each_peer(void **state)
     (void)state;
     static const char *const then[] = { "@1000 attempt 2", "@700 attempt 2", "@400 attempt 2" };
     for (uint32_t others_fail = 0; others_fail < ARRAY_LEN(then); others_fail++) {
-        struct world w;
+        struct fixture w;
         begin_as(&w, 0);
         advance(&w, 3000);
         report_result(&w, 0, SEND_RETRY, "504");
@@ -1519,14 +1521,14 @@ static void slow_failure_yields_to_each_peer(void **state)
 static void attempt_cut_off_by_deadline_yields_next_lease(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     w.timeout_ms = 10000;
     struct alert_slot *s = put(&w, "A", HOUR_MS);
     flush(&w, s);
     advance(&w, 10000);
-    answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "context deadline exceeded");
+    respond_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "context deadline exceeded");
     assert_int_equal(outcome(&w), 0);
     flush(&w, s);
     receive_lease(&w, from("b", LEASE_REQUEST, 1));
@@ -1539,7 +1541,7 @@ static void alert_refiring_during_wait_is_not_sent_as_resolved(void **state)
 {
     (void)state;
     for (int again = 0; again < 2; again++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         flush(&w, put(&w, "A", HOUR_MS));
         report_result(&w, 0, SEND_DONE, "");
@@ -1559,8 +1561,8 @@ static void alert_refiring_during_wait_is_not_sent_as_resolved(void **state)
 static void flush_older_than_peer_entry_does_not_resolve_group(void **state)
 {
     (void)state;
-    for (int end_told = 0; end_told < 2; end_told++) {
-        struct world w;
+    for (int end_reported = 0; end_reported < 2; end_reported++) {
+        struct fixture w;
         struct buf record = { 0 };
         begin(&w, 1);
         flush(&w, put(&w, "A", HOUR_MS));
@@ -1575,10 +1577,10 @@ static void flush_older_than_peer_entry_does_not_resolve_group(void **state)
                                                .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash,
                                                .firing_count = 1,
                                                .resolved = &a->value->nflog_hash,
-                                               .resolved_count = (size_t)end_told };
+                                               .resolved_count = (size_t)end_reported };
         nflog_log(w.log, wall(&w), &delivered, HOUR_MS, &record);
         advance(&w, 15000);
-        assert_int_equal(w.attempts_count, end_told ? 1 : 2);
+        assert_int_equal(w.attempts_count, end_reported ? 1 : 2);
         buf_deinit(&record);
         end(&w);
     }
@@ -1587,7 +1589,7 @@ static void flush_older_than_peer_entry_does_not_resolve_group(void **state)
 static void lease_request_backs_off_and_repeats_before_deadline(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 1);
     advance(&w, 15000);
     EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; "
@@ -1603,20 +1605,21 @@ static void lease_request_backs_off_and_repeats_before_deadline(void **state)
 static void retry_requests_lease_and_awaits_live_coordinator(void **state)
 {
     (void)state;
-    for (int speaks = 0; speaks < 2; speaks++) {
-        struct world w;
+    for (int responds = 0; responds < 2; responds++) {
+        struct fixture w;
         begin_as(&w, 1);
         advance(&w, 15000);
         sender_begins(&w);
         advance(&w, 1000);
-        receive_lease(&w, from(speaks ? "a" : "c", LEASE_GRANT, 77));
+        receive_lease(&w, from(responds ? "a" : "c", LEASE_GRANT, 77));
         mark(&w);
         report_result(&w, 0, SEND_RETRY, "down");
         advance(&w, 2500);
         EXPECT(&w,
-               speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; "
-                        "@2400 due 2; @2500 attempt 2"
-                      : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
+               responds
+                   ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; "
+                     "@2400 due 2; @2500 attempt 2"
+                   : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
         end(&w);
     }
 }
@@ -1624,7 +1627,7 @@ static void retry_requests_lease_and_awaits_live_coordinator(void **state)
 static void reply_matches_serial_and_denial_lasts_stated_time(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 1);
     advance(&w, 7500);
     receive_lease(&w, from("a", LEASE_GRANT, 2));
@@ -1643,7 +1646,7 @@ static void reply_matches_serial_and_denial_lasts_stated_time(void **state)
 static void lease_granted_during_backoff_is_used_afterwards(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     borrow_as_third(&w);
     const int64_t wait_ms = next_back_off(&w, 500);
     report_result(&w, 0, SEND_RETRY, "down");
@@ -1659,7 +1662,7 @@ static void lease_granted_during_backoff_is_used_afterwards(void **state)
 static void early_request_becomes_broadcast_near_scheduled_time(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 1);
     advance(&w, 7300);
     receive_lease(&w, from("c", LEASE_RELEASE, 0));
@@ -1678,7 +1681,7 @@ static void large_cluster_sends_only_to_coordinator(void **state)
         v[i] = (struct lease_member){ str_c(names[i]), true, false };
     }
     for (size_t n = 32; n <= 33; n++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, n, 1 }, true);
         mark(&w);
@@ -1711,7 +1714,7 @@ static void new_coordinator_probes_for_half_a_second(void **state)
 {
     (void)state;
     for (int busy = 0; busy < 2; busy++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, 3, 0 }, true);
         mark(&w);
@@ -1729,7 +1732,7 @@ static void new_coordinator_probes_for_half_a_second(void **state)
 static void newly_settled_coordinator_probes_peers(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, false);
     flush(&w, put(&w, "A", HOUR_MS));
@@ -1748,7 +1751,7 @@ static void peer_wait_shrinks_with_position_but_never_grows(void **state)
                                                   { STR_INIT("b"), false, false },
                                                   { STR_INIT("c"), true, false } };
     for (size_t before = 1; before <= 2; before++) {
-        struct world w;
+        struct fixture w;
         const size_t after = 3 - before;
         begin(&w, 1);
         notifier_set_peers(
@@ -1779,7 +1782,7 @@ static void membership_change_repeats_or_restarts_request(void **state)
                                              { a_is_plain, 3, 2 } };
     static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
     for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
-        struct world w;
+        struct fixture w;
         begin_as(&w, 2);
         advance(&w, 22550);
         EXPECT(&w, "@22500 due 1");
@@ -1793,7 +1796,7 @@ static void membership_change_repeats_or_restarts_request(void **state)
 static void replica_about_to_send_denies_later_members(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 1);
     advance(&w, 14749);
     mark(&w);
@@ -1808,8 +1811,8 @@ static void replica_about_to_send_denies_later_members(void **state)
 }
 
 /* Delivers to `to` the lease message that `from` has sent since its count was *delivered. */
-static void pass_lease_message(struct world *from, const char *name, size_t *delivered,
-                               struct world *to)
+static void pass_lease_message(struct fixture *from, const char *name, size_t *delivered,
+                               struct fixture *to)
 {
     struct lease_message m = from->last_claim;
     if (*delivered == from->claims)
@@ -1825,7 +1828,7 @@ static void only_one_of_two_retries_runs_without_coordinator(void **state)
 {
     (void)state;
     for (int64_t apart_ms = -400; apart_ms <= 400; apart_ms += 7) {
-        struct world w[2];
+        struct fixture w[2];
         size_t delivered[2];
         for (size_t i = 0; i < 2; i++) {
             struct delivery *r = &begin_as(&w[i], 1 + i)->deliveries[0];
@@ -1855,10 +1858,10 @@ static void lease_lasts_four_times_latency_within_bounds(void **state)
     (void)state;
     static const struct {
         double usual_s;
-        uint32_t loan_ms;
+        uint32_t lease_ms;
     } cases[] = { { 0.5, 3750 }, { 2, 8004 }, { 20, LEASE_AGE_MAX_MS } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         peers(&w, 3, 0, true);
         set_latency(&w, cases[i].usual_s);
@@ -1871,7 +1874,7 @@ static void lease_lasts_four_times_latency_within_bounds(void **state)
         receive_lease(&w, from("c", LEASE_REQUEST, 3));
         assert_true(str_starts(buf_view(&w.trace),
                                STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
-        assert_int_equal(w.last_claim.wait_ms, cases[i].loan_ms);
+        assert_int_equal(w.last_claim.wait_ms, cases[i].lease_ms);
         end(&w);
     }
 }
@@ -1895,7 +1898,7 @@ static void stall_deadline_depends_on_receiver_latency(void **state)
         { 1, 0, true, 4004 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         if (cases[i].first_s > 0)
             set_latency(&w, cases[i].first_s);
@@ -1915,7 +1918,7 @@ static void stall_deadline_depends_on_receiver_latency(void **state)
 static void zero_peer_timeout_uses_default_stall_timeout(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_with(&w, 1, (struct notify_options){ 0 });
     flush(&w, put(&w, "A", HOUR_MS));
     assert_int_equal(until_deadline(&w), 14500);
@@ -1934,7 +1937,7 @@ static void slow_attempt_without_response_counts_as_stalled(void **state)
         { 2, 8, true, false, false },   { 2, 8.005, true, false, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         if (cases[i].usual_s > 0)
             set_latency(&w, cases[i].usual_s);
@@ -1955,7 +1958,7 @@ static void stall_and_recovery_are_each_reported_once(void **state)
 {
     (void)state;
     for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
-        struct world w;
+        struct fixture w;
         const bool its_own = reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED &&
                              reason != SEND_REASON_DEADLINE;
         begin(&w, 1);
@@ -1982,7 +1985,7 @@ static void stall_and_recovery_are_each_reported_once(void **state)
 static void stalled_replica_offers_once_and_never_requests_early(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 0);
     sender_begins(&w);
     advance(&w, 15000);
@@ -2006,7 +2009,7 @@ static void early_attempt_within_peer_timeout_is_not_cancelled(void **state)
 {
     (void)state;
     for (int64_t at_ms = 14999; at_ms <= 15000; at_ms++) {
-        struct world w;
+        struct fixture w;
         begin_as(&w, 2);
         advance(&w, at_ms);
         receive_lease(&w, from("a", LEASE_RELEASE, 0));
@@ -2021,7 +2024,7 @@ static void early_attempt_within_peer_timeout_is_not_cancelled(void **state)
 static void stalled_attempt_is_cancelled_after_reload(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     mark(&w);
     struct alert_slot *s = put(&w, "A", HOUR_MS);
@@ -2032,7 +2035,7 @@ static void stalled_attempt_is_cancelled_after_reload(void **state)
     notifier_hold(w.nt, w.now, true); /* The delivery is woken again but cancels only once. */
     notifier_hold(w.nt, w.now, false);
     step(&w);
-    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
+    respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
     EXPECT(&w, "@0 attempt 1; @14500 hangs; cancel; @15000 attempt 1");
     end(&w);
 }
@@ -2042,7 +2045,7 @@ static void stalled_attempt_is_cancelled_after_reload(void **state)
 static void backoff_grows_by_half_up_to_a_minute(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     w.timeout_ms = HOUR_MS;
     flush(&w, put(&w, "A", HOUR_MS));
@@ -2063,7 +2066,7 @@ static void backoff_grows_by_half_up_to_a_minute(void **state)
 }
 
 /* Flushes a new group and returns true if an attempt is made at once. */
-static bool new_group_tries(struct world *w, int number)
+static bool new_group_tries(struct fixture *w, int number)
 {
     char key[16];
     const size_t before = w->attempts_count;
@@ -2077,7 +2080,7 @@ static bool new_group_tries(struct world *w, int number)
 static void open_breaker_limits_probes_and_success_wakes_four(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     for (int i = 0; i < 16; i++) {
         assert_true(new_group_tries(&w, i));
@@ -2105,13 +2108,13 @@ static void open_breaker_limits_probes_and_success_wakes_four(void **state)
 static void skipped_attempt_releases_lease_with_breaker_error(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 0, true);
     for (int i = 0; i < 17; i++) {
         assert_true(new_group_tries(&w, i));
-        answer_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED,
-                       i < 16 ? "down" : "slow down");
+        respond_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED,
+                        i < 16 ? "down" : "slow down");
     }
     mark(&w);
     w.timeout_ms = 100;
@@ -2130,7 +2133,7 @@ static void skipped_attempt_releases_lease_with_breaker_error(void **state)
 static void notification_has_group_and_notice_lists_alerts(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct alert_slot *v[NOTIFY_LISTED_MAX + 2];
     begin(&w, 1);
     w.integrations[0].alerts_max = 4;
@@ -2166,7 +2169,7 @@ static void notification_has_group_and_notice_lists_alerts(void **state)
 static void receiver_data_of_every_kind_round_trips(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 },
                                         { STR("i"), NFLOG_INT, STR_EMPTY, -3, 0 },
@@ -2188,7 +2191,7 @@ static void large_group_is_sliced_and_deduplicated_in_any_order(void **state)
     (void)state;
     static const size_t sizes[] = { 32, 100, 8193 };
     for (size_t k = 0; k < ARRAY_LEN(sizes); k++) {
-        struct world w;
+        struct fixture w;
         const size_t n = sizes[k];
         struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
         begin(&w, 1);
@@ -2218,7 +2221,7 @@ static void retry_omits_newly_silenced_alerts(void **state)
 {
     (void)state;
     for (int64_t ms = 999; ms <= 1000; ms++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 1) };
         flush_with(&w, v, 2, NULL, NULL);
@@ -2238,7 +2241,7 @@ static void newer_peer_entry_refreshes_alert_states(void **state)
 {
     (void)state;
     for (int64_t ms = 0; ms <= 1; ms++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
         flush_with(&w, v, 2, NULL, NULL);
@@ -2257,7 +2260,7 @@ static void newer_peer_entry_refreshes_alert_states(void **state)
 static void stalled_attempt_continues_if_peer_sent_only_part(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
     flush_with(&w, v, 2, NULL, NULL);
@@ -2274,7 +2277,7 @@ static void success_read_after_suspension_has_attempt_time(void **state)
 {
     (void)state;
     for (int overtaken = 0; overtaken < 2; overtaken++) {
-        struct world w;
+        struct fixture w;
         struct wire_time logged;
         begin(&w, 1);
         const struct wire_time began = wall(&w);
@@ -2295,7 +2298,7 @@ static void success_read_after_suspension_has_attempt_time(void **state)
 static void hold_refreshes_alerts_and_requests_lease_again(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 1, true);
     mark(&w);
@@ -2317,7 +2320,7 @@ static void hold_refreshes_alerts_and_requests_lease_again(void **state)
 static void flush_held_midway_restarts(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS),
                                put(&w, "C", HOUR_MS) };
@@ -2345,7 +2348,7 @@ static void flush_held_midway_restarts(void **state)
 static void delivery_held_until_deadline_fails(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 1);
     notifier_hold(w.nt, w.now, true);
     advance(&w, 80000);
@@ -2360,14 +2363,14 @@ static void delivery_held_until_deadline_fails(void **state)
 static void flush_error_has_one_line_per_integration(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 2);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
     report_result(&w, 1, SEND_FAIL, "no");
     assert_int_equal(outcome(&w), -1);
     advance(&w, 60000);
-    answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
+    respond_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
     EXPECT(&w, "@0 attempt 1; attempt 1; refused; @60000 refused; failed");
     assert_string_equal(
         w.error,
@@ -2380,7 +2383,7 @@ static void flushes_finish_in_order_except_abandoned_ones(void **state)
 {
     (void)state;
     for (size_t gone = 0; gone < 3; gone++) {
-        struct world w;
+        struct fixture w;
         struct notify_flush *f[4];
         begin(&w, 0);
         for (size_t i = 0; i < 4; i++) {
@@ -2403,7 +2406,7 @@ static void abandoning_queued_flush_leaves_others_running(void **state)
 {
     (void)state;
     for (size_t gone = 0; gone < 3; gone++) {
-        struct world w;
+        struct fixture w;
         struct notify_flush *f[4];
         begin(&w, 0);
         mark(&w);
@@ -2425,7 +2428,7 @@ static void abandoning_queued_flush_leaves_others_running(void **state)
 static void failed_abandoned_attempt_is_not_retried(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 2);
     mark(&w);
     notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
@@ -2452,7 +2455,7 @@ static void write_sample(void *arg, const struct metric_sample *s)
     buf_printf(arg, " %g;", s->histogram ? (double)s->histogram->buckets[1] : s->value);
 }
 
-static size_t series(struct world *w, bool named, const char *text)
+static size_t series(struct fixture *w, bool named, const char *text)
 {
     struct metric_registry *r = metric_registry_new();
     struct buf all = { 0 };
@@ -2472,7 +2475,7 @@ static void series_exist_from_start_and_named_reset_on_reload(void **state)
 {
     (void)state;
     for (int named = 0; named < 2; named++) {
-        struct world w;
+        struct fixture w;
         const size_t each = 4 + SEND_REASONS;
         begin_with(&w, 2, (struct notify_options){ .receiver_names_in_metrics = named });
         notifier_configure(w.nt, &w.receivers);
@@ -2504,7 +2507,7 @@ static void series_exist_from_start_and_named_reset_on_reload(void **state)
 static void step_runs_no_more_deliveries_than_budget(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 3);
     flush(&w, put(&w, "A", HOUR_MS));
     for (size_t i = 0; i < 3; i++)
@@ -2536,7 +2539,7 @@ static const char *event_types(const struct event_lines *ev, struct str *last)
 static void mute_events_are_recorded_and_notification_lists_them(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct event_lines ev = { 0 };
     struct matcher source = { .op = MATCH_EQ, .name = STR("alertname"), .value = STR("A") },
                    target = source;
@@ -2598,7 +2601,7 @@ static void any_time_interval_of_route_can_match(void **state)
     const struct time_interval items[] = { { .days_of_month = { NULL, 0, true } },
                                            { .days_of_month = { &all_days, 1, true } } };
     for (size_t holds = 0; holds < 2; holds++) {
-        struct world w;
+        struct fixture w;
         char name[] = "first";
         const struct notify_window windows[] = { { str_c(name), items, 1 + holds },
                                                  { STR("second"), items, 1 + holds } };
@@ -2630,7 +2633,7 @@ static void flushes_with_same_key_finish_in_any_order(void **state)
     (void)state;
     static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
     for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
-        struct world w;
+        struct fixture w;
         struct notify_flush *f[3];
         f[0] = begin_as(&w, 1);
         for (size_t k = 1; k < 3; k++)
@@ -2648,11 +2651,11 @@ static void alert_stays_unconfirmed_on_early_or_unrelated_entry(void **state)
 {
     (void)state;
     static const struct {
-        int64_t told_ms;
+        int64_t reported_ms;
         bool of_it, released;
     } cases[] = { { 39999, true, false }, { 40000, true, true }, { 40000, false, false } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         struct buf record = { 0 };
         begin(&w, 1);
         struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
@@ -2668,7 +2671,8 @@ static void alert_stays_unconfirmed_on_early_or_unrelated_entry(void **state)
                                                .receiver = { STR("r"), STR("webhook"), 0 },
                                                .resolved = ended,
                                                .resolved_count = ARRAY_LEN(ended) };
-        nflog_log(w.log, wire_time_add_ms(alive, cases[i].told_ms), &delivered, HOUR_MS, &record);
+        nflog_log(w.log, wire_time_add_ms(alive, cases[i].reported_ms), &delivered, HOUR_MS,
+                  &record);
         flush_with(&w, v, 2, NULL, NULL);
         assert_int_equal(alert_store_unconfirmed_count(w.alerts), !cases[i].released);
         assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
@@ -2694,7 +2698,7 @@ static void reset_frees_effect_strings(void **state)
 static void lease_requested_again_after_partial_peer_entry(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 3, 1, true);
     mark(&w);
@@ -2712,7 +2716,7 @@ static void lease_requested_again_after_partial_peer_entry(void **state)
 static void log_entry_ends_grant_and_offer(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct lease_message m = from("c", LEASE_REQUEST_EARLY, 8);
     begin_as(&w, 0);
     report_result(&w, 0, SEND_RETRY, "down");
@@ -2736,7 +2740,7 @@ static void log_entry_ends_grant_and_offer(void **state)
 static void suspension_keeps_stall_deadline_and_latency(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     flush(&w, put(&w, "A", HOUR_MS));
     notifier_paused(w.nt, w.now);
@@ -2755,7 +2759,7 @@ static void membership_change_resets_unresponsive_coordinator(void **state)
 {
     (void)state;
     for (size_t members = 2; members <= 3; members++) {
-        struct world w;
+        struct fixture w;
         begin_as(&w, 1);
         advance(&w, 15000);
         sender_begins(&w);
@@ -2771,7 +2775,7 @@ static void membership_change_resets_unresponsive_coordinator(void **state)
 static void a_step_without_budget_does_nothing(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     size_t n = 9;
     bool ran = true;
     begin(&w, 1);
@@ -2785,7 +2789,7 @@ static void a_step_without_budget_does_nothing(void **state)
 }
 
 /* Returns firing alerts named 0 to n - 1. The caller frees the array with mem_free(). */
-static struct alert_slot **put_many(struct world *w, size_t n)
+static struct alert_slot **put_many(struct fixture *w, size_t n)
 {
     struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
     for (size_t i = 0; i < n; i++) {
@@ -2803,7 +2807,7 @@ static void subset_of_logged_hashes_is_never_sent_again(void **state)
                                       0xFF00FF };
     static const size_t sizes[] = { 2, 3, 32, 33, 300 };
     for (size_t k = 0; k < ARRAY_LEN(masks) * ARRAY_LEN(sizes); k++) {
-        struct world w;
+        struct fixture w;
         struct rng rng;
         const size_t n = sizes[k % ARRAY_LEN(sizes)];
         rng_seed(&rng, k);
@@ -2830,7 +2834,7 @@ static void abandoned_flush_leaves_no_state_at_any_stage(void **state)
     (void)state;
     enum { UNSETTLED, WAITING, BACKING_OFF, IN_FLIGHT, OVER, PLACES };
     for (int place = 0; place < PLACES; place++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         peers(&w, 2, place == WAITING, place != UNSETTLED);
         struct alert_slot *s = put(&w, "A", HOUR_MS);
@@ -2853,7 +2857,7 @@ static void abandoned_flush_leaves_no_state_at_any_stage(void **state)
 static void freed_flush_is_not_in_flight_and_log_survives(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf entries = { 0 };
     begin(&w, 2);
     struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
@@ -2887,7 +2891,7 @@ static void delivery_is_charged_per_alert_examined(void **state)
                   { 1000, false, 1 + 11 + 40 },
                   { 999, true, 1 + 11 + 40 + 10 } };
     for (size_t k = 0; k < 2 * ARRAY_LEN(cases); k++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 2);
         struct alert_slot **v = put_many(&w, 40);
         flush_with(&w, v, 40, NULL, NULL);
@@ -2907,7 +2911,7 @@ static void delivery_is_charged_per_alert_examined(void **state)
 static void lease_expiring_during_build_is_requested_again(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     const struct lease_message yes = from("a", LEASE_GRANT, 1);
     begin(&w, 1);
     peers(&w, 3, 1, true);
@@ -2933,8 +2937,8 @@ static void grant_in_backoff_denies_peers_and_resets_on_change(void **state)
                                         "@0 due 3; busy 7 to c for 200",
                                         "@0 due 3; busy 7 to c for 200" };
     for (size_t i = 0; i < ARRAY_LEN(then); i++) {
-        struct world w;
-        struct lease_message question = from("c", LEASE_REQUEST, 7);
+        struct fixture w;
+        struct lease_message query = from("c", LEASE_REQUEST, 7);
         begin(&w, 1);
         peers(&w, 3, 1, true);
         struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
@@ -2949,9 +2953,9 @@ static void grant_in_backoff_denies_peers_and_resets_on_change(void **state)
         notifier_hold(w.nt, w.now, false);
         if (i == 2)
             log_for_a_peer(&w);
-        question.seen = wall(&w);
+        query.seen = wall(&w);
         advance(&w, 0);
-        receive_lease(&w, question);
+        receive_lease(&w, query);
         advance(&w, i == 0 ? 250 : 0);
         EXPECT(&w, then[i]);
         end(&w);
@@ -2961,7 +2965,7 @@ static void grant_in_backoff_denies_peers_and_resets_on_change(void **state)
 static void entry_from_fast_clock_refreshes_alerts_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf record = { 0 };
     begin(&w, 2);
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 0) };
@@ -2982,7 +2986,7 @@ static void entry_from_fast_clock_refreshes_alerts_once(void **state)
 static void reload_drops_latency_estimates_only_above_4096(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char name[16];
     begin(&w, 1);
     for (size_t n = 1; n <= 4097; n++) {
@@ -3003,7 +3007,7 @@ static void reload_drops_latency_estimates_only_above_4096(void **state)
 static void wakeup_skips_finished_deliveries_but_not_waiting(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     peers(&w, 1, 0, false);
     flush(&w, put(&w, "A", HOUR_MS));
@@ -3020,7 +3024,7 @@ static void wakeup_skips_finished_deliveries_but_not_waiting(void **state)
 static void one_millisecond_peer_timeout_still_allows_attempt(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_with(&w, 1, (struct notify_options){ .peer_timeout_ms = 1 });
     peers(&w, 2, 1, true);
     mark(&w);
@@ -3037,7 +3041,7 @@ static void one_millisecond_peer_timeout_still_allows_attempt(void **state)
 static void request_serial_skips_zero(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 1);
     w.nt->last_serial = UINT32_MAX;
     advance(&w, 7500);
@@ -3048,7 +3052,7 @@ static void request_serial_skips_zero(void **state)
 static void scratch_memory_does_not_grow_across_flushes(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     size_t used[3];
     begin(&w, 1);
     for (size_t i = 0; i < 3; i++) {
@@ -3064,7 +3068,7 @@ static void first_three_attempts_have_separate_probe_allowance(void **state)
 {
     (void)state;
     for (size_t tries = 2; tries <= 3; tries++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 1);
         assert_true(new_group_tries(&w, 99));
         for (size_t i = 1; i < tries; i++) {
@@ -3094,7 +3098,7 @@ static void position_counts_only_members_that_are_present(void **state)
                   { false, true, "@7500 due 1" },
                   { true, false, "@22500 due 1" } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         struct lease_member v[] = { { STR("a"), false, false },
                                     { STR("b"), false, false },
                                     abc[2] };
@@ -3113,7 +3117,7 @@ static void position_counts_only_members_that_are_present(void **state)
 static void replica_not_in_member_list_makes_no_request(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     peers(&w, 2, 2, true);
     mark(&w);
@@ -3127,7 +3131,7 @@ static void replica_not_in_member_list_makes_no_request(void **state)
 static void absent_coordinator_gets_third_of_reply_timeout(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     notifier_set_peers(w.nt, w.now,
                        &(struct lease_members){
@@ -3143,7 +3147,7 @@ static void absent_coordinator_gets_third_of_reply_timeout(void **state)
 static void stall_state_is_reset_for_each_attempt(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 0);
     sender_begins(&w);
     advance(&w, 15000);
@@ -3158,7 +3162,7 @@ static void stall_state_is_reset_for_each_attempt(void **state)
 static void attempt_superseded_by_peer_is_withdrawn_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin_as(&w, 0);
     sender_begins(&w);
     advance(&w, 1000);
@@ -3171,7 +3175,7 @@ static void attempt_superseded_by_peer_is_withdrawn_once(void **state)
 static void unconfirmed_alert_is_logged_firing_but_not_new(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 2);
     struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
     const struct wire_time alive = wall(&w);
@@ -3194,7 +3198,7 @@ static void unconfirmed_alert_is_logged_firing_but_not_new(void **state)
 static void notification_copies_labels_and_event_has_matchers(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct event_lines ev = { 0 };
     struct str last;
     struct label group = { STR("g"), STR("1") }, route = { STR("r"), STR("2") };
@@ -3223,7 +3227,7 @@ static void notification_copies_labels_and_event_has_matchers(void **state)
 static void result_at_deadline_is_logged_but_not_retried(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 2);
     flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 60000);
@@ -3237,7 +3241,7 @@ static void result_at_deadline_is_logged_but_not_retried(void **state)
 static void abandoned_attempt_does_not_affect_circuit_breaker(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 1);
     notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
     assert_true(new_group_tries(&w, 1));
@@ -3256,7 +3260,7 @@ static void abandoned_delivery_stays_idle_while_sibling_sends(void **state)
 {
     (void)state;
     for (int queued = 0; queued < 2; queued++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 2);
         struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
         report_result(&w, 0, SEND_RETRY, "down");

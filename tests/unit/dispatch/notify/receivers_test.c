@@ -72,7 +72,7 @@ static void annotate(void)
 
 /* ---- output ---- */
 
-static void say(struct str text)
+static void emit(struct str text)
 {
     struct buf b = { 0 };
     if (!str_contains(text, scenario_option("only")))
@@ -85,21 +85,21 @@ static void say(struct str text)
         else
             buf_fill(&b, text.p[i] == '\n' ? '$' : text.p[i], n);
     }
-    scenario_say("%s", buf_view(&b).p);
+    scenario_print("%s", buf_view(&b).p);
     buf_deinit(&b);
 }
 
-#define SAY(...) say(arena_printf(scenario_arena(), __VA_ARGS__))
+#define PRINT(...) emit(arena_printf(scenario_arena(), __VA_ARGS__))
 
 /* Prints a form, with one line per value if it is long. */
-static void say_form(struct str text)
+static void print_form(struct str text)
 {
     if (text.n < 100 || text.p[0] == '{') {
-        say(text);
+        emit(text);
         return;
     }
     for (struct str one; str_split(&text, '&', &one);)
-        say(one);
+        emit(one);
 }
 
 static struct str between(struct str text, const char *before, char after)
@@ -108,21 +108,21 @@ static struct str between(struct str text, const char *before, char after)
     return str_sub(text, 0, str_find_byte(text, after));
 }
 
-static void say_mail(struct smtp_job job)
+static void print_mail(struct smtp_job job)
 {
     struct err err = { 0 };
-    SAY("%.*s port %.*s as %.*s, TLS implicit %d, required %d, for [%.*s]", STR_ARG(job.host),
-        STR_ARG(job.port), STR_ARG(job.hello), job.implicit_tls, job.require_tls,
-        STR_ARG(job.tls->server_name));
-    SAY("auth [%.*s] [%.*s], password [%.*s%.*s], secret [%.*s%.*s]", STR_ARG(job.auth_username),
-        STR_ARG(job.auth_identity), STR_ARG(job.auth_password), STR_ARG(job.auth_password_error),
-        STR_ARG(job.auth_secret), STR_ARG(job.auth_secret_error));
+    PRINT("%.*s port %.*s as %.*s, TLS implicit %d, required %d, for [%.*s]", STR_ARG(job.host),
+          STR_ARG(job.port), STR_ARG(job.hello), job.implicit_tls, job.require_tls,
+          STR_ARG(job.tls->server_name));
+    PRINT("auth [%.*s] [%.*s], password [%.*s%.*s], secret [%.*s%.*s]", STR_ARG(job.auth_username),
+          STR_ARG(job.auth_identity), STR_ARG(job.auth_password), STR_ARG(job.auth_password_error),
+          STR_ARG(job.auth_secret), STR_ARG(job.auth_secret_error));
     if (!job.render(job.render_arg, &job, &err)) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         return;
     }
     for (size_t i = 0; i < job.to_count; i++)
-        SAY("from %.*s to %.*s", STR_ARG(job.from), STR_ARG(job.to[i]));
+        PRINT("from %.*s to %.*s", STR_ARG(job.from), STR_ARG(job.to[i]));
     struct str boundary = between(job.message, "boundary=", '\r'),
                drawn = between(job.message, "000000005.", '@');
     assert_int_equal(boundary.n, 60);
@@ -131,46 +131,46 @@ static void say_mail(struct smtp_job job)
         scenario_alias(STR("DRAWN"), drawn);
     for (struct str line; job.message.n && str_split(&job.message, '\n', &line);) {
         assert_true(str_ends(line, STR("\r")));
-        say(str_sub(line, 0, line.n - 1));
+        emit(str_sub(line, 0, line.n - 1));
     }
 }
 
-static void say_request(const struct send_request *q)
+static void print_request(const struct send_request *q)
 {
     const struct http_authorization *auth = q->http ? q->http->authorization : NULL;
     const char *whose = !q->http ? "no" : q->http == w.global.http_config ? "global" : "own";
-    say_form(arena_printf(scenario_arena(), "%.*s %.*s", STR_ARG(q->method), STR_ARG(q->url)));
-    SAY("%s http_config%s, within %lld", whose, q->secret_url ? ", secret URL" : "",
-        (long long)q->timeout_ms);
+    print_form(arena_printf(scenario_arena(), "%.*s %.*s", STR_ARG(q->method), STR_ARG(q->url)));
+    PRINT("%s http_config%s, within %lld", whose, q->secret_url ? ", secret URL" : "",
+          (long long)q->timeout_ms);
     if (auth)
-        SAY("authorized by %.*s [%.*s] [%.*s]", STR_ARG(auth->type), STR_ARG(auth->credentials),
-            STR_ARG(auth->credentials_file));
+        PRINT("authorized by %.*s [%.*s] [%.*s]", STR_ARG(auth->type), STR_ARG(auth->credentials),
+              STR_ARG(auth->credentials_file));
     if (q->http && q->http->proxy.proxy_url.n)
-        SAY("through %.*s", STR_ARG(q->http->proxy.proxy_url));
+        PRINT("through %.*s", STR_ARG(q->http->proxy.proxy_url));
     for (size_t i = 0; i < q->headers_count; i++)
         if (!str_eq(q->headers[i].value, STR("application/json")))
-            SAY("%.*s: %.*s", STR_ARG(q->headers[i].name), STR_ARG(q->headers[i].value));
+            PRINT("%.*s: %.*s", STR_ARG(q->headers[i].name), STR_ARG(q->headers[i].value));
     if (str_starts(q->body, STR("{")))
         assert_str(header_of(&w.d, "Content-Type"), "application/json");
     if (q->body.n)
-        say_form(q->body);
+        print_form(q->body);
 }
 
-static void say_verdict(enum send_outcome verdict)
+static void print_outcome(enum send_outcome outcome)
 {
     static const char *const reasons[] = { "other",    "client", "server", "canceled",
                                            "deadline", "auth",   "rate" };
-    if (verdict == SEND_REQUEST && w.d.next.smtp)
-        say_mail(*w.d.next.smtp);
-    else if (verdict == SEND_REQUEST)
-        say_request(&w.d.next);
-    else if (verdict == SEND_DONE)
-        scenario_say("done");
+    if (outcome == SEND_REQUEST && w.d.next.smtp)
+        print_mail(*w.d.next.smtp);
+    else if (outcome == SEND_REQUEST)
+        print_request(&w.d.next);
+    else if (outcome == SEND_DONE)
+        scenario_print("done");
     else
-        scenario_say("%s, %s: %s", verdict == SEND_RETRY ? "retry" : "fail",
-                     reasons[w.d.why.reason], w.d.why.err.text);
-    for (size_t i = 0; verdict == SEND_DONE && i < w.d.at.data_count; i++)
-        scenario_say("keeps %.*s=%.*s", STR_ARG(w.d.at.data[i].key), STR_ARG(w.d.at.data[i].s));
+        scenario_print("%s, %s: %s", outcome == SEND_RETRY ? "retry" : "fail",
+                       reasons[w.d.why.reason], w.d.why.err.text);
+    for (size_t i = 0; outcome == SEND_DONE && i < w.d.at.data_count; i++)
+        scenario_print("keeps %.*s=%.*s", STR_ARG(w.d.at.data[i].key), STR_ARG(w.d.at.data[i].s));
 }
 
 /* ---- configuration ---- */
@@ -191,7 +191,7 @@ static void set_global(struct str text)
     w.global = (struct receiver_defaults){ 0 };
     if (!read_object(&receiver_defaults_bind, text, &w.global, &err) ||
         !receiver_defaults_check(&w.global, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     if (!w.global.http_config)
         http_client_config_init(w.global.http_config =
                                     ARENA_NEW(&w.d.arena, struct http_client_config));
@@ -219,9 +219,9 @@ static bool load_receiver(void)
         row->use(config, &w.d.arena);
     ok = ok && (!row->load || row->load(config, &w.d.env, &w.d.arena, &err));
     if (!ok)
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     else if (row->alerts_max && row->alerts_max(config))
-        scenario_say("%llu alerts at most", (unsigned long long)row->alerts_max(config));
+        scenario_print("%llu alerts at most", (unsigned long long)row->alerts_max(config));
     return ok;
 }
 
@@ -239,7 +239,7 @@ static void show(void)
     yaml_emitter_free(e);
     for (struct str rest = buf_view(&text), line; str_split(&rest, '\n', &line);)
         if (str_contains(line, scenario_word(1)))
-            say(line);
+            emit(line);
     buf_deinit(&text);
 }
 
@@ -252,7 +252,7 @@ static void again(void)
     v[1].resolved = scenario_has("resolved");
     w.d.n->reason = scenario_has("repeat") ? NOTIFY_REASON_REPEAT : NOTIFY_REASON_FIRST;
     w.d.at.memory = NULL;
-    say_verdict(drive_start(&w.d));
+    print_outcome(drive_start(&w.d));
 }
 
 static void send_first(void)
@@ -261,16 +261,16 @@ static void send_first(void)
         again();
 }
 
-static void answer(void)
+static void respond(void)
 {
     const char *type = scenario_has("json") ? "application/json" : "text/plain";
-    say_verdict(
-        drive_answer_as(&w.d, (int)scenario_f64(scenario_word(1)), type, scenario_word(2).p));
+    print_outcome(
+        drive_respond_as(&w.d, (int)scenario_f64(scenario_word(1)), type, scenario_word(2).p));
 }
 
 static void broken(void)
 {
-    say_verdict(drive_broken(&w.d, scenario_has("timeout")));
+    print_outcome(drive_broken(&w.d, scenario_has("timeout")));
 }
 
 static void begin(void)
@@ -293,9 +293,9 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "global", global },      { "load", load },         { "show", show },
-        { "send", send_first },    { "again", again },       { "answer", answer },
+        { "send", send_first },    { "again", again },       { "respond", respond },
         { "broken", broken },      { "file", put_pair },     { "env", put_pair },
         { "wait", let_time_pass }, { "annotate", annotate }, { 0 },
     };
@@ -306,5 +306,5 @@ int main(void)
         "tests/unit/dispatch/notify/receivers/email.scn",
         NULL,
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -75,7 +75,7 @@ static void http_status_maps_to_outcome_and_reason(void **state)
 {
     static const struct {
         int status, retry_code;
-        enum send_outcome verdict;
+        enum send_outcome outcome;
         enum send_reason reason;
     } rows[] = {
         { 200, 0, SEND_DONE, SEND_REASON_OTHER },
@@ -94,9 +94,9 @@ static void http_status_maps_to_outcome_and_reason(void **state)
         struct send_response res = { .arrived = true, .status = rows[i].status };
         struct send_error why = { .reason = SEND_REASON_OTHER };
         assert_int_equal(send_check_status(&res, rows[i].retry_code, STR("no"), &why),
-                         rows[i].verdict);
+                         rows[i].outcome);
         assert_int_equal(why.reason, rows[i].reason);
-        if (rows[i].verdict == SEND_DONE)
+        if (rows[i].outcome == SEND_DONE)
             continue;
         char want[64];
         snprintf(want, sizeof want, "unexpected status code %d: no", rows[i].status);

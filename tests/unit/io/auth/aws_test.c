@@ -26,7 +26,7 @@ static struct buf key_pem;
 static struct {
     struct str_pair pairs[PAIRS_MAX]; /* variables, files, and what is remembered */
     size_t n;
-    struct aws_env world;
+    struct aws_env fixture;
     struct sigv4_config config;
     struct http_client_config http;
     struct aws_credentials credentials;
@@ -71,27 +71,27 @@ static void put(void)
 
 static void let_time_pass(void)
 {
-    w.world.now = wire_time_add_ms(w.world.now, scenario_ms(scenario_word(1)));
+    w.fixture.now = wire_time_add_ms(w.fixture.now, scenario_ms(scenario_word(1)));
 }
 
 /* ---- AWS ---- */
 
-static void say_step(enum aws_step step, const struct aws_request *q, const struct err *err)
+static void print_step(enum aws_step step, const struct aws_request *q, const struct err *err)
 {
     const struct sigv4_credentials *v = &w.credentials.value;
     if (step == AWS_DONE)
-        scenario_say("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key),
-                     shown(v->session_token));
+        scenario_print("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key),
+                       shown(v->session_token));
     else if (step != AWS_SEND_REQUEST)
-        scenario_say("%s: %s", step == AWS_FAILED ? "failed" : "refused", err->text);
+        scenario_print("%s: %s", step == AWS_FAILED ? "failed" : "refused", err->text);
     if (step != AWS_SEND_REQUEST)
         return;
-    scenario_say("%s %s within %lld%s", shown(q->method), shown(q->url), (long long)q->timeout_ms,
-                 q->http == &w.http ? ", as configured" : "");
+    scenario_print("%s %s within %lld%s", shown(q->method), shown(q->url), (long long)q->timeout_ms,
+                   q->http == &w.http ? ", as configured" : "");
     for (size_t i = 0; !scenario_has("brief") && i < q->headers_count; i++)
-        scenario_say("%s: %s", shown(q->headers[i].name), shown(q->headers[i].value));
+        scenario_print("%s: %s", shown(q->headers[i].name), shown(q->headers[i].value));
     if (!scenario_has("brief") && q->body.n)
-        scenario_say("%s", shown(q->body));
+        scenario_print("%s", shown(q->body));
 }
 
 static void aws(void)
@@ -100,16 +100,16 @@ static void aws(void)
     struct err err = { 0 };
     w.config = (struct sigv4_config){ 0 };
     if (!words_bind(&sigv4_config_bind, scenario_word(1), &w.config, &err)) {
-        say_error(&err);
+        print_failure(&err);
         return;
     }
     w.credentials.config = &w.config;
     w.credentials.http = &w.http;
-    w.credentials.region = aws_region(&w.world, w.config.region);
-    say_step(aws_credentials_start(&w.credentials, &w.world, &q, &err), &q, &err);
+    w.credentials.region = aws_region(&w.fixture, w.config.region);
+    print_step(aws_credentials_start(&w.credentials, &w.fixture, &q, &err), &q, &err);
 }
 
-static void answer(void)
+static void respond(void)
 {
     struct aws_response a = { .arrived = scenario_word(1).n > 0, .body = word(2) };
     struct aws_request q = { 0 };
@@ -118,7 +118,7 @@ static void answer(void)
         a.status = (int)scenario_f64(scenario_word(1));
     else
         err_set(&a.err, ERR_IO, "no route");
-    say_step(aws_credentials_resume(&w.credentials, &w.world, &a, &q, &err), &q, &err);
+    print_step(aws_credentials_resume(&w.credentials, &w.fixture, &a, &q, &err), &q, &err);
 }
 
 /* ---- tokens ---- */
@@ -130,7 +130,7 @@ static struct str decoded(struct str text)
     return arena_str_take(scenario_arena(), &b);
 }
 
-static void say_assertion(struct str jwt)
+static void print_assertion(struct str jwt)
 {
     struct str signature = jwt, head, claims;
     struct buf wanted = { 0 };
@@ -140,11 +140,11 @@ static void say_assertion(struct str jwt)
     assert_true(
         rsa_sign(buf_view(&key_pem), hash, str_sub(jwt, 0, head.n + 1 + claims.n), &wanted, &err));
     assert_true(str_eq(decoded(signature), buf_view(&wanted)));
-    scenario_say("%s %s", shown(decoded(head)), shown(decoded(claims)));
+    scenario_print("%s %s", shown(decoded(head)), shown(decoded(claims)));
     buf_deinit(&wanted);
 }
 
-static void say_form(struct str form)
+static void print_form(struct str form)
 {
     struct http_params ps;
     struct buf line = { 0 };
@@ -154,15 +154,15 @@ static void say_form(struct str form)
         buf_printf(&line, "%s%s=%s", i ? ", " : "", shown(ps.v[i].name),
                    is_jwt ? "that" : shown(ps.v[i].value));
         if (is_jwt)
-            say_assertion(ps.v[i].value);
+            print_assertion(ps.v[i].value);
     }
     if (ps.n)
-        scenario_say("%s", shown_buf(&line));
+        scenario_print("%s", shown_buf(&line));
 }
 
-static struct token_env token_world(void)
+static struct token_env token_env(void)
 {
-    return (struct token_env){ scenario_arena(), w.world.now, STR("id"), NULL,
+    return (struct token_env){ scenario_arena(), w.fixture.now, STR("id"), NULL,
                                environment,      read_file };
 }
 
@@ -171,16 +171,16 @@ static const struct token_request used = {
     STR_INIT("old"), STR_INIT("old"), { STR_INIT("Old"), STR_INIT("") }, true
 };
 
-static void say_request(bool ok, const struct token_request *q, const struct err *err)
+static void print_request(bool ok, const struct token_request *q, const struct err *err)
 {
     if (!ok) {
-        say_error(err);
+        print_failure(err);
         return;
     }
-    scenario_say("%s%s", q->machine ? "the machine, " : "", shown(q->url));
+    scenario_print("%s%s", q->machine ? "the machine, " : "", shown(q->url));
     if (q->more.name.n)
-        scenario_say("%s: %s", shown(q->more.name), shown(q->more.value));
-    say_form(q->form);
+        scenario_print("%s: %s", shown(q->more.name), shown(q->more.value));
+    print_form(q->form);
 }
 
 static void azure(void)
@@ -193,20 +193,20 @@ static void azure(void)
                                         STR_INIT("oauth"), STR_INIT("sdk") };
     struct azuread_identity **ways[] = { &c.managed_identity, &c.workload_identity, &c.oauth,
                                          &c.sdk, &c.certificate };
-    struct token_env world = token_world();
+    struct token_env fixture = token_env();
     struct token_request q = used;
     struct err err = { 0 };
     *ways[str_index(names, ARRAY_LEN(names), scenario_word(1))] = &i;
-    say_request(token_request_azure(&world, &c, &q, &err), &q, &err);
+    print_request(token_request_azure(&fixture, &c, &q, &err), &q, &err);
 }
 
 static void google(void)
 {
     const struct google_identity c = { STR("a b"), scenario_word(1), option("file") };
-    struct token_env world = token_world();
+    struct token_env fixture = token_env();
     struct token_request q = used;
     struct err err = { 0 };
-    say_request(token_request_google(&world, &c, &q, &err), &q, &err);
+    print_request(token_request_google(&fixture, &c, &q, &err), &q, &err);
 }
 
 static void grant(void)
@@ -218,14 +218,14 @@ static void grant(void)
                            arena_printf(scenario_arena(), "oauth2: %s", yaml.p), &c, &err));
     if (scenario_has("key")) { /* Print whether this cache key has occurred before. */
         struct str key = oauth_cache_key(scenario_arena(), c.oauth2, c.oauth2->client_secret);
-        scenario_say("%s", recall(NULL, key).n ? "seen" : "new");
+        scenario_print("%s", recall(NULL, key).n ? "seen" : "new");
         remember(NULL, key, key);
     } else if (!oauth_is_jwt(c.oauth2)) {
-        say_form(oauth_client_form(scenario_arena(), c.oauth2, c.oauth2->client_secret, true));
+        print_form(oauth_client_form(scenario_arena(), c.oauth2, c.oauth2->client_secret, true));
     } else {
-        assert_true(oauth_jwt_form(scenario_arena(), c.oauth2, buf_view(&key_pem), w.world.now,
+        assert_true(oauth_jwt_form(scenario_arena(), c.oauth2, buf_view(&key_pem), w.fixture.now,
                                    STR("id"), &form, &err));
-        say_form(form);
+        print_form(form);
     }
 }
 
@@ -235,18 +235,18 @@ static void token(void)
     struct err err = { 0 };
     if (oauth_parse(scenario_arena(), (int)scenario_f64(scenario_word(1)), word(2), word(3), &t,
                     &err))
-        scenario_say("%s for %lld", shown(t.authorization),
-                     t.lifetime_ms == INT64_MAX ? -1 : (long long)t.lifetime_ms);
+        scenario_print("%s for %lld", shown(t.authorization),
+                       t.lifetime_ms == INT64_MAX ? -1 : (long long)t.lifetime_ms);
     else
-        say_error(&err);
+        print_failure(&err);
 }
 
 static void begin(void)
 {
     struct str quoted = go_quote_in(scenario_arena(), buf_view(&key_pem));
     memset(&w, 0, sizeof w);
-    w.world = (struct aws_env){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file,
-                                recall,           remember };
+    w.fixture = (struct aws_env){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file,
+                                  recall,           remember };
     scenario_alias(STR("<KEY>"), str_sub(quoted, 1, quoted.n - 2));
 }
 
@@ -265,13 +265,13 @@ static void make_key(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "env", put },
         { "file", put },
         { "wait", let_time_pass },
         { "aws", aws },
-        { "answer", answer },
-        { "broken", answer },
+        { "respond", respond },
+        { "broken", respond },
         { "azure", azure },
         { "google", google },
         { "grant", grant },
@@ -280,5 +280,5 @@ int main(void)
     };
     static const char *const paths[] = { "tests/unit/io/auth/credentials.scn", NULL };
     make_key();
-    return scenario_main(&(struct scenario_world){ begin, words_end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, words_end, commands }, paths);
 }

@@ -22,7 +22,7 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return true;
 }
 
-static struct token_env world(struct arena *a, struct str *file)
+static struct token_env fixture(struct arena *a, struct str *file)
 {
     return (struct token_env){ .arena = a,
                                .now = { 1700000000, 0 },
@@ -44,7 +44,7 @@ static void entra_request_uses_secret_token_or_managed_identity(void **state)
                                   .token_file_path = STR("f") };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct token_env w = world(&a, &token);
+    struct token_env w = fixture(&a, &token);
     assert_true(token_request_azure(
         &w, &(struct azuread_config){ .oauth = &i, .cloud = STR("AzurePublic") }, &q, &err));
     assert_true(str_eq(q.url, STR("https://login.microsoftonline.com/t/oauth2/v2.0/token")));
@@ -71,13 +71,13 @@ static void google_request_follows_credentials_file(void **state)
     const struct google_identity c = { .credentials_file = STR("file") };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct token_env w = world(&a, &user);
+    struct token_env w = fixture(&a, &user);
     assert_true(token_request_google(&w, &c, &q, &err));
     assert_true(str_contains(q.form, STR("refresh_token=r")));
-    w = world(&a, &odd);
+    w = fixture(&a, &odd);
     assert_false(token_request_google(&w, &c, &q, &err));
     assert_true(str_contains(err_text(&err), STR("external_account")));
-    w = world(&a, NULL);
+    w = fixture(&a, NULL);
     assert_false(token_request_google(&w, &c, &q, &err));
     assert_true(token_request_google(&w, &(struct google_identity){ 0 }, &q, &err));
     assert_true(q.machine);

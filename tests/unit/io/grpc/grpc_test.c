@@ -20,8 +20,8 @@
 
 #include <cmocka.h>
 
-#define ANSWERS 300
-#define LONG    100000
+#define RESPONSES 300
+#define LONG      100000
 
 /* Each call is handled on its own thread, because handlers may block. */
 struct worker {
@@ -41,7 +41,7 @@ static void work(void *arg)
     } else if (str_eq(c->method, STR("/t/Many"))) {
         char *piece = mem_alloc(LONG);
         bool here = true;
-        for (int i = 0; here && i < ANSWERS; i++)
+        for (int i = 0; here && i < RESPONSES; i++)
             here = grpc_call_send(c, str_of(piece, LONG));
         mem_free(piece);
         grpc_call_finish(c, here ? GRPC_OK : GRPC_CANCELLED, STR_EMPTY);
@@ -106,7 +106,7 @@ static int end(void **state)
     return 0;
 }
 
-static struct grpc_request ask(struct fixture *w, const char *method, struct str message)
+static struct grpc_request send_request(struct fixture *w, const char *method, struct str message)
 {
     struct grpc_request q = { .target = buf_view(&w->target),
                               .method = str_c(method),
@@ -118,13 +118,13 @@ static struct grpc_request ask(struct fixture *w, const char *method, struct str
 
 static void call_returns_responses(void **state)
 {
-    struct grpc_request q = ask(*state, "/t/Echo", STR("hello"));
+    struct grpc_request q = send_request(*state, "/t/Echo", STR("hello"));
     struct str rest = buf_view(&q.messages), m;
     assert_true(q.ok);
     assert_true(grpc_next(&rest, &m) && str_eq(m, STR("hello")));
     assert_false(grpc_next(&rest, &m));
     buf_deinit(&q.messages);
-    q = ask(*state, "/grpc.health.v1.Health/Check", STR_EMPTY);
+    q = send_request(*state, "/grpc.health.v1.Health/Check", STR_EMPTY);
     if (!q.ok)
         fail_msg("%d %s", q.status, q.err.text);
     buf_deinit(&q.messages);
@@ -132,7 +132,7 @@ static void call_returns_responses(void **state)
 
 static void large_responses_arrive_complete(void **state)
 {
-    struct grpc_request q = ask(*state, "/t/Many", STR_EMPTY);
+    struct grpc_request q = send_request(*state, "/t/Many", STR_EMPTY);
     struct str rest = buf_view(&q.messages), m;
     size_t n = 0;
     if (!q.ok)
@@ -141,14 +141,14 @@ static void large_responses_arrive_complete(void **state)
         assert_int_equal(m.n, LONG);
         n++;
     }
-    assert_int_equal(n, ANSWERS);
+    assert_int_equal(n, RESPONSES);
     buf_deinit(&q.messages);
 }
 
 static void failures_have_a_status(void **state)
 {
     struct fixture *w = *state;
-    struct grpc_request q = ask(w, "/t/Nothing", STR_EMPTY);
+    struct grpc_request q = send_request(w, "/t/Nothing", STR_EMPTY);
     assert_false(q.ok);
     assert_int_equal(q.status, GRPC_UNIMPLEMENTED);
     assert_string_equal(q.err.text, "rpc error: code 12: no method 100 %");
@@ -218,7 +218,7 @@ static void idle_connection_is_evicted(void **state)
         fds[i] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         assert_int_equal(connect(fds[i], (struct sockaddr *)&sa, n), 0);
     }
-    struct grpc_request q = ask(w, "/t/Echo", STR("hello"));
+    struct grpc_request q = send_request(w, "/t/Echo", STR("hello"));
     assert_true(q.ok);
     buf_deinit(&q.messages);
     for (size_t i = 0; i < SILENT; i++)

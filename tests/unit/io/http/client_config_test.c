@@ -30,7 +30,7 @@ static void done(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-static void refuses(const char *text, const char *want)
+static void rejects(const char *text, const char *want)
 {
     struct fixture f;
     if (bind(&f, text))
@@ -42,35 +42,35 @@ static void refuses(const char *text, const char *want)
 static void multiple_auth_methods_are_rejected(void **state)
 {
     (void)state;
-    refuses("{bearer_token: a, bearer_token_file: b}",
+    rejects("{bearer_token: a, bearer_token_file: b}",
             "at most one of bearer_token & bearer_token_file must be configured");
-    refuses(
+    rejects(
         "{bearer_token: a, basic_auth: {}}",
         "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must be configured");
-    refuses("{basic_auth: {username: a, username_ref: b}}",
+    rejects("{basic_auth: {username: a, username_ref: b}}",
             "at most one of basic_auth username, username_file & username_ref must be configured");
-    refuses("{basic_auth: {password: a, password_file: b}}",
+    rejects("{basic_auth: {password: a, password_file: b}}",
             "at most one of basic_auth password, password_file & password_ref must be configured");
-    refuses("{authorization: {}, bearer_token: a}",
+    rejects("{authorization: {}, bearer_token: a}",
             "authorization is not compatible with bearer_token & bearer_token_file");
-    refuses("{authorization: {type: ' bAsIc '}}",
+    rejects("{authorization: {type: ' bAsIc '}}",
             "authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
-    refuses("{authorization: {}, basic_auth: {}}",
+    rejects("{authorization: {}, basic_auth: {}}",
             "at most one of basic_auth, oauth2 & authorization must be configured");
-    refuses("{oauth2: {client_id: a, token_url: b}, basic_auth: {}}",
+    rejects("{oauth2: {client_id: a, token_url: b}, basic_auth: {}}",
             "at most one of basic_auth, oauth2 & authorization must be configured");
 }
 
 static void oauth2_requires_client_id_and_token_url(void **state)
 {
     (void)state;
-    refuses("{oauth2: {token_url: b}}", "oauth2 client_id must be configured");
-    refuses("{oauth2: {client_id: a}}", "oauth2 token_url must be configured");
-    refuses("{oauth2: {client_id: a, token_url: b, client_secret: c, client_secret_file: d}}",
+    rejects("{oauth2: {token_url: b}}", "oauth2 client_id must be configured");
+    rejects("{oauth2: {client_id: a}}", "oauth2 token_url must be configured");
+    rejects("{oauth2: {client_id: a, token_url: b, client_secret: c, client_secret_file: d}}",
             "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be "
             "configured using "
             "grant-type=client_credentials");
-    refuses("{oauth2: {client_id: a, token_url: b, grant_type: '" HTTP_OAUTH2_GRANT_JWT
+    rejects("{oauth2: {client_id: a, token_url: b, grant_type: '" HTTP_OAUTH2_GRANT_JWT
             "', signature_algorithm: X}}",
             "valid signature algorithms are RS256, RS384 and RS512");
     struct fixture f;
@@ -83,32 +83,32 @@ static void oauth2_requires_client_id_and_token_url(void **state)
 static void conflicting_proxy_settings_are_rejected(void **state)
 {
     (void)state;
-    refuses("{no_proxy: a}", "if no_proxy is configured, proxy_url must also be configured");
-    refuses("{proxy_from_environment: true, proxy_url: 'http://p'}",
+    rejects("{no_proxy: a}", "if no_proxy is configured, proxy_url must also be configured");
+    rejects("{proxy_from_environment: true, proxy_url: 'http://p'}",
             "if proxy_from_environment is configured, proxy_url must not be configured");
-    refuses("{proxy_from_environment: true, no_proxy: a}",
+    rejects("{proxy_from_environment: true, no_proxy: a}",
             "if proxy_from_environment is configured, no_proxy must not be configured");
-    refuses("{proxy_connect_header: {A: [b]}}",
+    rejects("{proxy_connect_header: {A: [b]}}",
             "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also "
             "be configured");
-    refuses("{oauth2: {client_id: a, token_url: b, no_proxy: c}}",
+    rejects("{oauth2: {client_id: a, token_url: b, no_proxy: c}}",
             "if no_proxy is configured, proxy_url must also be configured");
 }
 
 static void certificate_and_key_require_each_other(void **state)
 {
     (void)state;
-    refuses("{tls_config: {ca: a, ca_file: b}}",
+    rejects("{tls_config: {ca: a, ca_file: b}}",
             "at most one of ca, ca_file & ca_ref must be configured");
-    refuses("{tls_config: {cert: a, cert_ref: b}}",
+    rejects("{tls_config: {cert: a, cert_ref: b}}",
             "at most one of cert, cert_file & cert_ref must be configured");
-    refuses("{tls_config: {key: a, key_file: b}}",
+    rejects("{tls_config: {key: a, key_file: b}}",
             "at most one of key and key_file must be configured");
-    refuses("{tls_config: {cert: a}}", "exactly one of key or key_file must be configured when a "
+    rejects("{tls_config: {cert: a}}", "exactly one of key or key_file must be configured when a "
                                        "client certificate is configured");
-    refuses("{tls_config: {key_file: a}}",
+    rejects("{tls_config: {key_file: a}}",
             "exactly one of cert or cert_file must be configured when a client key is configured");
-    refuses("{http_headers: {host: {values: [a]}}}", "setting header \"Host\" is not allowed");
+    rejects("{http_headers: {host: {values: [a]}}}", "setting header \"Host\" is not allowed");
 }
 
 static void build_check_reports_deferred_errors(void **state)

@@ -9,7 +9,7 @@
 
 #define HASH "$2y$10$abcdefghijklmnopqrstuuABCDEFGHIJKLMNOPQRSTUVWXYZabcdef"
 
-static void refuses(const char *text, const char *want)
+static void rejects(const char *text, const char *want)
 {
     struct arena a;
     struct web_config c;
@@ -66,26 +66,26 @@ static void empty_file_disables_all_features(void **state)
 static void errors_match_exporter_toolkit(void **state)
 {
     (void)state;
-    refuses("foo: 1", "yaml: unmarshal errors:\n  line 1: field foo not found in type web.Config");
-    refuses("tls_server_config: {foo: 1}",
+    rejects("foo: 1", "yaml: unmarshal errors:\n  line 1: field foo not found in type web.Config");
+    rejects("tls_server_config: {foo: 1}",
             "yaml: unmarshal errors:\n  line 1: field foo not found in type web.TLSConfig");
-    refuses("tls_server_config: {key_file: a}", "missing one of cert or cert_file");
-    refuses("tls_server_config: {cert: a}", "missing one of key or key_file");
-    refuses("tls_server_config: {cert: a, key: b, client_auth_type: X}", "Invalid ClientAuth: X");
-    refuses("tls_server_config: {cert: a, key: b, client_ca: c}",
+    rejects("tls_server_config: {key_file: a}", "missing one of cert or cert_file");
+    rejects("tls_server_config: {cert: a}", "missing one of key or key_file");
+    rejects("tls_server_config: {cert: a, key: b, client_auth_type: X}", "Invalid ClientAuth: X");
+    rejects("tls_server_config: {cert: a, key: b, client_ca: c}",
             "client CA's have been configured without a Client Auth Policy");
-    refuses("tls_server_config: {cipher_suites: [a]}", "unknown cipher: a");
-    refuses("tls_server_config: {curve_preferences: [a]}", "unknown curve: a");
-    refuses("tls_server_config: {min_version: TLS9}", "unknown TLS version: TLS9");
-    refuses("http_server_config: {headers: {X-Foo: a}}",
+    rejects("tls_server_config: {cipher_suites: [a]}", "unknown cipher: a");
+    rejects("tls_server_config: {curve_preferences: [a]}", "unknown curve: a");
+    rejects("tls_server_config: {min_version: TLS9}", "unknown TLS version: TLS9");
+    rejects("http_server_config: {headers: {X-Foo: a}}",
             "HTTP header \"X-Foo\" can not be configured");
-    refuses("http_server_config: {headers: {X-Frame-Options: a}}",
+    rejects("http_server_config: {headers: {X-Frame-Options: a}}",
             "invalid value for X-Frame-Options. Expected one of: [\"deny\" \"sameorigin\"], but "
             "got: \"a\"");
-    refuses(
+    rejects(
         "http_server_config: {headers: {X-Content-Type-Options: a}}",
         "invalid value for X-Content-Type-Options. Expected one of: [\"nosniff\"], but got: \"a\"");
-    refuses("basic_auth_users: {a: b}",
+    rejects("basic_auth_users: {a: b}",
             "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
 }
 

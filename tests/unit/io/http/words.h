@@ -95,9 +95,9 @@ static inline const char *shown_buf(struct buf *b)
     return shown(arena_str_take(scenario_arena(), b));
 }
 
-static inline void say_error(const struct err *err)
+static inline void print_failure(const struct err *err)
 {
-    scenario_say("%s: %s", scenario_code_text(err->code), shown(err_text(err)));
+    scenario_print("%s: %s", scenario_code_text(err->code), shown(err_text(err)));
 }
 
 #endif

@@ -148,17 +148,17 @@ struct fixture {
     struct http_client *client;
     struct peer peer;
 };
-struct asked {
+struct requested {
     struct http_call call;
     bool done, arrived, body_cut, timed_out;
     int status;
-    char body[4096], url[256], answer[64];
+    char body[4096], url[256], reply[64];
     struct err err;
 };
 
 static void on_done(void *arg, const struct http_result *r)
 {
-    struct asked *a = arg;
+    struct requested *a = arg;
     assert_false(a->done);
     a->done = true;
     a->arrived = r->arrived;
@@ -170,7 +170,7 @@ static void on_done(void *arg, const struct http_result *r)
     snprintf(a->url, sizeof a->url, "%.*s", STR_ARG(r->url));
     for (size_t i = 0; i < r->headers_count; i++)
         if (str_eq_nocase(r->headers[i].name, STR("x-answer")))
-            snprintf(a->answer, sizeof a->answer, "%.*s", STR_ARG(r->headers[i].value));
+            snprintf(a->reply, sizeof a->reply, "%.*s", STR_ARG(r->headers[i].value));
 }
 
 static void client_start(struct fixture *f, unsigned connections_max)
@@ -210,7 +210,7 @@ static struct str url_of(struct fixture *f, const char *path)
     return str_c(out);
 }
 
-static void send_call(struct fixture *f, struct asked *a)
+static void send_call(struct fixture *f, struct requested *a)
 {
     a->call.done = on_done;
     a->call.arg = a;
@@ -218,7 +218,7 @@ static void send_call(struct fixture *f, struct asked *a)
     assert_false(a->done);
 }
 
-static void wait_done(struct fixture *f, struct asked *a)
+static void wait_done(struct fixture *f, struct requested *a)
 {
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!a->done) {
@@ -227,7 +227,7 @@ static void wait_done(struct fixture *f, struct asked *a)
     }
 }
 
-static void send_and_wait(struct fixture *f, struct asked *a)
+static void send_and_wait(struct fixture *f, struct requested *a)
 {
     send_call(f, a);
     wait_done(f, a);
@@ -257,14 +257,14 @@ static void get_returns_status_headers_and_body(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = { .method = STR("GET"),
-                                 .url = url_of(&f, "/a%2Fb/../c?x=1#frag") } };
+    struct requested a = { .call = { .method = STR("GET"),
+                                     .url = url_of(&f, "/a%2Fb/../c?x=1#frag") } };
     send_and_wait(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_true(a.arrived);
     assert_int_equal(a.status, 200);
     assert_string_equal(a.body, "hello");
-    assert_string_equal(a.answer, "42");
+    assert_string_equal(a.reply, "42");
     assert_string_equal(f.peer.last.path, "/a%2Fb/../c?x=1");
     assert_has(f.peer.last.headers, "User-Agent: Test/1\n");
     assert_has_not(f.peer.last.headers, "Accept");
@@ -279,11 +279,11 @@ static void post_sends_body_without_implicit_headers(void **state)
     start(&f);
     const struct http_header h[] = { { STR("Content-Type"), STR("application/json") },
                                      { STR("X-Empty"), STR("") } };
-    struct asked a = { .call = { .method = STR("POST"),
-                                 .url = url_of(&f, "/"),
-                                 .body = STR("{\"a\":1}"),
-                                 .headers = h,
-                                 .headers_count = 2 } };
+    struct requested a = { .call = { .method = STR("POST"),
+                                     .url = url_of(&f, "/"),
+                                     .body = STR("{\"a\":1}"),
+                                     .headers = h,
+                                     .headers_count = 2 } };
     send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     assert_string_equal(f.peer.last.method, "POST");
@@ -292,15 +292,16 @@ static void post_sends_body_without_implicit_headers(void **state)
     assert_has(f.peer.last.headers, "Content-Length: 7\n");
     assert_has(f.peer.last.headers, "X-Empty: \n");
     assert_has_not(f.peer.last.headers, "Expect");
-    struct asked b = { .call = { .method = STR("PUT"), .url = url_of(&f, "/"), .body = STR("x") } };
+    struct requested b = { .call = {
+                               .method = STR("PUT"), .url = url_of(&f, "/"), .body = STR("x") } };
     send_and_wait(&f, &b);
     assert_string_equal(f.peer.last.method, "PUT");
     assert_string_equal(f.peer.last.body, "x");
     assert_has_not(f.peer.last.headers, "Content-Type");
-    struct asked c = { .call = { .method = STR("DELETE"), .url = url_of(&f, "/") } };
+    struct requested c = { .call = { .method = STR("DELETE"), .url = url_of(&f, "/") } };
     send_and_wait(&f, &c);
     assert_string_equal(f.peer.last.method, "DELETE");
-    struct asked d = { .call = { .method = STR("HEAD"), .url = url_of(&f, "/") } };
+    struct requested d = { .call = { .method = STR("HEAD"), .url = url_of(&f, "/") } };
     send_and_wait(&f, &d);
     assert_string_equal(f.peer.last.method, "HEAD");
     assert_string_equal(d.body, "");
@@ -318,12 +319,13 @@ static void error_texts_match_go(void **state)
     snprintf(url, sizeof url, "http://127.0.0.1:%u/x", (unsigned)port);
     snprintf(want, sizeof want, "Post \"%s\": dial tcp 127.0.0.1:%u: connect: connection refused",
              url, (unsigned)port);
-    struct asked a = { .call = { .method = STR("POST"), .url = str_c(url) } };
+    struct requested a = { .call = { .method = STR("POST"), .url = str_c(url) } };
     send_and_wait(&f, &a);
     assert_false(a.arrived);
     assert_string_equal(a.err.text, want);
-    struct asked secret = { .call = {
-                                .method = STR("POST"), .url = str_c(url), .secret_url = true } };
+    struct requested secret = {
+        .call = { .method = STR("POST"), .url = str_c(url), .secret_url = true }
+    };
     send_and_wait(&f, &secret);
     assert_memory_equal(secret.err.text, "Post \"<redacted>\": dial tcp", 26);
     static const struct {
@@ -339,14 +341,15 @@ static void error_texts_match_go(void **state)
           "Get \"http://u:***@127.0.0.1:1/\": dial tcp 127.0.0.1:1: connect: connection refused" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct asked c = { .call = { .method = STR("GET"), .url = cases[i].url } };
+        struct requested c = { .call = { .method = STR("GET"), .url = cases[i].url } };
         send_and_wait(&f, &c);
         assert_string_equal(c.err.text, cases[i].want);
     }
-    struct asked bad = { .call = { .method = STR("GET"),
-                                   .url = STR("http://h/"),
-                                   .headers = &(struct http_header){ STR("X"), STR("a\r\nB: c") },
-                                   .headers_count = 1 } };
+    struct requested bad = { .call = { .method = STR("GET"),
+                                       .url = STR("http://h/"),
+                                       .headers =
+                                           &(struct http_header){ STR("X"), STR("a\r\nB: c") },
+                                       .headers_count = 1 } };
     send_and_wait(&f, &bad);
     assert_string_equal(bad.err.text,
                         "Get \"http://h/\": net/http: invalid header field value for \"X\"");
@@ -358,8 +361,9 @@ static void call_fails_at_its_timeout(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = {
-                           .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 50 } };
+    struct requested a = {
+        .call = { .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 50 }
+    };
     send_and_wait(&f, &a);
     assert_false(a.arrived);
     assert_true(a.timed_out);
@@ -373,7 +377,7 @@ static void cancelled_call_gets_no_callback(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
+    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
     send_call(&f, &a);
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (kept(&f.peer) == 0) {
@@ -382,7 +386,7 @@ static void cancelled_call_gets_no_callback(void **state)
     }
     http_client_cancel(f.client, &a.call);
     http_client_cancel(f.client, &a.call);
-    struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
+    struct requested b = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
     send_and_wait(&f, &b);
     assert_false(a.done);
     stop(&f);
@@ -393,7 +397,7 @@ static void freeing_client_cancels_open_calls(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
+    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
     send_call(&f, &a);
     loop_run_once(f.loop, 10);
     stop(&f);
@@ -406,7 +410,7 @@ static void long_body_is_truncated_or_rejected(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct asked a = {
+    struct requested a = {
         .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 10 }
     };
     send_and_wait(&f, &a);
@@ -414,17 +418,17 @@ static void long_body_is_truncated_or_rejected(void **state)
     assert_true(a.body_cut);
     assert_string_equal(a.body, "xxxxxxxxxx");
     assert_int_equal(a.err.code, ERR_NONE);
-    struct asked b = { .call = { .method = STR("GET"),
-                                 .url = url_of(&f, "/big"),
-                                 .response_bytes_max = 10,
-                                 .fail_if_truncated = true } };
+    struct requested b = { .call = { .method = STR("GET"),
+                                     .url = url_of(&f, "/big"),
+                                     .response_bytes_max = 10,
+                                     .fail_if_truncated = true } };
     send_and_wait(&f, &b);
     assert_int_equal(b.err.code, ERR_LIMIT);
     struct buf into = { 0 };
-    struct asked c = { .call = { .method = STR("GET"),
-                                 .url = url_of(&f, "/big"),
-                                 .response_bytes_max = 1000000,
-                                 .body_into = &into } };
+    struct requested c = { .call = { .method = STR("GET"),
+                                     .url = url_of(&f, "/big"),
+                                     .response_bytes_max = 1000000,
+                                     .body_into = &into } };
     send_and_wait(&f, &c);
     assert_int_equal(into.n, 200000);
     buf_deinit(&into);
@@ -432,7 +436,7 @@ static void long_body_is_truncated_or_rejected(void **state)
 }
 
 struct streamed {
-    struct asked asked;
+    struct requested requested;
     size_t bytes, stop_at;
     struct fixture *f;
     bool cancel;
@@ -440,8 +444,8 @@ struct streamed {
 
 static bool on_piece(void *arg, struct str bytes)
 {
-    struct asked *a = arg;
-    struct streamed *s = container_of(a, struct streamed, asked);
+    struct requested *a = arg;
+    struct streamed *s = container_of(a, struct streamed, requested);
     s->bytes += bytes.n;
     if (s->cancel && s->bytes >= s->stop_at)
         http_client_cancel(s->f->client, &a->call);
@@ -453,34 +457,34 @@ static void a_body_can_be_streamed_and_stopped(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    struct streamed all = {
-        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .on_body_chunk = on_piece }
-    };
-    send_and_wait(&f, &all.asked);
+    struct streamed all = { .requested.call = { .method = STR("GET"),
+                                                .url = url_of(&f, "/big"),
+                                                .on_body_chunk = on_piece } };
+    send_and_wait(&f, &all.requested);
     assert_int_equal(all.bytes, 200000);
-    assert_true(all.asked.arrived);
-    struct streamed some = { .asked.call = { .method = STR("GET"),
-                                             .url = url_of(&f, "/big"),
-                                             .on_body_chunk = on_piece },
+    assert_true(all.requested.arrived);
+    struct streamed some = { .requested.call = { .method = STR("GET"),
+                                                 .url = url_of(&f, "/big"),
+                                                 .on_body_chunk = on_piece },
                              .stop_at = 100 };
-    send_and_wait(&f, &some.asked);
-    assert_int_equal(some.asked.err.code, ERR_CANCELLED);
+    send_and_wait(&f, &some.requested);
+    assert_int_equal(some.requested.err.code, ERR_CANCELLED);
     assert_true(some.bytes < 200000);
-    struct streamed gone = { .asked.call = { .method = STR("GET"),
-                                             .url = url_of(&f, "/big"),
-                                             .on_body_chunk = on_piece },
+    struct streamed gone = { .requested.call = { .method = STR("GET"),
+                                                 .url = url_of(&f, "/big"),
+                                                 .on_body_chunk = on_piece },
                              .stop_at = 100,
                              .cancel = true,
                              .f = &f };
-    send_call(&f, &gone.asked);
+    send_call(&f, &gone.requested);
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (gone.bytes == 0) {
         assert_true(test_now_ms() < end);
         loop_run_once(f.loop, 10);
     }
-    struct asked after = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
+    struct requested after = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
     send_and_wait(&f, &after);
-    assert_false(gone.asked.done);
+    assert_false(gone.requested.done);
     stop(&f);
 }
 
@@ -493,7 +497,7 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     start(&f);
     snprintf(f.peer.location, sizeof f.peer.location, "/to?a=b");
     f.peer.status = 302;
-    struct asked a = {
+    struct requested a = {
         .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
     };
     send_and_wait(&f, &a);
@@ -504,7 +508,7 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     assert_has(f.peer.last.headers, "Referer: http://127.0.0.1:");
     assert_has(a.url, "/to?a=b");
     f.peer.status = 307;
-    struct asked b = {
+    struct requested b = {
         .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
     };
     send_and_wait(&f, &b);
@@ -512,12 +516,13 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     assert_string_equal(f.peer.last.body, "data");
     struct http_client_config stay = defaults();
     stay.follow_redirects = false;
-    struct asked c = { .call = {
-                           .method = STR("GET"), .url = url_of(&f, "/move"), .config = &stay } };
+    struct requested c = {
+        .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &stay }
+    };
     send_and_wait(&f, &c);
     assert_int_equal(c.status, 307);
     snprintf(f.peer.location, sizeof f.peer.location, "/move");
-    struct asked d = { .call = { .method = STR("GET"), .url = url_of(&f, "/move") } };
+    struct requested d = { .call = { .method = STR("GET"), .url = url_of(&f, "/move") } };
     send_and_wait(&f, &d);
     assert_has(d.err.text, ": stopped after 10 redirects");
     stop(&f);
@@ -540,14 +545,16 @@ static void cross_host_redirect_drops_credentials(void **state)
     c.http_headers_count = ARRAY_LEN(extra);
     f.peer.status = 302;
     snprintf(f.peer.location, sizeof f.peer.location, "/here");
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
+    struct requested a = { .call = {
+                               .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
     send_and_wait(&f, &a);
     assert_string_equal(f.peer.last.path, "/here");
     assert_has(f.peer.last.headers, "Authorization: Basic dTpw\n");
     assert_has(f.peer.last.headers, "X-Key: hidden\n");
     snprintf(f.peer.location, sizeof f.peer.location, "http://localhost:%u/there",
              (unsigned)http_server_port(f.peer.server, 0));
-    struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
+    struct requested b = { .call = {
+                               .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
     send_and_wait(&f, &b);
     assert_int_equal(b.status, 200);
     assert_string_equal(f.peer.last.path, "/there");
@@ -578,24 +585,25 @@ static void credentials_are_inline_or_reread_from_files(void **state)
     struct http_authorization auth = { .type = STR("Token"), .credentials_file = str_c(path) };
     c.authorization = &auth;
     write_file(path, "one\n");
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &a);
     assert_has(f.peer.last.headers, "Authorization: Token one\n");
     write_file(path, "two\n");
-    struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &b);
     assert_has(f.peer.last.headers, "Authorization: Token two\n");
     const struct http_header own = { STR("Authorization"), STR("Mine") };
-    struct asked own_header = { .call = { .method = STR("GET"),
-                                          .url = url_of(&f, "/"),
-                                          .config = &c,
-                                          .headers = &own,
-                                          .headers_count = 1 } };
+    struct requested own_header = { .call = { .method = STR("GET"),
+                                              .url = url_of(&f, "/"),
+                                              .config = &c,
+                                              .headers = &own,
+                                              .headers_count = 1 } };
     send_and_wait(&f, &own_header);
     assert_has(f.peer.last.headers, "Authorization: Mine\n");
     assert_has_not(f.peer.last.headers, "Token");
     unlink(path);
-    struct asked d = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
+    struct requested d = { .call = {
+                               .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
     send_and_wait(&f, &d);
     char want[256];
     snprintf(want, sizeof want,
@@ -607,11 +615,11 @@ static void credentials_are_inline_or_reread_from_files(void **state)
     char url[128];
     snprintf(url, sizeof url, "http://us%%40er:pw@127.0.0.1:%u/",
              (unsigned)http_server_port(f.peer.server, 0));
-    struct asked e = { .call = { .method = STR("GET"), .url = str_c(url) } };
+    struct requested e = { .call = { .method = STR("GET"), .url = str_c(url) } };
     send_and_wait(&f, &e);
     assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
     auth = (struct http_authorization){ .credentials = STR("of another") };
-    struct asked both = { .call = { .method = STR("GET"), .url = str_c(url), .config = &c } };
+    struct requested both = { .call = { .method = STR("GET"), .url = str_c(url), .config = &c } };
     send_and_wait(&f, &both);
     assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
     stop(&f);
@@ -629,7 +637,7 @@ static void an_oauth_token_is_fetched_once_and_shared(void **state)
                                     .scopes = { (struct str[]){ STR_INIT("a"), STR_INIT("b") },
                                                 2 } };
     c.oauth2 = &o;
-    struct asked a[3];
+    struct requested a[3];
     memset(a, 0, sizeof a);
     for (size_t i = 0; i < 3; i++) {
         a[i].call =
@@ -642,11 +650,11 @@ static void an_oauth_token_is_fetched_once_and_shared(void **state)
     }
     assert_int_equal(f.peer.tokens, 1);
     assert_has(f.peer.last.headers, "Authorization: Bearer tok1\n");
-    struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &b);
     assert_int_equal(f.peer.tokens, 1);
     o.client_secret = STR("other"); /* A different secret needs a new token. */
-    struct asked d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &d);
     assert_int_equal(f.peer.tokens, 2);
     assert_has(f.peer.last.headers, "Authorization: Bearer tok2\n");
@@ -664,20 +672,22 @@ static void token_fetch_retries_with_form_and_reports_errors(void **state)
                                     .token_url = url_of(&f, "/token") };
     c.oauth2 = &o;
     f.peer.only_params = true;
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     assert_int_equal(f.peer.tokens, 1);
     o.token_url = url_of(&f, "/move"); /* This endpoint fails with both authentication styles. */
     f.peer.status = 403;
-    struct asked b = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
+    struct requested b = { .call = {
+                               .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
     send_and_wait(&f, &b);
     assert_string_equal(b.err.text,
                         "Get \"http://h/\": oauth2: cannot fetch token: 403 Forbidden\nResponse: ");
     assert_string_equal(f.peer.last.body,
                         "client_id=id&client_secret=s%26cret&grant_type=client_credentials");
     o.client_secret = STR_EMPTY;
-    struct asked d = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
+    struct requested d = { .call = {
+                               .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
     send_and_wait(&f, &d);
     assert_string_equal(f.peer.last.body, "client_id=id&grant_type=client_credentials");
     stop(&f);
@@ -688,7 +698,7 @@ static void token_fetch_retries_with_form_and_reports_errors(void **state)
 struct raw_peer { /* A server that sends a fixed response on one connection. */
     int listener;
     uint16_t port;
-    const char *answer;
+    const char *reply;
     struct buf got;
     struct thread thread;
 };
@@ -706,16 +716,16 @@ static void serve_once(void *arg)
             break;
         buf_append(&p->got, chunk, (size_t)n);
     }
-    (void)!send(fd, p->answer, strlen(p->answer), MSG_NOSIGNAL);
+    (void)!send(fd, p->reply, strlen(p->reply), MSG_NOSIGNAL);
     close(fd);
 }
 
-static void raw_start(struct raw_peer *p, const char *answer)
+static void raw_start(struct raw_peer *p, const char *reply)
 {
     struct err err;
     memset(p, 0, sizeof *p);
     p->listener = listen_any(&p->port);
-    p->answer = answer;
+    p->reply = reply;
     assert_true(thread_start(&p->thread, "raw", serve_once, p, &err));
 }
 
@@ -741,7 +751,7 @@ static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
     c.proxy.proxy_connect_header = (struct str_lists){ &entry, 1 };
     snprintf(proxy, sizeof proxy, "http://u:p@127.0.0.1:%u", (unsigned)p.port);
     c.proxy.proxy_url = str_c(proxy);
-    struct asked a = {
+    struct requested a = {
         .call = { .method = STR("GET"), .url = STR("http://nope.invalid/path"), .config = &c }
     };
     send_and_wait(&f, &a);
@@ -754,7 +764,7 @@ static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
 
     raw_start(&p, "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
     snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)p.port);
-    struct asked b = {
+    struct requested b = {
         .call = { .method = STR("GET"), .url = STR("https://nope.invalid/"), .config = &c }
     };
     send_and_wait(&f, &b);
@@ -767,7 +777,7 @@ static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
     uint16_t port;
     close(listen_any(&port));
     snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)port);
-    struct asked d = {
+    struct requested d = {
         .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
     };
     send_and_wait(&f, &d);
@@ -787,7 +797,7 @@ static void proxy_environment_is_used_only_when_enabled(void **state)
     start(&f);
     setenv("http_proxy", "http://127.0.0.1:1", 1);
     setenv("all_proxy", "http://127.0.0.1:1", 1);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
+    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
     send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     http_client_free(f.client);
@@ -796,12 +806,12 @@ static void proxy_environment_is_used_only_when_enabled(void **state)
     f.client = http_client_new(f.loop, &(struct http_client_options){ .environ = env });
     struct http_client_config c = defaults();
     c.proxy.proxy_from_environment = true;
-    struct asked b = {
+    struct requested b = {
         .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
     };
     send_and_wait(&f, &b);
     assert_has(b.err.text, "proxyconnect tcp: dial tcp 127.0.0.1:1");
-    struct asked d = {
+    struct requested d = {
         .call = { .method = STR("GET"), .url = STR("http://a.skip.invalid/"), .config = &c }
     };
     send_and_wait(&f, &d);
@@ -815,7 +825,7 @@ static void malformed_responses_are_errors(void **state)
 {
     (void)state;
     static const struct {
-        const char *answer, *want;
+        const char *reply, *want;
         bool arrived;
     } cases[] = {
         { "", ": EOF", false },
@@ -827,9 +837,9 @@ static void malformed_responses_are_errors(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct raw_peer p;
         char url[64];
-        raw_start(&p, cases[i].answer);
+        raw_start(&p, cases[i].reply);
         snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)p.port);
-        struct asked a = { .call = { .method = STR("GET"), .url = str_c(url) } };
+        struct requested a = { .call = { .method = STR("GET"), .url = str_c(url) } };
         send_and_wait(&f, &a);
         assert_has(a.err.text, cases[i].want);
         assert_int_equal(a.arrived, cases[i].arrived);
@@ -883,7 +893,7 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     tls_start(&f, &certs, TLS_CLIENT_AUTH_NONE);
     struct http_client_config c = defaults();
     c.tls_config.ca = cert_pem(&certs.ca);
-    struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_int_equal(a.status, 200);
@@ -891,7 +901,8 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
 
     /* The call must reuse neither the verified connection above nor a failed one. */
     for (int i = 0; i < 2; i++) {
-        struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+        struct requested b = { .call = {
+                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
         send_and_wait(&f, &b);
         assert_has(
             b.err.text,
@@ -899,28 +910,29 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     }
     unsigned seen = f.peer.count;
     c.tls_config.insecure_skip_verify = true;
-    struct asked d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &d);
     assert_int_equal(d.status, 200);
     assert_int_equal(f.peer.count, seen + 1);
     c.tls_config.insecure_skip_verify = false;
-    struct asked again = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested again = { .call = {
+                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &again); /* It must not reuse an unverified connection either. */
     assert_false(again.arrived);
     c.tls_config.ca = cert_pem(&certs.ca);
     c.tls_config.server_name = STR("srv.test");
-    struct asked e = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested e = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &e);
     assert_string_equal(e.err.text, "");
     assert_has(f.peer.last.headers, "Host: 127.0.0.1:");
     c.tls_config.server_name = STR("else.test");
-    struct asked g = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested g = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &g);
     assert_has(g.err.text, "tls: failed to verify certificate: x509: certificate is valid for "
                            "srv.test, not else.test");
     c.tls_config.server_name = STR_EMPTY;
     c.tls_config.max_version = HTTP_TLS_11;
-    struct asked h = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested h = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &h);
     assert_false(h.arrived);
     stop(&f);
@@ -939,38 +951,43 @@ static void client_certificate_is_sent_and_reloaded_on_change(void **state)
     close(mkstemp(key_path));
     struct http_client_config c = defaults();
     c.tls_config.ca = cert_pem(&certs.ca);
-    struct asked none = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested none = { .call = {
+                                  .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &none);
     assert_false(none.arrived);
     c.tls_config.cert = cert_pem(&certs.client);
     c.tls_config.key = key_pem(&certs.client);
-    struct asked inline_pair = { .call = {
-                                     .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested inline_pair = {
+        .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c }
+    };
     send_and_wait(&f, &inline_pair);
     assert_string_equal(inline_pair.err.text, "");
     assert_int_equal(inline_pair.status, 200);
     c.tls_config.cert = c.tls_config.key = STR_EMPTY;
     c.tls_config.cert_file = str_c(cert_path);
     c.tls_config.key_file = str_c(key_path);
-    struct cert stranger;
-    cert_make(&stranger, "stranger", &certs.other_ca, NULL, NULL, 10);
-    write_file(cert_path, (const char *)stranger.crt_pem.data);
-    write_file(key_path, (const char *)stranger.key_pem.data);
-    struct asked wrong = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct cert untrusted;
+    cert_make(&untrusted, "stranger", &certs.other_ca, NULL, NULL, 10);
+    write_file(cert_path, (const char *)untrusted.crt_pem.data);
+    write_file(key_path, (const char *)untrusted.key_pem.data);
+    struct requested wrong = { .call = {
+                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &wrong);
     assert_false(wrong.arrived);
     write_file(cert_path, (const char *)certs.client.crt_pem.data);
     write_file(key_path, (const char *)certs.client.key_pem.data);
-    struct asked right = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested right = { .call = {
+                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &right);
     assert_string_equal(right.err.text, "");
     assert_int_equal(right.status, 200);
     unlink(cert_path);
-    struct asked lost = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
+    struct requested lost = { .call = {
+                                  .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
     send_and_wait(&f, &lost);
     assert_has(lost.err.text, "unable to read specified client cert (");
     unlink(key_path);
-    cert_free(&stranger);
+    cert_free(&untrusted);
     stop(&f);
     certs_free(&certs);
 }
@@ -986,7 +1003,7 @@ static void unresponsive_host_leaves_slots_for_others(void **state)
     client_start(&f, 4);
     peer_start(&f.peer, NULL);
     peer_start(&live, NULL);
-    static struct asked dead[DEAD], fine[LIVE];
+    static struct requested dead[DEAD], fine[LIVE];
     memset(dead, 0, sizeof dead);
     memset(fine, 0, sizeof fine);
     char url[64];
@@ -1027,12 +1044,12 @@ static void many_dead_hosts_do_not_starve_healthy_host(void **state)
     struct fixture f;
     client_start(&f, SLOTS);
     peer_listen(&f.peer, STR("0.0.0.0:0"), NULL);
-    static struct asked dead[DEAD], known, again;
+    static struct requested dead[DEAD], known, again;
     static char urls[DEAD + 1][64];
     memset(dead, 0, sizeof dead);
     const unsigned port = http_server_port(f.peer.server, 0);
     snprintf(urls[DEAD], sizeof urls[0], "http://127.0.0.1:%u/", port);
-    known = (struct asked){ .call = { .method = STR("GET"), .url = str_c(urls[DEAD]) } };
+    known = (struct requested){ .call = { .method = STR("GET"), .url = str_c(urls[DEAD]) } };
     again = known;
     send_call(&f, &known);
     wait_done(&f, &known);
@@ -1061,7 +1078,7 @@ static void run_until_readable(struct fixture *f, int fd)
     }
 }
 
-static void answer_on(struct fixture *f, int connection, struct asked *a)
+static void respond_on(struct fixture *f, int connection, struct requested *a)
 {
     struct buf b = { 0 };
     run_until_readable(f, connection);
@@ -1083,18 +1100,18 @@ static void a_connection_serves_call_after_call_and_is_left_when_the_server_has_
     char url[64];
     snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)port);
     for (unsigned round = 0; round < 3; round++) {
-        struct asked first = { .call = { .method = STR("GET"), .url = str_c(url) } },
-                     second = first, third = first;
+        struct requested first = { .call = { .method = STR("GET"), .url = str_c(url) } },
+                         second = first, third = first;
         send_call(&f, &first);
         run_until_readable(&f, listener);
         int connection = accept(listener, NULL, NULL);
         assert_true(connection >= 0);
-        answer_on(&f, connection, &first);
+        respond_on(&f, connection, &first);
         send_call(&f, &second);
-        answer_on(&f, connection, &second);
+        respond_on(&f, connection, &second);
         loop_run_once(f.loop, 1);
         send_call(&f, &third);
-        answer_on(&f, connection, &third);
+        respond_on(&f, connection, &third);
         assert_false(readable_in(listener, 0));
         close(connection);
 
@@ -1117,11 +1134,11 @@ static void idle_connection_408_is_not_used_as_response(void **state)
     int listener = listen_any(&port);
     snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)port);
     for (int round = 0; round < 2; round++) {
-        struct asked a = { .call = { .method = STR("POST"), .url = str_c(url) } };
+        struct requested a = { .call = { .method = STR("POST"), .url = str_c(url) } };
         send_call(&f, &a);
         run_until_readable(&f, listener);
         int connection = accept(listener, NULL, NULL);
-        answer_on(&f, connection, &a);
+        respond_on(&f, connection, &a);
         assert_int_equal(send(connection, farewell, sizeof farewell - 1, 0), sizeof farewell - 1);
         close(connection);
     }

@@ -16,7 +16,7 @@ struct fixture {
     struct loop *loop;
     struct tcp_listener *listener;
     struct tcp *served;
-    const char *answer;
+    const char *response;
     bool ends, unwanted;
     unsigned accepted, done;
     struct keepalive_client *line;
@@ -30,7 +30,7 @@ static void on_request(void *arg, struct str bytes)
 {
     struct fixture *f = arg;
     assert_true(str_starts(bytes, STR("GET /")));
-    assert_true(tcp_write(f->served, str_c(f->answer)));
+    assert_true(tcp_write(f->served, str_c(f->response)));
     if (f->ends)
         tcp_end(f->served);
 }
@@ -102,9 +102,9 @@ static void turn_until(struct fixture *f, const unsigned *seen, unsigned wanted)
     }
 }
 
-static void send_and_wait(struct fixture *f, const char *answer, int64_t timeout_ms)
+static void send_and_wait(struct fixture *f, const char *response, int64_t timeout_ms)
 {
-    f->answer = answer;
+    f->response = response;
     f->body.n = 0;
     keepalive_client_send(f->line, STR("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), timeout_ms);
     turn_until(f, &f->done, f->done + 1);

@@ -58,7 +58,7 @@ static void stop(struct fixture *f)
     http_auth_release(f->guard);
 }
 
-static struct buf ask(struct fixture *f, const char *headers)
+static struct buf send_request(struct fixture *f, const char *headers)
 {
     struct buf b = { 0 }, q = { 0 };
     int fd = dial(http_server_port(f->server, 0));
@@ -72,7 +72,7 @@ static struct buf ask(struct fixture *f, const char *headers)
 
 static void expect(struct fixture *f, const char *headers, const char *text)
 {
-    struct buf b = ask(f, headers);
+    struct buf b = send_request(f, headers);
     if (!strstr(b.p, text))
         fail_msg("no \"%s\" in \"%s\"", text, b.p);
     buf_deinit(&b);
@@ -148,7 +148,7 @@ static void body_is_read_after_password_check(void **state)
 /* Password checks that do not complete until the test releases them. */
 static sem_t comparing, may_end, ended;
 
-static void end_when_told(struct password_check *t)
+static void end_when_reported(struct password_check *t)
 {
     (void)t;
     sem_post(&comparing);
@@ -170,7 +170,7 @@ static void correct_password_with_full_queue_is_not_unauthorized(void **state)
         held[i] = (struct password_check){ .auth = f.guard,
                                            .hash = STR(HASH),
                                            .client_ip = { .n = 4, .b = { 127, 0, 0, 1 } },
-                                           .done = end_when_told };
+                                           .done = end_when_reported };
         assert_true(password_worker_submit(f.server->password_worker, &held[i]));
         if (i == 0)
             sem_wait(&comparing);

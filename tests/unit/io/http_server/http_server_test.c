@@ -765,7 +765,7 @@ static void address_with_most_connections_is_evicted(void **state)
     stop(&f);
 }
 
-static bool is_vital(const struct http_request *req)
+static bool is_essential(const struct http_request *req)
 {
     return str_eq(req->path, STR("/vital"));
 }
@@ -777,7 +777,7 @@ static void fill_all_places(void)
     struct http_exchange *kept[PLACES];
     int fds[PLACES];
     start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES },
-                                                .is_health_check = is_vital });
+                                                .is_health_check = is_essential });
     for (size_t i = 0; i < PLACES; i++) {
         fds[i] = dial_fixture(&f);
         send_text(fds[i], "GET /keep HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -848,7 +848,7 @@ static void bodies_of_all_requests_together_are_bounded(void **state)
     start_with(&f, (struct http_server_config){ .limits = { .bodies_bytes_max = 1024 * KIB } });
     struct buf q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 400000\r\n\r\n", 'a',
                             230 * KIB, "");
-    size_t refused = 0;
+    size_t rejected = 0;
     for (size_t i = 0; i < CLIENTS; i++) {
         fds[i] = dial_fixture(&f);
         send_text(fds[i], q.p);
@@ -857,11 +857,11 @@ static void bodies_of_all_requests_together_are_bounded(void **state)
         struct buf rest = repeated("", 'a', 400000 - 230 * KIB, ""), b = { 0 };
         send_text(fds[i], rest.p);
         assert_true(read_until(fds[i], &b, "\r\n\r\n"));
-        refused += strstr(b.p, "HTTP/1.1 503 ") != NULL;
+        rejected += strstr(b.p, "HTTP/1.1 503 ") != NULL;
         buf_deinit(&rest);
         buf_deinit(&b);
     }
-    assert_true(refused > 0);
+    assert_true(rejected > 0);
     struct buf b = round_trip(
         &f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
     assert_has(b, "hello\n");

@@ -57,13 +57,13 @@ struct fixture {
     struct side a, b; /* a dials, b accepts */
     struct tls_server *tls_server;
     struct tls_client *tls_client;
-    bool refuse;
+    bool reject;
 };
 
 static void on_accepted(void *arg, struct tcp *c)
 {
     struct fixture *f = arg;
-    if (f->refuse) {
+    if (f->reject) {
         tcp_free(c);
         f->b.closed++;
         return;
@@ -223,7 +223,7 @@ static void an_accepted_connection_may_be_dropped_at_once(void **state)
     (void)state;
     struct fixture f;
     start(&f);
-    f.refuse = true;
+    f.reject = true;
     connect_fixture(&f, MONO_NEVER, "");
     wait_for(&f, f.a.closed && f.b.closed);
     stop(&f);
@@ -378,36 +378,36 @@ static void expired_certificate_is_rejected_unless_insecure(void **state)
 static void client_certificates_are_requested_and_verified(void **state)
 {
     (void)state;
-    enum who { NOBODY, KNOWN, STRANGER };
+    enum peer { NONE, KNOWN, UNTRUSTED };
     static const struct {
         enum tls_client_auth auth;
-        enum who who;
+        enum peer peer;
         bool sans, in;
     } cases[] = {
-        { TLS_CLIENT_AUTH_NONE, NOBODY, false, true },
-        { TLS_CLIENT_AUTH_REQUEST, STRANGER, false, true },
-        { TLS_CLIENT_AUTH_REQUEST, NOBODY, false, true },
-        { TLS_CLIENT_AUTH_REQUIRE_ANY, NOBODY, false, false },
-        { TLS_CLIENT_AUTH_REQUIRE_ANY, STRANGER, false, true },
-        { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, NOBODY, false, true },
-        { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, STRANGER, false,
+        { TLS_CLIENT_AUTH_NONE, NONE, false, true },
+        { TLS_CLIENT_AUTH_REQUEST, UNTRUSTED, false, true },
+        { TLS_CLIENT_AUTH_REQUEST, NONE, false, true },
+        { TLS_CLIENT_AUTH_REQUIRE_ANY, NONE, false, false },
+        { TLS_CLIENT_AUTH_REQUIRE_ANY, UNTRUSTED, false, true },
+        { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, NONE, false, true },
+        { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, UNTRUSTED, false,
           false }, /* sent although its issuer was not asked for */
         { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, KNOWN, false, true },
-        { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, NOBODY, false, false },
-        { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, STRANGER, false, false },
+        { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, NONE, false, false },
+        { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, UNTRUSTED, false, false },
         { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, KNOWN, false, true },
         { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, KNOWN, true, false },
     };
     static const struct str sans[] = { STR_INIT("friend.test") };
     struct certs c;
-    struct cert stranger;
+    struct cert untrusted;
     certs_make(&c);
-    cert_make(&stranger, "stranger", &c.other, "x.test", NULL, 10);
+    cert_make(&untrusted, "stranger", &c.other, "x.test", NULL, 10);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture f;
-        const struct cert *own = cases[i].who == KNOWN ? &c.client : &stranger;
+        const struct cert *own = cases[i].peer == KNOWN ? &c.client : &untrusted;
         struct http_tls_config config = { .ca = cert_pem(&c.ca) };
-        if (cases[i].who != NOBODY) {
+        if (cases[i].peer != NONE) {
             config.cert = cert_pem(own);
             config.key = key_pem(own);
         }
@@ -428,7 +428,7 @@ static void client_certificates_are_requested_and_verified(void **state)
             fail_msg("case %zu: %s", i, f.b.why.text);
         stop(&f);
     }
-    cert_free(&stranger);
+    cert_free(&untrusted);
     certs_free(&c);
 }
 

@@ -175,9 +175,9 @@ static void a_lock_that_another_process_holds_is_a_conflict(void **state)
     pid_t child = fork();
     if (child == 0) {
         struct fs_file *g;
-        bool refused = fs->open(fs, str_c(path("lock")), FS_READ | FS_WRITE, &g, &err) &&
-                       !fs->lock(fs, g, &err) && err.code == ERR_CONFLICT;
-        _exit(refused ? 0 : 1);
+        bool rejected = fs->open(fs, str_c(path("lock")), FS_READ | FS_WRITE, &g, &err) &&
+                        !fs->lock(fs, g, &err) && err.code == ERR_CONFLICT;
+        _exit(rejected ? 0 : 1);
     }
     int status;
     assert_int_equal(waitpid(child, &status, 0), child);

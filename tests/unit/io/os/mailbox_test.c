@@ -16,7 +16,7 @@
 enum { SENDERS = 4, PER_SENDER = 5000 };
 
 struct message {
-    struct mail mail;
+    struct mailbox_message envelope;
     unsigned sender, number;
 };
 struct reader {
@@ -27,10 +27,10 @@ struct reader {
     bool in_order;
 };
 
-static void deliver(void *arg, struct mail *m)
+static void deliver(void *arg, struct mailbox_message *m)
 {
     struct reader *r = arg;
-    struct message *l = container_of(m, struct message, mail);
+    struct message *l = container_of(m, struct message, envelope);
     if (l->number != r->next[l->sender])
         r->in_order = false;
     r->next[l->sender] = l->number + 1;
@@ -43,7 +43,7 @@ struct sender {
     struct reader *reader;
     unsigned id;
     struct thread thread;
-    size_t refused;
+    size_t rejected;
 };
 
 static void send_all(void *arg)
@@ -53,8 +53,8 @@ static void send_all(void *arg)
         struct message *l = MEM_NEW(struct message);
         l->sender = s->id;
         l->number = i;
-        while (!mailbox_post(s->reader->mb, &l->mail))
-            s->refused++;
+        while (!mailbox_post(s->reader->mb, &l->envelope))
+            s->rejected++;
     }
 }
 
@@ -106,10 +106,10 @@ static void full_mailbox_rejects_posts_but_accepts_responses(void **state)
     struct reader r = { .loop = loop_new("reader"), .in_order = true };
     r.mb = mailbox_new(r.loop, "box", 2, deliver, &r);
     struct message *l[4] = { letter(0), letter(1), letter(9), letter(2) };
-    assert_true(mailbox_post(r.mb, &l[0]->mail));
-    assert_true(mailbox_post(r.mb, &l[1]->mail));
-    assert_false(mailbox_post(r.mb, &l[2]->mail));
-    assert_true(mailbox_post_response(r.mb, &l[3]->mail));
+    assert_true(mailbox_post(r.mb, &l[0]->envelope));
+    assert_true(mailbox_post(r.mb, &l[1]->envelope));
+    assert_false(mailbox_post(r.mb, &l[2]->envelope));
+    assert_true(mailbox_post_response(r.mb, &l[3]->envelope));
     mem_free(l[2]); /* still ours */
     assert_int_equal((int)metric_seen("tocsin_mailbox_rejected_total", "box"), 1);
     loop_run_once(r.loop, 1000);
@@ -125,11 +125,11 @@ static void close_delivers_queued_and_rejects_new_messages(void **state)
     struct reader r;
     init(&r, 8);
     struct message *a = letter(0), *b = letter(1);
-    assert_true(mailbox_post(r.mb, &a->mail));
+    assert_true(mailbox_post(r.mb, &a->envelope));
     mailbox_close(r.mb);
     assert_int_equal(r.got, 1);
-    assert_false(mailbox_post(r.mb, &b->mail));
-    assert_false(mailbox_post_response(r.mb, &b->mail));
+    assert_false(mailbox_post(r.mb, &b->envelope));
+    assert_false(mailbox_post_response(r.mb, &b->envelope));
     mem_free(b);
     deinit(&r);
 }
@@ -139,21 +139,21 @@ static void a_bundle_arrives_in_its_order_and_empties(void **state)
     (void)state;
     struct reader r;
     init(&r, 1);
-    struct mail_bundle b = { 0 };
+    struct mailbox_batch b = { 0 };
     for (unsigned i = 0; i < 3; i++)
-        mail_bundle_add(&b, &letter(i)->mail);
-    assert_true(mailbox_post_bundle(r.mb, &b)); /* Responses are not limited by the capacity. */
+        mailbox_batch_add(&b, &letter(i)->envelope);
+    assert_true(mailbox_post_batch(r.mb, &b)); /* Responses are not limited by the capacity. */
     assert_int_equal(b.n, 0);
     assert_int_equal(mailbox_count(r.mb), 3);
-    assert_true(mailbox_post_bundle(r.mb, &b)); /* Posting an empty bundle succeeds. */
-    assert_true(mailbox_post_response(r.mb, &letter(3)->mail));
+    assert_true(mailbox_post_batch(r.mb, &b)); /* Posting an empty bundle succeeds. */
+    assert_true(mailbox_post_response(r.mb, &letter(3)->envelope));
     loop_run_once(r.loop, 1000);
     assert_int_equal(r.got, 4);
     assert_true(r.in_order);
     mailbox_close(r.mb);
     struct message *late = letter(4);
-    mail_bundle_add(&b, &late->mail);
-    assert_false(mailbox_post_bundle(r.mb, &b));
+    mailbox_batch_add(&b, &late->envelope);
+    assert_false(mailbox_post_batch(r.mb, &b));
     assert_int_equal(b.n, 1);
     mem_free(late);
     deinit(&r);
@@ -165,10 +165,10 @@ struct slow {
     size_t got, got_at_timer;
 };
 
-static void deliver_slowly(void *arg, struct mail *m)
+static void deliver_slowly(void *arg, struct mailbox_message *m)
 {
     struct slow *s = arg;
-    mem_free(container_of(m, struct message, mail));
+    mem_free(container_of(m, struct message, envelope));
     s->got++;
     for (volatile unsigned i = 0; i < 20000; i++) {
     }
@@ -187,7 +187,7 @@ static void timers_fire_between_delivery_slices(void **state)
     struct slow s = { .loop = loop_new("slow") };
     struct mailbox *mb = mailbox_new(s.loop, "slow", LETTERS, deliver_slowly, &s);
     for (unsigned i = 0; i < LETTERS; i++)
-        assert_true(mailbox_post(mb, &letter(i)->mail));
+        assert_true(mailbox_post(mb, &letter(i)->envelope));
     s.timer = (struct loop_timer){ .fire = between, .arg = &s };
     loop_timer_in(s.loop, &s.timer, 1);
     while (s.got < LETTERS)

@@ -34,18 +34,18 @@ enum { NOT_OFFERED = 1 };
 
 static void in_a_child(void (*attempts)(struct err *err))
 {
-    char folder[] = "/tmp/tocsin-sandbox-XXXXXX";
+    char directory[] = "/tmp/tocsin-sandbox-XXXXXX";
     struct err err = { 0 };
     int status;
-    assert_non_null(mkdtemp(folder));
+    assert_non_null(mkdtemp(directory));
     pid_t pid = fork();
     if (pid == 0) {
-        HOLDS(chdir(folder) == 0);
+        HOLDS(chdir(directory) == 0);
         attempts(&err);
         _exit(0);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);
-    assert_true(fs_remove_tree(fs_posix(), str_c(folder), &err));
+    assert_true(fs_remove_tree(fs_posix(), str_c(directory), &err));
     assert_true(WIFEXITED(status));
     if (WEXITSTATUS(status) == NOT_OFFERED)
         SKIP_BECAUSE("the kernel has no Landlock or no seccomp");

@@ -62,10 +62,10 @@ static bool take(struct bucket *b, struct str name, struct err *err)
 {
     return note(b, "-", name, err) && bucket_remove(under(b), name, err);
 }
-static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+static bool list(struct bucket *b, struct str directory, bool recursive, bucket_visit *visit,
                  void *arg, struct err *err)
 {
-    return bucket_list(under(b), folder, recursive, visit, arg, err);
+    return bucket_list(under(b), directory, recursive, visit, arg, err);
 }
 static const struct bucket_ops ops = { .get = get,
                                        .get_file = get_file,

@@ -6,10 +6,10 @@
 
 static struct bucket_blocks all;
 
-static void say_failure(bool ok, const struct err *err)
+static void print_failure(bool ok, const struct err *err)
 {
     if (!ok)
-        scenario_say_err(err);
+        scenario_print_err(err);
 }
 
 /* sync [--parallel] [--sizes] [--quiet] */
@@ -17,19 +17,19 @@ static void sync_blocks(void)
 {
     static char reads[] = "reads";
     struct err err;
-    say_failure(bucket_blocks_sync(&all, site.bucket,
-                                   scenario_has("parallel") ? spy_parallel : NULL, reads, &err),
-                &err);
+    print_failure(bucket_blocks_sync(&all, site.bucket,
+                                     scenario_has("parallel") ? spy_parallel : NULL, reads, &err),
+                  &err);
     for (size_t i = 0; i < all.n && scenario_has("sizes"); i++)
-        scenario_say("%s has %llu bytes, changed at %s", all.v[i]->ulid.text,
-                     (unsigned long long)all.v[i]->size_bytes, spy_time(all.v[i]->modified_ms));
+        scenario_print("%s has %llu bytes, changed at %s", all.v[i]->ulid.text,
+                       (unsigned long long)all.v[i]->size_bytes, spy_time(all.v[i]->modified_ms));
     if (!scenario_has("quiet"))
-        spy_blocks_say(&all);
+        spy_blocks_print(&all);
 }
 
-static void say_and_free(struct buf *line)
+static void print_and_free(struct buf *line)
 {
-    scenario_say("%s", line->n ? line->p : "none");
+    scenario_print("%s", line->n ? line->p : "none");
     buf_deinit(line);
 }
 
@@ -57,7 +57,7 @@ static void accepts(void)
         if (block_filter_accepts(&f, all.v[i], now))
             buf_printf(&line, "%s%s", line.n ? " " : "", all.v[i]->ulid.text);
     }
-    say_and_free(&line);
+    print_and_free(&line);
     relabel_rule_deinit(&rule);
 }
 
@@ -79,7 +79,7 @@ static void groups(void)
             buf_printf(&line, cover ? " %s (in %s)" : " %s%s", g->v[i]->ulid.text,
                        cover ? cover->ulid.text : "");
         }
-        say_and_free(&line);
+        print_and_free(&line);
     }
     block_groups_deinit(&gs);
     block_groups_deinit(&gs);
@@ -94,9 +94,9 @@ static void upload(void)
                                    .files = &stale,
                                    .files_count = 1 };
     struct err err;
-    say_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t,
-                                    scenario_has("hashes"), 1500, &err),
-                &err);
+    print_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t,
+                                      scenario_has("hashes"), 1500, &err),
+                  &err);
 }
 
 /* download BLOCK, remove BLOCK, unmark BLOCK MARK */
@@ -104,12 +104,12 @@ static void with_block(void)
 {
     const struct ulid u = spy_ulid(scenario_word(1));
     struct err err;
-    say_failure(str_eq(scenario_word(0), STR("download"))
-                    ? bucket_block_download(site.bucket, &u, site.fs, STR("down"), &err)
-                : str_eq(scenario_word(0), STR("remove"))
-                    ? bucket_block_remove(site.bucket, &u, &err)
-                    : bucket_block_unmark(site.bucket, &u, spy_mark_kind(scenario_word(2)), &err),
-                &err);
+    print_failure(str_eq(scenario_word(0), STR("download"))
+                      ? bucket_block_download(site.bucket, &u, site.fs, STR("down"), &err)
+                  : str_eq(scenario_word(0), STR("remove"))
+                      ? bucket_block_remove(site.bucket, &u, &err)
+                      : bucket_block_unmark(site.bucket, &u, spy_mark_kind(scenario_word(2)), &err),
+                  &err);
 }
 
 /* thanos [JSON]: the member is read, and written again */
@@ -131,9 +131,9 @@ static void thanos(void)
         char *text = memcpy(arena_alloc(scenario_arena(), json.n + 1), json.p, json.n);
         for (char *tab; (tab = strchr(text, '\t')) != NULL;)
             *tab = ' ';
-        scenario_say("%s", text);
+        scenario_print("%s", text);
     } else {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     }
     block_meta_deinit(&m);
 }
@@ -146,7 +146,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "sync", sync_blocks },    { "accepts", accepts },
         { "groups", groups },       { "upload", upload },
         { "download", with_block }, { "remove", with_block },
@@ -157,5 +157,5 @@ int main(void)
                                          "tests/unit/longterm/block/groups.scn",
                                          "tests/unit/longterm/block/transfer.scn",
                                          "tests/unit/longterm/block/thanos_meta.scn", NULL };
-    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ spy_blocks_begin, end, commands }, paths);
 }

@@ -76,11 +76,11 @@ static size_t round_quarantined(struct fixture *f)
     struct compactor *c = compactor_new(&f->o);
     if (!compactor_round(c, &err))
         fail_msg("%s", err.text);
-    size_t aside = compactor_quarantined_count(c);
-    assert_true(gauge_get(&compactor_stats(c)->halted) == (aside > 0));
+    size_t quarantined = compactor_quarantined_count(c);
+    assert_true(gauge_get(&compactor_stats(c)->halted) == (quarantined > 0));
     compactor_free(c);
     assert_true(bucket_blocks_sync(&f->all, f->b, NULL, NULL, &err));
-    return aside;
+    return quarantined;
 }
 
 /* Compares the blocks, in ULID order, with entries of the form "server from-to". Marked blocks have
@@ -199,14 +199,14 @@ static void series_retention_deletes_matching_series(void **state)
     (void)state;
     struct fixture f;
     struct err err;
-    struct matcher first, server, nobody;
+    struct matcher first, server, none;
     assert_true(matcher_init(&first, MATCH_EQ, STR("n"), STR("0"), &err) &&
                 matcher_init(&server, MATCH_EQ, STR("server"), STR("b"), &err) &&
-                matcher_init(&nobody, MATCH_EQ, STR("n"), STR("nobody"), &err));
+                matcher_init(&none, MATCH_EQ, STR("n"), STR("nobody"), &err));
     const struct series_retention rules[] = {
         { .text = STR("1"), .matchers = { &first, 1 }, .keep_ms = 997 * HOUR },
         { .text = STR("2"), .matchers = { &server, 1 }, .keep_ms = 997 * HOUR },
-        { .text = STR("3"), .matchers = { &nobody, 1 }, .keep_ms = HOUR }
+        { .text = STR("3"), .matchers = { &none, 1 }, .keep_ms = HOUR }
     };
     begin(&f);
     f.o.series_retention = rules;

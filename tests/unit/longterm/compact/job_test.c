@@ -106,15 +106,15 @@ static void round_at(void)
     if (scenario_has("stopped"))
         stop();
     if (!compactor_round(w.c, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     if (compactor_quarantined_count(w.c))
-        scenario_say("%zu aside", compactor_quarantined_count(w.c));
+        scenario_print("%zu aside", compactor_quarantined_count(w.c));
 }
 
 /* counters [PART] */
 static void counters(void)
 {
-    scenario_say_metrics(w.registry, scenario_word(1));
+    scenario_print_metrics(w.registry, scenario_word(1));
 }
 
 /* delete BLOCK MATCHERS: by tombstones */
@@ -150,7 +150,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "compactor", compactor },
         { "rule", rule },
         { "round", round_at },
@@ -164,5 +164,5 @@ int main(void)
         "tests/unit/longterm/compact/clean.scn",   "tests/unit/longterm/compact/rewrite.scn",
         "tests/unit/longterm/compact/backlog.scn", NULL
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

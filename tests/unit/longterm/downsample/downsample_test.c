@@ -211,7 +211,7 @@ static void histograms_have_sum_and_running_total(void **state)
     end(&hour);
 }
 
-static void refused(struct fixture *f, const char *why)
+static void rejected(struct fixture *f, const char *why)
 {
     struct err err = { 0 };
     assert_false(downsample_series(&f->d, &f->in, &f->out, &err));
@@ -228,7 +228,7 @@ static void invalid_input_is_rejected(void **state)
     begin(&f, 0, 5 * MINUTE);
     give(&f, &(struct raw_sample){ .t = 9 * MINUTE }, 1);
     give(&f, &(struct raw_sample){ .t = 1 * MINUTE }, 1);
-    refused(&f, "overlap");
+    rejected(&f, "overlap");
 
     begin(&f, 5 * MINUTE, 60 * MINUTE);
     give(&f, &(struct raw_sample){ .t = MINUTE }, 1);
@@ -241,7 +241,7 @@ static void invalid_input_is_rejected(void **state)
     f.in.n = 0;
     assert_true(chunk_list_add(
         &f.in, &(struct encoded_chunk){ .encoding = CHUNK_AGGR, .bytes = buf_view(&bytes) }, &err));
-    refused(&f, "mixes floats and histograms");
+    rejected(&f, "mixes floats and histograms");
     buf_deinit(&bytes);
 }
 

@@ -41,7 +41,7 @@ static void chunk(void)
     chunk_list_borrow(&in, &c);
 }
 
-static void say_chunk(const struct encoded_chunk *c)
+static void print_chunk(const struct encoded_chunk *c)
 {
     static const char *const flags[] = { "", ", no reset", ", reset", ", gauge" };
     struct columns points = { 0 };
@@ -49,7 +49,7 @@ static void say_chunk(const struct encoded_chunk *c)
     struct err err;
     assert_true(c->encoding == CHUNK_AGGR && aggr_chunk_decode(c->bytes, &aggr, &err));
     const struct aggr_part *counter = &aggr.parts[AGGR_COUNTER];
-    scenario_say(
+    scenario_print(
         "[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
         chunk_samples(c->encoding, c->bytes),
         counter->encoding == CHUNK_FLOAT_HISTOGRAM ? flags[(uint8_t)counter->bytes.p[2] >> 6] : "");
@@ -57,7 +57,7 @@ static void say_chunk(const struct encoded_chunk *c)
         columns_reset(&points);
         assert_true(aggr_part_read(&aggr.parts[i], &points, &err));
         if (aggr.parts[i].encoding != CHUNK_NONE)
-            scenario_say("  %s %s", part_names[i], columns_as_text(&points));
+            scenario_print("  %s %s", part_names[i], columns_as_text(&points));
     }
     columns_deinit(&points);
 }
@@ -71,9 +71,9 @@ static void downsample(void)
     d.to_ms = scenario_ms(scenario_word(2));
     const bool ok = downsample_series(&d, &in, &out, &err);
     for (size_t i = 0; i < out.n; i++)
-        say_chunk(&out.v[i]);
+        print_chunk(&out.v[i]);
     if (!ok)
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     chunk_list_deinit(&in);
     in = out;
     in.n = scenario_has("again") ? in.n : 0;
@@ -81,11 +81,11 @@ static void downsample(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "chunk", chunk },
-                                                  { "downsample", downsample },
-                                                  { 0 } };
+    static const struct scenario_command commands[] = { { "chunk", chunk },
+                                                        { "downsample", downsample },
+                                                        { 0 } };
     static const char *const paths[] = { "tests/unit/longterm/downsample/downsample.scn",
                                          "tests/unit/longterm/downsample/floats.scn",
                                          "tests/unit/longterm/downsample/histograms.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

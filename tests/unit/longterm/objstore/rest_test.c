@@ -17,10 +17,10 @@ static struct {
     struct yaml_doc doc;
 } w;
 
-static bool said(bool ok, const struct err *err)
+static bool output(bool ok, const struct err *err)
 {
     if (!ok)
-        scenario_say_err(err);
+        scenario_print_err(err);
     return ok;
 }
 
@@ -48,7 +48,7 @@ static void s3(void)
     struct err err;
     w.s3 = (struct s3_config){ 0 };
     read_config(&s3_config_bind, &w.s3);
-    said(s3_config_check(&w.s3, &err), &err);
+    output(s3_config_check(&w.s3, &err), &err);
 }
 
 /* gcs CONFIG [--emulator=] */
@@ -57,9 +57,9 @@ static void gcs(void)
     struct gcs_config c = { 0 };
     read_config(&gcs_config_bind, &c);
     w.s3 = gcs_as_s3(&c, scenario_option("emulator"));
-    scenario_say("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms",
-                 STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
-                 (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);
+    scenario_print("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms",
+                   STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
+                   (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);
 }
 
 static void azure(void)
@@ -67,61 +67,61 @@ static void azure(void)
     struct azure_config c = { 0 };
     struct err err;
     read_config(&azure_config_bind, &c);
-    if (said(azure_target_from_config(scenario_arena(), &c, &w.azure, &err), &err))
-        scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p,
-                     STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
+    if (output(azure_target_from_config(scenario_arena(), &c, &w.azure, &err), &err))
+        scenario_print("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p,
+                       STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
 }
 
 /* ---- Requests ---- */
 
 /* ask KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
-static void ask(void)
+static void send_request(void)
 {
     static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"),
                                         STR_INIT("part"), STR_INIT("removes") };
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
                                                    .secret_key = STR_INIT("SK") };
-    const struct rest_operation asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
-                                                                    scenario_word(1)),
-                                          scenario_word(2).p,
-                                          scenario_word(3),
-                                          scenario_option("query"),
-                                          scenario_option("range"),
-                                          scenario_option("body"),
-                                          scenario_option("md5"),
-                                          scenario_option("sha256") };
+    const struct rest_operation requested = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
+                                                                        scenario_word(1)),
+                                              scenario_word(2).p,
+                                              scenario_word(3),
+                                              scenario_option("query"),
+                                              scenario_option("range"),
+                                              scenario_option("body"),
+                                              scenario_option("md5"),
+                                              scenario_option("sha256") };
     const struct s3_target place = { &w.s3, scenario_option("region"), STR("key"),
                                      scenario_has("signed") ? &keys : NULL, NOW };
     struct rest_request q;
     struct err err;
-    if (!said(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &asked, &q, &err)
-                         : s3_request(scenario_arena(), &place, &asked, &q, &err),
-              &err))
+    if (!output(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &requested, &q, &err)
+                           : s3_request(scenario_arena(), &place, &requested, &q, &err),
+                &err))
         return;
-    scenario_say("%s%s", q.url.p, q.url_is_secret ? " (secret)" : "");
+    scenario_print("%s%s", q.url.p, q.url_is_secret ? " (secret)" : "");
     for (size_t i = 0; i < q.headers_count; i++)
-        scenario_say("%.*s: %.*s", STR_ARG(q.headers[i].name), STR_ARG(q.headers[i].value));
+        scenario_print("%.*s: %.*s", STR_ARG(q.headers[i].name), STR_ARG(q.headers[i].value));
 }
 
 /* query [FOLDER] [--recursive] [--after=] */
 static void query(void)
 {
     const bool recursive = scenario_has("recursive");
-    scenario_say("%s", (w.is_azure ? azure_list_query(scenario_arena(), scenario_word(1), recursive,
-                                                      scenario_option("after"))
-                                   : s3_list_query(scenario_arena(), &w.s3, scenario_word(1),
-                                                   recursive, scenario_option("after")))
-                           .p);
+    scenario_print("%s", (w.is_azure ? azure_list_query(scenario_arena(), scenario_word(1),
+                                                        recursive, scenario_option("after"))
+                                     : s3_list_query(scenario_arena(), &w.s3, scenario_word(1),
+                                                     recursive, scenario_option("after")))
+                             .p);
 }
 
 /* Prints the requests of a two-part upload. */
 static void parts(void)
 {
     if (w.is_azure)
-        scenario_say("%s\n%s", azure_part_query(scenario_arena(), 1).p,
-                     azure_join_body(scenario_arena(), 2).p);
+        scenario_print("%s\n%s", azure_part_query(scenario_arena(), 1).p,
+                       azure_join_body(scenario_arena(), 2).p);
     else
-        scenario_say(
+        scenario_print(
             "%s",
             s3_complete_body(scenario_arena(), (struct str[]){ STR("\"a\""), STR("b") }, 2).p);
 }
@@ -132,43 +132,44 @@ static void headers(void)
     struct rest_request q = { 0 };
     for (size_t i = 0; i < REST_HEADERS_MAX; i++)
         rest_header(&q, STR("name"), STR("value"));
-    scenario_say("room for %zu more", REST_HEADERS_MAX - q.headers_count);
+    scenario_print("room for %zu more", REST_HEADERS_MAX - q.headers_count);
     assert_int_equal(q.headers_count + SIGV4_HEADERS_MAX, REST_HEADERS_MAX);
 }
 
 /* ---- Responses ---- */
 
-static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
+static bool print_object(void *arg, const struct bucket_object *o, struct err *err)
 {
     (void)arg;
-    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
-                 (long long)o->modified_ms);
+    scenario_print("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
+                   (long long)o->modified_ms);
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 
-/* page XML [--folder=] [--one] */
+/* page XML [--directory=] [--one] */
 static void page(void)
 {
     struct str after = STR("untouched");
     struct err err;
-    if (said(w.is_azure ? azure_list_page(scenario_arena(), input(), say_object, NULL, &after, &err)
-                        : s3_list_page(scenario_arena(), &w.s3, scenario_option("folder"), input(),
-                                       say_object, NULL, &after, &err),
-             &err))
-        scenario_say("next: %.*s.", STR_ARG(after));
+    if (output(w.is_azure
+                   ? azure_list_page(scenario_arena(), input(), print_object, NULL, &after, &err)
+                   : s3_list_page(scenario_arena(), &w.s3, scenario_option("directory"), input(),
+                                  print_object, NULL, &after, &err),
+               &err))
+        scenario_print("next: %.*s.", STR_ARG(after));
 }
 
 static void region(void)
 {
     const struct str found = s3_region_in(scenario_arena(), input());
-    scenario_say("%.*s", STR_ARG(found));
+    scenario_print("%.*s", STR_ARG(found));
 }
 
 /* refused [XML] --status=N */
-static void refused(void)
+static void rejected(void)
 {
     struct err err;
-    assert_false(said(
+    assert_false(output(
         rest_response_error(scenario_arena(), (int)scenario_number("status", 0), input(), &err),
         &err));
 }
@@ -192,8 +193,8 @@ static void expand(void)
     char *exact = mem_dup(text.p, text.n);
     struct buf out = { 0 };
     struct err err;
-    if (said(objstore_expand(str_of(exact, text.n), environment, &out, &err), &err))
-        scenario_say("%s", str_eq(buf_view(&out), text) ? "as it was" : out.p);
+    if (output(objstore_expand(str_of(exact, text.n), environment, &out, &err), &err))
+        scenario_print("%s", str_eq(buf_view(&out), text) ? "as it was" : out.p);
     buf_deinit(&out);
     mem_free(exact);
 }
@@ -202,9 +203,9 @@ static void open_store(void)
 {
     struct err err;
     struct objstore *o = objstore_open(input(), environment, site.fs, STR("test"), &err);
-    if (said(o != NULL, &err))
-        scenario_say("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)),
-                     STR_ARG(objstore_dir(o)), buf_view(&objstore_bucket(o)->prefix).p);
+    if (output(o != NULL, &err))
+        scenario_print("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)),
+                       STR_ARG(objstore_dir(o)), buf_view(&objstore_bucket(o)->prefix).p);
     objstore_free(o);
 }
 
@@ -217,17 +218,17 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "s3", s3 },
         { "gcs", gcs },
         { "azure", azure },
-        { "ask", ask },
+        { "request", send_request },
         { "query", query },
         { "parts", parts },
         { "headers", headers },
         { "page", page },
         { "region", region },
-        { "refused", refused },
+        { "rejected", rejected },
         { "expand", expand },
         { "open", open_store },
         { 0 },
@@ -236,5 +237,5 @@ int main(void)
                                          "tests/unit/longterm/objstore/s3.scn",
                                          "tests/unit/longterm/objstore/azure.scn",
                                          "tests/unit/longterm/objstore/objstore_config.scn", NULL };
-    return scenario_main(&(struct scenario_world){ spy_bucket_begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ spy_bucket_begin, end, commands }, paths);
 }

@@ -159,14 +159,14 @@ static struct str environment(const char *name)
     return strcmp(name, "SECRET") == 0 ? STR("s") : (struct str){ 0 };
 }
 
-static void expect_config(struct fs *fs, const char *text, const char *complaint)
+static void expect_config(struct fs *fs, const char *text, const char *error_text)
 {
     struct err err = { 0 };
     struct objstore *o = objstore_open(str_c(text), environment, fs, STR("test"), &err);
-    if (!complaint && !o)
+    if (!error_text && !o)
         fail_msg("%s: %s", text, err.text);
-    if (complaint && (o || !str_contains(err_text(&err), str_c(complaint))))
-        fail_msg("%s: \"%s\", not \"%s\"", text, err.text, complaint);
+    if (error_text && (o || !str_contains(err_text(&err), str_c(error_text))))
+        fail_msg("%s: \"%s\", not \"%s\"", text, err.text, error_text);
     objstore_free(o);
 }
 

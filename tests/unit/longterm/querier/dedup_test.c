@@ -221,31 +221,31 @@ static void chunk(void)
 static void read_samples(void)
 {
     const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
-    const enum view_aggregate wish = view_aggregate_for(scenario_word(1));
+    const enum view_aggregate requested_aggregate = view_aggregate_for(scenario_word(1));
     struct view_series v[ARRAY_LEN(given)];
     struct columns out = { 0 };
     struct err err;
     for (size_t i = 0; i < replicas_count; i++)
         v[i] = (struct view_series){ given[i].v,
                                      given[i].n,
-                                     wish,
+                                     requested_aggregate,
                                      scenario_span("query-from", INT64_MIN),
                                      scenario_span("query-to", INT64_MAX),
                                      !scenario_has("one-lane"),
-                                     wish == VIEW_AGGREGATE_COUNTER };
+                                     requested_aggregate == VIEW_AGGREGATE_COUNTER };
     columns_push(&out, INT64_MAX, 7);
     if (str_eq(scenario_word(0), STR("read"))
             ? view_series_read(v, mint, maxt, &out, &err)
             : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
         assert_true(out.n > 0 && out.t[0] == INT64_MAX && out.v[0] == 7);
-        scenario_say("%s", columns_as_text(&(struct columns){ .t = out.t + 1,
-                                                              .v = out.v + 1,
-                                                              .n = out.n - 1,
-                                                              .ht = out.ht,
-                                                              .h = out.h,
-                                                              .hn = out.hn }));
+        scenario_print("%s", columns_as_text(&(struct columns){ .t = out.t + 1,
+                                                                .v = out.v + 1,
+                                                                .n = out.n - 1,
+                                                                .ht = out.ht,
+                                                                .h = out.h,
+                                                                .hn = out.hn }));
     } else {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     }
     columns_deinit(&out);
 }
@@ -253,18 +253,18 @@ static void read_samples(void)
 /* wants FUNCTION [--range=]: of chunks of up to an hour */
 static void wants(void)
 {
-    scenario_say("aggregates %#x, of %lld ms at most",
-                 view_aggregates(view_aggregate_for(scenario_word(1))),
-                 (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
+    scenario_print(
+        "aggregates %#x, of %lld ms at most", view_aggregates(view_aggregate_for(scenario_word(1))),
+        (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
 }
 
-static const struct scenario_verb verbs[] = {
-    { "anew", begin },
+static const struct scenario_command commands[] = {
+    { "reset", begin },
     { "replica", replica },
     { "chunk", chunk },
     { "read", read_samples },
     { "splice", read_samples },
-    { "wants", wants },
+    { "aggregate", wants },
     { 0 },
 };
 
@@ -281,5 +281,5 @@ int main(void)
     };
     static const char *const paths[] = { "tests/unit/longterm/querier/dedup.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths) || failed;
+    return scenario_main(&(struct scenario_fixture){ begin, begin, commands }, paths) || failed;
 }

@@ -16,7 +16,7 @@ static void begin(void)
     messages_count = 0;
 }
 
-static void told(void)
+static void merge_responses(void)
 {
     assert_true(messages_count < ARRAY_LEN(messages));
     messages[messages_count++] = pb_of_text(scenario_more().n ? scenario_more() : scenario_word(1));
@@ -57,15 +57,15 @@ static void exemplars(void)
     }
     view_exemplars_finish(&all, &v, &n);
     for (size_t i = 0; i < n; i++) {
-        scenario_say("%s", scenario_show(v[i].labels));
+        scenario_print("%s", scenario_show(v[i].labels));
         for (const struct exemplar *x = v[i].v; x < v[i].v + v[i].n; x++)
-            scenario_say("  %s %g @%lld%s", scenario_show(x->labels), x->value, (long long)x->t,
-                         x->has_t ? "" : " untimed");
+            scenario_print("  %s %g @%lld%s", scenario_show(x->labels), x->value, (long long)x->t,
+                           x->has_t ? "" : " untimed");
     }
 }
 
 /* Prints JSON without members that are empty, zero or the zero time. */
-static void say_json(struct buf *json)
+static void print_json(struct buf *json)
 {
     static const char *const zeros[] = {
         ":\"\",", ":0,", ":{},", ":[],", ":\"0001-01-01T00:00:00Z\",", ":\"WARN\","
@@ -79,13 +79,13 @@ static void say_json(struct buf *json)
                     &out,
                     str_rfind_byte(str_sub(buf_view(&out), 0, out.n - strlen(zeros[k]) - 1), '"'));
     }
-    scenario_say("%s", out.p);
+    scenario_print("%s", out.p);
     buf_deinit(&out);
     buf_deinit(json);
 }
 
 /* rules [MATCHERS...] [--without=] [--names=] [--groups=] [--files=]; alerts; targets [--without=]; metadata [--limit=N] */
-static void answer(void)
+static void respond(void)
 {
     const struct str verb = scenario_word(0);
     struct matchers sets[2];
@@ -104,22 +104,22 @@ static void answer(void)
     else
         view_rules_write(scenario_arena(), messages, messages_count, &filter,
                          str_eq(verb, STR("alerts")), &w);
-    say_json(&json);
+    print_json(&json);
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
-        { "told", told },
+    static const struct scenario_command commands[] = {
+        { "merge", merge_responses },
         { "exemplars", exemplars },
-        { "rules", answer },
-        { "alerts", answer },
-        { "targets", answer },
-        { "metadata", answer },
+        { "rules", respond },
+        { "alerts", respond },
+        { "targets", respond },
+        { "metadata", respond },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/querier/exemplars.scn",
                                          "tests/unit/longterm/querier/rules.scn",
                                          "tests/unit/longterm/querier/targets.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, begin, commands }, paths);
 }

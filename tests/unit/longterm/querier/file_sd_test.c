@@ -3,10 +3,10 @@
 
 #include "lib/spy_bucket.h"
 
-static void say_list(const char *title, const struct str_list *l)
+static void print_list(const char *title, const struct str_list *l)
 {
     for (size_t i = 0; i < l->n; i++)
-        scenario_say("%s%.*s", title, STR_ARG(l->v[i]));
+        scenario_print("%s%.*s", title, STR_ARG(l->v[i]));
 }
 
 /* targets PATTERN [PATTERN]: appends to a list that already has one address. */
@@ -17,8 +17,8 @@ static void targets(void)
     struct err err;
     if (!sd_files_read_targets(site.fs, scenario_arena(),
                                &(struct str_list){ patterns, patterns[1].n ? 2 : 1 }, &found, &err))
-        scenario_say_err(&err);
-    say_list("", &found);
+        scenario_print_err(&err);
+    print_list("", &found);
 }
 
 /* endpoints [TEXT] [--file=PATH] */
@@ -30,16 +30,16 @@ static void endpoints(void)
     struct str_list found = { 0 }, strict = { 0 };
     struct err err;
     if (!sd_files_read_endpoints(&f, scenario_arena(), &found, &strict, &err))
-        scenario_say_err(&err);
-    say_list("", &found);
-    say_list("strict ", &strict);
+        scenario_print_err(&err);
+    print_list("", &found);
+    print_list("strict ", &strict);
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
-        { "targets", targets }, { "endpoints", endpoints }, SPY_BUCKET_VERBS, { 0 }
+    static const struct scenario_command commands[] = {
+        { "targets", targets }, { "endpoints", endpoints }, SPY_BUCKET_COMMANDS, { 0 }
     };
-    return scenario_main(&(struct scenario_world){ spy_bucket_begin, spy_bucket_end, verbs },
+    return scenario_main(&(struct scenario_fixture){ spy_bucket_begin, spy_bucket_end, commands },
                          (const char *const[]){ "tests/unit/longterm/querier/file_sd.scn", NULL });
 }

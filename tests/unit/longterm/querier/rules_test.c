@@ -20,7 +20,7 @@ struct seen {
     struct buf out;
 };
 
-static bool hear(void *arg, struct str message)
+static bool receive(void *arg, struct str message)
 {
     struct seen *s = arg;
     struct pb_reader r;
@@ -36,7 +36,7 @@ static void add(struct seen *s, const char *replica, const char *groups)
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
     if (!metadata_api_send(METADATA_API_RULES, arena_printf(&s->arena, "{\"groups\":[%s]}", groups),
-                           (struct labels){ &l, 1 }, hear, s, &err))
+                           (struct labels){ &l, 1 }, receive, s, &err))
         fail_msg("%s", err.text);
 }
 

@@ -20,7 +20,7 @@ struct seen {
     struct json_writer w;
 };
 
-static bool hear(void *arg, struct str message)
+static bool receive(void *arg, struct str message)
 {
     struct seen *s = arg;
     struct pb_reader r;
@@ -35,7 +35,7 @@ static void add(struct seen *s, enum metadata_api t, const char *replica, const 
 {
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
-    if (!metadata_api_send(t, str_c(json), (struct labels){ &l, 1 }, hear, s, &err))
+    if (!metadata_api_send(t, str_c(json), (struct labels){ &l, 1 }, receive, s, &err))
         fail_msg("%s", err.text);
 }
 

@@ -87,7 +87,7 @@ static void encoded_message_round_trips_through_receiver(void **state)
     struct fixture f;
     struct message_result r;
     struct buf plain = { 0 };
-    struct write_response answer;
+    struct write_response response;
     struct storage *st = memory_storage_new();
     struct histogram_span span = { 0, 2 };
     int64_t deltas[] = { 1, 1 };
@@ -108,8 +108,8 @@ static void encoded_message_round_trips_through_receiver(void **state)
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
     struct receiver *receiver = receiver_new(&(struct receiver_options){ .storage = st });
-    receiver_write(receiver, WRITE_V1, &arena, buf_view(&plain), NOW, &answer);
-    assert_int_equal(answer.status, 204);
+    receiver_write(receiver, WRITE_V1, &arena, buf_view(&plain), NOW, &response);
+    assert_int_equal(response.status, 204);
     receiver_free(receiver);
     arena_deinit(&arena);
     assert_int_equal(samples_of(st, "a"), 2);
@@ -128,7 +128,7 @@ static void series_changing_sample_type_stays_in_order(void **state)
     struct buf plain = { 0 };
     struct pb_reader pb;
     struct pb_field field;
-    struct write_response answer;
+    struct write_response response;
     struct arena arena;
     size_t series = 0;
     struct storage *st = memory_storage_new();
@@ -146,8 +146,8 @@ static void series_changing_sample_type_stays_in_order(void **state)
         series++;
     assert_int_equal(series, 3);
     arena_init(&arena, ARENA_NO_LIMIT);
-    receiver_write(receiver, WRITE_V1, &arena, buf_view(&plain), NOW, &answer);
-    assert_int_equal(answer.status, 204);
+    receiver_write(receiver, WRITE_V1, &arena, buf_view(&plain), NOW, &response);
+    assert_int_equal(response.status, 204);
     arena_deinit(&arena);
     receiver_free(receiver);
     memory_storage_free(st);

@@ -139,12 +139,12 @@ static void assert_kept(const struct otlp_config *config, enum match_op op, stru
     struct arena a;
     struct buf message = { 0 }, got = { 0 };
     struct err err = { 0 };
-    struct write_response answer;
+    struct write_response response;
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(otlp_from_json(&a, str_c(request), &message, &err));
     receiver_write_otlp(r, &(struct otlp_settings){ .config = config }, &a, buf_view(&message), NOW,
-                        &answer);
-    assert_true(answer.status < 300);
+                        &response);
+    assert_true(response.status < 300);
 
     const struct matchers chosen = {
         &(struct matcher){ .op = op, .name = STR("__name__"), .value = name }, 1

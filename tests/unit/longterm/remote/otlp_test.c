@@ -74,12 +74,12 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = &st.base });
     const struct otlp_config config = { .translation = how,
                                         .promote_all_resource_attributes = true };
-    struct write_response answer;
+    struct write_response response;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     receiver_write_otlp(r, &(struct otlp_settings){ .config = &config }, &a, buf_view(message), NOW,
-                        &answer);
-    assert_int_equal(answer.status, status);
+                        &response);
+    assert_int_equal(response.status, status);
 
     struct querier *q;
     struct series_set *set;

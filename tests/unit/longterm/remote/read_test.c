@@ -78,7 +78,7 @@ static void check(struct series_set *set, size_t series, size_t samples)
 static void served_samples_round_trip_through_client(void **state)
 {
     struct arena a;
-    struct buf asked = { 0 }, response = { 0 };
+    struct buf requested = { 0 }, response = { 0 };
     struct read_selector q;
     struct read_request r;
     struct series_set *set;
@@ -88,8 +88,8 @@ static void served_samples_round_trip_through_client(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     fill(st);
-    request(&a, &q, &asked);
-    assert_true(read_request_parse(&a, buf_view(&asked), &r, &err));
+    request(&a, &q, &requested);
+    assert_true(read_request_parse(&a, buf_view(&requested), &r, &err));
     assert_true(r.streamed && r.n == 1 && r.queries[0].start == 10000);
     assert_true(read_samples(&r, &from, 20, &response, &err));
     assert_true(read_response_samples(&a, buf_view(&response), &q, &set, &err));
@@ -100,22 +100,22 @@ static void served_samples_round_trip_through_client(void **state)
     assert_false(read_samples(&r, &from, 19, &response, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     read_request_deinit(&r);
-    buf_deinit(&asked);
+    buf_deinit(&requested);
     buf_deinit(&response);
     arena_deinit(&a);
     memory_storage_free(st);
 }
 
-static bool abort_when_long(void *arg, size_t answer_bytes, struct err *err)
+static bool abort_when_long(void *arg, size_t response_bytes, struct err *err)
 {
     *(int *)arg += 1;
-    return answer_bytes < 20 || err_set(err, ERR_CANCELLED, "enough");
+    return response_bytes < 20 || err_set(err, ERR_CANCELLED, "enough");
 }
 
 static void callback_can_abort_long_response(void **state)
 {
     struct arena a;
-    struct buf asked = { 0 }, response = { 0 };
+    struct buf requested = { 0 }, response = { 0 };
     struct read_selector q;
     struct read_request r;
     struct err err = { 0 };
@@ -127,13 +127,13 @@ static void callback_can_abort_long_response(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     fill(st);
-    request(&a, &q, &asked);
-    assert_true(read_request_parse(&a, buf_view(&asked), &r, &err));
+    request(&a, &q, &requested);
+    assert_true(read_request_parse(&a, buf_view(&requested), &r, &err));
     assert_false(read_samples(&r, &from, 0, &response, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
     assert_int_equal(calls, 2); /* The callback runs once for each of the two series. */
     read_request_deinit(&r);
-    buf_deinit(&asked);
+    buf_deinit(&requested);
     buf_deinit(&response);
     arena_deinit(&a);
     memory_storage_free(st);

@@ -27,7 +27,7 @@ static bool stream(struct read_request *q, const struct read_source *from, struc
         ok = read_stream_next(s, out, &done, err);
     read_stream_free(s);
     if (pieces > 1)
-        scenario_say("in %zu pieces", pieces);
+        scenario_print("in %zu pieces", pieces);
     return ok;
 }
 
@@ -49,12 +49,12 @@ static void serve(void)
     }
     struct str body = w.served = arena_str_take(scenario_arena(), &out);
     if (!ok)
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     else if (!w.streamed && !scenario_has("quiet"))
-        scenario_say("%s", pb_as_text(body));
+        scenario_print("%s", pb_as_text(body));
     for (uint64_t n; w.streamed && !scenario_has("quiet") && uvarint_take(&body, &n);
          body = str_from(body, 4 + n))
-        scenario_say("frame %s", pb_as_text(str_sub(body, 4, n)));
+        scenario_print("frame %s", pb_as_text(str_sub(body, 4, n)));
 }
 
 /* ---- client ---- */
@@ -84,11 +84,11 @@ static void encode_request(void)
     if (read_selector_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")),
                               &ms, &q)) {
         read_selector_write(&out, &q, 1, 2, scenario_has("hints") ? &hints : NULL);
-        scenario_say("%s", pb_as_text(arena_str_take(scenario_arena(), &out)));
+        scenario_print("%s", pb_as_text(arena_str_take(scenario_arena(), &out)));
         for (size_t i = 0; i < q.added_count; i++)
-            scenario_say("added %.*s", STR_ARG(q.added[i]));
+            scenario_print("added %.*s", STR_ARG(q.added[i]));
     } else {
-        scenario_say("not asked");
+        scenario_print("not asked");
     }
     matchers_deinit(&ms);
 }
@@ -98,8 +98,8 @@ static bool print_chunk(void *arg, const struct encoded_chunk *c, struct err *er
     struct columns samples = { 0 };
     (void)arg;
     bool ok = chunk_decode(c->encoding, c->bytes, INT64_MIN, INT64_MAX, &samples, err);
-    scenario_say("  chunk %lld..%lld: %zu floats, %zu histograms", (long long)c->mint,
-                 (long long)c->maxt, samples.n, samples.hn);
+    scenario_print("  chunk %lld..%lld: %zu floats, %zu histograms", (long long)c->mint,
+                   (long long)c->maxt, samples.n, samples.hn);
     columns_deinit(&samples);
     return ok;
 }
@@ -113,9 +113,9 @@ static void print_series(struct series *s)
     if (scenario_has("behind")) /* Start with a sample from another source. */
         columns_push(&c, 9999, 0);
     bool ok = series_read(s, mint, maxt, &c, &err);
-    spy_store_say_columns(s->labels, &c);
+    spy_store_print_columns(s->labels, &c);
     if (!ok || (scenario_has("chunks") && !series_chunks(s, mint, maxt, print_chunk, NULL, &err)))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     columns_deinit(&c);
 }
 
@@ -151,14 +151,14 @@ static void read_response(void)
     if (framed ? !read_response_frames(scenario_arena(), body, &q,
                                        (uint64_t)scenario_number("most", 1000), &set, &err)
                : !read_response_samples(scenario_arena(), body, &q, &set, &err)) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         return;
     }
     for (; series_set_next(set, &s, &err) && s; n++)
         if (!scenario_has("quiet"))
             print_series(s);
     if (n == 0 || scenario_has("quiet"))
-        scenario_say("%zu series", n);
+        scenario_print("%zu series", n);
 }
 
 static void begin(void)
@@ -168,11 +168,11 @@ static void begin(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
-        { "serve", serve },         { "ask", encode_request },
+    static const struct scenario_command commands[] = {
+        { "serve", serve },         { "request", encode_request },
         { "read", read_response },  { "series", spy_store_series },
         { "store", spy_store_set }, { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/read.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, spy_store_end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, spy_store_end, commands }, paths);
 }

@@ -12,7 +12,7 @@
 static struct {
     struct receiver_options o;
     struct in_batch in;
-    struct write_response answer;
+    struct write_response response;
     struct arena arena;
 } w;
 static const struct labels up = { &(const struct label){ STR_INIT("__name__"), STR_INIT("up") },
@@ -23,7 +23,7 @@ static int set_up(void **state)
     (void)state;
     w.o.storage = memory_storage_new();
     arena_init(&w.arena, ARENA_NO_LIMIT);
-    return !in_batch_begin(&w.in, &w.o, 0, true, &w.arena, &w.answer);
+    return !in_batch_begin(&w.in, &w.o, 0, true, &w.arena, &w.response);
 }
 
 static int tear_down(void **state)
@@ -60,9 +60,9 @@ static void items_are_charged_for_strings_and_fixed_cost(void **state)
     assert_true(in_batch_problem(&w.in, 400, "bad") && spent() == COST_PROBLEM);
     assert_true(!in_batch_problem(&w.in, 500, "worse") && spent() == 0);
     assert_false(in_batch_problem(&w.in, 400, "bad again"));
-    in_batch_end(&w.in, &w.arena, &w.answer);
-    assert_true(w.answer.status == 500 && w.answer.written[WRITE_SAMPLES] == 0);
-    assert_string_equal(w.answer.text.p, "bad\nworse\nbad again");
+    in_batch_end(&w.in, &w.arena, &w.response);
+    assert_true(w.response.status == 500 && w.response.written[WRITE_SAMPLES] == 0);
+    assert_string_equal(w.response.text.p, "bad\nworse\nbad again");
 }
 
 static void oversized_request_reports_one_error_and_stores_nothing(void **state)
@@ -77,10 +77,10 @@ static void oversized_request_reports_one_error_and_stores_nothing(void **state)
     assert_false(in_batch_problem(&w.in, 400, "bad again"));
     assert_int_equal(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 2, 1),
                      APPEND_OUT_OF_BOUNDS);
-    in_batch_end(&w.in, &w.arena, &w.answer);
-    assert_true(w.answer.status == 400 && !storage_start_time(w.o.storage, &oldest));
+    in_batch_end(&w.in, &w.arena, &w.response);
+    assert_true(w.response.status == 400 && !storage_start_time(w.o.storage, &oldest));
     assert_string_equal(
-        w.answer.text.p,
+        w.response.text.p,
         "request too large: its series, labels and samples expand to more than 256 MiB");
 }
 
@@ -96,9 +96,10 @@ static void series_labels_are_limited_to_one_mebibyte(void **state)
     assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && w.in.partial);
     w.in.partial = false; /* Simulate an earlier error, which must remain fatal. */
     assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && !w.in.partial);
-    in_batch_end(&w.in, &w.arena, &w.answer);
-    assert_true(str_starts(
-        w.answer.text, STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
+    in_batch_end(&w.in, &w.arena, &w.response);
+    assert_true(
+        str_starts(w.response.text,
+                   STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
 }
 
 static void full_error_response_is_truncated_once(void **state)
@@ -107,19 +108,19 @@ static void full_error_response_is_truncated_once(void **state)
     assert_true(in_batch_problem(&w.in, 400, "%16384s", "x"));
     assert_true(in_batch_problem(&w.in, 400, "more"));
     assert_int_equal(in_batch_format_labels(&w.in, up).n, 0);
-    in_batch_end(&w.in, &w.arena, &w.answer);
-    assert_true(str_ends(w.answer.text, STR(" x\n...")));
+    in_batch_end(&w.in, &w.arena, &w.response);
+    assert_true(str_ends(w.response.text, STR(" x\n...")));
 }
 
-#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+#define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(items_are_charged_for_strings_and_fixed_cost),
-        CLAIM(oversized_request_reports_one_error_and_stores_nothing),
-        CLAIM(series_labels_are_limited_to_one_mebibyte),
-        CLAIM(full_error_response_is_truncated_once),
+        FIXTURE_TEST(items_are_charged_for_strings_and_fixed_cost),
+        FIXTURE_TEST(oversized_request_reports_one_error_and_stores_nothing),
+        FIXTURE_TEST(series_labels_are_limited_to_one_mebibyte),
+        FIXTURE_TEST(full_error_response_is_truncated_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

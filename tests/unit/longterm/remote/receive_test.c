@@ -31,15 +31,15 @@ static void sample(struct buf *b, double v, int64_t t)
 static int receive(struct storage *st, const struct buf *message, struct err *err)
 {
     struct arena a;
-    struct write_response answer;
+    struct write_response response;
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st, .seed = 7 });
     arena_init(&a, ARENA_NO_LIMIT);
-    receiver_write(r, WRITE_V1, &a, buf_view(message), NOW, &answer);
-    if (answer.status >= 300)
-        err_set(err, ERR_INVALID, "%.*s", STR_ARG(answer.text));
+    receiver_write(r, WRITE_V1, &a, buf_view(message), NOW, &response);
+    if (response.status >= 300)
+        err_set(err, ERR_INVALID, "%.*s", STR_ARG(response.text));
     arena_deinit(&a);
     receiver_free(r);
-    return answer.status;
+    return response.status;
 }
 
 static size_t series_count(struct storage *st)
@@ -243,7 +243,7 @@ static void v2_stores_valid_items_and_reports_the_rest(void **state)
     (void)state;
     struct storage *st = memory_storage_new();
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st, .seed = 7 });
-    struct write_response answer;
+    struct write_response response;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 3; i++) { /* The series is cached after the first iteration. */
@@ -254,12 +254,12 @@ static void v2_stores_valid_items_and_reports_the_rest(void **state)
         series_v2(&m, 2, NOW + i);
         series_v2(&m, 9, NOW + i);
         series_v2(&m, 2, NOW - 1);
-        receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &answer);
-        assert_int_equal(answer.status, 400);
-        assert_int_equal(answer.written[WRITE_SAMPLES], 1);
-        assert_true(str_contains(answer.text, STR("outside of symbols table")));
+        receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &response);
+        assert_int_equal(response.status, 400);
+        assert_int_equal(response.written[WRITE_SAMPLES], 1);
+        assert_true(str_contains(response.text, STR("outside of symbols table")));
         assert_true(
-            str_contains(answer.text, STR("out of order sample for series {__name__=\"a\"}")));
+            str_contains(response.text, STR("out of order sample for series {__name__=\"a\"}")));
         buf_deinit(&m);
     }
     assert_int_equal(series_count(st), 1);
@@ -272,7 +272,7 @@ static void v2_stores_valid_items_and_reports_the_rest(void **state)
 static struct write_response receive_histogram(struct receiver *r, struct arena *a, int64_t t)
 {
     static const char refs[] = { 1, 2 };
-    struct write_response answer;
+    struct write_response response;
     struct buf m = { 0 };
     pb_write_str(&m, 4, STR_EMPTY);
     pb_write_str(&m, 4, STR("__name__"));
@@ -291,9 +291,9 @@ static struct write_response receive_histogram(struct receiver *r, struct arena 
     pb_write_u64(&m, 1, SERIES_TYPE_HISTOGRAM);
     pb_end(&m, at);
     pb_end(&m, series);
-    receiver_write(r, WRITE_V2, a, buf_view(&m), NOW, &answer);
+    receiver_write(r, WRITE_V2, a, buf_view(&m), NOW, &response);
     buf_deinit(&m);
-    return answer;
+    return response;
 }
 
 static void exemplar_is_stored_when_its_sample_is_rejected(void **state)
@@ -304,9 +304,9 @@ static void exemplar_is_stored_when_its_sample_is_rejected(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 2; i++) { /* The second receiver has not cached the series. */
         struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
-        struct write_response answer = receive_histogram(r, &a, NOW + i * 3600000);
-        assert_int_equal(answer.written[WRITE_HISTOGRAMS], i == 0);
-        assert_int_equal(answer.written[WRITE_EXEMPLARS], 1);
+        struct write_response response = receive_histogram(r, &a, NOW + i * 3600000);
+        assert_int_equal(response.written[WRITE_HISTOGRAMS], i == 0);
+        assert_int_equal(response.written[WRITE_EXEMPLARS], 1);
         receiver_free(r);
     }
     struct querier *q;
@@ -367,7 +367,7 @@ static void counter_start_inserts_one_zero_sample(void **state)
     struct storage *st = memory_storage_new();
     struct receiver *r =
         receiver_new(&(struct receiver_options){ .storage = st, .seed = 7, .start_zeros = true });
-    struct write_response answer;
+    struct write_response response;
     struct columns c = { 0 };
     struct querier *q;
     struct series_set *set;
@@ -390,8 +390,8 @@ static void counter_start_inserts_one_zero_sample(void **state)
         pb_write_i64(&m, 3, NOW - 1000);
         pb_end(&m, at);
         pb_end(&m, one);
-        receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &answer);
-        assert_true(answer.status == 204 && answer.written[WRITE_SAMPLES] == 1);
+        receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &response);
+        assert_true(response.status == 204 && response.written[WRITE_SAMPLES] == 1);
         buf_deinit(&m);
     }
     assert_true(storage_querier(st, &a, 0, INT64_MAX, &q, &err) &&
@@ -421,7 +421,7 @@ static int push_as(struct receiver *r, const char *replica, int64_t t)
 {
     struct buf m = { 0 };
     struct arena a;
-    struct write_response answer;
+    struct write_response response;
     size_t at = pb_begin(&m, 1);
     label(&m, "__name__", "up");
     label(&m, "__replica__", replica);
@@ -429,10 +429,10 @@ static int push_as(struct receiver *r, const char *replica, int64_t t)
     sample(&m, 1, t);
     pb_end(&m, at);
     arena_init(&a, ARENA_NO_LIMIT);
-    receiver_write(r, WRITE_V1, &a, buf_view(&m), NOW, &answer);
+    receiver_write(r, WRITE_V1, &a, buf_view(&m), NOW, &response);
     arena_deinit(&a);
     buf_deinit(&m);
-    return answer.status;
+    return response.status;
 }
 
 static void failover_leaves_no_gaps_or_duplicates(void **state)
@@ -483,7 +483,7 @@ static void assert_bomb_is_rejected(size_t label_bytes, size_t series, const cha
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
     struct buf m = { 0 };
     struct arena a;
-    struct write_response answer;
+    struct write_response response;
     pb_write_str(&m, 4, STR_EMPTY);
     pb_write_str(&m, 4, STR("a"));
     size_t at = pb_begin(&m, 4);
@@ -496,9 +496,9 @@ static void assert_bomb_is_rejected(size_t label_bytes, size_t series, const cha
         pb_end(&m, at);
     }
     arena_init(&a, ARENA_NO_LIMIT);
-    receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &answer);
-    assert_int_equal(answer.status, 400);
-    assert_true(str_starts(answer.text, str_c(why)) && answer.text.n < 20000);
+    receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &response);
+    assert_int_equal(response.status, 400);
+    assert_true(str_starts(response.text, str_c(why)) && response.text.n < 20000);
     arena_deinit(&a);
     buf_deinit(&m);
     receiver_free(r);

@@ -22,7 +22,7 @@ static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now
 {
     (void)arg;
     assert_int_equal(now, w.now);
-    scenario_say("may %.*s of %.*s?", STR_ARG(replica), STR_ARG(cluster));
+    scenario_print("may %.*s of %.*s?", STR_ARG(replica), STR_ARG(cluster));
     v->status = w.elected.n ? 202 : 503;
     return str_eq(replica, w.elected) || err_set(&v->text, ERR_INVALID, "not elected");
 }
@@ -78,19 +78,19 @@ static void wait_for(void)
 
 static void counters(void)
 {
-    scenario_say_metrics(w.registry, STR_EMPTY);
+    scenario_print_metrics(w.registry, STR_EMPTY);
 }
 
 static void print_response(const struct write_response *a)
 {
-    scenario_say("%d: %llu samples, %llu histograms, %llu exemplars", a->status,
-                 (unsigned long long)a->written[WRITE_SAMPLES],
-                 (unsigned long long)a->written[WRITE_HISTOGRAMS],
-                 (unsigned long long)a->written[WRITE_EXEMPLARS]);
+    scenario_print("%d: %llu samples, %llu histograms, %llu exemplars", a->status,
+                   (unsigned long long)a->written[WRITE_SAMPLES],
+                   (unsigned long long)a->written[WRITE_HISTOGRAMS],
+                   (unsigned long long)a->written[WRITE_EXEMPLARS]);
     if (a->text.n > 1000)
-        scenario_say("%zu bytes, the last: %s", a->text.n, str_from(a->text, a->text.n - 20).p);
+        scenario_print("%zu bytes, the last: %s", a->text.n, str_from(a->text, a->text.n - 20).p);
     else if (a->text.n)
-        scenario_say("%s", a->text.p);
+        scenario_print("%s", a->text.p);
 }
 
 /* Encodes the remaining lines on the heap, so that the sanitizer detects reads past the end. */
@@ -103,11 +103,11 @@ static struct str message(void)
 /* v1, v2 */
 static void write_request(void)
 {
-    struct write_response answer;
+    struct write_response response;
     struct str m = message();
     receiver_write(w.receiver, str_eq(scenario_word(0), STR("v1")) ? WRITE_V1 : WRITE_V2,
-                   scenario_arena(), m, w.now, &answer);
-    print_response(&answer);
+                   scenario_arena(), m, w.now, &response);
+    print_response(&response);
     mem_free((void *)(uintptr_t)m.p);
 }
 
@@ -126,10 +126,10 @@ static void otlp(void)
     };
     const struct otlp_settings s = { &config, scenario_span("lookback", 0), scenario_has("delta"),
                                      scenario_has("type-and-unit") };
-    struct write_response answer;
+    struct write_response response;
     receiver_write_otlp(w.receiver, &s, scenario_arena(), pb_of_text(scenario_more()), w.now,
-                        &answer);
-    print_response(&answer);
+                        &response);
+    print_response(&response);
 }
 
 /* json: converts OTLP JSON and prints the protobuf message. */
@@ -138,9 +138,9 @@ static void json(void)
     struct buf message = { 0 };
     struct err err = { 0 };
     if (otlp_from_json(scenario_arena(), scenario_more(), &message, &err))
-        scenario_say("%s", pb_as_text(buf_view(&message)));
+        scenario_print("%s", pb_as_text(buf_view(&message)));
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     buf_deinit(&message);
 }
 
@@ -161,7 +161,7 @@ static void metric_name(void)
     }
     buf_byte(&b, '[');
     otlp_unit_name(&b, scenario_word(2));
-    scenario_say("%s]", arena_str_take(scenario_arena(), &b).p);
+    scenario_print("%s]", arena_str_take(scenario_arena(), &b).p);
 }
 
 /* label NAME: prints the label name with both underscore settings off, and then on. */
@@ -176,7 +176,7 @@ static void label_name(void)
         if (!otlp_label_name(&b, &c, scenario_word(1), &err))
             buf_printf(&b, "(%s)", err.text);
     }
-    scenario_say("%s", arena_str_take(scenario_arena(), &b).p);
+    scenario_print("%s", arena_str_take(scenario_arena(), &b).p);
 }
 
 static void begin(void)
@@ -195,7 +195,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "receiver", receiver },   { "elected", elected },
         { "disk", disk },           { "wait", wait_for },
         { "counters", counters },   { "v1", write_request },
@@ -206,5 +206,5 @@ int main(void)
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/write.scn",
                                          "tests/unit/longterm/remote/otlp.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

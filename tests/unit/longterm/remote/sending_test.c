@@ -46,7 +46,7 @@ static void families(void)
         family_table_add(&w.families, name, SERIES_GAUGE, help, STR_EMPTY);
     }
     family_table_end(&w.families);
-    scenario_say("generation %u", w.families.generation);
+    scenario_print("generation %u", w.families.generation);
 }
 
 /* floats TIME REF..: adds one record of floats with increasing values. --last=TIME sets the
@@ -63,7 +63,7 @@ static void floats(void)
     out_batch_float(w.batch, series_of(v->ref), v->t, v->v);
     size_t taken = 1 + out_batch_floats(w.batch, &w.table, v + 1, n - 1, v->t);
     if (taken < n)
-        scenario_say("%zu taken", taken);
+        scenario_print("%zu taken", taken);
 }
 
 /* histogram TIME REF [--float] */
@@ -99,7 +99,7 @@ static void exemplar(void)
         &b, &(struct exemplar){ scenario_labels(scenario_word(3)), 0.5, (int64_t)number(1), true });
     if (scenario_has("late")) {
         series_table_set_late(&w.table, series_of(number(2)), &b);
-        scenario_say("waits: %s", pb_as_text(series_table_late(&w.table, series_of(number(2)))));
+        scenario_print("waits: %s", pb_as_text(series_table_late(&w.table, series_of(number(2)))));
     } else {
         out_batch_exemplar(w.batch, series_of(number(2)), buf_view(&b));
         buf_deinit(&b);
@@ -127,10 +127,10 @@ static void write_message(void)
     (str_eq(scenario_word(0), STR("v1")) ? message_write_v1 : message_write_v2)(&w.writer, &q,
                                                                                 &packed, &r);
     assert_true(snappy_decode(buf_view(&packed), SIZE_MAX, &plain, &err));
-    scenario_say("%s", pb_as_text(buf_view(&plain)));
-    scenario_say("%s of %zu samples in %lld..%lld, too old %s%s", show_counts(&r.sent),
-                 w.batch->samples, (long long)r.lowest, (long long)r.highest,
-                 show_counts(&r.too_old), w.families.missed ? "; a family is missed" : "");
+    scenario_print("%s", pb_as_text(buf_view(&plain)));
+    scenario_print("%s of %zu samples in %lld..%lld, too old %s%s", show_counts(&r.sent),
+                   w.batch->samples, (long long)r.lowest, (long long)r.highest,
+                   show_counts(&r.too_old), w.families.missed ? "; a family is missed" : "");
     buf_deinit(&packed);
     buf_deinit(&plain);
 }
@@ -149,7 +149,7 @@ static void cut(void)
     series_table_collect(&w.table, number(1));
     for (uint64_t ref = 0; ref < 100; ref++)
         if (series_of(ref))
-            scenario_say("%.*s stays", STR_ARG(out_series_name(w.texts, series_of(ref))));
+            scenario_print("%.*s stays", STR_ARG(out_series_name(w.texts, series_of(ref))));
 }
 
 static void count_metric(void *arg, const struct metric_sample *s)
@@ -168,7 +168,7 @@ static void queue_manager_metrics(void)
     queue_stats_find(&far, &stats, STR("n"), STR("u"));
     counter_add(far.dropped[OUT_HISTOGRAM][DROP_CUSTOM_BUCKETS], 2);
     histogram_observe(far.duration, 1);
-    scenario_say_metrics(r, STR_EMPTY);
+    scenario_print_metrics(r, STR_EMPTY);
     metric_registry_walk(r, count_metric, &before);
     queue_stats_remove(&stats, STR("n"), STR("u"));
     metric_registry_walk(r, count_metric, &after);
@@ -201,7 +201,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "series", series },
         { "families", families },
         { "floats", floats },
@@ -211,9 +211,9 @@ int main(void)
         { "v2", write_message },
         { "next", next_batch },
         { "cut", cut },
-        { "far-end-metrics", queue_manager_metrics },
+        { "queue-metrics", queue_manager_metrics },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/send.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

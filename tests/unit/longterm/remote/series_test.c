@@ -80,10 +80,10 @@ static void queued_series_survives_wal_truncation(void **state)
     struct series_table t;
     bool dropped;
     struct label ls[] = { { STR("__name__"), STR("up") } };
-    const struct tail_series told = series_of(1, ls, 1);
+    const struct tail_series reported = series_of(1, ls, 1);
     (void)state;
     series_table_init(&t, texts);
-    series_table_put(&t, &told, 1);
+    series_table_put(&t, &reported, 1);
     struct out_batch *b = out_batch_new();
     out_batch_float(b, series_table_get(&t, 1, &dropped), 0, 0);
     out_batch_hold(b, 2);
@@ -103,11 +103,11 @@ static void series_gets_metadata_from_its_family(void **state)
     struct family_table families;
     bool dropped;
     struct label ls[] = { { STR("__name__"), STR("requests_total") } };
-    const struct tail_series told = series_of(1, ls, 1);
+    const struct tail_series reported = series_of(1, ls, 1);
     (void)state;
     series_table_init(&t, texts);
     family_table_init(&families, texts);
-    series_table_put(&t, &told, 1);
+    series_table_put(&t, &reported, 1);
     struct out_series *s = series_table_get(&t, 1, &dropped);
     family_table_end(&families);
     family_table_describe(&families, s);
@@ -136,8 +136,8 @@ static void float_run_ends_at_sample_needing_slow_path(void **state)
     b->number = 1;
     series_table_init(&t, texts);
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
-        const struct tail_series told = series_of(i == 70 ? 1000 : i, ls, 1);
-        series_table_put(&t, &told, 1);
+        const struct tail_series reported = series_of(i == 70 ? 1000 : i, ls, 1);
+        series_table_put(&t, &reported, 1);
         v[i] = (struct tail_sample){ .ref = i, .t = i == 90 };
     }
     buf_c(&exemplar, "late");
@@ -158,9 +158,9 @@ static struct out_series *put_series(struct series_table *t, uint64_t ref, const
                                      uint32_t segment)
 {
     struct label l = { STR("n"), str_c(name) };
-    const struct tail_series told = series_of(ref, &l, l.value.n > 0);
+    const struct tail_series reported = series_of(ref, &l, l.value.n > 0);
     bool dropped;
-    series_table_put(t, &told, segment);
+    series_table_put(t, &reported, segment);
     struct out_series *s = series_table_get(t, ref, &dropped);
     assert_int_equal(dropped, s == NULL);
     return s;

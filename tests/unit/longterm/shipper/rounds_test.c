@@ -44,9 +44,9 @@ static void rounds(void)
         ok = shipper_round(s, scenario_labels(STR("server=x")), 1000, &more, &err);
     while (ok && more && str_eq(scenario_word(0), STR("rounds")));
     if (!ok)
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     if (more)
-        scenario_say("more");
+        scenario_print("more");
 }
 
 /* state BLOCK... [--list=PATH] */
@@ -55,19 +55,19 @@ static void state(void)
     for (size_t i = 1; scenario_word(i).n; i++) {
         const struct ulid u = spy_ulid(scenario_word(i));
         if (scenario_has("list"))
-            scenario_say("%s %s", u.text,
-                         shipper_list_lacks(site.fs, scenario_option("list"), &u)
-                             ? "is lacking"
-                             : "is not lacking");
+            scenario_print("%s %s", u.text,
+                           shipper_list_lacks(site.fs, scenario_option("list"), &u)
+                               ? "is lacking"
+                               : "is not lacking");
         else
-            scenario_say("%s %s%s", u.text, shipper_needs(s, &u) ? "is needed" : "is done with",
-                         shipper_is_stuck(s, &u) ? ", stuck" : "");
+            scenario_print("%s %s%s", u.text, shipper_needs(s, &u) ? "is needed" : "is done with",
+                           shipper_is_stuck(s, &u) ? ", stuck" : "");
     }
 }
 
 static void counters(void)
 {
-    scenario_say_metrics(registry, scenario_word(1));
+    scenario_print_metrics(registry, scenario_word(1));
 }
 
 static void end(void)
@@ -78,7 +78,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "shipper", shipper },
         { "round", rounds },
         { "rounds", rounds },
@@ -87,6 +87,6 @@ int main(void)
         SPY_BLOCKS_VERBS,
         { 0 },
     };
-    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs },
+    return scenario_main(&(struct scenario_fixture){ spy_blocks_begin, end, commands },
                          (const char *const[]){ "tests/unit/longterm/shipper/rounds.scn", NULL });
 }

@@ -20,7 +20,7 @@
 struct fixture {
     struct memfs *disk;
     struct bucket base, *under;
-    struct str refuse, vanish;
+    struct str reject, vanish;
     struct shipper_options o;
     struct shipper *s;
 };
@@ -48,7 +48,7 @@ static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct st
     struct fixture *f = fixture_of(b);
     if (f->vanish.n && !fs_remove_tree(memfs_fs(f->disk), f->vanish, err))
         return false;
-    if (f->refuse.n && str_starts(name, f->refuse))
+    if (f->reject.n && str_starts(name, f->reject))
         return err_set(err, ERR_UNAVAILABLE, "refused");
     return bucket_put_file(f->under, name, fs, path, err);
 }
@@ -56,10 +56,10 @@ static bool take(struct bucket *b, struct str name, struct err *err)
 {
     return bucket_remove(fixture_of(b)->under, name, err);
 }
-static bool list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
+static bool list(struct bucket *b, struct str directory, bool recursive, bucket_visit *visit,
                  void *arg, struct err *err)
 {
-    return bucket_list(fixture_of(b)->under, folder, recursive, visit, arg, err);
+    return bucket_list(fixture_of(b)->under, directory, recursive, visit, arg, err);
 }
 static const struct bucket_ops ops = {
     .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list
@@ -89,7 +89,7 @@ static void write_block(struct fixture *f, const char *name, int from_h, int to_
 static void begin(struct fixture *f)
 {
     *f = (struct fixture){
-        .disk = memfs_new(), .base = { .ops = &ops }, .refuse = STR_EMPTY, .vanish = STR_EMPTY
+        .disk = memfs_new(), .base = { .ops = &ops }, .reject = STR_EMPTY, .vanish = STR_EMPTY
     };
     f->under = bucket_in_dir(memfs_fs(f->disk), STR("bucket"));
     f->o = (struct shipper_options){ .fs = memfs_fs(f->disk),
@@ -191,11 +191,11 @@ static void failure_blocks_newer_uploads_unless_out_of_order(void **state)
         struct err err = { 0 };
         begin(&f);
         f.o.allow_out_of_order = go_on;
-        f.refuse = STR(TWO);
+        f.reject = STR(TWO);
         assert_int_equal(ship(&f, &err), -1);
         assert_int_equal(arrived(&f, ONE), go_on);
         assert_true(needs(&f, TWO));
-        f.refuse = STR_EMPTY;
+        f.reject = STR_EMPTY;
         assert_int_equal(ship(&f, &err), go_on ? 1 : 2);
         end(&f);
     }

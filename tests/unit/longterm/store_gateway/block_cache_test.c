@@ -34,19 +34,19 @@ static void end_process(void)
 static void store(void)
 {
     static char reads[] = "reads";
-    char folder[] = "kept";
+    char directory[] = "kept";
     end_process();
     w.registry = metric_registry_new();
     w.s = bucket_store_new(
         &(struct bucket_store_options){ .bucket = site.bucket,
                                         .fs = site.fs,
-                                        .dir = str_c(folder),
+                                        .dir = str_c(directory),
                                         .filter = spy_filter(),
                                         .dir_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
                                         .registry = w.registry,
                                         .parallel = scenario_has("parallel") ? spy_parallel : NULL,
                                         .parallel_arg = reads });
-    folder[0] = '?';
+    directory[0] = '?';
 }
 
 /* sync [NOW] */
@@ -54,7 +54,7 @@ static void sync_store(void)
 {
     struct err err;
     if (!bucket_store_sync(w.s, scenario_word(1).n ? scenario_ms(scenario_word(1)) : 0, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 static void info(void)
@@ -63,11 +63,11 @@ static void info(void)
     struct store_info i;
     source.info(source.arg, scenario_arena(), &i);
     assert_true(str_eq(i.component, STR("store")) && i.has_store && i.strips_replicas);
-    scenario_say("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint,
-                 (long long)i.maxt);
+    scenario_print("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint,
+                   (long long)i.maxt);
     for (size_t k = 0; k < i.spans_count; k++)
-        scenario_say("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint),
-                     spy_time(i.spans[k].maxt));
+        scenario_print("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint),
+                       spy_time(i.spans[k].maxt));
 }
 
 static struct matchers matchers_of(const char *option)
@@ -80,7 +80,7 @@ static struct matchers matchers_of(const char *option)
     return ms;
 }
 
-static void say_samples(struct querier *q)
+static void print_samples(struct querier *q)
 {
     struct matchers ms = matchers_of("read");
     struct series_set *set;
@@ -94,17 +94,17 @@ static void say_samples(struct querier *q)
         ok = series_read(series, q->mint, q->maxt, &c, &err);
     }
     if (scenario_has("first"))
-        scenario_say("the first series' list of labels is %s now", scenario_show(first));
+        scenario_print("the first series' list of labels is %s now", scenario_show(first));
     if (ok)
-        scenario_say("%zu samples, the last is %.0f", c.n, c.n ? c.v[c.n - 1] : 0);
+        scenario_print("%zu samples, the last is %.0f", c.n, c.n ? c.v[c.n - 1] : 0);
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     columns_deinit(&c);
     matchers_deinit(&ms);
 }
 
 /* ask MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--borrows] [--read=MATCHERS [--first]] [--hold] */
-static void ask(void)
+static void send_request(void)
 {
     const struct store_source source = bucket_store_source(w.s);
     struct store_request q = { .kind = scenario_has("names") ? STORE_METHOD_LABEL_NAMES
@@ -120,15 +120,15 @@ static void ask(void)
     struct err err;
     size_t n = 0;
     if (!source.open(source.arg, scenario_arena(), &q, &parts, &n, &warnings, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     for (size_t i = 0; i < warnings.n; i++)
-        scenario_say("warning: %.*s", STR_ARG(warnings.v[i]));
+        scenario_print("warning: %.*s", STR_ARG(warnings.v[i]));
     for (size_t i = 0; i < n; i++) {
         struct querier *one = parts[i].querier;
-        scenario_say("%s of %s in [%s, %s]", scenario_show(parts[i].external),
-                     spy_time(parts[i].resolution_ms), spy_time(one->mint), spy_time(one->maxt));
+        scenario_print("%s of %s in [%s, %s]", scenario_show(parts[i].external),
+                       spy_time(parts[i].resolution_ms), spy_time(one->mint), spy_time(one->maxt));
         if (scenario_has("read"))
-            say_samples(one);
+            print_samples(one);
         if (scenario_has("hold"))
             w.held[w.held_count++] = one;
         else
@@ -145,7 +145,7 @@ static void kept(void)
     assert_true(site.fs->list(site.fs, STR("kept"), &names, &err));
     for (size_t i = 0; i + 1 < names.n; i++)
         names.p[i] = names.p[i] ? names.p[i] : ' ';
-    scenario_say("%s", names.n ? names.p : "none");
+    scenario_print("%s", names.n ? names.p : "none");
     buf_deinit(&names);
 }
 
@@ -173,7 +173,7 @@ static void need(void)
     const uint64_t at = page * FETCH_PAGE_BYTES + (uint64_t)scenario_number("from", 0),
                    before = w.one->bytes;
     if (!w.one->block->chunks.fetch(w.one, (size_t)file, at, n, &err)) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     } else {
         assert_true(site.fs->open(
             site.fs, arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->dir.p, (int)file + 1),
@@ -183,12 +183,12 @@ static void need(void)
         site.fs->close(site.fs, copy);
     }
     if (w.one->bytes != before)
-        scenario_say("%g pages more", (double)(w.one->bytes - before) / FETCH_PAGE_BYTES);
+        scenario_print("%g pages more", (double)(w.one->bytes - before) / FETCH_PAGE_BYTES);
 }
 
 static void counters(void)
 {
-    scenario_say_metrics(w.registry, STR_EMPTY);
+    scenario_print_metrics(w.registry, STR_EMPTY);
 }
 
 static void end(void)
@@ -199,12 +199,12 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "store", store },
         { "sync", sync_store },
         { "info", info },
-        { "ask", ask },
-        { "let-go", let_go },
+        { "request", send_request },
+        { "release", let_go },
         { "kept", kept },
         { "counters", counters },
         { "open", open_block },
@@ -215,5 +215,5 @@ int main(void)
     static const char *const paths[] = { "tests/unit/longterm/store_gateway/bucketstore.scn",
                                          "tests/unit/longterm/store_gateway/block_cache.scn",
                                          NULL };
-    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ spy_blocks_begin, end, commands }, paths);
 }

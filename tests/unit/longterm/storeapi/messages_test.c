@@ -155,9 +155,9 @@ static void shards_partition_the_series(void **state)
 
 /* ---- scenario commands (messages use the text format of lib/pb_text.h) ---- */
 
-static void say_and_free(struct buf *message)
+static void print_and_free(struct buf *message)
 {
-    scenario_say("%s", pb_as_text(buf_view(message)));
+    scenario_print("%s", pb_as_text(buf_view(message)));
     buf_deinit(message);
 }
 
@@ -172,12 +172,12 @@ static void request(void)
     struct err err;
     if (store_request_read(scenario_arena(), kind, pb_of_text(scenario_word(2)), &q, &err)) {
         matchers_write(&b, &q.matchers);
-        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", "
-                     "resolution %lld, aggregates "
-                     "%#x, skip %d, batch %zu, shard %s.",
-                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort,
-                     STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates, q.skip_chunks,
-                     q.batch, pb_as_text(q.shard_of));
+        scenario_print("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", "
+                       "resolution %lld, aggregates "
+                       "%#x, skip %d, batch %zu, shard %s.",
+                       b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort,
+                       STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates, q.skip_chunks,
+                       q.batch, pb_as_text(q.shard_of));
         if (scenario_has("hints"))
             q.hints = (struct select_hints){ .step_ms = 7,
                                              .range_ms = 8,
@@ -187,9 +187,9 @@ static void request(void)
                                              .by = true };
         buf_reset(&b);
         store_request_write(&b, q.kind, &q);
-        say_and_free(&b);
+        print_and_free(&b);
     } else {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     }
     store_request_deinit(&q);
 }
@@ -200,28 +200,28 @@ static void shard(void)
     const struct store_request q = { .shard_of = pb_of_text(scenario_word(1)) };
     for (size_t i = 2; scenario_word(i).n; i++)
         if (store_request_wants(&q, scenario_labels(scenario_word(i))))
-            scenario_say("%s", scenario_word(i).p);
+            scenario_print("%s", scenario_word(i).p);
 }
 
-static bool say_series(void *arg, const struct store_series *s, struct err *err)
+static bool print_series(void *arg, const struct store_series *s, struct err *err)
 {
     (void)arg;
-    scenario_say("series %s", scenario_show(s->labels));
+    scenario_print("series %s", scenario_show(s->labels));
     return !labels_has(s->labels, STR("stop")) || err_set(err, ERR_LIMIT, "enough");
 }
 
-static void say_warning(void *arg, struct str text)
+static void print_warning(void *arg, struct str text)
 {
     (void)arg;
-    scenario_say("warning %.*s", STR_ARG(text));
+    scenario_print("warning %.*s", STR_ARG(text));
 }
 
 static void frame(void)
 {
     struct err err;
     if (!store_frame_read(scenario_arena(), pb_of_text(scenario_word(1)),
-                          &(struct store_frame_calls){ say_series, say_warning, NULL }, &err))
-        scenario_say_err(&err);
+                          &(struct store_frame_calls){ print_series, print_warning, NULL }, &err))
+        scenario_print_err(&err);
 }
 
 /* chunks SERIES [--ordered]: each is read, and written again */
@@ -239,10 +239,10 @@ static void chunks(void)
         struct buf b = { 0 };
         store_chunk_write(&b, &all.v[i]);
         assert_int_equal(b.p[b.n], 0);
-        say_and_free(&b);
+        print_and_free(&b);
     }
     if (failed)
-        scenario_say("damaged, %zu bytes are left", rest.n);
+        scenario_print("damaged, %zu bytes are left", rest.n);
     mem_free(all.v);
 }
 
@@ -253,11 +253,11 @@ static void texts(void)
     struct err err;
     if (!store_texts_read(scenario_arena(), pb_of_text(scenario_word(1)), &found, &warnings,
                           &err)) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         return;
     }
     store_texts_write(&b, &found, &warnings);
-    say_and_free(&b);
+    print_and_free(&b);
 }
 
 /* info MESSAGE: it is read, and written again */
@@ -267,21 +267,21 @@ static void info(void)
     struct buf b = { 0 };
     struct err err;
     if (!store_info_read(scenario_arena(), pb_of_text(scenario_word(1)), &i, &err)) {
-        scenario_say_err(&err);
+        scenario_print_err(&err);
         return;
     }
-    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d",
-                 i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars, i.has_query,
-                 i.has_status);
+    scenario_print("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d",
+                   i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars, i.has_query,
+                   i.has_status);
     store_info_write(&b, &i);
-    say_and_free(&b);
+    print_and_free(&b);
 }
 
 static void nothing(void)
 {
 }
 
-static const struct scenario_verb verbs[] = {
+static const struct scenario_command commands[] = {
     { "request", request },
     { "shard", shard },
     { "frame", frame },
@@ -302,5 +302,5 @@ int main(void)
     };
     static const char *const paths[] = { "tests/unit/longterm/storeapi/messages.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths) || failed;
+    return scenario_main(&(struct scenario_fixture){ nothing, nothing, commands }, paths) || failed;
 }

@@ -13,13 +13,13 @@
 static struct label own[] = { { STR_INIT("cluster"), STR_INIT("c") } };
 static const struct labels external = { own, 1 };
 
-struct heard {
+struct received {
     struct buf last;
     int n, wanted;
 };
-static bool hear(void *arg, struct str message)
+static bool receive(void *arg, struct str message)
 {
-    struct heard *h = arg;
+    struct received *h = arg;
     buf_reset(&h->last);
     buf_str(&h->last, message);
     return ++h->n < h->wanted;
@@ -46,12 +46,12 @@ static struct pb_field find_field(struct str message, const char *path)
     return found;
 }
 
-static void send_all(enum metadata_api t, const char *json, struct heard *h, int messages)
+static void send_all(enum metadata_api t, const char *json, struct received *h, int messages)
 {
     struct err err = { 0 };
     h->n = 0;
     h->wanted = 100;
-    if (!metadata_api_send(t, str_c(json), external, hear, h, &err))
+    if (!metadata_api_send(t, str_c(json), external, receive, h, &err))
         fail_msg("%s", err.text);
     assert_int_equal(h->n, messages);
 }
@@ -60,7 +60,7 @@ static void send_all(enum metadata_api t, const char *json, struct heard *h, int
 
 static void json_responses_are_converted_to_messages(void **state)
 {
-    struct heard h = { 0 };
+    struct received h = { 0 };
     (void)state;
     send_all(METADATA_API_RULES,
              "{\"groups\": [{\"name\": \"empty\", \"rules\": []}, {\"name\": \"g\", \"file\": "
@@ -110,16 +110,16 @@ static void json_responses_are_converted_to_messages(void **state)
 
 static void malformed_json_and_disconnect_give_different_errors(void **state)
 {
-    struct heard h = { .wanted = 1 };
+    struct received h = { .wanted = 1 };
     struct err err = { 0 };
     (void)state;
     assert_false(metadata_api_send(METADATA_API_RULES, STR("{\"groups\": [{}, {}]}"), external,
-                                   hear, &h, &err));
+                                   receive, &h, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
     assert_int_equal(h.n, 1);
     assert_false(metadata_api_send(METADATA_API_TARGETS,
                                    STR("{\"activeTargets\": [{\"lastScrape\": \"soon\"}]}"),
-                                   external, hear, &h, &err));
+                                   external, receive, &h, &err));
     assert_int_equal(err.code, ERR_INVALID);
     buf_deinit(&h.last);
 }

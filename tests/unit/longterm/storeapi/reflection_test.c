@@ -7,23 +7,23 @@
 
 /* ask REQUEST [--name]: prints the response, with one line per element of a file, or only the file
  * name. */
-static void ask(void)
+static void send_request(void)
 {
     struct buf out = { 0 };
-    struct pb_field answer[8], files[2], f;
+    struct pb_field response[8], files[2], f;
     struct pb_reader pb;
     const struct str request = pb_of_text(scenario_word(1));
     store_reflect(request, &out);
-    assert_true(pb_last_fields(buf_view(&out), answer, ARRAY_LEN(answer)) &&
-                str_eq(answer[2].bytes, request));
-    if (answer[4].bytes.n == 0) {
-        scenario_say("%s", pb_as_text(buf_view(&out)));
+    assert_true(pb_last_fields(buf_view(&out), response, ARRAY_LEN(response)) &&
+                str_eq(response[2].bytes, request));
+    if (response[4].bytes.n == 0) {
+        scenario_print("%s", pb_as_text(buf_view(&out)));
     } else {
-        assert_true(pb_last_fields(answer[4].bytes, files, ARRAY_LEN(files)));
+        assert_true(pb_last_fields(response[4].bytes, files, ARRAY_LEN(files)));
         pb_reader_init(&pb, files[1].bytes);
         for (struct str from = pb.rest; pb_next(&pb, &f); from = pb.rest)
             if (f.number <= 3 || !scenario_has("name"))
-                scenario_say("%s", pb_as_text(str_sub(from, 0, from.n - pb.rest.n)));
+                scenario_print("%s", pb_as_text(str_sub(from, 0, from.n - pb.rest.n)));
     }
     buf_deinit(&out);
 }
@@ -34,8 +34,8 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "ask", ask }, { 0 } };
+    static const struct scenario_command commands[] = { { "request", send_request }, { 0 } };
     return scenario_main(
-        &(struct scenario_world){ nothing, nothing, verbs },
+        &(struct scenario_fixture){ nothing, nothing, commands },
         (const char *const[]){ "tests/unit/longterm/storeapi/reflection.scn", NULL });
 }

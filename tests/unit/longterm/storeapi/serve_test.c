@@ -65,13 +65,13 @@ static bool next(struct series_set *set, struct series **out, struct err *err)
     return works(r->part, "next", err);
 }
 
-static struct reader *asked(struct querier *q, const char *what, const struct matchers *ms)
+static struct reader *requested(struct querier *q, const char *what, const struct matchers *ms)
 {
     struct reader *r = container_of(q, struct reader, base);
     struct buf b = { 0 };
     matchers_write(&b, ms);
     if (scenario_has("tells"))
-        scenario_say("%s is asked for %s of %s", scenario_show(r->part->external), what, b.p);
+        scenario_print("%s is asked for %s of %s", scenario_show(r->part->external), what, b.p);
     buf_deinit(&b);
     return r;
 }
@@ -80,11 +80,11 @@ static bool select_series(struct querier *q, const struct matchers *ms,
                           const struct select_hints *h, struct series_set **set, struct err *err)
 {
     static const struct series_set_ops ops = { next };
-    struct reader *r = asked(q,
-                             arena_printf(q->arena, "[%lld, %lld]%.*s", (long long)h->mint,
-                                          (long long)h->maxt, STR_ARG(h->function))
-                                 .p,
-                             ms);
+    struct reader *r = requested(q,
+                                 arena_printf(q->arena, "[%lld, %lld]%.*s", (long long)h->mint,
+                                              (long long)h->maxt, STR_ARG(h->function))
+                                     .p,
+                                 ms);
     r->ms = *ms;
     r->set.ops = &ops;
     *set = &r->set;
@@ -96,7 +96,8 @@ static bool values_of(struct querier *q, struct str name, const struct matchers 
                       struct strs *out, struct err *err)
 {
     const struct part *p =
-        asked(q, arena_printf(q->arena, "%zu %s", limit, name.n ? "values" : "names").p, ms)->part;
+        requested(q, arena_printf(q->arena, "%zu %s", limit, name.n ? "values" : "names").p, ms)
+            ->part;
     *out = (struct strs){ arena_alloc_array(q->arena, 4 * p->n, sizeof *out->v), 0 };
     for (size_t i = 0; i < p->n; i++) {
         const struct labels ls = p->series[i].base.labels;
@@ -161,11 +162,11 @@ static void info(void *arg, struct arena *a, struct store_info *out)
     out->is_starting = scenario_has("starting");
 }
 
-static bool ask_api(void *arg, struct arena *a, struct str path, struct str *data,
-                    struct labels *external, struct err *err)
+static bool request_api(void *arg, struct arena *a, struct str path, struct str *data,
+                        struct labels *external, struct err *err)
 {
     (void)arg;
-    scenario_say("GET %.*s", STR_ARG(path));
+    scenario_print("GET %.*s", STR_ARG(path));
     *data = arena_str(a, scenario_option("api"));
     *external = w.parts[0].external;
     return data->n || err_set(err, ERR_UNAVAILABLE, "no API");
@@ -202,7 +203,7 @@ static void show_warning(void *arg, struct str text)
     buf_printf(arg, " warning: %.*s", STR_ARG(text));
 }
 
-static bool hear(void *arg, struct str frame)
+static bool receive(void *arg, struct str frame)
 {
     struct buf line = { 0 };
     struct err err;
@@ -214,9 +215,9 @@ static bool hear(void *arg, struct str frame)
         assert_true(store_frame_read(
             scenario_arena(), frame,
             &(struct store_frame_calls){ show_series, show_warning, &line }, &err));
-        scenario_say("%s%s", frame.p[0] >> 3 == 4 ? "batch" : "frame", text_of(&line));
+        scenario_print("%s%s", frame.p[0] >> 3 == 4 ? "batch" : "frame", text_of(&line));
     } else {
-        scenario_say("frame %s", pb_as_text(frame));
+        scenario_print("frame %s", pb_as_text(frame));
     }
     return ++w.frames < scenario_number("leaves-at", INT64_MAX);
 }
@@ -281,11 +282,11 @@ static void series(void)
 }
 
 /* ask METHOD MESSAGE: a method without a slash is the Store's. --tiles: only how many series are read between two frames. */
-static void ask(void)
+static void send_request(void)
 {
     const struct store_source source = { .open = open_parts,
                                          .info = info,
-                                         .api_get = scenario_has("api") ? ask_api : NULL,
+                                         .api_get = scenario_has("api") ? request_api : NULL,
                                          .query = scenario_has("queries") ? query : NULL,
                                          .is_leaf = scenario_has("leaf"),
                                          .series_max = (uint64_t)scenario_number("series-max", 0),
@@ -300,11 +301,11 @@ static void ask(void)
                 word.p[0] == '/' ? word
                                  : arena_printf(scenario_arena(), "/thanos.Store/%s", word.p),
                 pb_of_text(scenario_word(2)), (size_t)scenario_number("memory-max", 1 << 30), NULL,
-                hear, &is_series, &status, &err);
+                receive, &is_series, &status, &err);
     if (scenario_has("tiles"))
-        scenario_say("%lld frames, read:%s", (long long)w.frames, text_of(&w.tiles));
+        scenario_print("%lld frames, read:%s", (long long)w.frames, text_of(&w.tiles));
     if (status != 0)
-        scenario_say("status %d: %s", status, err.text);
+        scenario_print("status %d: %s", status, err.text);
 }
 
 static void begin(void)
@@ -314,9 +315,9 @@ static void begin(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
-        { "part", part }, { "series", series }, { "ask", ask }, { 0 }
+    static const struct scenario_command commands[] = {
+        { "part", part }, { "series", series }, { "request", send_request }, { 0 }
     };
-    return scenario_main(&(struct scenario_world){ begin, begin, verbs },
+    return scenario_main(&(struct scenario_fixture){ begin, begin, commands },
                          (const char *const[]){ "tests/unit/longterm/storeapi/serve.scn", NULL });
 }

@@ -306,20 +306,20 @@ static void ranges_are_inclusive_and_stale_histogram_clears_hint(void **state)
     assert_string_equal(read_all(f, 0, 1, 0), "");
 }
 
-#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+#define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(append_rejects_duplicate_and_out_of_order_samples),
-        CLAIM(reference_replaces_labels),
-        CLAIM(rollback_restores_last_committed_sample),
-        CLAIM(hint_is_no_reset_only_for_continuing_histogram),
-        CLAIM(series_and_labels_are_sorted_and_limited),
-        CLAIM(exemplars_are_filtered_by_range_and_matchers),
-        CLAIM(store_copies_appended_data),
-        CLAIM(series_keys_are_unambiguous),
-        CLAIM(ranges_are_inclusive_and_stale_histogram_clears_hint),
+        FIXTURE_TEST(append_rejects_duplicate_and_out_of_order_samples),
+        FIXTURE_TEST(reference_replaces_labels),
+        FIXTURE_TEST(rollback_restores_last_committed_sample),
+        FIXTURE_TEST(hint_is_no_reset_only_for_continuing_histogram),
+        FIXTURE_TEST(series_and_labels_are_sorted_and_limited),
+        FIXTURE_TEST(exemplars_are_filtered_by_range_and_matchers),
+        FIXTURE_TEST(store_copies_appended_data),
+        FIXTURE_TEST(series_keys_are_unambiguous),
+        FIXTURE_TEST(ranges_are_inclusive_and_stale_histogram_clears_hint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -10,19 +10,19 @@
 
 static struct buf appended;
 
-static enum append_status tell_sample(struct appender *a, series_ref *ref, const struct labels *ls,
-                                      int64_t t, double v)
+static enum append_status report_sample(struct appender *a, series_ref *ref,
+                                        const struct labels *ls, int64_t t, double v)
 {
-    assert_true(a->options.discard_out_of_order && a->options.may_be_refused && *ref == 7 &&
+    assert_true(a->options.discard_out_of_order && a->options.may_be_rejected && *ref == 7 &&
                 ls->n == 0);
     buf_printf(&appended, "%g@%d", v, (int)t);
     return APPEND_OUT_OF_ORDER;
 }
 
-static enum append_status tell_histogram(struct appender *a, series_ref *ref,
-                                         const struct labels *ls, int64_t t,
-                                         const struct int_histogram *h,
-                                         const struct float_histogram *fh)
+static enum append_status report_histogram(struct appender *a, series_ref *ref,
+                                           const struct labels *ls, int64_t t,
+                                           const struct int_histogram *h,
+                                           const struct float_histogram *fh)
 {
     assert_true(!h != !fh && (h ? h->hint : fh->hint) == RESET_YES);
     if (h)
@@ -31,12 +31,13 @@ static enum append_status tell_histogram(struct appender *a, series_ref *ref,
     else
         buf_printf(&appended, "float %d %g %zu:%g ", fh->schema, fh->zero_threshold,
                    fh->custom_values_count, fh->custom_values[0]);
-    return tell_sample(a, ref, ls, t, h ? (double)h->count + h->sum : fh->count + fh->sum);
+    return report_sample(a, ref, ls, t, h ? (double)h->count + h->sum : fh->count + fh->sum);
 }
 
 static void earlier_start_appends_zero_of_same_type(void **state)
 {
-    static const struct appender_ops ops = { .sample = tell_sample, .histogram = tell_histogram };
+    static const struct appender_ops ops = { .sample = report_sample,
+                                             .histogram = report_histogram };
     static const double bound = 5;
     static const struct int_histogram h = { .schema = 2,
                                             .zero_threshold = 0.5,
@@ -54,7 +55,7 @@ static void earlier_start_appends_zero_of_same_type(void **state)
         int64_t start;
         const struct int_histogram *h;
         const struct float_histogram *fh;
-        const char *told;
+        const char *reported;
     } rows[] = {
         { 0, NULL, NULL, "" },
         { 10, NULL, NULL, "" },
@@ -67,12 +68,12 @@ static void earlier_start_appends_zero_of_same_type(void **state)
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct appender a = { .ops = &ops, .options.is_vital = true };
+        struct appender a = { .ops = &ops, .options.is_essential = true };
         append_start(&a, &(series_ref){ 7 }, &(struct labels){ 0 }, rows[i].start, 10, rows[i].h,
                      rows[i].fh);
-        assert_string_equal(buf_view(&appended).p, rows[i].told);
-        assert_true(a.options.is_vital && !a.options.discard_out_of_order &&
-                    !a.options.may_be_refused);
+        assert_string_equal(buf_view(&appended).p, rows[i].reported);
+        assert_true(a.options.is_essential && !a.options.discard_out_of_order &&
+                    !a.options.may_be_rejected);
         buf_deinit(&appended);
     }
 }

@@ -279,8 +279,8 @@ static void regexes_compiled_in_loop_do_not_accumulate(void **state)
     end(&f);
 }
 
-static void says(struct fixture *f, const struct template_run *run, bool html, const char *text,
-                 enum err_code code, const char *want)
+static void message(struct fixture *f, const struct template_run *run, bool html, const char *text,
+                    enum err_code code, const char *want)
 {
     buf_reset(&f->out);
     f->err = (struct err){ 0 };
@@ -321,11 +321,11 @@ static void steps_count_instructions_and_long_results(void **state)
     begin(&f, "");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_true(render(&f, &(struct template_run){ .steps_max = rows[i].steps }, rows[i].text));
-        says(&f, &(struct template_run){ .steps_max = rows[i].steps - 1 }, false, rows[i].text,
-             ERR_LIMIT, "the template takes too many steps");
+        message(&f, &(struct template_run){ .steps_max = rows[i].steps - 1 }, false, rows[i].text,
+                ERR_LIMIT, "the template takes too many steps");
     }
-    says(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT,
-         "at <1>: the template takes too many steps");
+    message(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT,
+            "at <1>: the template takes too many steps");
     end(&f);
 }
 
@@ -352,7 +352,7 @@ static void spend_hook_receives_costs_and_can_abort(void **state)
                    compilation = 16 * regex_effort(re);
     const struct {
         const char *text;
-        uint64_t told[4];
+        uint64_t notified[4];
     } rows[] = {
         { "{{ range 900 }}{{ end }}", { 256, 256, 256 } },
         { "{{ match `\\pL{2}x` . }}", { 3 + 4096, compilation, search } },
@@ -371,7 +371,7 @@ static void spend_hook_receives_costs_and_can_abort(void **state)
             begin(&f, "");
             assert_int_equal(render(&f, &run, rows[i].text), abort_at == 0);
             assert_int_equal(l.n, abort_at ? abort_at : 3);
-            assert_memory_equal(l.reported, rows[i].told, l.n * sizeof *l.reported);
+            assert_memory_equal(l.reported, rows[i].notified, l.n * sizeof *l.reported);
             assert_true(!abort_at || (f.err.code == ERR_CANCELLED &&
                                       str_ends(err_text(&f.err), STR(": enough"))));
             end(&f);
@@ -402,12 +402,12 @@ static void memory_limit_excludes_earlier_arena_use(void **state)
     (void)state;
     begin(&f, "");
     arena_init(&a, ARENA_NO_LIMIT);
-    says(&f, &run, false, "{{ list 1 2 }}", ERR_NONE, "[1 2]");
+    message(&f, &run, false, "{{ list 1 2 }}", ERR_NONE, "[1 2]");
     run.memory_bytes_max = a.used_bytes;
     assert_true(a.used_bytes > 0);
-    says(&f, &run, false, "{{ list 1 2 }}", ERR_NONE, "[1 2]");
+    message(&f, &run, false, "{{ list 1 2 }}", ERR_NONE, "[1 2]");
     run.memory_bytes_max--;
-    says(&f, &run, false, "{{ list 1 2 }}", ERR_LIMIT, "the template takes too much memory");
+    message(&f, &run, false, "{{ list 1 2 }}", ERR_LIMIT, "the template takes too much memory");
     arena_deinit(&a);
     end(&f);
 }
@@ -429,11 +429,11 @@ static void the_last_eight_long_results_are_shared(void **state)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
-        says(&f, &(struct template_run){ .arena = &a, .data = tval_str(str_c(rows[i].order)) },
-             false,
-             "{{ range len . }}{{ $s := index $ . | printf `%1024c` }}{{ if ne (index $s 1023) "
-             "(index $ .) }}!{{ end }}{{ end }}",
-             ERR_NONE, "");
+        message(&f, &(struct template_run){ .arena = &a, .data = tval_str(str_c(rows[i].order)) },
+                false,
+                "{{ range len . }}{{ $s := index $ . | printf `%1024c` }}{{ if ne (index $s 1023) "
+                "(index $ .) }}!{{ end }}{{ end }}",
+                ERR_NONE, "");
         assert_int_equal(a.used_bytes / 1024, rows[i].copies);
         arena_deinit(&a);
     }
@@ -465,11 +465,11 @@ static void one_result_takes_a_quarter_of_the_memory_at_most(void **state)
     };
     (void)state;
     begin(&f, "");
-    says(&f, &run, false, "{{ printf `%400d` 1 | len }}", ERR_NONE, "400");
+    message(&f, &run, false, "{{ printf `%400d` 1 | len }}", ERR_NONE, "400");
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        says(&f, &run, false, texts[i], ERR_LIMIT, "the result is too large");
+        message(&f, &run, false, texts[i], ERR_LIMIT, "the result is too large");
     for (size_t i = 0; i < ARRAY_LEN(pages); i++)
-        says(&f, &run, true, pages[i], ERR_LIMIT, "the result is too large");
+        message(&f, &run, true, pages[i], ERR_LIMIT, "the result is too large");
     end(&f);
 }
 
@@ -481,13 +481,13 @@ static void output_uses_lower_of_two_limits(void **state)
     begin(&f, "");
     for (size_t limit = 3; limit <= 5; limit++) {
         f.out.limit_bytes = limit;
-        says(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT,
-             "at <12345>: the output is too large");
+        message(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT,
+                "at <12345>: the output is too large");
         assert_int_equal(f.out.overflow, limit <= 4);
         assert_int_equal(f.out.limit_bytes, limit);
     }
-    says(&f, &run, false, "12345{{ 1 }}", ERR_LIMIT, "at <12345>: the output is too large");
-    says(&f, &run, false, "12345", ERR_LIMIT, "the output is too large");
+    message(&f, &run, false, "12345{{ 1 }}", ERR_LIMIT, "at <12345>: the output is too large");
+    message(&f, &run, false, "12345", ERR_LIMIT, "the output is too large");
     f.out.overflow = true;
     assert_true(template_render_text(f.r, &run, STR_EMPTY, &f.out, &f.err));
     assert_false(template_render_text(f.r, &run, STR("a"), &f.out, &f.err));
@@ -503,14 +503,14 @@ static void value_nesting_is_limited_when_printing(void **state)
     begin(&f, "");
 #define DEEP(n, action)                                                                            \
     "{{ $l := 1 }}{{ range " #n " }}{{ $l = list $l }}{{ end }}{{ " action " $l }}"
-    says(&f, &(struct template_run){ 0 }, false, DEEP(63, "print"), ERR_NONE,
-         nested(&want, 63, "[", "1", "]"));
-    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "print"), ERR_LIMIT,
-         "the result is too large");
-    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "toJson"), ERR_NONE,
-         nested(&want, 64, "[", "1", "]"));
-    says(&f, &(struct template_run){ 0 }, false, DEEP(65, "toJson"), ERR_LIMIT,
-         "json: value nested too deeply");
+    message(&f, &(struct template_run){ 0 }, false, DEEP(63, "print"), ERR_NONE,
+            nested(&want, 63, "[", "1", "]"));
+    message(&f, &(struct template_run){ 0 }, false, DEEP(64, "print"), ERR_LIMIT,
+            "the result is too large");
+    message(&f, &(struct template_run){ 0 }, false, DEEP(64, "toJson"), ERR_NONE,
+            nested(&want, 64, "[", "1", "]"));
+    message(&f, &(struct template_run){ 0 }, false, DEEP(65, "toJson"), ERR_LIMIT,
+            "json: value nested too deeply");
 #undef DEEP
     buf_deinit(&want);
     end(&f);
@@ -524,18 +524,18 @@ static void depth_limit_counts_only_open_constructs(void **state)
     (void)state;
     begin(&f, "{{ define `r` }}{{ template `r` }}{{ end }}{{ define `p` }}{{ template `p` "
               "((((((((((((1)))))))))))) }}{{ end }}");
-    says(&f, &run, true,
-         nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if (1) }}{{ end }}", "a",
-                "{{ define `t` }}{{ end }}"),
-         ERR_NONE, "a");
-    says(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if 1 }}", "", "{{ end }}"),
-         ERR_LIMIT, ":1: max expression depth exceeded");
-    says(&f, &run, false,
-         nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ block `t` 1 }}", "", "{{ end }}"), ERR_LIMIT,
-         "max expression depth exceeded");
-    says(&f, &run, false, "{{ template `r` }}", ERR_LIMIT, ")");
+    message(&f, &run, true,
+            nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if (1) }}{{ end }}", "a",
+                   "{{ define `t` }}{{ end }}"),
+            ERR_NONE, "a");
+    message(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if 1 }}", "", "{{ end }}"),
+            ERR_LIMIT, ":1: max expression depth exceeded");
+    message(&f, &run, false,
+            nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ block `t` 1 }}", "", "{{ end }}"), ERR_LIMIT,
+            "max expression depth exceeded");
+    message(&f, &run, false, "{{ template `r` }}", ERR_LIMIT, ")");
     assert_non_null(strstr(f.err.text, ": exceeded maximum template depth ("));
-    says(&f, &run, false, "{{ template `p` }}", ERR_LIMIT, ")");
+    message(&f, &run, false, "{{ template `p` }}", ERR_LIMIT, ")");
     buf_deinit(&text);
     end(&f);
 }
@@ -549,12 +549,12 @@ static void frames_survive_growth_of_the_stack(void **state)
               "{{ if ne $n (len $) }}!{{ end }}{{ end }}");
     struct template_run run = { .data = tval_str(
                                     str_c(nested(&text, TEMPLATE_DEPTH_MAX - 1, "a", "", ""))) };
-    says(&f, &run, false, "a{{ template `r` . }}b", ERR_NONE, "ab");
-    says(&f, &run, false, "{{ template `r` print . 1 }}", ERR_LIMIT,
-         "exceeded maximum template depth (1000)");
+    message(&f, &run, false, "a{{ template `r` . }}b", ERR_NONE, "ab");
+    message(&f, &run, false, "{{ template `r` print . 1 }}", ERR_LIMIT,
+            "exceeded maximum template depth (1000)");
     run.memory_bytes_max = 100000;
-    says(&f, &run, false, "{{ define `e` }}{{ template `e` }}{{ end }}{{ template `e` }}",
-         ERR_LIMIT, "takes too much memory");
+    message(&f, &run, false, "{{ define `e` }}{{ template `e` }}{{ end }}{{ template `e` }}",
+            ERR_LIMIT, "takes too much memory");
     buf_deinit(&text);
     end(&f);
 }
@@ -566,12 +566,12 @@ static void variables_in_scope_are_limited(void **state)
     const struct template_run run = { 0 };
     (void)state;
     begin(&f, "");
-    says(&f, &run, false, nested(&text, 1024, "{{ $x := 1 }}", "{{ $x }}", ""), ERR_NONE, "1");
-    says(&f, &run, false, nested(&text, 1025, "{{ $x := 1 }}", "", ""), ERR_LIMIT,
-         "more than 1024 variables are in scope");
-    says(&f, &run, false,
-         nested(&text, 2000, "", "{{ $x := 1 }}", "{{ $x = 2 }}{{ if $y := 0 }}{{ end }}"),
-         ERR_NONE, "");
+    message(&f, &run, false, nested(&text, 1024, "{{ $x := 1 }}", "{{ $x }}", ""), ERR_NONE, "1");
+    message(&f, &run, false, nested(&text, 1025, "{{ $x := 1 }}", "", ""), ERR_LIMIT,
+            "more than 1024 variables are in scope");
+    message(&f, &run, false,
+            nested(&text, 2000, "", "{{ $x := 1 }}", "{{ $x = 2 }}{{ if $y := 0 }}{{ end }}"),
+            ERR_NONE, "");
     buf_deinit(&text);
     end(&f);
 }
@@ -606,9 +606,9 @@ static void script_template_literal_nesting_is_limited(void **state)
     for (int n = 32; n <= 33; n++) {
         buf_reset(&text);
         buf_printf(&text, "<script>%s</script>", nested(&literals, n, "`${", "1", "}`"));
-        says(&f, &run, true, text.p, n == 32 ? ERR_NONE : ERR_INVALID,
-             n == 32 ? text.p
-                     : "template literal is nested too deeply at \"${1}`}`}`}`}`}`}`}`}\"");
+        message(&f, &run, true, text.p, n == 32 ? ERR_NONE : ERR_INVALID,
+                n == 32 ? text.p
+                        : "template literal is nested too deeply at \"${1}`}`}`}`}`}`}`}`}\"");
     }
     buf_deinit(&text);
     buf_deinit(&literals);
@@ -624,9 +624,9 @@ static void warm_html_rendering_does_not_allocate(void **state)
     (void)state;
     begin(&f, "");
     for (int i = 0; i < 3; i++)
-        says(&f, &run, true, text, ERR_NONE, want);
+        message(&f, &run, true, text, ERR_NONE, want);
     uint64_t before = alloc_count();
-    says(&f, &run, true, text, ERR_NONE, want);
+    message(&f, &run, true, text, ERR_NONE, want);
     assert_int_equal(alloc_count() - before, 0);
     end(&f);
 }
@@ -642,8 +642,8 @@ static void text_length_is_limited(void **state)
     buf_byte(&text, 'a');
     assert_false(template_check(buf_view(&text), &f.err));
     assert_false(template_set_parse(f.set, STR("long"), buf_view(&text), &f.err));
-    says(&f, &(struct template_run){ 0 }, false, text.p, ERR_LIMIT,
-         "template: the text is too long");
+    message(&f, &(struct template_run){ 0 }, false, text.p, ERR_LIMIT,
+            "template: the text is too long");
     buf_deinit(&text);
     end(&f);
 }
@@ -654,21 +654,21 @@ static void text_is_cached_per_name_and_output_mode(void **state)
     char name[] = "ab", text[] = "{{ `<` }}";
     (void)state;
     begin(&f, "");
-    says(&f, &(struct template_run){ .name = str_c(name) }, false, text, ERR_NONE, "<");
+    message(&f, &(struct template_run){ .name = str_c(name) }, false, text, ERR_NONE, "<");
     name[0] = text[4] = '>';
-    says(&f, &(struct template_run){ .name = STR("ab") }, false, "{{ `<` }}", ERR_NONE, "<");
-    says(&f, &(struct template_run){ .name = STR("ab") }, true, "{{ `<` }}", ERR_NONE, "&lt;");
-    says(&f, &(struct template_run){ .name = STR("a") }, false, "b{{ `<` }}", ERR_NONE, "b<");
-    says(&f, &(struct template_run){ .name = STR("a") }, false, "{{ nil }}", ERR_INVALID,
-         "a:1:3: executing \"a\" at <nil>: nil is not a command");
-    says(&f, &(struct template_run){ .name = STR("b") }, false, "{{ nil }}", ERR_INVALID,
-         "b:1:3: executing \"b\" at <nil>: nil is not a command");
-    says(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID,
-         "b:1:0: executing \"b\" at <<a =>: unexpected character in an HTML tag at \"=\"");
-    says(&f, &(struct template_run){ .name = STR("x.tmpl"), .data = tval_bool(true) }, false,
-         "a{{ if . }}{{ template `x.tmpl` false }}{{ end }}", ERR_NONE, "aa");
-    says(&f, &(struct template_run){ 0 }, false, "\n\n{{ end }}", ERR_INVALID,
-         "unexpected {{end}}");
+    message(&f, &(struct template_run){ .name = STR("ab") }, false, "{{ `<` }}", ERR_NONE, "<");
+    message(&f, &(struct template_run){ .name = STR("ab") }, true, "{{ `<` }}", ERR_NONE, "&lt;");
+    message(&f, &(struct template_run){ .name = STR("a") }, false, "b{{ `<` }}", ERR_NONE, "b<");
+    message(&f, &(struct template_run){ .name = STR("a") }, false, "{{ nil }}", ERR_INVALID,
+            "a:1:3: executing \"a\" at <nil>: nil is not a command");
+    message(&f, &(struct template_run){ .name = STR("b") }, false, "{{ nil }}", ERR_INVALID,
+            "b:1:3: executing \"b\" at <nil>: nil is not a command");
+    message(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID,
+            "b:1:0: executing \"b\" at <<a =>: unexpected character in an HTML tag at \"=\"");
+    message(&f, &(struct template_run){ .name = STR("x.tmpl"), .data = tval_bool(true) }, false,
+            "a{{ if . }}{{ template `x.tmpl` false }}{{ end }}", ERR_NONE, "aa");
+    message(&f, &(struct template_run){ 0 }, false, "\n\n{{ end }}", ERR_INVALID,
+            "unexpected {{end}}");
     assert_int_equal(f.err.line, 3);
     end(&f);
 }
@@ -688,7 +688,7 @@ static void renderer_clears_cache_when_full(void **state)
     begin(&f, "{{ define `a` }}1{{ end }}");
     for (int i = 1; i <= 4096; i++) {
         snprintf(text, sizeof text, "%d", i);
-        says(&f, &(struct template_run){ 0 }, i == 2, text, ERR_NONE, text);
+        message(&f, &(struct template_run){ 0 }, i == 2, text, ERR_NONE, text);
     }
     assert_true(is_compiled(&f, "1"));
     assert_false(is_compiled(&f, "0"));
@@ -714,24 +714,25 @@ static void route_label_renders_once_in_callers_mode(void **state)
         { STR_INIT("wrong"), STR_INIT("a{{ end }}") },
     };
     struct fixture f;
-    int asked = 0;
-    struct template_hooks hooks = { .arg = &asked,
+    int requested = 0;
+    struct template_hooks hooks = { .arg = &requested,
                                     .zone = count_zones,
                                     .route_labels = { raw, ARRAY_LEN(raw) } };
     const struct template_run run = { .hooks = &hooks };
     (void)state;
     begin(&f, "");
-    says(&f, &run, false,
-         "{{ $x := 1 }}{{ range 9 }}{{ routeLabels `tag` }}{{ routeLabels `empty` }}{{ end }}{{ $x "
-         "}}",
-         ERR_NONE, "<<<<<<<<<1");
-    assert_int_equal(asked, 1);
-    says(&f, &run, true, "{{ routeLabels `tag` }}", ERR_NONE, "&amp;lt;");
-    says(&f, &run, false, "{{ routeLabels `a` }}", ERR_INVALID,
-         "route label cycle detected: b -> b");
-    says(&f, &run, false, "{{ routeLabels `wrong` }}", ERR_INVALID,
-         "error calling routeLabels: template: :1: unexpected {{end}}");
-    says(&f, &run, false, "{{ routeLabels `none` | printf `%q` }}", ERR_NONE, "\"\"");
+    message(
+        &f, &run, false,
+        "{{ $x := 1 }}{{ range 9 }}{{ routeLabels `tag` }}{{ routeLabels `empty` }}{{ end }}{{ $x "
+        "}}",
+        ERR_NONE, "<<<<<<<<<1");
+    assert_int_equal(requested, 1);
+    message(&f, &run, true, "{{ routeLabels `tag` }}", ERR_NONE, "&amp;lt;");
+    message(&f, &run, false, "{{ routeLabels `a` }}", ERR_INVALID,
+            "route label cycle detected: b -> b");
+    message(&f, &run, false, "{{ routeLabels `wrong` }}", ERR_INVALID,
+            "error calling routeLabels: template: :1: unexpected {{end}}");
+    message(&f, &run, false, "{{ routeLabels `none` | printf `%q` }}", ERR_NONE, "\"\"");
     end(&f);
     template_renderer_free(NULL);
     template_set_release(NULL);
@@ -747,8 +748,8 @@ static void large_result_buffer_is_not_retained(void **state)
     begin(&f, "");
     size_t before = __sanitizer_get_current_allocated_bytes();
     arena_init(&a, ARENA_NO_LIMIT);
-    says(&f, &(struct template_run){ .arena = &a }, false,
-         "{{ printf `%1000000d` 1 | html | len }}", ERR_NONE, "1000000");
+    message(&f, &(struct template_run){ .arena = &a }, false,
+            "{{ printf `%1000000d` 1 | html | len }}", ERR_NONE, "1000000");
     arena_deinit(&a);
     assert_true(__sanitizer_get_current_allocated_bytes() < before + 500000);
     end(&f);

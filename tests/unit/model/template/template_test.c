@@ -181,14 +181,14 @@ static bool render(struct template_set *in, bool html, struct str text, struct b
     return ok;
 }
 
-static void say_rendered(struct template_set *in, bool html, struct str text)
+static void print_rendered(struct template_set *in, bool html, struct str text)
 {
     struct buf out = { 0 };
     struct err err = { 0 };
     if (render(in, html, text, &out, &err))
-        scenario_say_take(&out);
+        scenario_print_take(&out);
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     buf_deinit(&out);
 }
 
@@ -196,23 +196,23 @@ static void file(void)
 {
     struct err err = { 0 };
     if (!template_set_parse(set, scenario_word(1), scenario_bytes(2), &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 static void text(void)
 {
-    say_rendered(set, false, scenario_bytes(1));
+    print_rendered(set, false, scenario_bytes(1));
 }
 
 static void html(void)
 {
-    say_rendered(set, true, scenario_bytes(1));
+    print_rendered(set, true, scenario_bytes(1));
 }
 
 static void prometheus(void)
 {
     struct template_set *own = template_set_new(TEMPLATE_PROMETHEUS);
-    say_rendered(own, false, scenario_bytes(1));
+    print_rendered(own, false, scenario_bytes(1));
     template_set_release(own);
 }
 
@@ -224,12 +224,12 @@ static void probe(void)
         buf_c(&source, action);
         buf_str(&source, part);
     }
-    say_rendered(set, true, arena_str_take(scenario_arena(), &source));
+    print_rendered(set, true, arena_str_take(scenario_arena(), &source));
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "file", file },   { "text", text },
         { "html", html },   { "prometheus", prometheus },
         { "probe", probe }, { 0 },
@@ -245,5 +245,5 @@ int main(void)
         "tests/unit/model/template/html_escapers.scn",
         NULL,
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -28,7 +28,7 @@ static void alerting(void)
         !bind_document(&w.b, &alerting_config_bind, w.doc.root, &w.c, &err) ||
         !alerting_config_finish(&w.c, scenario_has("legacy-names") ? NAMES_LEGACY : NAMES_UTF8,
                                 STR("/etc"), scenario_arena(), &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 /* Prints the file paths of the last Alertmanager. */
@@ -36,12 +36,12 @@ static void files(void)
 {
     const struct alertmanager_config *am = &w.c.alertmanagers[w.c.alertmanagers_count - 1];
     const struct str_list lists = discovery_configs_target_files(&am->discovery, scenario_arena());
-    scenario_say("%.*s %.*s", STR_ARG(am->http.tls_config.ca_file), STR_ARG(lists.v[0]));
+    scenario_print("%.*s %.*s", STR_ARG(am->http.tls_config.ca_file), STR_ARG(lists.v[0]));
 }
 
 /* places GROUP...: prints the URLs. Each group lists its own labels and those of its targets,
  * separated by semicolons. */
-static void places(void)
+static void list_urls(void)
 {
     const struct target_group *groups[4];
     struct notifier_targets found;
@@ -61,18 +61,18 @@ static void places(void)
     const struct target_set *set = target_set_new(groups, n);
     notifier_targets_build(w.c.alertmanagers, set, scenario_arena(), &found, &err);
     for (size_t i = 0; i < found.urls_count; i++)
-        scenario_say("%.*s", STR_ARG(found.urls[i]));
+        scenario_print("%.*s", STR_ARG(found.urls[i]));
     for (size_t i = 0; i < found.dropped_count; i++)
-        scenario_say("dropped %.*s", STR_ARG(found.dropped[i]));
+        scenario_print("dropped %.*s", STR_ARG(found.dropped[i]));
     if (err.code != ERR_NONE)
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     target_set_release(set);
     while (n--)
         target_group_release(groups[n]);
 }
 
 /* tell LABELS... [--external=] [--annotations=] [--url=] */
-static void tell(void)
+static void notify(void)
 {
     struct alert_spec alerts[4], kept[4];
     size_t n = 0;
@@ -88,17 +88,19 @@ static void tell(void)
                          kept);
     for (size_t i = 0; i < n; i++) {
         struct notifier_alert *t = notifier_alert_new(&kept[i]);
-        scenario_say("%.*s", (int)t->n, t->p);
+        scenario_print("%.*s", (int)t->n, t->p);
         notifier_alert_release(t);
     }
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
-        { "alerting", alerting }, { "files", files }, { "places", places }, { "tell", tell }, { 0 }
-    };
+    static const struct scenario_command commands[] = { { "alerting", alerting },
+                                                        { "files", files },
+                                                        { "urls", list_urls },
+                                                        { "notify", notify },
+                                                        { 0 } };
     return scenario_main(
-        &(struct scenario_world){ end, end, verbs },
+        &(struct scenario_fixture){ end, end, commands },
         (const char *const[]){ "tests/unit/rules/notifier/alerting_config.scn", NULL });
 }

@@ -76,7 +76,7 @@ static void target_urls_are_deduplicated(void **state)
 {
     struct arena a;
     struct err err = { 0 };
-    struct notifier_targets places;
+    struct notifier_targets list_urls;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     const struct labels targets[] = { PAIRS(&a, "__address__", "h1:9093"),
@@ -91,9 +91,9 @@ static void target_urls_are_deduplicated(void **state)
                                            .api_version = STR("v2") };
     const struct target_group *made = target_group_new(&group);
     const struct target_set *set = target_set_new(&made, 1);
-    notifier_targets_build(&c, set, &a, &places, &err);
-    assert_int_equal(places.urls_count, 2);
-    assert_true(str_eq(places.urls[0], STR("https://h1:9093/x/api/v2/alerts")));
+    notifier_targets_build(&c, set, &a, &list_urls, &err);
+    assert_int_equal(list_urls.urls_count, 2);
+    assert_true(str_eq(list_urls.urls[0], STR("https://h1:9093/x/api/v2/alerts")));
     target_set_release(set);
     target_group_release(made);
     arena_deinit(&a);

@@ -25,7 +25,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static struct api_rejection refused(const char *body)
+static struct api_rejection rejected(const char *body)
 {
     struct decoded_alerts in;
     struct api_rejection r = { 0 };
@@ -99,24 +99,24 @@ static void empty_time_string_is_the_epoch(void **state)
 static void schema_errors_use_go_openapi_texts(void **state)
 {
     (void)state;
-    struct api_rejection r = refused("");
+    struct api_rejection r = rejected("");
     assert_int_equal(r.status, 422);
     assert_int_equal(r.code, 602);
     assert_str(r.message, "alerts in body is required");
-    assert_int_equal(refused(" \n").code, 602);
+    assert_int_equal(rejected(" \n").code, 602);
     assert_int_equal(
         parsed("[{\"labels\":{\"a\":\"b\"},\"labels\":{\"c\":\"d\"}}]", false).specs[0].labels.n,
         2);
     assert_int_equal(parsed("null", false).specs_count, 0); /* Go decodes null as an empty list. */
-    r = refused("[{\"labels\":{\"a\":\"b\"}},{\"annotations\":{}}]");
+    r = rejected("[{\"labels\":{\"a\":\"b\"}},{\"annotations\":{}}]");
     assert_str(r.message, "1.labels in body is required");
-    r = refused("[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"not a url\"}]");
+    r = rejected("[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"not a url\"}]");
     assert_int_equal(r.code, 601);
     assert_str(r.message, "0.generatorURL in body must be of type uri: \"not a url\"");
-    assert_int_equal(refused("[{").status, 400);
-    assert_int_equal(refused("{}").status, 400);
-    assert_int_equal(refused("[{\"labels\":{\"a\":1}}]").status, 400);
-    assert_int_equal(refused("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"x\"}]").status, 400);
+    assert_int_equal(rejected("[{").status, 400);
+    assert_int_equal(rejected("{}").status, 400);
+    assert_int_equal(rejected("[{\"labels\":{\"a\":1}}]").status, 400);
+    assert_int_equal(rejected("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"x\"}]").status, 400);
 }
 
 static void valid_alerts_are_kept_beside_invalid_ones(void **state)
@@ -165,12 +165,12 @@ static void generator_url_is_validated_without_fragment(void **state)
     for (size_t i = 0; i < ARRAY_LEN(good); i++)
         assert_int_equal(parsed(arena_printf(&arena, form, good[i]).p, false).specs_count, 1);
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-        assert_int_equal(refused(arena_printf(&arena, form, bad[i]).p).code, 601);
+        assert_int_equal(rejected(arena_printf(&arena, form, bad[i]).p).code, 601);
     const char *long_query = arena_printf(&arena, "http://p/graph?g0.expr=%0100000d", 1).p;
     assert_int_equal(parsed(arena_printf(&arena, form, long_query).p, false).specs_count, 1);
 }
 
-static void say_pairs(struct buf *b, struct labels ls)
+static void print_pairs(struct buf *b, struct labels ls)
 {
     buf_byte(b, '{');
     for (size_t i = 0; i < ls.n; i++)
@@ -203,8 +203,8 @@ static const char *describe_decoded(const char *text, bool classic)
         const struct alert_spec *s = &in.specs[i];
         assert_int_equal(wire_time_cmp(s->updated_at, now), 0);
         assert_int_equal(s->source, alert_source_of_url(s->generator_url));
-        say_pairs(&b, s->labels);
-        say_pairs(&b, s->annotations);
+        print_pairs(&b, s->labels);
+        print_pairs(&b, s->annotations);
         buf_str(&b, s->generator_url);
         describe_time(&b, s->starts_at, s->starts_offset_s);
         describe_time(&b, s->ends_at, s->ends_offset_s);
@@ -331,7 +331,7 @@ static void label_sets_are_limited_but_alert_count_is_not(void **state)
             .labels.n,
         4096);
     struct api_rejection r =
-        refused(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
+        rejected(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
     assert_int_equal(r.status, 400);
     assert_true(str_ends(r.message, STR("more than 4096 pairs in one set")));
     for (int i = 0; i < 100; i++)

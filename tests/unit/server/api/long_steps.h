@@ -32,7 +32,7 @@ static inline void print_chunk_sizes(struct http_response *res)
         buf_deinit(&piece);
     }
     res->pull = NULL;
-    scenario_say("pieces of%s KiB", sizes.p);
+    scenario_print("pieces of%s KiB", sizes.p);
     buf_deinit(&sizes);
 }
 

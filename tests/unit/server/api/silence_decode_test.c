@@ -23,7 +23,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void assert_refused(const char *body, int status, int code, const char *message)
+static void assert_rejected(const char *body, int status, int code, const char *message)
 {
     struct silence_spec spec;
     struct api_rejection r = { 0 };
@@ -41,23 +41,24 @@ static void assert_refused(const char *body, int status, int code, const char *m
 static void missing_members_are_reported_in_upstream_order(void **state)
 {
     (void)state;
-    assert_refused("", 422, 602, "silence in body is required");
-    assert_refused("{}", 422, 602, "comment in body is required");
-    assert_refused("null", 422, 602, "comment in body is required");
-    assert_refused("{\"comment\":\"\"}", 422, 602, "createdBy in body is required");
-    assert_refused("{\"comment\":\"\",\"createdBy\":\"\"}", 422, 602, "endsAt in body is required");
-    assert_refused("{\"comment\":\"\",\"createdBy\":\"\"," TIMES "}", 422, 602,
-                   "matchers in body is required");
-    assert_refused("{\"comment\":\"\",\"createdBy\":\"\"," TIMES ",\"matchers\":[]}", 422, 612,
-                   "matchers in body should have at least 1 items");
-    assert_refused("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
-                   ",\"matchers\":[{\"name\":\"a\",\"value\":\"b\"}]}",
-                   422, 602, "matchers.0.isRegex in body is required");
-    assert_refused("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
-                   ",\"matchers\":[{\"isRegex\":true,\"value\":\"b\"}]}",
-                   422, 602, "matchers.0.name in body is required");
-    assert_refused("{", 400, 400, NULL);
-    assert_refused("{\"comment\":1}", 400, 400, NULL);
+    assert_rejected("", 422, 602, "silence in body is required");
+    assert_rejected("{}", 422, 602, "comment in body is required");
+    assert_rejected("null", 422, 602, "comment in body is required");
+    assert_rejected("{\"comment\":\"\"}", 422, 602, "createdBy in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"}", 422, 602,
+                    "endsAt in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES "}", 422, 602,
+                    "matchers in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES ",\"matchers\":[]}", 422, 612,
+                    "matchers in body should have at least 1 items");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
+                    ",\"matchers\":[{\"name\":\"a\",\"value\":\"b\"}]}",
+                    422, 602, "matchers.0.isRegex in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
+                    ",\"matchers\":[{\"isRegex\":true,\"value\":\"b\"}]}",
+                    422, 602, "matchers.0.name in body is required");
+    assert_rejected("{", 400, 400, NULL);
+    assert_rejected("{\"comment\":1}", 400, 400, NULL);
 }
 
 static void complete_silence_is_decoded_with_operators(void **state)

@@ -244,8 +244,8 @@ static void delete_series_accepts_match_all_selector(void **state)
     memory_storage_free(st);
 }
 
-static bool damaged_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
-                            struct querier **q, struct err *err)
+static bool corrupted_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                              struct querier **q, struct err *err)
 {
     (void)st, (void)a, (void)mint, (void)maxt, (void)q;
     return err_set(err, ERR_CORRUPT, "block X: checksum mismatch");
@@ -254,13 +254,13 @@ static bool damaged_querier(struct storage *st, struct arena *a, int64_t mint, i
 static void corrupt_block_is_an_execution_error(void **state)
 {
     (void)state;
-    static const struct storage_ops ops = { .querier = damaged_querier };
-    struct storage damaged = { &ops };
-    const char *answer = "{\"status\":\"error\",\"errorType\":\"execution\",\"error\":\"block X: "
-                         "checksum mismatch\"}";
-    check(&damaged, "/query", "query=x", 422, answer);
-    check(&damaged, "/series", "match[]=x", 422, answer);
-    check(&damaged, "/labels", "", 422, answer);
+    static const struct storage_ops ops = { .querier = corrupted_querier };
+    struct storage corrupted = { &ops };
+    const char *response = "{\"status\":\"error\",\"errorType\":\"execution\",\"error\":\"block X: "
+                           "checksum mismatch\"}";
+    check(&corrupted, "/query", "query=x", 422, response);
+    check(&corrupted, "/series", "match[]=x", 422, response);
+    check(&corrupted, "/labels", "", 422, response);
 }
 
 /* The body has seven bytes and declares a decompressed size of 100 MB. */

@@ -13,10 +13,10 @@
 #include "server/api/v1.h"
 #include "unit/server/api/long_steps.h"
 
-#define EPOCH_MS ((int64_t)ALERT_WORLD_EPOCH * 1000)
+#define EPOCH_MS ((int64_t)ALERT_FIXTURE_EPOCH * 1000)
 
 static struct {
-    struct alert_world world;
+    struct alert_fixture fixture;
     struct api api;
     struct api_v1 v1;
     const struct config *config;
@@ -41,15 +41,15 @@ static struct {
 static void put_alert(const struct alert_spec *spec)
 {
     struct dispatch_alert a = { .spec = spec };
-    alert_world_step(&w.world, &(struct dispatch_event){
-                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_fixture_step(&w.fixture, &(struct dispatch_event){
+                                       .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
 static void put_alerts(const struct api_op *q)
 {
     for (size_t i = 0; i < q->specs_count; i++) {
-        scenario_say("put %s until %llds", scenario_show(q->specs[i].labels),
-                     (long long)(q->specs[i].ends_at.s - ALERT_WORLD_EPOCH));
+        scenario_print("put %s until %llds", scenario_show(q->specs[i].labels),
+                       (long long)(q->specs[i].ends_at.s - ALERT_FIXTURE_EPOCH));
         put_alert(&q->specs[i]);
     }
 }
@@ -57,7 +57,7 @@ static void put_alerts(const struct api_op *q)
 static bool apply(bool planned, struct silence_changes *changes)
 {
     if (planned) {
-        silence_store_apply(w.world.silences, changes);
+        silence_store_apply(w.fixture.silences, changes);
         silence_changes_deinit(changes);
     }
     return planned;
@@ -66,8 +66,8 @@ static bool apply(bool planned, struct silence_changes *changes)
 static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT], struct err *err)
 {
     struct silence_changes changes;
-    if (!apply(silence_store_set(w.world.silences, alert_world_wall(&w.world), spec, &w.ids, id,
-                                 &changes, err),
+    if (!apply(silence_store_set(w.fixture.silences, alert_fixture_wall(&w.fixture), spec, &w.ids,
+                                 id, &changes, err),
                &changes))
         return false;
     if (!str_eq(spec->id, str_of(id, SILENCE_ID_TEXT)))
@@ -79,7 +79,7 @@ static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT
 /* Builds a view in which alerts with the label `held` are unconfirmed, as after a restart. */
 static struct dispatch_view *view(bool groups)
 {
-    struct dispatch_view *v = dispatch_view(w.world.d, alert_world_wall(&w.world), groups);
+    struct dispatch_view *v = dispatch_view(w.fixture.d, alert_fixture_wall(&w.fixture), groups);
     for (size_t i = 0; v && i < v->alerts_count; i++)
         v->alerts[i].unconfirmed = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
     return v;
@@ -87,15 +87,15 @@ static struct dispatch_view *view(bool groups)
 
 static void look_up(struct api_alert_route *way)
 {
-    mono_ms next = dispatch_next_flush(w.world.d, way->route, labels_fingerprint(way->group));
-    way->next_flush = mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_WORLD_START : 0;
+    mono_ms next = dispatch_next_flush(w.fixture.d, way->route, labels_fingerprint(way->group));
+    way->next_flush = mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_FIXTURE_START : 0;
     for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++)
         for (size_t i = 0; i < w.logged_count; i++)
             if (str_ends(l->key, w.logged[i].key))
                 *l = (struct api_nflog_entry){ l->key, w.logged[i].at, w.logged[i].has_alert };
 }
 
-static bool answer(struct api_op *q)
+static bool respond(struct api_op *q)
 {
     struct silence_changes changes;
     switch (q->type) {
@@ -107,16 +107,16 @@ static bool answer(struct api_op *q)
         q->view = view(q->type == API_GROUPS);
         break;
     case API_SILENCES:
-        q->silences = silence_store_view(w.world.silences);
+        q->silences = silence_store_view(w.fixture.silences);
         break;
     case API_SILENCE_GET:
-        q->silence = silence_store_get(w.world.silences, q->id);
+        q->silence = silence_store_get(w.fixture.silences, q->id);
         return q->silence ? silence_retain(q->silence) != NULL
                           : err_set(&q->err, ERR_NOT_FOUND, "silence not found");
     case API_SILENCE_SET:
         return set_silence(&q->silence_spec, q->id_out, &q->err);
     case API_SILENCE_EXPIRE:
-        return apply(silence_store_expire(w.world.silences, q->now, q->id, &changes, &q->err),
+        return apply(silence_store_expire(w.fixture.silences, q->now, q->id, &changes, &q->err),
                      &changes);
     case API_NODES:
     case API_STATUS:
@@ -143,7 +143,7 @@ static void submit(void *arg, struct api_op *q)
     assert_int_equal(q->takes_long,
                      str_starts(c->req->path, STR("/tocsin/")) && q->type != API_NODES);
     q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails")
-                                            : answer(q);
+                                            : respond(q);
     q->done(q);
 }
 
@@ -171,7 +171,7 @@ static struct labels route_labels(void *arg, struct arena *a, const struct dispa
 static void configure(void)
 {
     given_config(&w.config);
-    alert_world_configure(&w.world, scenario_more().p);
+    alert_fixture_configure(&w.fixture, scenario_more().p);
 }
 
 static struct labels named(struct str text)
@@ -189,7 +189,7 @@ static struct labels named(struct str text)
 static struct wire_time time_option(const char *name, int64_t from_now_ms)
 {
     return scenario_has(name) ? wire_time_from_ms(EPOCH_MS + scenario_span(name, 0))
-                              : alert_world_at(&w.world, from_now_ms);
+                              : alert_fixture_at(&w.fixture, from_now_ms);
 }
 
 /* alert LABELS [--starts=] [--ends=] [--annotations=] [--url=] [--zone=seconds] [--count=N] */
@@ -199,7 +199,7 @@ static void alert(void)
                                .generator_url = scenario_option("url"),
                                .starts_at = time_option("starts", 0),
                                .ends_at = time_option("ends", 3600000),
-                               .updated_at = alert_world_wall(&w.world),
+                               .updated_at = alert_fixture_wall(&w.fixture),
                                .starts_offset_s = (int32_t)scenario_number("zone", 0) };
     for (int64_t i = 0; i < scenario_number("count", 1); i++) {
         struct str text = scenario_word(1);
@@ -234,7 +234,7 @@ static void silence(void)
 
 static void run(void)
 {
-    alert_world_run(&w.world, scenario_ms(scenario_word(1)));
+    alert_fixture_run(&w.fixture, scenario_ms(scenario_word(1)));
 }
 
 static void later(void)
@@ -358,7 +358,7 @@ static void counters(void)
 {
     struct metric_registry *r = metric_registry_new();
     metric_registry_add(r, api_metrics, api_metrics_count, &w.api.stats, NULL, NULL);
-    scenario_say_metrics(r, STR_EMPTY);
+    scenario_print_metrics(r, STR_EMPTY);
     metric_registry_free(r);
 }
 
@@ -370,7 +370,7 @@ static void request(void)
     c.api = &w.api;
     c.v1 = w.rules ? &w.v1 : NULL;
     c.user = scenario_option("user");
-    c.cluster_now = alert_world_at(&w.world, w.ahead_ms);
+    c.cluster_now = alert_fixture_at(&w.fixture, w.ahead_ms);
     api_v2_handle(&c, v.req.path);
     assert_null(c.config);
     print_chunk_sizes(&v.res);
@@ -382,13 +382,13 @@ static void begin(void)
     static const struct api_flag flags[] = { { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") },
                                              { STR_INIT("b"), STR_INIT(""), STR_INIT("x") } };
     memset(&w, 0, sizeof w);
-    alert_world_init(&w.world, 1);
+    alert_fixture_init(&w.fixture, 1);
     rng_seed(&w.ids, 2);
     w.history = history_new(0);
     w.cluster.status = STR("disabled");
     w.api = (struct api){ .backend = { .submit = submit,
                                        .config = running_config,
-                                       .started = { ALERT_WORLD_EPOCH - 60, 0 } },
+                                       .started = { ALERT_FIXTURE_EPOCH - 60, 0 } },
                           .version = STR("0.34.0"),
                           .revision = STR("abc"),
                           .ack_max_age_ms = 600000,
@@ -406,14 +406,14 @@ static void end(void)
     spy_store_end();
     history_free(w.history);
     mem_free(w.nodes);
-    alert_world_deinit(&w.world);
+    alert_fixture_deinit(&w.fixture);
     if (w.config)
         config_release(w.config);
 }
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         VISIT_VERBS(request),
         { "get", request },
         { "config", configure },
@@ -449,5 +449,5 @@ int main(void)
         "tests/unit/server/api/v2/acks.scn",
         NULL,
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

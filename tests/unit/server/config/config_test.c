@@ -28,7 +28,7 @@ static struct config *load(const char *text)
     return c;
 }
 
-static void refuses(const char *text, const char *want)
+static void rejects(const char *text, const char *want)
 {
     struct config_options options = { 0 };
     struct config *c = NULL;
@@ -58,8 +58,8 @@ static const void *field(const struct config *c, enum receiver_kind kind, const 
     return at;
 }
 
-static bool says(const struct config *c, enum receiver_kind kind, const char *path,
-                 const char *want)
+static bool message(const struct config *c, enum receiver_kind kind, const char *path,
+                    const char *want)
 {
     return str_eq(*(const struct str *)field(c, kind, path), str_c(want));
 }
@@ -84,17 +84,17 @@ static void sections_select_the_components(void **state)
     assert_int_equal(c->prometheus.storage.tsdb->retention->time_ms.v, INT64_C(30) * 86400 * 1000);
     assert_int_equal(c->prometheus.storage.tsdb->retention->size_bytes.v, INT64_C(1) << 30);
     config_release(c);
-    refuses("", "no route provided in config");
-    refuses("# nothing\n", "no route provided in config");
-    refuses("null", "no route provided in config");
-    refuses("global: {}\n", "no routes provided");
-    refuses("route:\n", "no routes provided");
+    rejects("", "no route provided in config");
+    rejects("# nothing\n", "no route provided in config");
+    rejects("null", "no route provided in config");
+    rejects("global: {}\n", "no routes provided");
+    rejects("route:\n", "no routes provided");
     struct config_options options = { .tsdb_path_given = true };
     struct err err;
     assert_true(load_with("", &options, &c, NULL, &err));
     assert_true(c->prometheus.present && !c->has_alertmanager);
     config_release(c);
-    refuses("global: {scrape_interval: 5s, scrape_timeout: 6s}\nscrape_configs: []\n",
+    rejects("global: {scrape_interval: 5s, scrape_timeout: 6s}\nscrape_configs: []\n",
             "global scrape timeout greater than scrape interval");
 }
 
@@ -118,23 +118,23 @@ static void null_or_absent_global_uses_defaults(void **state)
 static void first_error_is_reported(void **state)
 {
     (void)state;
-    refuses("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, "
+    rejects("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, "
             "{name: r}]\n",
             "at most one of opsgenie_api_key & opsgenie_api_key_file must be configured");
-    refuses("receivers: [{name: r}, {name: r}]\n", "notification config name \"r\" is not unique");
-    refuses("receivers: [{name: r, slack_configs: [{}], webhook_configs: [~]}]\n",
+    rejects("receivers: [{name: r}, {name: r}]\n", "notification config name \"r\" is not unique");
+    rejects("receivers: [{name: r, slack_configs: [{}], webhook_configs: [~]}]\n",
             "missing webhook config");
-    refuses("receivers: [{name: r, pushover_configs: [~], slack_configs: [{}]}]\n",
+    rejects("receivers: [{name: r, pushover_configs: [~], slack_configs: [{}]}]\n",
             "no Slack API URL nor App token set either inline or in a file");
-    refuses(
+    rejects(
         "route: {receiver: x, continue: true, mute_time_intervals: [a]}\nreceivers: [{name: r}]\n",
         "root route must not have any mute time intervals");
-    refuses(
+    rejects(
         "route: {receiver: x, continue: true, routes: [{receiver: y}]}\nreceivers: [{name: r}]\n",
         "undefined receiver \"y\" used in route");
-    refuses("route: {receiver: r, continue: true}\nreceivers: [{name: r}]\n",
+    rejects("route: {receiver: r, continue: true}\nreceivers: [{name: r}]\n",
             "cannot have continue in root route");
-    refuses("route: {receiver: r, routes: [~]}\nreceivers: [{name: r}]\n",
+    rejects("route: {receiver: r, routes: [~]}\nreceivers: [{name: r}]\n",
             "empty or null route in routes");
 }
 
@@ -165,19 +165,19 @@ static void receivers_inherit_global_defaults(void **state)
                             "  mattermost_configs: [{webhook_url: 'http://mm/'}]\n"
                             "  rocketchat_configs: [{token_file: tf}]\n"
                             "  email_configs: [{to: x, auth_password: p, headers: {x-y: z}}]\n");
-    assert_true(says(c, RECEIVER_OPSGENIE, "api_key", "g") &&
-                says(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
-    assert_true(says(c, RECEIVER_OPSGENIE, "api_url", "http://og/x/"));
-    assert_true(says(c, RECEIVER_ROCKETCHAT, "token", "t") &&
-                says(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
-    assert_true(says(c, RECEIVER_ROCKETCHAT, "token_id", "i"));
-    assert_true(says(c, RECEIVER_MATTERMOST, "webhook_url_file", ""));
+    assert_true(message(c, RECEIVER_OPSGENIE, "api_key", "g") &&
+                message(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
+    assert_true(message(c, RECEIVER_OPSGENIE, "api_url", "http://og/x/"));
+    assert_true(message(c, RECEIVER_ROCKETCHAT, "token", "t") &&
+                message(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
+    assert_true(message(c, RECEIVER_ROCKETCHAT, "token_id", "i"));
+    assert_true(message(c, RECEIVER_MATTERMOST, "webhook_url_file", ""));
     const struct smtp_smarthost *smarthost = field(c, RECEIVER_EMAIL, "smarthost");
     const enum tristate *require_tls = field(c, RECEIVER_EMAIL, "require_tls");
     struct http_tls_config *const *tls = field(c, RECEIVER_EMAIL, "tls_config");
     const struct str_map *headers = field(c, RECEIVER_EMAIL, "headers");
-    assert_true(says(c, RECEIVER_EMAIL, "auth_password_file", "") &&
-                says(c, RECEIVER_EMAIL, "auth_secret", "gs"));
+    assert_true(message(c, RECEIVER_EMAIL, "auth_password_file", "") &&
+                message(c, RECEIVER_EMAIL, "auth_secret", "gs"));
     assert_true(str_eq(smarthost->host, STR("h")) && *require_tls == TRISTATE_TRUE && *tls);
     assert_true(str_eq(str_map_get(headers, STR("X-Y")), STR("z")));
     assert_true(str_eq(str_map_get(headers, STR("To")), STR("x")));
@@ -206,7 +206,7 @@ static void http_config_is_inherited_as_a_whole(void **state)
     assert_true(str_eq(teams->http_config->proxy.proxy_url, STR("http://p/")));
     const struct receiver_common *slack = first(c, RECEIVER_SLACK);
     assert_true(str_eq(slack->http_config->authorization->credentials, STR("tok")));
-    assert_true(says(c, RECEIVER_SLACK, "api_url", "https://slack.com/api/chat.postMessage"));
+    assert_true(message(c, RECEIVER_SLACK, "api_url", "https://slack.com/api/chat.postMessage"));
     assert_null(c->global.receivers.http_config->authorization);
     config_release(c);
 }
@@ -249,10 +249,10 @@ static void jira_fields_accept_string_and_object_forms(void **state)
              "project: p,\n"
              "  issue_type: t, summary: {enable_update: false}, description: text}]}]\n");
     assert_true(
-        says(c, RECEIVER_JIRA, "summary.template", "{{ template \"jira.default.summary\" . }}"));
+        message(c, RECEIVER_JIRA, "summary.template", "{{ template \"jira.default.summary\" . }}"));
     assert_int_equal(*(const enum tristate *)field(c, RECEIVER_JIRA, "summary.enable_update"),
                      TRISTATE_FALSE);
-    assert_true(says(c, RECEIVER_JIRA, "description.template", "text"));
+    assert_true(message(c, RECEIVER_JIRA, "description.template", "text"));
     config_release(c);
 }
 
@@ -477,7 +477,7 @@ static void key_beside_yaml_merge_extends_merged_value(void **state)
         "http_config: {}}]}]\n";
     shows(pagerduty, "    details:\n      a: 1\n      b: 2\n");
     shows(pagerduty, "    http_config:\n      follow_redirects");
-    refuses("receivers: [{name: r}]\nroute: {receiver: r, routes: [{<<: {match: {a: b}}, match: "
+    rejects("receivers: [{name: r}]\nroute: {receiver: r, routes: [{<<: {match: {a: b}}, match: "
             "{a: c}}]}\n",
             "yaml: unmarshal errors:\n  line 2: key \"a\" already set in map");
 }

@@ -24,13 +24,13 @@ static struct str environment(const char *name)
     return strcmp(name, "NONE") == 0 ? STR_EMPTY : arena_printf(scenario_arena(), "[%.20s]", name);
 }
 
-static void say_notices(void)
+static void print_notices(void)
 {
     for (size_t i = 0; i < w.notices.n; i++) {
         struct buf text = { 0 };
         notice_write(&text, &w.notices.v[i]);
         if (scenario_has("notices"))
-            scenario_say("notice: %s", text.p);
+            scenario_print("notice: %s", text.p);
         buf_deinit(&text);
     }
     w.notices.n = 0;
@@ -44,7 +44,7 @@ static void print_section(struct buf *dump, struct str key)
          rest.n && str_split(&rest, '\n', &line);) {
         inside = ascii_is_alpha(line.p[0]) ? str_starts(line, key) : inside;
         if (inside)
-            scenario_say("%.*s", STR_ARG(line));
+            scenario_print("%.*s", STR_ARG(line));
     }
 }
 
@@ -64,7 +64,7 @@ static void load(void)
         if (!config_load(given(i), &options, &w.config, &w.notices, &err) ||
             (scenario_has("agent") &&
              !prometheus_config_check_agent(&w.config->prometheus, &err))) {
-            scenario_say("%u:%u: %s", err.line, err.column, err.text);
+            scenario_print("%u:%u: %s", err.line, err.column, err.text);
         } else if (scenario_has("alertmanager")) {
             config_dump(w.config, &dump);
             print_section(&dump, scenario_option("alertmanager"));
@@ -72,11 +72,11 @@ static void load(void)
             config_prometheus_dump(w.config, &of_flags, &dump);
             print_section(&dump, scenario_option("prometheus"));
         } else {
-            scenario_say("%s%s%zu jobs", w.config->has_alertmanager ? "alerts, " : "",
-                         w.config->prometheus.present ? "metrics, " : "",
-                         w.config->prometheus.jobs_count);
+            scenario_print("%s%s%zu jobs", w.config->has_alertmanager ? "alerts, " : "",
+                           w.config->prometheus.present ? "metrics, " : "",
+                           w.config->prometheus.jobs_count);
         }
-        say_notices();
+        print_notices();
     }
 }
 
@@ -85,16 +85,16 @@ static void about(void)
 {
     const struct config *c = w.config;
     config_owner_retain(w.config);
-    scenario_say("%s in %s, hash %.0f, %u references, %s", c->sources[0].path.p,
-                 c->sources[0].base.p, c->hash, atomic_load(&c->refs),
-                 scenario_show(c->global.prometheus.external));
+    scenario_print("%s in %s, hash %.0f, %u references, %s", c->sources[0].path.p,
+                   c->sources[0].base.p, c->hash, atomic_load(&c->refs),
+                   scenario_show(c->global.prometheus.external));
     config_owner_release(w.config);
     for (size_t i = 0; i < c->receivers_count; i++)
-        scenario_say("%s%s", scenario_show(c->receivers[i].labels),
-                     c->receivers[i].used ? " is used" : "");
+        scenario_print("%s%s", scenario_show(c->receivers[i].labels),
+                       c->receivers[i].used ? " is used" : "");
     for (size_t i = 0; i < c->prometheus.jobs_count; i++)
-        scenario_say("%s%s", c->prometheus.jobs[i]->job_name.p,
-                     c->global.prometheus.scrape.start_zeros ? " with zeros" : "");
+        scenario_print("%s%s", c->prometheus.jobs[i]->job_name.p,
+                       c->global.prometheus.scrape.start_zeros ? " with zeros" : "");
 }
 
 /* expand TEXT... [--nothing-set]: the input is allocated at its exact size, to detect reads past
@@ -107,8 +107,8 @@ static void expand(void)
         char *exact = mem_dup(text.p, text.n);
         environment_expand(str_of(exact, text.n), scenario_has("nothing-set") ? NULL : environment,
                            &w.notices, &out);
-        scenario_say("%.30s is <%s>", text.p, arena_str_take(scenario_arena(), &out).p);
-        say_notices();
+        scenario_print("%.30s is <%s>", text.p, arena_str_take(scenario_arena(), &out).p);
+        print_notices();
         mem_free(exact);
     }
 }
@@ -118,9 +118,9 @@ static void templates(void)
 {
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
     struct err err = { 0 };
-    scenario_say("%s", template_files_parse(set, memfs_fs(w.files), scenario_word(1), &err)
-                           ? "fine"
-                           : err.text);
+    scenario_print("%s", template_files_parse(set, memfs_fs(w.files), scenario_word(1), &err)
+                             ? "fine"
+                             : err.text);
     template_set_release(set);
 }
 
@@ -149,10 +149,10 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "load", load },           { "about", about },   { "expand", expand },
         { "templates", templates }, { "file", put_file }, { 0 },
     };
     static const char *const paths[] = { "tests/unit/server/config/files.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

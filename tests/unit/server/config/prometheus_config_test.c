@@ -33,7 +33,7 @@ static struct config *load(const char *text)
     return c;
 }
 
-static void refuses(const char *text, uint32_t line, const char *want)
+static void rejects(const char *text, uint32_t line, const char *want)
 {
     struct err err = { 0 };
     if (load_from(NULL, text, &err))
@@ -120,22 +120,22 @@ static void scrape_config_files_add_jobs(void **state)
 static void invalid_configs_fail_with_upstream_errors(void **state)
 {
     (void)state;
-    refuses("scrape_configs:\n- {job_name: a}\n- {job_name: a}\n", 3,
+    rejects("scrape_configs:\n- {job_name: a}\n- {job_name: a}\n", 3,
             "found multiple scrape configs with job name \"a\"");
-    refuses("scrape_configs:\n-\n", 2, "empty or null scrape config section");
-    refuses("scrape_configs:\n- {job_name: a, scrape_interval: 5s, scrape_timeout: 6s}\n", 2,
+    rejects("scrape_configs:\n-\n", 2, "empty or null scrape config section");
+    rejects("scrape_configs:\n- {job_name: a, scrape_interval: 5s, scrape_timeout: 6s}\n", 2,
             "scrape timeout greater than scrape interval for scrape config with job name \"a\"");
-    refuses("rule_files: ['a/*/b.yml']\n", 0, "invalid rule file path \"a/*/b.yml\"");
-    refuses(
+    rejects("rule_files: ['a/*/b.yml']\n", 0, "invalid rule file path \"a/*/b.yml\"");
+    rejects(
         "scrape_configs:\n- job_name: a\n  relabel_configs:\n  - {action: keepequal, regex: (.*), "
         "target_label: b}\n",
         4,
         "keepequal action requires only 'source_labels' and `target_label`, and no other fields");
-    refuses("scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['http://x']}]\n", 3,
+    rejects("scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['http://x']}]\n", 3,
             "\"http://x\" is not a valid hostname");
-    refuses("remote_write:\n- {url: 'http://a', name: x}\n- {url: 'http://a', name: x}\n", 3,
+    rejects("remote_write:\n- {url: 'http://a', name: x}\n- {url: 'http://a', name: x}\n", 3,
             "found multiple remote write configs with job name \"x\"");
-    refuses("alerting:\n  alertmanagers:\n  - {api_version: v1}\n", 3,
+    rejects("alerting:\n  alertmanagers:\n  - {api_version: v1}\n", 3,
             "expected Alertmanager api version to be one of [v2] but got v1");
 }
 
@@ -223,8 +223,8 @@ static void empty_values_are_dumped_like_upstream(void **state)
     shows("storage: {exemplars: {max_exemplars: 0}}\n", "  exemplars: {}\n");
     shows("rule_files: []\ntracing: {endpoint: e, tls_config: {ca_file: ca}}\n",
           "ca_file: /etc/prom/ca\n");
-    refuses(JOB("tls_config: {min_version: ''}"), 1, "unknown TLS version: ");
-    refuses("remote_read: [{url: 'http://a', required_matchers: {'': a}}]\n", 1,
+    rejects(JOB("tls_config: {min_version: ''}"), 1, "unknown TLS version: ");
+    rejects("remote_read: [{url: 'http://a', required_matchers: {'': a}}]\n", 1,
             "\"\" is not a valid label name");
 }
 

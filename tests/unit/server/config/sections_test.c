@@ -12,10 +12,10 @@ static const char *show_path(const struct http_client_config *http)
         .p;
 }
 
-static void say_job(const struct scrape_config *j)
+static void print_job(const struct scrape_config *j)
 {
     const struct scrape_limits *l = &j->limits;
-    scenario_say(
+    scenario_print(
         "%.*s: every %lld within %lld; limits %lld %llu %llu %llu %llu %llu %llu; histograms "
         "%d%d%d, extra "
         "%d; %zu protocols from %d; names %s, %.*s; files [%.*s] [%s]",
@@ -30,25 +30,25 @@ static void say_job(const struct scrape_config *j)
         show_path(&j->http));
 }
 
-static void say_sections(const struct prometheus_config *p)
+static void print_sections(const struct prometheus_config *p)
 {
     const struct str_list *listed = p->otlp.promote_all_resource_attributes
                                         ? &p->otlp.ignore_resource_attributes
                                         : &p->otlp.promote_resource_attributes;
     for (size_t i = 0; i < p->jobs_count; i++)
-        say_job(p->jobs[i]);
+        print_job(p->jobs[i]);
     for (const struct remote_write_config *w = p->remote_write;
          p->remote_write_count && w < p->remote_write + p->remote_write_count; w++) {
-        scenario_say("write [%s]", show_path(&w->http));
+        scenario_print("write [%s]", show_path(&w->http));
         if (w->azuread && w->azuread->workload_identity)
-            scenario_say("%.*s, %.*s", STR_ARG(w->azuread->cloud),
-                         STR_ARG(w->azuread->workload_identity->token_file_path));
+            scenario_print("%.*s, %.*s", STR_ARG(w->azuread->cloud),
+                           STR_ARG(w->azuread->workload_identity->token_file_path));
     }
     for (size_t i = 0; i < p->remote_read_count; i++)
-        scenario_say("read [%s]", show_path(&p->remote_read[i].http));
+        scenario_print("read [%s]", show_path(&p->remote_read[i].http));
     for (size_t i = 0; i < listed->n; i++)
-        scenario_say("attribute [%.*s], translation %d", STR_ARG(listed->v[i]),
-                     (int)p->otlp.translation);
+        scenario_print("attribute [%.*s], translation %d", STR_ARG(listed->v[i]),
+                       (int)p->otlp.translation);
 }
 
 static void load_text(struct str text)
@@ -57,10 +57,10 @@ static void load_text(struct str text)
     struct err err = { 0 };
     if (config_load(text, &(struct config_options){ .path = STR("/etc/tocsin.yml") }, &c, NULL,
                     &err)) {
-        say_sections(&c->prometheus);
+        print_sections(&c->prometheus);
         config_release(c);
     } else {
-        scenario_say("%u: %s", err.line, err.text);
+        scenario_print("%u: %s", err.line, err.text);
     }
 }
 
@@ -97,7 +97,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "load", load },
         { "job", load_section },
         { "write", load_section },
@@ -107,5 +107,5 @@ int main(void)
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/server/config/sections.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

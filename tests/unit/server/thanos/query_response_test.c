@@ -9,14 +9,14 @@
 
 #include <cmocka.h>
 
-struct answer {
+struct response {
     struct arena arena;
     struct rule_elements found;
     struct str_list warnings;
     struct err err;
 };
 
-static bool read(struct answer *a, const char *body)
+static bool read(struct response *a, const char *body)
 {
     arena_reset(&a->arena);
     return query_response_read(&a->arena, str_c(body), &a->found, &a->warnings, &a->err);
@@ -24,7 +24,7 @@ static bool read(struct answer *a, const char *body)
 
 static void vector_and_scalar_results_are_parsed(void **state)
 {
-    struct answer a;
+    struct response a;
     (void)state;
     arena_init(&a.arena, ARENA_NO_LIMIT);
     assert_true(read(&a, "{\"status\":\"success\",\"data\":{\"resultType\":\"vector\",\"result\":["
@@ -60,7 +60,7 @@ static void errors_and_malformed_responses_are_rejected(void **state)
         { "{}", NULL },
         { "", NULL },
     };
-    struct answer a;
+    struct response a;
     (void)state;
     arena_init(&a.arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

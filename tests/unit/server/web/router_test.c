@@ -25,16 +25,16 @@ static struct {
     struct api_stats counted;
     struct visit held;
     struct web_call held_call;
-    struct api_op *held_ask;
+    struct api_op *held_request;
 } w;
 
-static void ask(void *arg, struct api_op *q)
+static void send_request(void *arg, struct api_op *q)
 {
     if (q->type == API_RELOAD || q->type == API_COLLECT)
-        scenario_say("%s: %s", (const char *)arg, q->type == API_RELOAD ? "reload" : "collect");
+        scenario_print("%s: %s", (const char *)arg, q->type == API_RELOAD ? "reload" : "collect");
     q->ok = !scenario_has("fails") || err_set(&q->err, ERR_INVALID, "line 3 is wrong");
     if (scenario_has("held"))
-        w.held_ask = q;
+        w.held_request = q;
     else
         q->done(q);
 }
@@ -55,7 +55,7 @@ static bool ready(void *arg, struct buf *why)
 static void quit(void *arg)
 {
     (void)arg;
-    scenario_say("quit");
+    scenario_print("quit");
 }
 
 static void run(void *arg, struct api_call *c)
@@ -100,8 +100,8 @@ static void request(void)
 
 static void let_go(void)
 {
-    if (w.held_ask)
-        w.held_ask->done(w.held_ask);
+    if (w.held_request)
+        w.held_request->done(w.held_request);
     visit_end(&w.held);
 }
 
@@ -112,7 +112,7 @@ static void measured(void)
     metric_registry_add(r, web_metrics, web_metrics_count, &w.web.stats, NULL, NULL);
     metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count,
                         &w.web.prometheus_stats, NULL, NULL);
-    scenario_say_metrics(r, scenario_word(1));
+    scenario_print_metrics(r, scenario_word(1));
     metric_registry_free(r);
 }
 
@@ -122,10 +122,12 @@ static void begin(void)
     static char alerts[] = "alert half", control[] = "control";
     struct storage *st = spy_store_begin();
     memset(&w, 0, sizeof w);
-    w.alerts.backend = (struct api_backend){ .arg = alerts, .submit = ask, .config = no_config };
-    w.control = (struct api){ .backend = { .arg = control, .submit = ask, .config = no_config },
-                              .flags = &flag,
-                              .flags_count = 1 };
+    w.alerts.backend =
+        (struct api_backend){ .arg = alerts, .submit = send_request, .config = no_config };
+    w.control =
+        (struct api){ .backend = { .arg = control, .submit = send_request, .config = no_config },
+                      .flags = &flag,
+                      .flags_count = 1 };
     w.v1 = (struct api_v1){
         .storage = st, .local = st, .run = run, .version = STR("3.14.0"), .revision = STR("abc")
     };
@@ -152,15 +154,15 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         VISIT_VERBS(request),
         { "BREW", request },
         { "open", open_router },
-        { "let-go", let_go },
+        { "release", let_go },
         { "measured", measured },
         { "series", spy_store_series },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/server/web/router.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

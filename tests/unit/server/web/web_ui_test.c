@@ -39,7 +39,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "GET", request }, { 0 } };
+    static const struct scenario_command commands[] = { { "GET", request }, { 0 } };
     static const char *const paths[] = { "tests/unit/server/web/web_ui.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -68,9 +68,9 @@ static void counter_replay_continues_across_chunks(void **state)
     struct counter_replay r = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(points); i++) {
         double total = 0;
-        bool says = counter_replay_step(&r, points[i].t, points[i].v, &total);
-        assert_int_equal(says, !isnan(points[i].total));
-        if (says)
+        bool message = counter_replay_step(&r, points[i].t, points[i].v, &total);
+        assert_int_equal(message, !isnan(points[i].total));
+        if (message)
             assert_true(total == points[i].total);
     }
 }
@@ -81,14 +81,14 @@ static void non_xor_parts_are_decoded_or_rejected(void **state)
     const struct str newer = bits_of("16:1 8:0 8:2 f:5"), older = bits_of("16:1 8:4 f:6");
     struct aggr_chunk out;
     struct columns c = { 0 };
-    assert_refused(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT,
-                   "aggregate chunk: unknown encoding 7");
-    assert_refused(aggr_chunk_decode(bytes_of("00 02 07 00"), &out, &w.err), ERR_CORRUPT,
-                   "aggregate chunk is cut short");
+    assert_rejected(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT,
+                    "aggregate chunk: unknown encoding 7");
+    assert_rejected(aggr_chunk_decode(bytes_of("00 02 07 00"), &out, &w.err), ERR_CORRUPT,
+                    "aggregate chunk is cut short");
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR2, newer }, &c, &w.err));
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, STR("") }, &c, &w.err));
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, older }, &c, &w.err));
-    assert_refused(
+    assert_rejected(
         aggr_part_read(&(struct aggr_part){ CHUNK_XOR, str_sub(older, 0, 4) }, &c, &w.err),
         ERR_CORRUPT, "chunk ends inside a sample");
     assert_true(c.n == 2 && c.t[0] == 1 && c.v[0] == 5 && c.t[1] == 2 && c.v[1] == 6);
@@ -124,10 +124,10 @@ static void column_replay_matches_point_replay(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(aggregate_parts_round_trip),
-        CLAIM(counter_replay_continues_across_chunks),
-        CLAIM(non_xor_parts_are_decoded_or_rejected),
-        CLAIM(column_replay_matches_point_replay),
+        FIXTURE_TEST(aggregate_parts_round_trip),
+        FIXTURE_TEST(counter_replay_continues_across_chunks),
+        FIXTURE_TEST(non_xor_parts_are_decoded_or_rejected),
+        FIXTURE_TEST(column_replay_matches_point_replay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -104,9 +104,9 @@ static void invalid_window_fails_and_changes_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(varbit_uses_smallest_width_class),
-        CLAIM(xor_column_reuses_window_while_changes_fit),
-        CLAIM(invalid_window_fails_and_changes_nothing),
+        FIXTURE_TEST(varbit_uses_smallest_width_class),
+        FIXTURE_TEST(xor_column_reuses_window_while_changes_fit),
+        FIXTURE_TEST(invalid_window_fails_and_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

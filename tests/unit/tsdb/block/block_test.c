@@ -1,5 +1,5 @@
 /* Tests opening blocks and deleting series from them. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 #define DIR "d/" ULID("A")
 
@@ -43,12 +43,12 @@ static void open_error_names_block_and_cause(void **state)
     assert_true(check_each_fault_is_reported(open_and_release) > 10);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const struct str path = text_of(DIR "/%s", cases[i][0]);
-        memfs_put(w.disk, path, damaged(file(path), 0));
-        assert_refused(open_and_release(), ERR_CORRUPT, cases[i][1]);
+        memfs_put(w.disk, path, corrupted(file(path), 0));
+        assert_rejected(open_and_release(), ERR_CORRUPT, cases[i][1]);
     }
     memfs_put(w.disk, STR(DIR "/meta.json"), STR("{}"));
-    assert_refused(open_and_release(), ERR_INVALID,
-                   "read " DIR "/meta.json: unexpected meta file version 0");
+    assert_rejected(open_and_release(), ERR_INVALID,
+                    "read " DIR "/meta.json: unexpected meta file version 0");
 }
 
 static void blocks_sort_by_metadata(void **state)
@@ -140,11 +140,11 @@ static void corrupt_index_prevents_deletion(void **state)
     (void)state;
     struct block *b = with_damage(given_block('A', series), "index", 34);
     bool changed;
-    assert_refused(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
-                   "index: read series: invalid checksum");
+    assert_rejected(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
+                    "index: read series: invalid checksum");
     b = with_damage(b, "index", b->index.all_at + 9);
-    assert_refused(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
-                   "read postings: index: invalid checksum");
+    assert_rejected(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
+                    "read postings: index: invalid checksum");
     assert_string_equal(deleted(b), "");
     block_release(b);
 }
@@ -152,12 +152,12 @@ static void corrupt_index_prevents_deletion(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(block_size_is_sum_of_its_files),
-        CLAIM(open_error_names_block_and_cause),
-        CLAIM(blocks_sort_by_metadata),
-        CLAIM(deletion_is_clamped_per_series_and_durable),
-        CLAIM(deletion_is_visible_only_to_new_readers_after_write),
-        CLAIM(corrupt_index_prevents_deletion),
+        FIXTURE_TEST(block_size_is_sum_of_its_files),
+        FIXTURE_TEST(open_error_names_block_and_cause),
+        FIXTURE_TEST(blocks_sort_by_metadata),
+        FIXTURE_TEST(deletion_is_clamped_per_series_and_durable),
+        FIXTURE_TEST(deletion_is_visible_only_to_new_readers_after_write),
+        FIXTURE_TEST(corrupt_index_prevents_deletion),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* Tests the decoding of each chunk encoding into columns. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 #include "tsdb/block/chunkenc/aggr.h"
 #include "tsdb/block/chunkenc/chunk.h"
@@ -64,7 +64,7 @@ static void corrupt_chunk_appends_nothing(void **state)
     (void)state;
     static const struct {
         uint8_t encoding;
-        const char *bits, *says;
+        const char *bits, *message;
     } cases[] = {
         { 7, "16:0", "invalid chunk encoding \"<unknown>\" (7)" },
         { CHUNK_XOR, "", "" },
@@ -82,15 +82,15 @@ static void corrupt_chunk_appends_nothing(void **state)
         assert_string_equal(decoded((struct encoded_chunk){ .encoding = cases[i].encoding,
                                                             .bytes = bits_of(cases[i].bits) },
                                     0, 9),
-                            cases[i].says);
+                            cases[i].message);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(decode_returns_samples_in_range),
-        CLAIM(encodings_are_classified),
-        CLAIM(corrupt_chunk_appends_nothing),
+        FIXTURE_TEST(decode_returns_samples_in_range),
+        FIXTURE_TEST(encodings_are_classified),
+        FIXTURE_TEST(corrupt_chunk_appends_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

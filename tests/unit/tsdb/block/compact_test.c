@@ -1,5 +1,5 @@
 /* Tests the compaction of several blocks into one. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 #include "base/wire/crc.h"
 #include "tsdb/block/compact.h"
@@ -141,7 +141,7 @@ static void compaction_stops_on_io_error_or_cancellation(void **state)
     given("a=1: 1=1");
     assert_true(check_each_fault_is_reported(compact) > 20);
     stop = true;
-    assert_refused(compact(), ERR_CANCELLED, "compaction was cancelled");
+    assert_rejected(compact(), ERR_CANCELLED, "compaction was cancelled");
     assert_string_equal(listing("e"), "");
     assert_string_equal(merged(0, 10, plain), "a=1: 1=1");
 }
@@ -264,17 +264,17 @@ static void memory_use_is_bounded_by_one_series(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(merged_series_are_sorted_and_unique),
-        CLAIM(tombstone_applies_to_own_block_and_skips_reads),
-        CLAIM(partly_deleted_chunk_must_be_decodable),
-        CLAIM(keeps_all_rejects_chunk_outside_range),
-        CLAIM(custom_merge_and_rewrite_are_applied),
-        CLAIM(compaction_stops_on_io_error_or_cancellation),
-        CLAIM(both_index_versions_are_validated_and_merged),
-        CLAIM(index_pages_are_evicted_during_merge),
-        CLAIM(chunk_pages_are_evicted_after_series_is_written),
-        CLAIM(merged_meta_covers_parents_and_their_sources),
-        CLAIM(memory_use_is_bounded_by_one_series),
+        FIXTURE_TEST(merged_series_are_sorted_and_unique),
+        FIXTURE_TEST(tombstone_applies_to_own_block_and_skips_reads),
+        FIXTURE_TEST(partly_deleted_chunk_must_be_decodable),
+        FIXTURE_TEST(keeps_all_rejects_chunk_outside_range),
+        FIXTURE_TEST(custom_merge_and_rewrite_are_applied),
+        FIXTURE_TEST(compaction_stops_on_io_error_or_cancellation),
+        FIXTURE_TEST(both_index_versions_are_validated_and_merged),
+        FIXTURE_TEST(index_pages_are_evicted_during_merge),
+        FIXTURE_TEST(chunk_pages_are_evicted_after_series_is_written),
+        FIXTURE_TEST(merged_meta_covers_parents_and_their_sources),
+        FIXTURE_TEST(memory_use_is_bounded_by_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

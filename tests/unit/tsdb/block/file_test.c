@@ -58,7 +58,7 @@ static void first_write_error_is_kept(void **state)
     for (int i = 0; i < 4; i++)
         file_out_append(&o, "abc", 3);
     assert_text(file_out_read(&o, 0, memory, 3), "");
-    assert_refused(file_out_finish(&o, &w.err), ERR_IO, "fault");
+    assert_rejected(file_out_finish(&o, &w.err), ERR_IO, "fault");
     assert_text(file(STR("f")), "abc");
     assert_int_equal(memfs_syncs(w.disk), 0);
 }
@@ -72,8 +72,8 @@ static void truncated_file_is_detected(void **state)
     assert_text(file_out_read(&o, 0, memory, 8), "abcd");
     assert_true(w.fs->truncate(w.fs, o.file, 3, &w.err));
     assert_text(file_out_read(&o, 2, memory, 8), "");
-    assert_refused(file_out_finish(&o, &w.err), ERR_IO,
-                   "file is shorter than the data written to it");
+    assert_rejected(file_out_finish(&o, &w.err), ERR_IO,
+                    "file is shorter than the data written to it");
 }
 
 static bool map_file(void)
@@ -134,13 +134,13 @@ static void names_are_iterated_and_parsed_as_numbers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(paths_are_formatted_and_truncated),
-        CLAIM(output_is_buffered_until_full),
-        CLAIM(first_write_error_is_kept),
-        CLAIM(truncated_file_is_detected),
-        CLAIM(only_non_empty_files_are_mapped),
-        CLAIM(eviction_includes_earlier_pages_within_file),
-        CLAIM(names_are_iterated_and_parsed_as_numbers),
+        FIXTURE_TEST(paths_are_formatted_and_truncated),
+        FIXTURE_TEST(output_is_buffered_until_full),
+        FIXTURE_TEST(first_write_error_is_kept),
+        FIXTURE_TEST(truncated_file_is_detected),
+        FIXTURE_TEST(only_non_empty_files_are_mapped),
+        FIXTURE_TEST(eviction_includes_earlier_pages_within_file),
+        FIXTURE_TEST(names_are_iterated_and_parsed_as_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -39,7 +39,7 @@ static struct {
 
 #define text_of(...)             arena_printf(&w.arena, __VA_ARGS__)
 #define assert_text(got, wanted) assert_string_equal(arena_cstr(&w.arena, got), wanted)
-#define assert_refused(ok, code, text)                                                             \
+#define assert_rejected(ok, code, text)                                                            \
     assert_string_equal(outcome(ok), text_of("%d %s", code, text).p)
 
 static inline const char *outcome(bool ok)
@@ -55,7 +55,7 @@ static inline const char *taken(struct buf *b)
 }
 
 /* Takes the next non-blank field from *rest. */
-static inline bool next_piece(struct str *rest, char separator, struct str *piece)
+static inline bool next_fragment(struct str *rest, char separator, struct str *piece)
 {
     while (str_split(rest, separator, piece))
         if ((*piece = str_trim(*piece)).n)
@@ -90,7 +90,7 @@ static inline void show_number(struct buf *b, double v)
 static inline struct str bytes_of(const char *text)
 {
     struct buf b = { 0 };
-    for (struct str rest = str_c(text), word; next_piece(&rest, ' ', &word);)
+    for (struct str rest = str_c(text), word; next_fragment(&rest, ' ', &word);)
         if (word.p[0] == '\'')
             buf_str(&b, str_sub(word, 1, word.n - 2));
         else
@@ -110,7 +110,7 @@ static inline const char *hex_of(struct str bytes)
 static inline struct str bits_of(const char *text)
 {
     struct buf bits = { 0 }, b = { 0 };
-    for (struct str rest = str_c(text), word, width; next_piece(&rest, ' ', &word);) {
+    for (struct str rest = str_c(text), word, width; next_fragment(&rest, ' ', &word);) {
         if (str_split(&word, ':', &width) && !word.p) {
             buf_str(&bits, width);
             continue;
@@ -141,12 +141,12 @@ static inline struct float_histogram *histogram_of(struct str text)
     h->positive = (struct float_side){ spans, 0, numbers + text.n, 0 };
     h->negative = (struct float_side){ spans + text.n, 0, numbers + 2 * text.n, 0 };
     h->custom_values = numbers;
-    for (struct str word, key, one; next_piece(&text, ' ', &word);) {
+    for (struct str word, key, one; next_fragment(&text, ' ', &word);) {
         if (word.p[0] == '+' || word.p[0] == '-') {
             struct float_side *side = word.p[0] == '+' ? &h->positive : &h->negative;
             struct histogram_span *span = spans + (side->spans - spans) + side->spans_count++;
             str_split(&word, ':', &key);
-            for (span->offset = (int32_t)integer(str_from(key, 1)); next_piece(&word, ',', &one);
+            for (span->offset = (int32_t)integer(str_from(key, 1)); next_fragment(&word, ',', &one);
                  span->length++)
                 side->buckets[side->buckets_count++] = number(one);
             continue;
@@ -159,7 +159,7 @@ static inline struct float_histogram *histogram_of(struct str text)
         h->zero_count = str_eq(key, STR("zero")) ? number(word) : h->zero_count;
         h->count = str_eq(key, STR("count")) ? number(word) : h->count;
         h->sum = str_eq(key, STR("sum")) ? number(word) : h->sum;
-        while (str_eq(key, STR("bounds")) && next_piece(&word, ',', &one))
+        while (str_eq(key, STR("bounds")) && next_fragment(&word, ',', &one))
             numbers[h->custom_values_count++] = number(one);
     }
     return h;
@@ -327,7 +327,7 @@ static inline struct str file(struct str path)
 }
 
 /* Returns a copy of the bytes with one bit flipped. */
-static inline struct str damaged(struct str bytes, size_t at)
+static inline struct str corrupted(struct str bytes, size_t at)
 {
     char *p = arena_alloc(&w.arena, bytes.n);
     memcpy(p, bytes.p, bytes.n);
@@ -390,6 +390,6 @@ static inline int tear_down(void **state)
     return 0;
 }
 
-#define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+#define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 #endif

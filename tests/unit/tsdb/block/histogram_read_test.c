@@ -39,7 +39,7 @@ static const char *shown(uint8_t encoding, struct str bytes)
 
 static const struct {
     uint8_t encoding;
-    const char *bits, *says;
+    const char *bits, *message;
 } whole[] = {
     { 2,
       "16:4 8:128 8:243 10 001  10 001 10 010 10 111  10 001 10 001 10 010  10 011 10 111 10 001 "
@@ -80,7 +80,7 @@ static void valid_chunks_decode_to_expected_samples(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
-        assert_string_equal(shown(whole[i].encoding, bits_of(whole[i].bits)), whole[i].says);
+        assert_string_equal(shown(whole[i].encoding, bits_of(whole[i].bits)), whole[i].message);
     assert_string_equal(shown(2, bits_of("16:0 8:0")), "");
 }
 
@@ -135,7 +135,7 @@ static void layout_over_memory_limit_is_rejected(void **state)
         arena_init(&a, limit);
         ok = histogram_reader_init(&r, 2, (const uint8_t *)bytes.p, bytes.n, &a, &w.err);
         if (!ok)
-            assert_refused(ok, ERR_LIMIT, "histogram chunk: too large for the query's memory");
+            assert_rejected(ok, ERR_LIMIT, "histogram chunk: too large for the query's memory");
 
         /* The spans of both sides, the bounds and the buckets each have one spare element. */
         assert_int_equal(ok, limit == 128);
@@ -146,10 +146,10 @@ static void layout_over_memory_limit_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(valid_chunks_decode_to_expected_samples),
-        CLAIM(truncated_chunks_are_rejected),
-        CLAIM(corruption_errors_name_the_cause),
-        CLAIM(layout_over_memory_limit_is_rejected),
+        FIXTURE_TEST(valid_chunks_decode_to_expected_samples),
+        FIXTURE_TEST(truncated_chunks_are_rejected),
+        FIXTURE_TEST(corruption_errors_name_the_cause),
+        FIXTURE_TEST(layout_over_memory_limit_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

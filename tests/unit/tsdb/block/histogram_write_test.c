@@ -21,7 +21,7 @@ static struct histogram_chunk chunk_of(enum kind kind, const char *samples)
 {
     struct histogram_chunk c = { 0 };
     int64_t t = 100;
-    for (struct str rest = str_c(samples), one; next_piece(&rest, '|', &one); t += 10 * c.n) {
+    for (struct str rest = str_c(samples), one; next_fragment(&rest, '|', &one); t += 10 * c.n) {
         const struct histogram_sample s = sample_of(kind, t, one);
         enum reset_flag flag;
         if (c.n == 0)
@@ -246,7 +246,7 @@ static void gauges_with_any_layout_round_trip(void **state)
             struct buf wanted = { 0 };
             write_side(&wanted, '+', counts[i][0], all[0]);
             write_side(&wanted, '-', counts[i][1], all[1]);
-            assert_true(next_piece(&got, '|', &one));
+            assert_true(next_fragment(&got, '|', &one));
             assert_true(float_histogram_eq(histogram_of(one), histogram_of(str_c(taken(&wanted)))));
         }
     }
@@ -295,15 +295,15 @@ static void full_chunk_rejects_samples_and_can_be_restarted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(integer_chunks_hold_deltas_of_deltas),
-        CLAIM(float_chunks_xor_each_field_separately),
-        CLAIM(chunk_starting_stale_has_no_layout),
-        CLAIM(thresholds_and_bounds_use_short_forms),
-        CLAIM(reason_for_new_chunk_sets_its_reset_flag),
-        CLAIM(chunk_layout_is_union_of_sample_layouts),
-        CLAIM(gauges_with_any_layout_round_trip),
-        CLAIM(last_sample_is_available_without_decoding),
-        CLAIM(full_chunk_rejects_samples_and_can_be_restarted),
+        FIXTURE_TEST(integer_chunks_hold_deltas_of_deltas),
+        FIXTURE_TEST(float_chunks_xor_each_field_separately),
+        FIXTURE_TEST(chunk_starting_stale_has_no_layout),
+        FIXTURE_TEST(thresholds_and_bounds_use_short_forms),
+        FIXTURE_TEST(reason_for_new_chunk_sets_its_reset_flag),
+        FIXTURE_TEST(chunk_layout_is_union_of_sample_layouts),
+        FIXTURE_TEST(gauges_with_any_layout_round_trip),
+        FIXTURE_TEST(last_sample_is_available_without_decoding),
+        FIXTURE_TEST(full_chunk_rejects_samples_and_can_be_restarted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,7 +7,7 @@
  */
 enum { SERIES = 16 };
 static const char *const values[] = { "", "x", "xy", "y" };
-static struct buf asked;
+static struct buf requested;
 
 static struct str value_of(uint32_t series, struct str name)
 {
@@ -28,14 +28,14 @@ static struct postings *equal(struct postings_source *s, struct arena *a, struct
                               struct str value, struct err *err)
 {
     (void)s, (void)a;
-    buf_printf(&asked, "%.*s=%.*s ", STR_ARG(name), STR_ARG(value));
+    buf_printf(&requested, "%.*s=%.*s ", STR_ARG(name), STR_ARG(value));
     return is_sound(err) ? list_of(name, value) : NULL;
 }
 
 static struct postings *all(struct postings_source *s, struct arena *a, struct err *err)
 {
     (void)s, (void)a;
-    buf_c(&asked, "all ");
+    buf_c(&requested, "all ");
     return is_sound(err) ? list_of(STR_EMPTY, STR_EMPTY) : NULL;
 }
 
@@ -43,7 +43,7 @@ static bool scan(struct postings_source *s, struct str name, struct str prefix,
                  value_wanted *wanted, const void *arg, struct value_list *out, struct err *err)
 {
     (void)s;
-    buf_printf(&asked, "%.*s:%.*s%s ", STR_ARG(name), STR_ARG(prefix), wanted ? "?" : "*");
+    buf_printf(&requested, "%.*s:%.*s%s ", STR_ARG(name), STR_ARG(prefix), wanted ? "?" : "*");
     for (size_t i = 1; i < ARRAY_LEN(values); i++)
         if (str_starts(str_c(values[i]), prefix) && (!wanted || wanted(arg, str_c(values[i]))))
             assert_true(value_list_add(out, list_of(name, str_c(values[i])), err));
@@ -56,7 +56,7 @@ static bool select_series(void)
 {
     static const struct postings_source_ops ops = { equal, all, scan };
     struct postings_source source = { &ops };
-    buf_deinit(&asked);
+    buf_deinit(&requested);
     struct postings *p = postings_for_matchers(&source, &w.arena, &selector, &w.err);
     for (uint32_t i = 0; p && i < SERIES; i++) {
         bool accepted = true;
@@ -100,7 +100,7 @@ static void selector_makes_only_necessary_lookups(void **state)
         assert_true(
             matchers_parse(&w.arena, MATCHER_UTF8, str_c(cases[i][0]), &selector, NULL, &w.err));
         check_each_fault_is_reported(select_series);
-        assert_text(text_of("%s: %s", cases[i][0], taken(&asked)),
+        assert_text(text_of("%s: %s", cases[i][0], taken(&requested)),
                     text_of("%s: %s", cases[i][0], cases[i][1]).p);
         matchers_deinit(&selector);
     }
@@ -122,7 +122,7 @@ static void matcher_pairs_select_their_intersection(void **state)
         arena_reset(&w.arena);
     }
     matchers_deinit(&(struct matchers){ kinds, KINDS });
-    buf_deinit(&asked);
+    buf_deinit(&requested);
 }
 
 static bool select_by_many(size_t n, struct str value)
@@ -137,20 +137,20 @@ static void matcher_and_scan_counts_are_limited(void **state)
 {
     (void)state;
     assert_true(select_by_many(4096, STR("x")));
-    assert_refused(select_by_many(4097, STR("x")), ERR_LIMIT,
-                   "a selector has more than 4096 matchers");
+    assert_rejected(select_by_many(4097, STR("x")), ERR_LIMIT,
+                    "a selector has more than 4096 matchers");
     assert_true(select_by_many(256, STR("")));
-    assert_refused(select_by_many(257, STR("")), ERR_LIMIT,
-                   "a selector has more than 256 matchers that search the values of a label");
-    buf_deinit(&asked);
+    assert_rejected(select_by_many(257, STR("")), ERR_LIMIT,
+                    "a selector has more than 256 matchers that search the values of a label");
+    buf_deinit(&requested);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(selector_makes_only_necessary_lookups),
-        CLAIM(matcher_pairs_select_their_intersection),
-        CLAIM(matcher_and_scan_counts_are_limited),
+        FIXTURE_TEST(selector_makes_only_necessary_lookups),
+        FIXTURE_TEST(matcher_pairs_select_their_intersection),
+        FIXTURE_TEST(matcher_and_scan_counts_are_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

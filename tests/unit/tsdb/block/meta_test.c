@@ -128,9 +128,9 @@ static void every_member_is_written_as_prometheus_writes_it(void **state)
     assert_true(block_meta_write(w.fs, STR("."), &copy, &w.err));
     assert_text(file(STR("meta.json")), whole);
     w.calls_to_fault = 1;
-    assert_refused(block_meta_write(w.fs, STR("."), &copy, &w.err), ERR_IO, "fault");
+    assert_rejected(block_meta_write(w.fs, STR("."), &copy, &w.err), ERR_IO, "fault");
     w.calls_to_fault = 1;
-    assert_refused(block_meta_read(w.fs, STR("b"), &m, &w.err), ERR_IO, "read b/meta.json: fault");
+    assert_rejected(block_meta_read(w.fs, STR("b"), &m, &w.err), ERR_IO, "read b/meta.json: fault");
     block_meta_deinit(&copy);
 }
 
@@ -154,15 +154,15 @@ static void unusual_members_are_skipped_or_normalized(void **state)
           "maxTime:0}]},version:1}" },
         { "\"version\": 2", "unexpected meta file version 2" },
     };
-    static const char *const refused[] = { "\"sources\": [\"x\"]",
-                                           "\"parents\": [{\"ulid\": \"x\"}]" };
+    static const char *const rejected[] = { "\"sources\": [\"x\"]",
+                                            "\"parents\": [{\"ulid\": \"x\"}]" };
     struct block_meta m;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_string_equal(rewritten(cases[i][0]), cases[i][1]);
-    for (size_t i = 0; i < ARRAY_LEN(refused); i++)
-        assert_non_null(strstr(rewritten(text_of("\"x\": 1, \"compaction\": {%s}", refused[i]).p),
+    for (size_t i = 0; i < ARRAY_LEN(rejected); i++)
+        assert_non_null(strstr(rewritten(text_of("\"x\": 1, \"compaction\": {%s}", rejected[i]).p),
                                "invalid ULID \"x\""));
-    assert_refused(block_meta_decode(STR("{\"version\": 1}"), &m, &w.err), ERR_INVALID, "no ulid");
+    assert_rejected(block_meta_decode(STR("{\"version\": 1}"), &m, &w.err), ERR_INVALID, "no ulid");
 }
 
 static void unknown_member_can_be_read_replaced_or_added(void **state)
@@ -200,13 +200,13 @@ static void new_meta_is_own_source_and_sorts_by_time_then_ulid(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(meta_round_trips),
-        CLAIM(invalid_meta_is_rejected),
-        CLAIM(sources_are_sorted_and_unique),
-        CLAIM(every_member_is_written_as_prometheus_writes_it),
-        CLAIM(unusual_members_are_skipped_or_normalized),
-        CLAIM(unknown_member_can_be_read_replaced_or_added),
-        CLAIM(new_meta_is_own_source_and_sorts_by_time_then_ulid),
+        FIXTURE_TEST(meta_round_trips),
+        FIXTURE_TEST(invalid_meta_is_rejected),
+        FIXTURE_TEST(sources_are_sorted_and_unique),
+        FIXTURE_TEST(every_member_is_written_as_prometheus_writes_it),
+        FIXTURE_TEST(unusual_members_are_skipped_or_normalized),
+        FIXTURE_TEST(unknown_member_can_be_read_replaced_or_added),
+        FIXTURE_TEST(new_meta_is_own_source_and_sorts_by_time_then_ulid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

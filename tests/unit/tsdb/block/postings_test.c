@@ -162,8 +162,8 @@ static void large_dense_union_uses_a_bitmap(void **state)
                                  series_of(191, 1, cases[i].n - 1) };
         struct arena small;
         arena_init(&small, cases[i].bytes - 1);
-        assert_refused(postings_union(&small, v, 2, &w.err), ERR_LIMIT,
-                       "too many series: the query's memory is full");
+        assert_rejected(postings_union(&small, v, 2, &w.err), ERR_LIMIT,
+                        "too many series: the query's memory is full");
         struct postings *p = postings_union(&w.arena, v, 2, &w.err);
         assert_true(p->kind == cases[i].kind && p->estimate == cases[i].n);
         assert_true(p->kind != POSTINGS_BITS || 8 * p->u.bits.n == cases[i].bytes);
@@ -199,8 +199,8 @@ static void value_list_grows_until_memory_limit(void **state)
     assert_true(value_list_add(&l, postings_empty(&w.arena), &w.err) && l.n == 0);
     for (size_t n = 1; n <= 32; n++)
         assert_true(value_list_add(&l, series_of(0, 1, n), &w.err));
-    assert_refused(value_list_add(&l, series_of(0, 1, 1), &w.err), ERR_LIMIT,
-                   "too many label values: the query's memory is full");
+    assert_rejected(value_list_add(&l, series_of(0, 1, 1), &w.err), ERR_LIMIT,
+                    "too many label values: the query's memory is full");
     for (size_t i = 0; i < 32; i++)
         assert_int_equal(l.v[i]->estimate, i + 1);
     arena_deinit(&small);
@@ -209,12 +209,12 @@ static void value_list_grows_until_memory_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(random_trees_return_their_set_in_order),
-        CLAIM(seek_finds_every_position_within_bounds),
-        CLAIM(trivial_operands_are_elided_and_shortest_leads),
-        CLAIM(large_dense_union_uses_a_bitmap),
-        CLAIM(unsorted_list_stays_within_bitmap),
-        CLAIM(value_list_grows_until_memory_limit),
+        FIXTURE_TEST(random_trees_return_their_set_in_order),
+        FIXTURE_TEST(seek_finds_every_position_within_bounds),
+        FIXTURE_TEST(trivial_operands_are_elided_and_shortest_leads),
+        FIXTURE_TEST(large_dense_union_uses_a_bitmap),
+        FIXTURE_TEST(unsorted_list_stays_within_bitmap),
+        FIXTURE_TEST(value_list_grows_until_memory_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

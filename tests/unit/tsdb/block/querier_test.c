@@ -1,5 +1,5 @@
 /* Tests the querier of a block. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 #define NAMED "block " ULID("A") ": "
 
@@ -113,8 +113,8 @@ static void querier_retains_block_and_appends_to_columns(void **state)
     assert_true(series_read(first, 0, 99, &c, &w.err));
     assert_string_equal(shown_columns(&c), "20=2 10=1 60=F6");
     for (size_t n = 0; n < 2; n++)
-        assert_refused(series_chunks(first, 0, 99, take_few, &(size_t){ n }, &w.err), ERR_LIMIT,
-                       "enough");
+        assert_rejected(series_chunks(first, 0, 99, take_few, &(size_t){ n }, &w.err), ERR_LIMIT,
+                        "enough");
     columns_deinit(&c);
     querier_close(q);
 }
@@ -200,8 +200,8 @@ static void long_label_lists_are_complete(void **state)
 static void query_over_memory_limit_fails(void **state)
 {
     (void)state;
-    static const char series_refused[] = "too many series: the query's memory is full";
-    static const char values_refused[] = "too many label values: the query's memory is full";
+    static const char series_rejected[] = "too many series: the query's memory is full";
+    static const char values_rejected[] = "too many label values: the query's memory is full";
     struct block *b = wide_block(&w.forgotten);
     struct series_set *set;
     struct series *s;
@@ -211,21 +211,21 @@ static void query_over_memory_limit_fails(void **state)
     struct querier *q = block_querier(b, &a, 0, 99);
     assert_true(querier_select(q, matchers_of(""), NULL, &set, &w.err));
     a.limit_bytes = a.used_bytes + 700;
-    assert_refused(querier_label_names(q, NULL, 0, &v, &w.err), ERR_LIMIT, series_refused);
-    assert_refused(querier_label_names(q, matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
-                   values_refused);
+    assert_rejected(querier_label_names(q, NULL, 0, &v, &w.err), ERR_LIMIT, series_rejected);
+    assert_rejected(querier_label_names(q, matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
+                    values_rejected);
     a.limit_bytes = a.used_bytes + 700;
-    assert_refused(querier_label_values(q, STR("a"), NULL, 0, &v, &w.err), ERR_LIMIT,
-                   values_refused);
-    assert_refused(querier_label_values(q, STR("a"), matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
-                   series_refused);
+    assert_rejected(querier_label_values(q, STR("a"), NULL, 0, &v, &w.err), ERR_LIMIT,
+                    values_rejected);
+    assert_rejected(querier_label_values(q, STR("a"), matchers_of("b="), 0, &v, &w.err), ERR_LIMIT,
+                    series_rejected);
     a.limit_bytes = a.used_bytes + 700;
     set->may_reuse = true;
     for (int i = 0; i < 100; i++)
         assert_true(series_set_next(set, &s, &w.err) && s);
     set->may_reuse = false;
     a.limit_bytes = a.used_bytes;
-    assert_refused(series_set_next(set, &s, &w.err), ERR_LIMIT, series_refused);
+    assert_rejected(series_set_next(set, &s, &w.err), ERR_LIMIT, series_rejected);
     assert_false(b->corrupt);
     querier_close(q);
     arena_deinit(&a);
@@ -274,15 +274,15 @@ static void query_over_two_hours_evicts_scanned_pages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(select_returns_matching_series_in_range),
-        CLAIM(deleted_samples_are_hidden),
-        CLAIM(querier_retains_block_and_appends_to_columns),
-        CLAIM(chunks_are_read_lazily_and_corruption_marks_block),
-        CLAIM(label_names_and_values_respect_matchers),
-        CLAIM(long_label_lists_are_complete),
-        CLAIM(query_over_memory_limit_fails),
-        CLAIM(corrupt_index_is_reported_by_each_operation),
-        CLAIM(query_over_two_hours_evicts_scanned_pages),
+        FIXTURE_TEST(select_returns_matching_series_in_range),
+        FIXTURE_TEST(deleted_samples_are_hidden),
+        FIXTURE_TEST(querier_retains_block_and_appends_to_columns),
+        FIXTURE_TEST(chunks_are_read_lazily_and_corruption_marks_block),
+        FIXTURE_TEST(label_names_and_values_respect_matchers),
+        FIXTURE_TEST(long_label_lists_are_complete),
+        FIXTURE_TEST(query_over_memory_limit_fails),
+        FIXTURE_TEST(corrupt_index_is_reported_by_each_operation),
+        FIXTURE_TEST(query_over_two_hours_evicts_scanned_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

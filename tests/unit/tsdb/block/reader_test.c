@@ -1,5 +1,5 @@
 /* Tests the index reader with handwritten valid and corrupt indexes. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 static struct index_reader r;
 
@@ -8,7 +8,7 @@ static bool open_index(struct str bytes)
     return index_reader_open(&r, (const uint8_t *)bytes.p, bytes.n, &w.err);
 }
 
-static const char *refusal(void)
+static const char *rejection(void)
 {
     assert_int_equal(w.err.code, ERR_CORRUPT);
     return text_of("%s", w.err.text).p;
@@ -20,10 +20,10 @@ static const char *shown_series(struct index_series *s, uint32_t ref)
     struct buf b = { 0 };
     if (!index_series_read(&r, ref, s, &w.err)) {
         assert_int_equal(s->chunks_count, 0);
-        return refusal();
+        return rejection();
     }
     if (!index_series_labels(&r, s, v, &w.err))
-        return refusal();
+        return rejection();
     show_labels(&b, (struct labels){ v, s->labels_count });
     for (const struct index_chunk *c = s->chunks; c < s->chunks + s->chunks_count; c++)
         buf_printf(&b, " %lld..%lld@%llu", (long long)c->mint, (long long)c->maxt,
@@ -36,7 +36,7 @@ static const char *shown_postings(struct postings *p)
     struct buf b = { 0 };
     while (p && postings_next(p))
         buf_printf(&b, "%u ", p->at);
-    return p ? taken(&b) : refusal();
+    return p ? taken(&b) : rejection();
 }
 
 static const char *equal(const char *name, const char *value)
@@ -55,7 +55,7 @@ static const char *all_but(const char *name, const char *value)
     struct value_list l = { .arena = &w.arena };
     const bool ok = r.source.ops->values(&r.source, str_c(name), STR_EMPTY, value ? differs : NULL,
                                          value, &l, &w.err);
-    return ok ? shown_postings(postings_union(&w.arena, l.v, l.n, &w.err)) : refusal();
+    return ok ? shown_postings(postings_union(&w.arena, l.v, l.n, &w.err)) : rejection();
 }
 
 static void small_index_is_read_completely(void **state)
@@ -100,10 +100,11 @@ static void in_version_one_references_are_offsets(void **state)
     assert_string_equal(shown_series(&s, 34), "index: unknown symbol offset");
     assert_string_equal(shown_series(&s, 34), "index: unknown symbol offset");
     assert_string_equal(shown_series(&s, 43), "index: series reference past the series");
-    assert_refused(index_symbol(&r, 4, &text, &w.err), ERR_CORRUPT, "index: unknown symbol offset");
+    assert_rejected(index_symbol(&r, 4, &text, &w.err), ERR_CORRUPT,
+                    "index: unknown symbol offset");
     assert_true(index_symbol(&r, 5, &text, &w.err));
-    assert_refused(index_symbol(&r, 20, &text, &w.err), ERR_CORRUPT,
-                   "index: symbols end inside one");
+    assert_rejected(index_symbol(&r, 20, &text, &w.err), ERR_CORRUPT,
+                    "index: symbols end inside one");
     assert_string_equal(shown_postings(r.source.ops->all(&r.source, &w.arena, &w.err)), "");
     index_series_deinit(&s);
     index_reader_close(&r);
@@ -151,9 +152,9 @@ static void header_and_toc_are_checked_on_open(void **state)
     const struct str good = index_of(x);
     assert_string_equal(opening(str_sub(good, 0, 56)), "index: invalid size");
     assert_string_equal(opening(str_sub(good, 0, 57)), "index: read TOC: invalid checksum");
-    assert_string_equal(opening(damaged(good, 3)), "invalid magic number baaad701");
-    assert_string_equal(opening(damaged(good, 14)), "read symbols: index: invalid checksum");
-    assert_string_equal(opening(damaged(good, 141)),
+    assert_string_equal(opening(corrupted(good, 3)), "invalid magic number baaad701");
+    assert_string_equal(opening(corrupted(good, 14)), "read symbols: index: invalid checksum");
+    assert_string_equal(opening(corrupted(good, 141)),
                         "read postings table: index: invalid checksum");
     assert_string_equal(opening(with_toc(good, 2, good.n)), "opens");
     assert_string_equal(opening(with_toc(good, 2, good.n + 1)), "index: series end past the end");
@@ -222,7 +223,7 @@ static void a_series_is_checked_when_it_is_read(void **state)
         index_reader_close(&r);
     }
     const struct str good = index_of((struct index_parts)SMALL_INDEX);
-    assert_true(open_index(damaged(good, 34)));
+    assert_true(open_index(corrupted(good, 34)));
     assert_string_equal(shown_series(&s, 2), "index: read series: invalid checksum");
     for (r.n = 48; r.n < 62; r.n++)
         assert_string_equal(shown_series(&s, 3), "index: series ends past the end");
@@ -235,7 +236,7 @@ static void a_list_is_checked_when_it_is_read(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
-    assert_true(open_index(damaged(index_of(x), 95)));
+    assert_true(open_index(corrupted(index_of(x), 95)));
     assert_string_equal(equal("a", "x"), "read postings: index: invalid checksum");
     assert_string_equal(all_but("a", NULL), "read postings: index: invalid checksum");
     assert_string_equal(all_but("a", "x"), "3 ");
@@ -293,14 +294,14 @@ static void value_lookup_uses_sampled_offsets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(small_index_is_read_completely),
-        CLAIM(in_version_one_references_are_offsets),
-        CLAIM(string_cache_is_not_shared_between_indexes),
-        CLAIM(header_and_toc_are_checked_on_open),
-        CLAIM(symbols_and_the_table_are_checked_at_opening),
-        CLAIM(a_series_is_checked_when_it_is_read),
-        CLAIM(a_list_is_checked_when_it_is_read),
-        CLAIM(value_lookup_uses_sampled_offsets),
+        FIXTURE_TEST(small_index_is_read_completely),
+        FIXTURE_TEST(in_version_one_references_are_offsets),
+        FIXTURE_TEST(string_cache_is_not_shared_between_indexes),
+        FIXTURE_TEST(header_and_toc_are_checked_on_open),
+        FIXTURE_TEST(symbols_and_the_table_are_checked_at_opening),
+        FIXTURE_TEST(a_series_is_checked_when_it_is_read),
+        FIXTURE_TEST(a_list_is_checked_when_it_is_read),
+        FIXTURE_TEST(value_lookup_uses_sampled_offsets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

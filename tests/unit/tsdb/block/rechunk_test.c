@@ -1,5 +1,5 @@
 /* Tests decoding, deleting, merging and encoding the samples of chunks. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 #include "tsdb/block/chunkenc/chunk.h"
 
@@ -61,11 +61,11 @@ static void corrupt_chunk_fails_decode_trim_and_merge(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct chunk_list in = chunks_of(STR("0=1 1=1|2=1 3=1")), out = { .arena = &w.arena };
-        assert_refused(chunk_without(&cases[i].chunk, NULL, chunk_list_add, &out, &w.err),
-                       cases[i].code, cases[i].text);
+        assert_rejected(chunk_without(&cases[i].chunk, NULL, chunk_list_add, &out, &w.err),
+                        cases[i].code, cases[i].text);
         chunk_list_borrow(&in, &cases[i].chunk);
-        assert_refused(chunks_normalize(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code,
-                       cases[i].text);
+        assert_rejected(chunks_normalize(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code,
+                        cases[i].text);
         assert_string_equal(shown_list(&out), "");
         chunk_list_deinit(&in);
     }
@@ -167,8 +167,8 @@ static void visitor_error_stops_encoding(void **state)
     struct raw_samples s = samples_of(STR("1=1 2=h2 3=h1 4=h0 5=1"));
     for (size_t n = 0; n < 5; n++) {
         size_t left = n;
-        assert_refused(raw_encode(&s, (struct raw_limits){ 0 }, take_few, &left, &w.err), ERR_LIMIT,
-                       "enough");
+        assert_rejected(raw_encode(&s, (struct raw_limits){ 0 }, take_few, &left, &w.err),
+                        ERR_LIMIT, "enough");
         assert_int_equal(left, SIZE_MAX);
     }
     raw_samples_deinit(&s);
@@ -264,17 +264,17 @@ static void columns_drop_deleted_samples_from_offset(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(decode_skips_deleted_and_out_of_range_samples),
-        CLAIM(corrupt_chunk_fails_decode_trim_and_merge),
-        CLAIM(merge_prefers_first_input_and_clears_reset_hints),
-        CLAIM(chunks_end_at_limit_type_change_or_reset),
-        CLAIM(chunk_after_reset_has_reset_flag),
-        CLAIM(unlimited_chunk_ends_at_maximum_count),
-        CLAIM(visitor_error_stops_encoding),
-        CLAIM(deleting_samples_does_not_split_chunk),
-        CLAIM(only_overlapping_or_partial_chunks_are_reencoded),
-        CLAIM(custom_merger_receives_run_and_next_chunk),
-        CLAIM(columns_drop_deleted_samples_from_offset),
+        FIXTURE_TEST(decode_skips_deleted_and_out_of_range_samples),
+        FIXTURE_TEST(corrupt_chunk_fails_decode_trim_and_merge),
+        FIXTURE_TEST(merge_prefers_first_input_and_clears_reset_hints),
+        FIXTURE_TEST(chunks_end_at_limit_type_change_or_reset),
+        FIXTURE_TEST(chunk_after_reset_has_reset_flag),
+        FIXTURE_TEST(unlimited_chunk_ends_at_maximum_count),
+        FIXTURE_TEST(visitor_error_stops_encoding),
+        FIXTURE_TEST(deleting_samples_does_not_split_chunk),
+        FIXTURE_TEST(only_overlapping_or_partial_chunks_are_reencoded),
+        FIXTURE_TEST(custom_merger_receives_run_and_next_chunk),
+        FIXTURE_TEST(columns_drop_deleted_samples_from_offset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

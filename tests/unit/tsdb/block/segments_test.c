@@ -29,7 +29,7 @@ static bool write_series(uint64_t limit_bytes, const char *series, struct buf *p
     x.limit_bytes = limit_bytes;
     for (struct str rest = str_c(series), one, size; ok && str_split(&rest, '|', &one);) {
         const size_t from = n;
-        for (; next_piece(&one, ' ', &size); n++)
+        for (; next_fragment(&one, ' ', &size); n++)
             v[n] = (struct chunk_bytes){ (uint8_t)(n + 1), { text, (size_t)integer(size) } };
         ok = segments_write(&x, v + from, n - from, refs + from, &w.err);
     }
@@ -100,7 +100,7 @@ static void io_errors_are_reported(void **state)
     };
     assert_true(segments_writer_open(&x, w.fs, STR("b"), &w.err));
     w.calls_to_fault = 2;
-    assert_refused(segments_write(&x, &large, 1, &(uint64_t){ 0 }, &w.err), ERR_IO, "fault");
+    assert_rejected(segments_write(&x, &large, 1, &(uint64_t){ 0 }, &w.err), ERR_IO, "fault");
     segments_writer_abandon(&x);
 }
 
@@ -120,7 +120,7 @@ static void header_is_required_and_other_files_are_ignored(void **state)
     segments_close(&r);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         memfs_put(w.disk, STR("b/chunks/000002"), bytes_of(cases[i][0]));
-        assert_refused(segments_open(&r, w.fs, STR("b"), &w.err), ERR_CORRUPT, cases[i][1]);
+        assert_rejected(segments_open(&r, w.fs, STR("b"), &w.err), ERR_CORRUPT, cases[i][1]);
     }
 }
 
@@ -143,7 +143,7 @@ static void file_count_is_limited(void **state)
     assert_false(segments_open(&r, w.fs, STR("b"), &w.err));
     assert_int_equal(w.err.code, ERR_NOT_FOUND);
     names_listed++;
-    assert_refused(segments_open(&r, w.fs, STR("b"), &w.err), ERR_LIMIT, "b: 100001 chunk files");
+    assert_rejected(segments_open(&r, w.fs, STR("b"), &w.err), ERR_LIMIT, "b: 100001 chunk files");
 }
 
 static bool fetch(void *arg, size_t file_index, uint64_t at, uint64_t n, struct err *err)
@@ -173,7 +173,7 @@ static const char *chunk_at(struct str bytes, uint64_t ref)
 static void chunk_is_fetched_and_bounds_and_checksum_verified(void **state)
 {
     (void)state;
-    const struct str good = segment_of(HEADER "02", "01 'ab'"), wrong = damaged(good, 10);
+    const struct str good = segment_of(HEADER "02", "01 'ab'"), wrong = corrupted(good, 10);
     assert_string_equal(chunk_at(good, 8), "1:8+5 1:8+12 1 ab");
     assert_string_equal(chunk_at(segment_of(HEADER "00", "03"), 8), "1:8+5 1:8+10 3 ");
     assert_string_equal(chunk_at(good, UINT64_C(1) << 32), "corrupt: chunk segment 2 out of range");
@@ -217,7 +217,7 @@ static void only_long_scans_evict_pages(void **state)
     const struct segments_reader r = { .files = files, .files_count = 2 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct segments_scan s = { .trail_bytes = cases[i].trail_bytes };
-        for (struct str rest = str_c(cases[i].places), one; next_piece(&rest, ' ', &one);)
+        for (struct str rest = str_c(cases[i].places), one; next_fragment(&rest, ' ', &one);)
             segments_scan_at(&r, &s,
                              (uint64_t)(one.p[0] - '0') << 32 |
                                  (uint64_t)(BASE + integer(str_from(one, 2))));
@@ -229,13 +229,13 @@ static void only_long_scans_evict_pages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_series_stays_in_one_file_where_it_fits),
-        CLAIM(files_are_numbered_and_durable),
-        CLAIM(io_errors_are_reported),
-        CLAIM(header_is_required_and_other_files_are_ignored),
-        CLAIM(file_count_is_limited),
-        CLAIM(chunk_is_fetched_and_bounds_and_checksum_verified),
-        CLAIM(only_long_scans_evict_pages),
+        FIXTURE_TEST(a_series_stays_in_one_file_where_it_fits),
+        FIXTURE_TEST(files_are_numbered_and_durable),
+        FIXTURE_TEST(io_errors_are_reported),
+        FIXTURE_TEST(header_is_required_and_other_files_are_ignored),
+        FIXTURE_TEST(file_count_is_limited),
+        FIXTURE_TEST(chunk_is_fetched_and_bounds_and_checksum_verified),
+        FIXTURE_TEST(only_long_scans_evict_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -90,7 +90,7 @@ static void file_bytes_match_format(void **state)
     assert_true(tombstones_write(w.fs, STR("."), &clone, &w.err));
     assert_bytes(file(STR("tombstones")), file_of("07 01 02  07 06 06"));
     w.calls_to_fault = 1;
-    assert_refused(tombstones_write(w.fs, STR("."), &clone, &w.err), ERR_IO, "fault");
+    assert_rejected(tombstones_write(w.fs, STR("."), &clone, &w.err), ERR_IO, "fault");
     tombstones_deinit(&clone);
 }
 
@@ -102,9 +102,9 @@ static void missing_file_is_empty_and_corrupt_file_is_named(void **state)
         const char *text;
     } cases[] = {
         { str_sub(file_of(""), 0, 8), "b/tombstones: tombstones header: invalid size" },
-        { damaged(file_of(""), 3), "b/tombstones: invalid magic number 130ba31" },
+        { corrupted(file_of(""), 3), "b/tombstones: invalid magic number 130ba31" },
         { bytes_of("0130ba30 02 00000000"), "b/tombstones: invalid tombstone format 2" },
-        { damaged(file_of("07 01 02"), 5), "b/tombstones: checksum did not match" },
+        { corrupted(file_of("07 01 02"), 5), "b/tombstones: checksum did not match" },
         { file_of("07 01 02  07 06"), "b/tombstones: tombstones end inside an entry" },
     };
     struct tombstones t;
@@ -112,7 +112,7 @@ static void missing_file_is_empty_and_corrupt_file_is_named(void **state)
     assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err) && tombstones_count(&t) == 0);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         memfs_put(w.disk, STR("b/tombstones"), cases[i].bytes);
-        assert_refused(tombstones_read(w.fs, STR("b"), &t, &w.err), ERR_CORRUPT, cases[i].text);
+        assert_rejected(tombstones_read(w.fs, STR("b"), &t, &w.err), ERR_CORRUPT, cases[i].text);
     }
     memfs_put(w.disk, STR("b/tombstones"), file_of(""));
     assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err));
@@ -122,10 +122,10 @@ static void a_body_is_a_version_and_entries(void **state)
 {
     (void)state;
     struct tombstones t = { 0 };
-    assert_refused(tombstones_decode_body(str_of("\x01", 0), &t, &w.err), ERR_CORRUPT,
-                   "invalid tombstone format");
-    assert_refused(tombstones_decode_body(bytes_of("02"), &t, &w.err), ERR_CORRUPT,
-                   "invalid tombstone format");
+    assert_rejected(tombstones_decode_body(str_of("\x01", 0), &t, &w.err), ERR_CORRUPT,
+                    "invalid tombstone format");
+    assert_rejected(tombstones_decode_body(bytes_of("02"), &t, &w.err), ERR_CORRUPT,
+                    "invalid tombstone format");
     assert_true(tombstones_decode_body(bytes_of("01"), &t, &w.err) &&
                 tombstones_decode_body(bytes_of("01 07 01 02"), &t, &w.err));
     assert_true(tombstones_count(&t) == 1 && intervals_contain(tombstones_get(&t, 7), -1, 1));
@@ -147,12 +147,12 @@ static void intervals_merge_at_int64_limits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(intervals_match_a_set_of_timestamps),
-        CLAIM(file_round_trips_and_corruption_is_detected),
-        CLAIM(file_bytes_match_format),
-        CLAIM(missing_file_is_empty_and_corrupt_file_is_named),
-        CLAIM(a_body_is_a_version_and_entries),
-        CLAIM(intervals_merge_at_int64_limits),
+        FIXTURE_TEST(intervals_match_a_set_of_timestamps),
+        FIXTURE_TEST(file_round_trips_and_corruption_is_detected),
+        FIXTURE_TEST(file_bytes_match_format),
+        FIXTURE_TEST(missing_file_is_empty_and_corrupt_file_is_named),
+        FIXTURE_TEST(a_body_is_a_version_and_entries),
+        FIXTURE_TEST(intervals_merge_at_int64_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -38,8 +38,8 @@ static void parse_requires_26_base32_characters(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(new_ulid_has_timestamp_and_random_suffix),
-        CLAIM(parse_requires_26_base32_characters),
+        FIXTURE_TEST(new_ulid_has_timestamp_and_random_suffix),
+        FIXTURE_TEST(parse_requires_26_base32_characters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

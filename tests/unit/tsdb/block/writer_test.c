@@ -1,5 +1,5 @@
 /* Tests the exact bytes of a written index, and that a block is created atomically. */
-#include "unit/tsdb/block/given.h"
+#include "unit/tsdb/block/text_fixture.h"
 
 #include "tsdb/block/chunkenc/aggr.h"
 
@@ -40,7 +40,7 @@ static void series_and_chunks_must_ascend(void **state)
         uint32_t symbols[6];
         size_t labels;
         struct index_chunk chunks[2];
-        const char *refusal;
+        const char *rejection;
     } cases[] = {
         { { 0, 2, 1, 3 }, 2, { { 1, 1, 8 }, { 2, 2, 9 } }, NULL },
         { { 0, 3 }, 1, { { 1, 1, 8 }, { 2, 2, 9 } }, NULL },
@@ -58,7 +58,7 @@ static void series_and_chunks_must_ascend(void **state)
         assert_true(begin_index(&x) && index_writer_series(&x, first, 2, NULL, 0, &w.err));
         const bool ok =
             index_writer_series(&x, cases[i].symbols, cases[i].labels, cases[i].chunks, 2, &w.err);
-        assert_string_equal(ok ? "" : w.err.text, cases[i].refusal ? cases[i].refusal : "");
+        assert_string_equal(ok ? "" : w.err.text, cases[i].rejection ? cases[i].rejection : "");
         assert_true(ok || w.err.code == ERR_CORRUPT);
         index_writer_abandon(&x);
     }
@@ -72,8 +72,8 @@ static void first_series_may_be_unlabeled_and_limit_is_64_gib(void **state)
     assert_true(begin_index(&x) && index_writer_series(&x, labels, 0, NULL, 0, &w.err));
     x.out.at = (uint64_t)UINT32_MAX * 16 - x.out.pending.n;
     assert_true(index_writer_series(&x, labels, 1, NULL, 0, &w.err));
-    assert_refused(index_writer_series(&x, labels, 2, NULL, 0, &w.err), ERR_LIMIT,
-                   "index: past 64 GiB");
+    assert_rejected(index_writer_series(&x, labels, 2, NULL, 0, &w.err), ERR_LIMIT,
+                    "index: past 64 GiB");
     index_writer_abandon(&x);
 }
 
@@ -84,7 +84,7 @@ static void write_error_is_reported_by_next_series(void **state)
     assert_true(begin_index(&x));
     x.out.buffer_bytes = 1;
     w.calls_to_fault = 1;
-    assert_refused(index_writer_series(&x, NULL, 0, NULL, 0, &w.err), ERR_IO, "fault");
+    assert_rejected(index_writer_series(&x, NULL, 0, NULL, 0, &w.err), ERR_IO, "fault");
     index_writer_abandon(&x);
 }
 
@@ -154,14 +154,14 @@ static void block_without_samples_is_not_created(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(index_bytes_match_format),
-        CLAIM(series_and_chunks_must_ascend),
-        CLAIM(first_series_may_be_unlabeled_and_limit_is_64_gib),
-        CLAIM(write_error_is_reported_by_next_series),
-        CLAIM(a_block_is_durable_or_leaves_nothing),
-        CLAIM(block_stats_count_written_data),
-        CLAIM(aggregates_count_as_neither_floats_nor_histograms),
-        CLAIM(block_without_samples_is_not_created),
+        FIXTURE_TEST(index_bytes_match_format),
+        FIXTURE_TEST(series_and_chunks_must_ascend),
+        FIXTURE_TEST(first_series_may_be_unlabeled_and_limit_is_64_gib),
+        FIXTURE_TEST(write_error_is_reported_by_next_series),
+        FIXTURE_TEST(a_block_is_durable_or_leaves_nothing),
+        FIXTURE_TEST(block_stats_count_written_data),
+        FIXTURE_TEST(aggregates_count_as_neither_floats_nor_histograms),
+        FIXTURE_TEST(block_without_samples_is_not_created),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

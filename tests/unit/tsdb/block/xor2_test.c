@@ -102,9 +102,9 @@ static void start_times_are_skipped_and_stale_is_not_a_base(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(chunks_decode_and_truncation_is_an_error),
-        CLAIM(each_prefix_decodes_its_time_and_value),
-        CLAIM(start_times_are_skipped_and_stale_is_not_a_base),
+        FIXTURE_TEST(chunks_decode_and_truncation_is_an_error),
+        FIXTURE_TEST(each_prefix_decodes_its_time_and_value),
+        FIXTURE_TEST(start_times_are_skipped_and_stale_is_not_a_base),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -329,16 +329,16 @@ static void times_are_reported_ascending_if_overflow_is_impossible(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(random_samples_round_trip),
-        CLAIM(corrupt_times_are_not_reported_as_ascending),
-        CLAIM(trailing_bytes_are_ignored),
-        CLAIM(truncation_is_detected_or_harmless),
-        CLAIM(regular_counters_round_trip_and_detect_truncation),
-        CLAIM(invalid_window_is_corrupt),
-        CLAIM(counters_at_a_fixed_interval_stay_small),
-        CLAIM(fast_path_writes_identical_bytes),
-        CLAIM(both_writers_take_the_smallest_class_and_keep_their_window),
-        CLAIM(times_are_reported_ascending_if_overflow_is_impossible),
+        FIXTURE_TEST(random_samples_round_trip),
+        FIXTURE_TEST(corrupt_times_are_not_reported_as_ascending),
+        FIXTURE_TEST(trailing_bytes_are_ignored),
+        FIXTURE_TEST(truncation_is_detected_or_harmless),
+        FIXTURE_TEST(regular_counters_round_trip_and_detect_truncation),
+        FIXTURE_TEST(invalid_window_is_corrupt),
+        FIXTURE_TEST(counters_at_a_fixed_interval_stay_small),
+        FIXTURE_TEST(fast_path_writes_identical_bytes),
+        FIXTURE_TEST(both_writers_take_the_smallest_class_and_keep_their_window),
+        FIXTURE_TEST(times_are_reported_ascending_if_overflow_is_impossible),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

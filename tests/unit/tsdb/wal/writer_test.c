@@ -58,12 +58,12 @@ static bool put(size_t n)
     return wal_log(&w, &(struct wal_item){ buf_view(&bytes), WAL_PLAIN, NULL }, 1, &err);
 }
 
-static void assert_place(void (*ask)(struct wal *w, uint32_t *segment, uint64_t *offset),
+static void assert_place(void (*request)(struct wal *w, uint32_t *segment, uint64_t *offset),
                          uint32_t segment, uint64_t offset)
 {
     uint32_t s = UINT32_MAX;
     uint64_t o = UINT64_MAX;
-    ask(&w, &s, &o);
+    request(&w, &s, &o);
     assert_int_equal(s, segment);
     assert_int_equal(o, offset);
 }

@@ -72,14 +72,14 @@ static void instance_metadata_uses_token_and_caches_keys(void **state)
     assert_str(d.next.url, "http://imds:8/latest/api/token");
     assert_str(header_of(&d, "X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), "21600");
     assert_null(d.next.http); /* The receiver's proxy and authorization are not used. */
-    assert_int_equal(drive_answer(&d, 200, "TOKEN"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "TOKEN"), SEND_REQUEST);
     assert_str(d.next.url, "http://imds:8/latest/meta-data/iam/security-credentials/");
     assert_str(header_of(&d, "X-Aws-Ec2-Metadata-Token"), "TOKEN");
-    assert_int_equal(drive_answer(&d, 200, "the-role\nanother\n"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "the-role\nanother\n"), SEND_REQUEST);
     assert_str(d.next.url, "http://imds:8/latest/meta-data/iam/security-credentials/the-role");
-    assert_int_equal(drive_answer(&d, 200, KEYS), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, KEYS), SEND_REQUEST);
     check_publishes_with(&d, "IK", "IT");
-    assert_int_equal(drive_answer(&d, 200, ""), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 200, ""), SEND_DONE);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     check_publishes_with(&d, "IK", "IT");
     d.at.now.s = 1700006100; /* 2023-11-14T23:55:00Z: five minutes before the end */
@@ -100,12 +100,12 @@ static void instance_without_tokens_falls_back_to_imdsv1(void **state)
     assert_int_equal(drive_broken(&d, true), SEND_REQUEST);
     assert_str(d.next.url, "http://169.254.169.254/latest/meta-data/iam/security-credentials/");
     assert_str(header_of(&d, "X-Aws-Ec2-Metadata-Token"), "");
-    assert_int_equal(drive_answer(&d, 404, ""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 404, ""), SEND_RETRY);
     assert_string_equal(d.why.err.text,
                         "could not get SigV4 credentials: no EC2 IMDS role found: status 404");
     variables = strict;
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 404, ""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 404, ""), SEND_RETRY);
     assert_string_equal(d.why.err.text,
                         "could not get SigV4 credentials: no EC2 IMDS token: status 404");
     variables = off;
@@ -135,15 +135,15 @@ static void container_endpoint_is_queried_with_its_token(void **state)
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "http://127.0.0.1:9/k");
     assert_str(header_of(&d, "Authorization"), "tok");
-    assert_int_equal(drive_answer(&d, 500, ""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 500, ""), SEND_RETRY);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{\"AccessKeyId\":\"IK\""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 200, "{\"AccessKeyId\":\"IK\""), SEND_RETRY);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{\"Code\":\"Throttled\",\"Message\":\"later\"}"),
+    assert_int_equal(drive_respond(&d, 200, "{\"Code\":\"Throttled\",\"Message\":\"later\"}"),
                      SEND_RETRY);
     assert_string_equal(d.why.err.text, "could not get SigV4 credentials: Throttled: later");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, KEYS), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, KEYS), SEND_REQUEST);
     check_publishes_with(&d, "IK", "IT");
     variables = file; /* drive.h's secret ends in a newline, which would end the header */
     assert_int_equal(drive_start(&d), SEND_RETRY);
@@ -170,7 +170,7 @@ static void web_identity_yields_credentials_then_assumes_role(void **state)
                                          "AWS_ENDPOINT_URL_STS",
                                          "http://sts.test",
                                          NULL };
-    static const char answer[] =
+    static const char response[] =
         "<A><AccessKeyId>WK</AccessKeyId><SecretAccessKey>WS</SecretAccessKey>"
         "<SessionToken>WT</SessionToken><Expiration>2023-11-15T00:00:00Z</Expiration></A>";
     struct drive d;
@@ -186,13 +186,13 @@ static void web_identity_yields_credentials_then_assumes_role(void **state)
 
     /* There are no credentials to sign with yet. */
     assert_str(header_of(&d, "Authorization"), "");
-    assert_int_equal(drive_answer(&d, 200, answer), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, response), SEND_REQUEST);
     assert_true(body_has(&d, "Action=AssumeRole&RoleArn=arn%3Aon-top&"));
     assert_true(str_contains(header_of(&d, "Authorization"),
                              STR("Credential=WK/20231114/r/sts/aws4_request")));
-    assert_int_equal(drive_answer(&d, 200,
-                                  "<AccessKeyId>RK</AccessKeyId><SecretAccessKey>RS</"
-                                  "SecretAccessKey><SessionToken>RT</SessionToken>"),
+    assert_int_equal(drive_respond(&d, 200,
+                                   "<AccessKeyId>RK</AccessKeyId><SecretAccessKey>RS</"
+                                   "SecretAccessKey><SessionToken>RT</SessionToken>"),
                      SEND_REQUEST);
     check_publishes_with(&d, "RK", "RT");
     assert_int_equal(drive_start(&d), SEND_REQUEST); /* Both are cached. */
@@ -211,7 +211,7 @@ static void rejected_web_identity_is_retried(void **state)
     begin(&d, PLAIN, pairs);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "https://sts.r.amazonaws.com/");
-    assert_int_equal(drive_answer(&d, 403, "<E><Message>expired</Message></E>"), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 403, "<E><Message>expired</Message></E>"), SEND_RETRY);
     assert_string_equal(d.why.err.text, "unexpected status code 403: expired");
     variables = missing;
     assert_int_equal(drive_start(&d), SEND_RETRY);

@@ -16,23 +16,23 @@ static void slack_response_is_parsed_by_content_type(void **state)
     (void)state;
     drive_begin(&d, RECEIVER_SLACK, "api_url: http://s/x\nchannel: '#c'\n", false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "ok"), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 200, "ok"), SEND_DONE);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "no_team"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, "no_team"), SEND_FAIL);
     assert_string_equal(d.why.err.text,
                         "channel \"#c\": received an error response from Slack: no_team");
     assert_int_equal(d.why.reason, SEND_REASON_CLIENT);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer_as(&d, 200, "application/json; charset=utf-8",
-                                     "{\"ok\":false,\"error\":\"bad\"}"),
+    assert_int_equal(drive_respond_as(&d, 200, "application/json; charset=utf-8",
+                                      "{\"ok\":false,\"error\":\"bad\"}"),
                      SEND_FAIL);
     assert_string_equal(d.why.err.text, "channel \"#c\": error response from Slack: bad");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer_as(&d, 200, "application/json", "{"), SEND_RETRY);
+    assert_int_equal(drive_respond_as(&d, 200, "application/json", "{"), SEND_RETRY);
     assert_non_null(
         strstr(d.why.err.text, "channel \"#c\": could not unmarshal JSON response \"{\": "));
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 500, "x"), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 500, "x"), SEND_RETRY);
     assert_string_equal(d.why.err.text, "channel \"#c\": unexpected status code 500: x");
     drive_end(&d);
 }
@@ -64,8 +64,8 @@ static void slack_updates_the_first_message(void **state)
         false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "https://slack.com/api/chat.postMessage");
-    assert_int_equal(drive_answer_as(&d, 200, "application/json",
-                                     "{\"ok\":true,\"ts\":\"1.2\",\"channel\":\"C1\"}"),
+    assert_int_equal(drive_respond_as(&d, 200, "application/json",
+                                      "{\"ok\":true,\"ts\":\"1.2\",\"channel\":\"C1\"}"),
                      SEND_DONE);
     assert_str(send_data_get(&d.at, STR("threadTs")), "1.2");
     assert_str(send_data_get(&d.at, STR("channelId")), "C1");
@@ -140,10 +140,10 @@ static void rocketchat_requires_success_and_prefers_files(void **state)
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "http://r/api/v1/chat.postMessage");
     assert_str(header_of(&d, "X-Auth-Token"), "inline");
-    assert_int_equal(drive_answer(&d, 200, "{\"success\":false,\"error\":\"e\"}"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, "{\"success\":false,\"error\":\"e\"}"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "channel \"c\": error response from Rocketchat: e");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "?"), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 200, "?"), SEND_RETRY);
     drive_end(&d);
     drive_begin(&d, RECEIVER_ROCKETCHAT,
                 "api_url: http://r/\nchannel: c\ntoken_file: /secret\ntoken_id_file: /secret\n",
@@ -188,16 +188,16 @@ static void telegram_outcome_depends_on_response_body(void **state)
         d.next.body,
         "{\"chat_id\":\"-5\",\"disable_web_page_preview\":\"true\",\"message_thread_id\":\"7\","
         "\"parse_mode\":\"HTML\",\"text\":\"\\u0026lt;\"}\n");
-    assert_int_equal(drive_answer(&d, 400, "{\"ok\":true,\"result\":{}}"), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 400, "{\"ok\":true,\"result\":{}}"), SEND_DONE);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_int_equal(
-        drive_answer(&d, 200, "{\"ok\":false,\"error_code\":403,\"description\":\"no\"}"),
+        drive_respond(&d, 200, "{\"ok\":false,\"error_code\":403,\"description\":\"no\"}"),
         SEND_RETRY);
     assert_int_equal(d.why.reason, SEND_REASON_AUTH);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_int_equal(
-        drive_answer(&d, 200,
-                     "{\"ok\":false,\"error_code\":400,\"parameters\":{\"retry_after\":3}}"),
+        drive_respond(&d, 200,
+                      "{\"ok\":false,\"error_code\":400,\"parameters\":{\"retry_after\":3}}"),
         SEND_RETRY);
     assert_int_equal(d.why.reason, SEND_REASON_RATE_LIMITED);
     drive_end(&d);
@@ -264,19 +264,19 @@ static void wechat_reuses_token_until_it_expires(void **state)
     drive_begin(&d, RECEIVER_WECHAT, "api_secret: s\ncorp_id: c\napi_url: http://w/\n", false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "http://w/gettoken?corpid=c&corpsecret=s");
-    assert_int_equal(drive_answer(&d, 500, "{\"access_token\":\"T 1\"}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 500, "{\"access_token\":\"T 1\"}"), SEND_REQUEST);
     assert_str(d.next.url, "http://w/message/send?access_token=T+1");
-    assert_int_equal(drive_answer(&d, 200, "{\"errcode\":0}"), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 200, "{\"errcode\":0}"), SEND_DONE);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "http://w/message/send?access_token=T+1");
-    assert_int_equal(drive_answer(&d, 200, "{\"errcode\":42001,\"errmsg\":\"old\"}"), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 200, "{\"errcode\":42001,\"errmsg\":\"old\"}"), SEND_RETRY);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.method, "GET");
-    assert_int_equal(drive_answer(&d, 200, "{\"errcode\":40001}"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, "{\"errcode\":40001}"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "invalid APISecret for CorpID: c");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{\"access_token\":\"T2\"}"), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 404, "x"), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 200, "{\"access_token\":\"T2\"}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 404, "x"), SEND_RETRY);
     assert_string_equal(d.why.err.text, "unexpected status code 404");
     d.env.read_file = NULL; /* No file is read while the token is valid. */
     assert_int_equal(drive_start(&d), SEND_REQUEST);

@@ -117,8 +117,8 @@ static inline enum send_outcome drive_start(struct drive *d)
     return d->at.type->step(&d->at, NULL, &d->next, &d->why);
 }
 
-static inline enum send_outcome drive_answer_as(struct drive *d, int status, const char *type,
-                                                const char *body)
+static inline enum send_outcome drive_respond_as(struct drive *d, int status, const char *type,
+                                                 const char *body)
 {
     struct http_header header = { STR("Content-Type"), str_c(type) };
     struct send_response *res = ARENA_NEW(&d->arena, struct send_response);
@@ -132,9 +132,9 @@ static inline enum send_outcome drive_answer_as(struct drive *d, int status, con
     return d->at.type->step(&d->at, res, &d->next, &d->why);
 }
 
-static inline enum send_outcome drive_answer(struct drive *d, int status, const char *body)
+static inline enum send_outcome drive_respond(struct drive *d, int status, const char *body)
 {
-    return drive_answer_as(d, status, "text/plain", body);
+    return drive_respond_as(d, status, "text/plain", body);
 }
 
 static inline enum send_outcome drive_broken(struct drive *d, bool timed_out)

@@ -178,7 +178,7 @@ static void failing_part_does_not_remove_other_part(void **state)
         begin_mail(&d, &job, rows[i].yaml);
         assert_true(job.render(job.render_arg, &job, &err));
         assert_true(str_contains(job.message, str_c(rows[i].body)));
-        assert_int_equal(drive_answer(&d, 250, ""), SEND_FAIL);
+        assert_int_equal(drive_respond(&d, 250, ""), SEND_FAIL);
         assert_true(str_starts(err_text(&d.why.err), str_c(rows[i].error)));
         drive_end(&d);
     }

@@ -28,13 +28,13 @@ static void a_new_group_creates_an_issue(void **state)
     assert_str(header_of(&d, "Accept-Language"), "en");
     assert_true(body_has(
         &d, "\"jql\":\"statusCategory != Done and project=\\\"P\\\" and labels=\\\"ALERT{"));
-    assert_int_equal(drive_answer(&d, 200, "{\"issues\":[]}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "{\"issues\":[]}"), SEND_REQUEST);
     assert_str(d.next.url, "http://j/rest/api/2/issue");
     assert_true(body_has(&d, "{\"fields\":{\"customfield_1\":2,\"description\":\"d\",\"issuetype\":"
                              "{\"name\":\"Bug\"},\"labels\":[\"ALERT{"));
     assert_true(
         body_has(&d, "}\",\"zfiring\"],\"project\":{\"key\":\"P\"},\"summary\":\"own\"}}\n"));
-    assert_int_equal(drive_answer(&d, 201, "ignored"), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 201, "ignored"), SEND_DONE);
     drive_end(&d);
 }
 
@@ -44,7 +44,7 @@ static void resolved_group_creates_no_issue(void **state)
     (void)state;
     drive_begin(&d, RECEIVER_JIRA, BASE, true);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{}"), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 200, "{}"), SEND_DONE);
     drive_end(&d);
 }
 
@@ -55,28 +55,28 @@ static void existing_issue_is_updated_and_transitioned(void **state)
     drive_begin(&d, RECEIVER_JIRA, BASE "resolve_transition: Close\nreopen_transition: Open\n",
                 true);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, ISSUE("new")), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, ISSUE("new")), SEND_REQUEST);
     assert_str(d.next.method, "PUT");
     assert_str(d.next.url, "http://j/rest/api/2/issue/P-1");
-    assert_int_equal(drive_answer(&d, 204, ""), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 204, ""), SEND_REQUEST);
     assert_str(d.next.method, "GET");
-    assert_int_equal(drive_answer(&d, 200,
-                                  "{\"transitions\":[{\"id\":\"3\",\"name\":\"Other\"},{\"id\":"
-                                  "\"5\",\"name\":\"Close\"}]}"),
+    assert_int_equal(drive_respond(&d, 200,
+                                   "{\"transitions\":[{\"id\":\"3\",\"name\":\"Other\"},{\"id\":"
+                                   "\"5\",\"name\":\"Close\"}]}"),
                      SEND_REQUEST);
     assert_str(d.next.url, "http://j/rest/api/2/issue/P-1/transitions");
     assert_str(d.next.body, "{\"transition\":{\"id\":\"5\"}}\n");
-    assert_int_equal(drive_answer(&d, 204, ""), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 204, ""), SEND_DONE);
 
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, ISSUE("new")), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 204, ""), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{\"transitions\":[]}"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, ISSUE("new")), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 204, ""), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "{\"transitions\":[]}"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "can't find transition Close for issue P-1");
 
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, ISSUE("done")), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 204, ""), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 200, ISSUE("done")), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 204, ""), SEND_DONE);
     drive_end(&d);
 }
 
@@ -90,7 +90,7 @@ static void update_skips_fields_with_updates_disabled(void **state)
                 "enable_update: false}\n",
                 false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, ISSUE("new")), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, ISSUE("new")), SEND_REQUEST);
     assert_false(str_contains(d.next.body, STR("summary")));
     assert_false(str_contains(d.next.body, STR("description")));
     drive_end(&d);
@@ -126,14 +126,14 @@ static void cloud_uses_v3_search_and_document_description(void **state)
         "description: ' { \"a\" : [ 1, \"x y\\\" \" ] } '\n",
         false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "{}"), SEND_REQUEST);
     assert_true(body_has(&d, "{\"fields\":{\"description\":{\"a\":[1,\"x y\\\" \"]},"));
     drive_end(&d);
     drive_begin(&d, RECEIVER_JIRA,
                 "api_url: https://x/rest/api/3\nproject: P\nissue_type: B\ndescription: text\n",
                 false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{}"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, "{}"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "description template: invalid JSON for API v3");
     drive_end(&d);
 }
@@ -147,7 +147,7 @@ static void custom_field_names_are_sent_as_written(void **state)
                 "fields: {10001: '{{ len .Alerts }}', y: [a], '{{ 1 }}': {on: dropped, k: v}}\n",
                 false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "{}"), SEND_REQUEST);
     assert_true(body_has(&d, "{\"10001\":2,"));
     assert_true(body_has(&d, "\"y\":[\"a\"]"));
     assert_true(body_has(&d, "\"{{ 1 }}\":{\"k\":\"v\"}"));
@@ -160,23 +160,23 @@ static void error_names_failed_operation(void **state)
     (void)state;
     drive_begin(&d, RECEIVER_JIRA, BASE, false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 429, "slow"), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 429, "slow"), SEND_RETRY);
     assert_string_equal(d.why.err.text, "failed to look up existing issues: HTTP request to JIRA "
                                         "API: unexpected status code 429: slow");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_int_equal(drive_broken(&d, false), SEND_FAIL);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{}"), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 500, ""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 200, "{}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 500, ""), SEND_RETRY);
     assert_string_equal(d.why.err.text,
                         "failed to POST request to \"issue\": unexpected status code 500");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, ISSUE("new")), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 400, "x"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, ISSUE("new")), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 400, "x"), SEND_FAIL);
     assert_string_equal(d.why.err.text,
                         "failed to PUT request to \"issue/P-1\": unexpected status code 400: x");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "not json"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 200, "not json"), SEND_FAIL);
     drive_end(&d);
 }
 
@@ -189,7 +189,7 @@ static void empty_issue_type_is_sent_without_name(void **state)
         "api_url: http://j/rest/api/2\nproject: P\nissue_type: '{{ .CommonLabels.type }}'\n",
         false);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 200, "{\"issues\":[]}"), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 200, "{\"issues\":[]}"), SEND_REQUEST);
     assert_true(body_has(&d, "\"issuetype\":{},"));
     drive_end(&d);
 }

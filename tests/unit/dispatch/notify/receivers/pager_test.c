@@ -34,13 +34,13 @@ static void pagerduty_v2_has_structured_details(void **state)
         "\"nested\":{\"a\":[\"firing\"]},\"num_firing\":2,\"num_resolved\":0,\"resolved\":[]}}"));
     assert_true(body_has(&d, "\"images\":[{\"src\":\"s\",\"alt\":\"a\",\"href\":\"\"}],\"links\":[{"
                              "\"href\":\"h\",\"text\":\"t\"}]}"));
-    assert_int_equal(drive_answer(&d, 429, ""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 429, ""), SEND_RETRY);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 400, "{\"message\":\"m\",\"errors\":[\"a\",\"b\"]}"),
+    assert_int_equal(drive_respond(&d, 400, "{\"message\":\"m\",\"errors\":[\"a\",\"b\"]}"),
                      SEND_FAIL);
     assert_string_equal(d.why.err.text, "unexpected status code 400: m: a,b");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 404, "{\"message\":\"m\"}"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 404, "{\"message\":\"m\"}"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "unexpected status code 404");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_int_equal(drive_broken(&d, false), SEND_RETRY);
@@ -61,7 +61,7 @@ static void non_json_error_response_adds_no_detail(void **state)
     drive_begin(&d, RECEIVER_PAGERDUTY, "routing_key: k\n", false);
     for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
         assert_int_equal(drive_start(&d), SEND_REQUEST);
-        assert_int_equal(drive_answer(&d, 400, bodies[i]), SEND_FAIL);
+        assert_int_equal(drive_respond(&d, 400, bodies[i]), SEND_FAIL);
         assert_string_equal(d.why.err.text, "unexpected status code 400");
     }
     drive_end(&d);
@@ -76,7 +76,7 @@ static void pagerduty_v1_with_a_service_key(void **state)
     assert_str(d.next.url, "https://events.pagerduty.com/generic/2010-04-15/create_event.json");
     assert_true(body_has(&d, "\"event_type\":\"resolve\",\"description\":\"d\",\"event_action\":"
                              "\"\",\"payload\":null,\"details\":{"));
-    assert_int_equal(drive_answer(&d, 403, ""), SEND_RETRY);
+    assert_int_equal(drive_respond(&d, 403, ""), SEND_RETRY);
     assert_int_equal(d.why.reason, SEND_REASON_OTHER);
     drive_end(&d);
 }
@@ -137,14 +137,14 @@ static void opsgenie_creates_then_updates_and_stops_at_a_failure(void **state)
                              "\"name\":\" b\",\"type\":\"team\"},"
                              "{\"username\":\"u\",\"type\":\"user\"}],\"tags\":[\"t1\",\" "
                              "t2\"],\"priority\":\"P1\"}\n"));
-    assert_int_equal(drive_answer(&d, 202, ""), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 202, ""), SEND_REQUEST);
     assert_str(d.next.method, "PUT");
     assert_true(str_ends(d.next.url, STR("/message?identifierType=alias")));
-    assert_int_equal(drive_answer(&d, 202, ""), SEND_REQUEST);
+    assert_int_equal(drive_respond(&d, 202, ""), SEND_REQUEST);
     assert_str(d.next.body, "{\"description\":\"d\"}\n");
-    assert_int_equal(drive_answer(&d, 202, ""), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 202, ""), SEND_DONE);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 422, "bad"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 422, "bad"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "unexpected status code 422: bad");
     drive_end(&d);
 }
@@ -159,7 +159,7 @@ static void opsgenie_closes_and_trims_its_key_file(void **state)
     assert_true(str_ends(d.next.url, STR("/close?identifierType=alias")));
     assert_str(d.next.body, "{\"source\":\"s\"}\n");
     assert_str(header_of(&d, "Authorization"), "GenieKey from file");
-    assert_int_equal(drive_answer(&d, 202, ""), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 202, ""), SEND_DONE);
     drive_end(&d);
 }
 
@@ -225,11 +225,11 @@ static void incidentio_error_includes_response_details(void **state)
         &d,
         "\"version\":\"1\",\"groupKey\":\"{}:{alertname=\\\"Down\\\"}\",\"truncatedAlerts\":0}\n"));
     assert_int_equal(
-        drive_answer(&d, 429, "{\"message\":\"m\",\"error\":\"e\",\"errors\":[\"a\",\"b\"]}"),
+        drive_respond(&d, 429, "{\"message\":\"m\",\"error\":\"e\",\"errors\":[\"a\",\"b\"]}"),
         SEND_RETRY);
     assert_string_equal(d.why.err.text, "unexpected status code 429: m: e: a, b");
     assert_int_equal(drive_start(&d), SEND_REQUEST);
-    assert_int_equal(drive_answer(&d, 404, "<html>"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 404, "<html>"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "unexpected status code 404");
     drive_end(&d);
     drive_begin(&d, RECEIVER_INCIDENTIO, "url: http://i\nalert_source_token_file: /secret\n",
@@ -262,7 +262,7 @@ static void sns_signs_a_form(void **state)
         "&MessageAttributes.entry.1.Name=truncated&MessageAttributes.entry.1.Value.DataType=String"
         "&MessageAttributes.entry.1.Value.StringValue=true&MessageAttributes.entry.2.Name=z1"));
     assert_true(body_has(&d, "&PhoneNumber=%2B1&Version=2010-03-31"));
-    assert_int_equal(drive_answer(&d, 403, "<E><Message>no</Message></E>"), SEND_FAIL);
+    assert_int_equal(drive_respond(&d, 403, "<E><Message>no</Message></E>"), SEND_FAIL);
     assert_string_equal(d.why.err.text, "unexpected status code 403: no");
     drive_end(&d);
 }
@@ -321,13 +321,13 @@ static void sns_assumes_role_and_caches_credentials(void **state)
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "https://sts.r.amazonaws.com/");
     assert_true(body_has(&d, "Action=AssumeRole&ExternalId=E&RoleArn=arn%3Ax&RoleSessionName="));
-    assert_int_equal(drive_answer(&d, 200,
-                                  "<A><AccessKeyId>RK</AccessKeyId><SecretAccessKey>RS</"
-                                  "SecretAccessKey><SessionToken>TOK</SessionToken></A>"),
+    assert_int_equal(drive_respond(&d, 200,
+                                   "<A><AccessKeyId>RK</AccessKeyId><SecretAccessKey>RS</"
+                                   "SecretAccessKey><SessionToken>TOK</SessionToken></A>"),
                      SEND_REQUEST);
     assert_str(d.next.url, "https://sns.r.amazonaws.com/");
     assert_str(header_of(&d, "X-Amz-Security-Token"), "TOK");
-    assert_int_equal(drive_answer(&d, 200, ""), SEND_DONE);
+    assert_int_equal(drive_respond(&d, 200, ""), SEND_DONE);
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "https://sns.r.amazonaws.com/");
     drive_end(&d);

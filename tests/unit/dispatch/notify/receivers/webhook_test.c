@@ -11,7 +11,7 @@ static void http_status_determines_retry(void **state)
 {
     static const struct {
         int status;
-        enum send_outcome verdict;
+        enum send_outcome outcome;
         enum send_reason reason;
     } rows[] = {
         { 200, SEND_DONE, SEND_REASON_OTHER },   { 204, SEND_DONE, SEND_REASON_OTHER },
@@ -25,8 +25,8 @@ static void http_status_determines_retry(void **state)
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x/y\n", false);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_int_equal(drive_start(&d), SEND_REQUEST);
-        assert_int_equal(drive_answer(&d, rows[i].status, "why"), rows[i].verdict);
-        if (rows[i].verdict != SEND_DONE)
+        assert_int_equal(drive_respond(&d, rows[i].status, "why"), rows[i].outcome);
+        if (rows[i].outcome != SEND_DONE)
             assert_int_equal(d.why.reason, rows[i].reason);
     }
     assert_string_equal(d.why.err.text, "unexpected status code 302: why");

@@ -59,24 +59,24 @@ static struct rule_list *running_rules(void *arg)
     return w.rules ? rule_list_retain(w.rules) : NULL;
 }
 
-static void say_job(struct api_call *c)
+static void print_job(struct api_call *c)
 {
     static const char *const threads[] = {
         [API_V1_QUERIES] = "queries", [API_V1_WRITES] = "writes", [API_V1_READS] = "reads"
     };
     const struct api_v1_job *j = c->job;
-    scenario_say("a job of %s%s, %lld ms at most", threads[j->threads],
-                 j->is_admin ? " that is never shed" : "", (long long)j->timeout_ms);
+    scenario_print("a job of %s%s, %lld ms at most", threads[j->threads],
+                   j->is_admin ? " that is never shed" : "", (long long)j->timeout_ms);
     if (j->is_query)
-        scenario_say("a query%s that read %llu samples; failure: %s",
-                     j->run.budget ? " on a budget" : "", (unsigned long long)j->ran.samples_total,
-                     scenario_code_text(j->failed.code));
+        scenario_print(
+            "a query%s that read %llu samples; failure: %s", j->run.budget ? " on a budget" : "",
+            (unsigned long long)j->ran.samples_total, scenario_code_text(j->failed.code));
 }
 
 static void run(void *arg, struct api_call *c)
 {
     (void)arg;
-    c->job->ended = scenario_has("job") ? say_job : NULL;
+    c->job->ended = scenario_has("job") ? print_job : NULL;
     if (scenario_has("timed-out") || scenario_has("cancelled"))
         c->job->stop = scenario_has("timed-out") ? PROMQL_TIMED_OUT : PROMQL_CANCELLED;
     if (scenario_has("shed"))
@@ -118,12 +118,12 @@ static bool others(void *arg, struct api_call *c, enum api_v1_others what, struc
 static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
                          struct err *err)
 {
-    static const char *const verbs[] = {
+    static const char *const commands[] = {
         [RULER_READ] = "read", [RULER_SET] = "set", [RULER_DELETE] = "delete"
     };
     (void)arg;
-    scenario_say("%s [%.*s] [%.*s] [%.*s]", verbs[q->what], STR_ARG(q->space), STR_ARG(q->group),
-                 STR_ARG(q->body));
+    scenario_print("%s [%.*s] [%.*s] [%.*s]", commands[q->what], STR_ARG(q->space),
+                   STR_ARG(q->group), STR_ARG(q->body));
     buf_c(out, "name: g");
     return !scenario_has("fails") ||
            err_set(err, scenario_code(scenario_option("fails")), "the ruler fails");
@@ -321,10 +321,10 @@ static void request(void)
     const size_t held = w.v1.budget.used_bytes;
     print_chunk_sizes(&v.res);
     if (scenario_has("held"))
-        scenario_say("it held %s", held == 0              ? "nothing"
-                                   : held == v.res.body.n ? "its body"
-                                   : held < 1 << 20       ? "a little"
-                                                          : "much");
+        scenario_print("it held %s", held == 0              ? "nothing"
+                                     : held == v.res.body.n ? "its body"
+                                     : held < 1 << 20       ? "a little"
+                                                            : "much");
     visit_end(&v);
     assert_int_equal(w.v1.budget.used_bytes, 0);
 }
@@ -391,7 +391,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         VISIT_VERBS(request),
         { "set", set },
         { "config", configure },
@@ -413,5 +413,5 @@ int main(void)
         "tests/unit/server/api/v1/status.scn",      "tests/unit/server/api/v1/federate.scn",
         "tests/unit/server/api/v1/remote.scn",      NULL,
     };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

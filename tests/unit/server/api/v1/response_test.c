@@ -249,7 +249,7 @@ static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_
     (void)state;
     static uint64_t per_step[] = { 5, 0, 6 };
     static const struct {
-        const char *asked;
+        const char *requested;
         uint64_t *per_step;
         const char *body;
     } cases[] = {
@@ -264,7 +264,7 @@ static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_
         struct api_v1_job *j = begin();
         r->stats =
             (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, cases[i].per_step, 3, 100000, 30000 };
-        j->stats = str_c(cases[i].asked);
+        j->stats = str_c(cases[i].requested);
         j->queued_s = 0.5;
         v1_respond_result(&w.call, r);
         assert_int_equal(w.ran.samples_total, 11);

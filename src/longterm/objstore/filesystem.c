@@ -5,8 +5,8 @@
 
 #include "base/mem.h"
 
-#define PIECE_BYTES ((size_t)128 << 10)
-#define SUFFIX_PART ".part~" /* The suffix of temporary files, which listings omit. */
+#define COPY_BUFFER_BYTES ((size_t)128 << 10)
+#define SUFFIX_PART       ".part~" /* The suffix of temporary files, which listings omit. */
 
 struct dir_bucket {
     struct bucket base;
@@ -29,15 +29,15 @@ static struct str path_of(const struct dir_bucket *f, struct buf *path, struct s
 static bool copy(struct bucket *b, struct fs *from, struct fs_file *source, struct fs *to,
                  struct fs_file *target, struct err *err)
 {
-    char *piece = mem_alloc(PIECE_BYTES);
+    char *buffer = mem_alloc(COPY_BUFFER_BYTES);
     size_t got = 1;
     bool ok = true;
     for (uint64_t at = 0; ok && got; at += got) {
         ok = !atomic_load(&b->stopped) || err_set(err, ERR_CANCELLED, "stopped");
-        ok = ok && from->read(from, source, at, piece, PIECE_BYTES, &got, err) &&
-             (got == 0 || to->write(to, target, at, piece, got, err));
+        ok = ok && from->read(from, source, at, buffer, COPY_BUFFER_BYTES, &got, err) &&
+             (got == 0 || to->write(to, target, at, buffer, got, err));
     }
-    mem_free(piece);
+    mem_free(buffer);
     return ok;
 }
 
@@ -55,7 +55,7 @@ static bool read_range(struct dir_bucket *f, struct fs_file *file, uint64_t at, 
     n = n < size - at ? n : size - at;
     buf_reserve(out, (size_t)n);
     while (n) {
-        size_t got, want = n < PIECE_BYTES ? (size_t)n : PIECE_BYTES;
+        size_t got, want = n < COPY_BUFFER_BYTES ? (size_t)n : COPY_BUFFER_BYTES;
         if (!f->fs->read(f->fs, file, at, out->p + out->n, want, &got, err))
             return false;
         if (got == 0)

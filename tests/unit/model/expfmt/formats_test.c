@@ -164,16 +164,16 @@ static void print_body(struct str page)
         const struct str cut = parse_body(str_sub(page, 0, n), true);
         assert_string_equal(parse_body(str_sub(page, 0, n), false).p, cut.p);
     }
-    const struct str said = parse_body(page, false);
-    assert_string_equal(parse_body(page, true).p, said.p);
+    const struct str output = parse_body(page, false);
+    assert_string_equal(parse_body(page, true).p, output.p);
     for (int use_marks = 0;
-         fixture.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(said, STR("! ")) && use_marks < 2;
+         fixture.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(output, STR("! ")) && use_marks < 2;
          use_marks++)
         assert_string_equal(
             parse_body(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), use_marks)
                 .p,
-            said.p);
-    scenario_say("%s", said.p);
+            output.p);
+    scenario_print("%s", output.p);
 }
 
 static void add_line(struct buf *page, struct str line)
@@ -226,11 +226,11 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "text", read_pages }, { "openmetrics", read_pages }, { "protobuf", read_pages }, { 0 }
     };
     static const char *const paths[] = { "tests/unit/model/expfmt/text.scn",
                                          "tests/unit/model/expfmt/protobuf.scn",
                                          "tests/unit/model/expfmt/histograms.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -26,7 +26,7 @@ static void field(struct buf *b, const char *name, struct str value)
 
 /* ---- URLs and addresses ---- */
 
-static void say_url(const struct http_url *u)
+static void print_url(const struct http_url *u)
 {
     struct buf b = { 0 };
     buf_c(&b, "<");
@@ -41,7 +41,7 @@ static void say_url(const struct http_url *u)
     field(&b, "raw", u->raw_path);
     field(&b, "fragment", u->fragment);
     field(&b, "raw", u->raw_fragment);
-    scenario_say("%s", shown_buf(&b));
+    scenario_print("%s", shown_buf(&b));
 }
 
 /* --host, --path and --raw set fields after parsing. --from gives a base URL. */
@@ -51,7 +51,7 @@ static void url(void)
     struct err err = { 0 };
     if (!(scenario_has("request") ? http_url_parse_request : http_url_parse)(scenario_arena(),
                                                                              word(1), &u, &err)) {
-        say_error(&err);
+        print_failure(&err);
         return;
     }
     u.host = scenario_has("host") ? option("host") : u.host;
@@ -62,7 +62,7 @@ static void url(void)
         assert_true(http_url_parse(scenario_arena(), option("from"), &base, &err));
         http_url_resolve(scenario_arena(), &base, &ref, &u);
     }
-    say_url(&u);
+    print_url(&u);
 }
 
 static void path(void)
@@ -71,19 +71,19 @@ static void path(void)
     struct str plain;
     struct err err = { 0 };
     if (!http_path_plain(scenario_arena(), word(1), &plain, &err)) {
-        say_error(&err);
+        print_failure(&err);
         return;
     }
     http_path_write_plain(&b, plain);
-    scenario_say("plain %s, written %s, clean %s", shown(plain), shown_buf(&b),
-                 shown(http_path_clean(scenario_arena(), plain)));
+    scenario_print("plain %s, written %s, clean %s", shown(plain), shown_buf(&b),
+                   shown(http_path_clean(scenario_arena(), plain)));
 }
 
 static void encode(void)
 {
     struct buf b = { 0 };
     http_uri_encode(&b, word(1), scenario_has("path"));
-    scenario_say("%s", shown_buf(&b));
+    scenario_print("%s", shown_buf(&b));
 }
 
 static void address(void)
@@ -93,14 +93,14 @@ static void address(void)
     struct ip_prefix p;
     if (ip_parse(word(1), &ip))
         ip_write(&b, &ip);
-    scenario_say("%s%s%s%s%s%s", b.n ? shown_buf(&b) : "none",
-                 ip_is_loopback(&ip) ? " loopback" : "",
-                 ip_is_unspecified(&ip) ? " unspecified" : "", ip_is_private(&ip) ? " private" : "",
-                 ip_is_link_local(&ip) ? " link-local" : "",
-                 !scenario_has("in")                  ? ""
-                 : !ip_prefix_parse(option("in"), &p) ? ", no prefix"
-                 : ip_prefix_contains(&p, &ip)        ? ", inside"
-                                                      : ", outside");
+    scenario_print("%s%s%s%s%s%s", b.n ? shown_buf(&b) : "none",
+                   ip_is_loopback(&ip) ? " loopback" : "",
+                   ip_is_unspecified(&ip) ? " unspecified" : "",
+                   ip_is_private(&ip) ? " private" : "", ip_is_link_local(&ip) ? " link-local" : "",
+                   !scenario_has("in")                  ? ""
+                   : !ip_prefix_parse(option("in"), &p) ? ", no prefix"
+                   : ip_prefix_contains(&p, &ip)        ? ", inside"
+                                                        : ", outside");
 }
 
 /* The arguments are a URL and environment variables. */
@@ -116,14 +116,14 @@ static void proxy(void)
     http_proxy_rules_from_environ(&rules, variables[0] ? variables : NULL);
     assert_true(http_url_parse(scenario_arena(), word(1), &u, &err));
     if (http_proxy_for(scenario_arena(), &rules, &u, &through, &err))
-        scenario_say("%s", through.n ? shown(through) : "direct");
+        scenario_print("%s", through.n ? shown(through) : "direct");
     else
-        say_error(&err);
+        print_failure(&err);
 }
 
 static void wanted(void)
 {
-    scenario_say("%s", http_proxy_wanted(word(1), word(2)) ? "proxied" : "direct");
+    scenario_print("%s", http_proxy_wanted(word(1), word(2)) ? "proxied" : "direct");
 }
 
 /* ---- requests ---- */
@@ -132,14 +132,14 @@ static void header(void)
 {
     struct buf b = { 0 };
     http_header_canonical(&b, word(1));
-    scenario_say("%s: name %d, value %d", shown_buf(&b), http_header_name_valid(word(1)),
-                 http_header_value_valid(word(1)));
+    scenario_print("%s: name %d, value %d", shown_buf(&b), http_header_name_valid(word(1)),
+                   http_header_value_valid(word(1)));
 }
 
 static void quality(void)
 {
-    scenario_say("%u", (scenario_has("encoding") ? http_accept_encoding_quality
-                                                 : http_accept_quality)(word(1), word(2)));
+    scenario_print("%u", (scenario_has("encoding") ? http_accept_encoding_quality
+                                                   : http_accept_quality)(word(1), word(2)));
 }
 
 static void media(void)
@@ -148,11 +148,11 @@ static void media(void)
     struct buf b = { 0 };
     struct err err = { 0 };
     if (!http_media_type_parse(scenario_arena(), word(1), &m, &err))
-        say_error(&err);
+        print_failure(&err);
     for (size_t i = 0; i < m.params_count; i++)
         buf_printf(&b, " %s=[%s]", shown(m.params[i].name), shown(m.params[i].value));
     if (m.type.n)
-        scenario_say("%s%s", shown(m.type), shown_buf(&b));
+        scenario_print("%s%s", shown(m.type), shown_buf(&b));
 }
 
 /* The arguments are a query and a POST body. --count prints only the number of parameters, and
@@ -180,16 +180,16 @@ static void params(void)
         field(&b, "last", http_param_last(&ps, option("all")));
         assert_int_equal(http_param_has(&ps, option("all")), all.n > 0);
     }
-    scenario_say("%zu:%s", ps.n, shown_buf(&b));
+    scenario_print("%zu:%s", ps.n, shown_buf(&b));
 }
 
 static void basic(void)
 {
     struct str user, password;
     if (http_basic_parse(scenario_arena(), word(1), &user, &password))
-        scenario_say("[%s] [%s]", shown(user), shown(password));
+        scenario_print("[%s] [%s]", shown(user), shown(password));
     else
-        scenario_say("none");
+        scenario_print("none");
 }
 
 /* Compares the signatures of two URLs. The third and fourth words form a header. */
@@ -213,8 +213,8 @@ static void sign(void)
                                          { 0, 0 } };
         n[i] = sigv4_sign(scenario_arena(), &r, &(struct sigv4_credentials){ 0 }, out[i]);
     }
-    scenario_say("%s",
-                 str_eq(out[0][n[0] - 1].value, out[1][n[1] - 1].value) ? "alike" : "otherwise");
+    scenario_print("%s",
+                   str_eq(out[0][n[0] - 1].value, out[1][n[1] - 1].value) ? "alike" : "otherwise");
 }
 
 /* The arguments are the trusted networks, the peer address and the header's value. */
@@ -227,19 +227,19 @@ static void login(void)
     struct proxy_auth l = { .from_count = PROXY_AUTH_NETWORKS_MAX };
     struct err err = { 0 };
     if (proxy_auth_init(&l, STR("U"), scenario_has("nowhere") ? (struct str){ 0 } : word(1), &err))
-        scenario_say("[%s]", shown(proxy_auth_user(&l, &req)));
+        scenario_print("[%s]", shown(proxy_auth_user(&l, &req)));
     else
-        say_error(&err);
+        print_failure(&err);
 }
 
-static void say_response(struct http_response *res)
+static void print_response(struct http_response *res)
 {
     struct buf b = { 0 };
     buf_printf(&b, "%d", res->status);
     for (size_t i = 0; i < res->headers_count; i++)
         field(&b, shown(res->headers[i].name), res->headers[i].value);
     field(&b, "body", buf_view(&res->body));
-    scenario_say("%s", shown_buf(&b));
+    scenario_print("%s", shown_buf(&b));
     buf_deinit(&res->body);
 }
 
@@ -264,13 +264,13 @@ static void route(void)
         assert_int_equal(m.params_count, 0);
         buf_c(&res.body, result == HTTP_ROUTE_OPTIONS ? "" : "old");
         http_respond_unrouted(&res, &req, result, &m, option("prefix"));
-        say_response(&res);
+        print_response(&res);
         return;
     }
     buf_c(&b, m.route->pattern);
     for (size_t i = 0; i < m.params_count; i++)
         field(&b, shown(m.params[i].name), http_route_param(&m, m.params[i].name));
-    scenario_say("%s", shown_buf(&b));
+    scenario_print("%s", shown_buf(&b));
 }
 
 /* ---- Responses ---- */
@@ -278,9 +278,9 @@ static void route(void)
 /* One parser reads all responses of a scenario, as on one connection. */
 static struct http_response_parser reader;
 
-static struct str read_answer(struct str bytes, size_t step)
+static struct str read_response(struct str bytes, size_t step)
 {
-    struct buf said = { 0 }, body = { 0 };
+    struct buf output = { 0 }, body = { 0 };
     struct err err = { 0 };
     struct str piece, part = STR_EMPTY;
     enum http_parser_state state = HTTP_PARSER_MORE;
@@ -292,29 +292,29 @@ static struct str read_answer(struct str bytes, size_t step)
             buf_str(&body, piece);
     }
     bool ok = state != HTTP_PARSER_FAILED && http_parser_eof(&reader, &err);
-    buf_printf(&said, "%d", reader.status);
+    buf_printf(&output, "%d", reader.status);
     if (ok)
-        buf_printf(&said, " %s, %s, %zu left",
+        buf_printf(&output, " %s, %s, %zu left",
                    state == HTTP_PARSER_DONE ? "done" : "ends with the connection",
                    reader.keep_alive ? "stays" : "goes", part.n + bytes.n);
-    field(&said, "body", arena_str_take(scenario_arena(), &body));
-    field(&said, "X", ok ? http_parser_header(&reader, STR("X")) : STR_EMPTY);
-    field(&said, "error", err_text(&err));
-    return arena_str_take(scenario_arena(), &said);
+    field(&output, "body", arena_str_take(scenario_arena(), &body));
+    field(&output, "X", ok ? http_parser_header(&reader, STR("X")) : STR_EMPTY);
+    field(&output, "error", err_text(&err));
+    return arena_str_take(scenario_arena(), &output);
 }
 
 /* Parses the response at once and, unless it is long, byte by byte. */
 static void parse_response(void)
 {
-    struct str bytes = word(1), said = read_answer(bytes, SIZE_MAX);
+    struct str bytes = word(1), output = read_response(bytes, SIZE_MAX);
     if (bytes.n < 1000)
-        assert_string_equal(read_answer(bytes, 1).p, said.p);
-    scenario_say("%s", said.p);
+        assert_string_equal(read_response(bytes, 1).p, output.p);
+    scenario_print("%s", output.p);
 }
 
 /* ---- configurations ---- */
 
-static void say_object(const struct bind_type *type, const void *object)
+static void print_object(const struct bind_type *type, const void *object)
 {
     struct buf text = { 0 }, line = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&text);
@@ -327,7 +327,7 @@ static void say_object(const struct bind_type *type, const void *object)
                    : line.p[line.n - 1] == ':' ? " "
                                                : ", ",
                    shown(str_trim(one)));
-    scenario_say("%s", shown_buf(&line));
+    scenario_print("%s", shown_buf(&line));
     buf_deinit(&text);
 }
 
@@ -338,12 +338,12 @@ static void client(void)
     struct err err = { 0 };
     if (!words_bind(&http_client_config_bind, scenario_word(1), &c, &err) ||
         !http_client_config_check_build(&c, &err)) {
-        say_error(&err);
+        print_failure(&err);
         return;
     }
     http_client_config_resolve(&c, STR("/etc"), scenario_arena());
     if (scenario_has("show"))
-        say_object(&http_client_config_bind, &c);
+        print_object(&http_client_config_bind, &c);
 }
 
 static void urls(void)
@@ -358,9 +358,9 @@ static void urls(void)
     static const struct bind_type type = BIND_TYPE("two", struct two, fields);
     struct err err = { 0 };
     if (words_bind(&type, scenario_word(1), &c, &err))
-        say_object(&type, &c);
+        print_object(&type, &c);
     else
-        say_error(&err);
+        print_failure(&err);
 }
 
 static void web(void)
@@ -369,24 +369,24 @@ static void web(void)
     struct str text = scenario_word(1).n ? word(1) : scenario_more();
     struct err err = { 0 };
     if (!web_config_parse(scenario_arena(), text, STR("/etc"), NULL, &c, &err))
-        say_error(&err);
+        print_failure(&err);
     else if (scenario_has("show"))
-        say_object(&web_config_bind, &c);
+        print_object(&web_config_bind, &c);
     else
-        scenario_say("TLS %d, client_auth %d, %zu users", c.tls_enabled, (int)c.tls.client_auth,
-                     c.users.n);
+        scenario_print("TLS %d, client_auth %d, %zu users", c.tls_enabled, (int)c.tls.client_auth,
+                       c.users.n);
 }
 
-static void mesh(void)
+static void cluster_tls(void)
 {
     struct cluster_tls_config c = { .client.server_name = STR("old") };
     struct err err = { 0 };
     if (!cluster_tls_config_parse(scenario_arena(), scenario_more(), STR("/etc"), NULL, &c, &err)) {
-        say_error(&err);
+        print_failure(&err);
         return;
     }
     const void *sides[] = { &c.server, &c.client };
-    say_object(&cluster_tls_config_bind, sides);
+    print_object(&cluster_tls_config_bind, sides);
 }
 
 static void begin(void)
@@ -403,7 +403,7 @@ static void end(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = {
+    static const struct scenario_command commands[] = {
         { "url", url },
         { "path", path },
         { "encode", encode },
@@ -418,15 +418,15 @@ int main(void)
         { "sign", sign },
         { "login", login },
         { "route", route },
-        { "answer", parse_response },
+        { "response", parse_response },
         { "client", client },
         { "urls", urls },
         { "web", web },
-        { "mesh", mesh },
+        { "cluster-tls", cluster_tls },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/base/url/urls.scn",
                                          "tests/unit/io/http/messages.scn",
                                          "tests/unit/io/http/configs.scn", NULL };
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

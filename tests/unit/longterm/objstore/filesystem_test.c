@@ -32,11 +32,11 @@ static void assert_str(struct str got, struct str want)
         fail_msg("got \"%.*s\", not \"%.*s\"", STR_ARG(got), STR_ARG(want));
 }
 
-static void expect_list(struct bucket *b, struct str folder, bool recursive, struct str want)
+static void expect_list(struct bucket *b, struct str directory, bool recursive, struct str want)
 {
     struct names n = { 0 };
     struct err err;
-    assert_true(bucket_list(b, folder, recursive, note, &n, &err));
+    assert_true(bucket_list(b, directory, recursive, note, &n, &err));
     assert_str(buf_view(&n.text), want);
     buf_deinit(&n.text);
 }
@@ -109,18 +109,18 @@ static void stopped_bucket_rejects_operations(void **state)
 
 /* ---- Scenario commands, on a file system that logs calls and injects faults ---- */
 
-static struct bucket *in_folder;
+static struct bucket *in_directory;
 
-static void say_failure(bool ok, const struct err *err)
+static void print_failure(bool ok, const struct err *err)
 {
     if (!ok)
-        scenario_say_err(err);
+        scenario_print_err(err);
 }
 
-static void folder(void)
+static void directory(void)
 {
-    bucket_free(in_folder);
-    in_folder = bucket_in_dir(site.fs, scenario_word(1));
+    bucket_free(in_directory);
+    in_directory = bucket_in_dir(site.fs, scenario_word(1));
 }
 
 /* put NAME TEXT; upload NAME PATH; download NAME PATH; delete NAME */
@@ -128,11 +128,11 @@ static void change(void)
 {
     const struct str verb = scenario_word(0), name = scenario_word(1), other = scenario_word(2);
     struct err err;
-    say_failure(
-        str_eq(verb, STR("put"))        ? bucket_put(in_folder, name, other, &err)
-        : str_eq(verb, STR("upload"))   ? bucket_put_file(in_folder, name, site.fs, other, &err)
-        : str_eq(verb, STR("download")) ? bucket_get_file(in_folder, name, site.fs, other, &err)
-                                        : bucket_remove(in_folder, name, &err),
+    print_failure(
+        str_eq(verb, STR("put"))        ? bucket_put(in_directory, name, other, &err)
+        : str_eq(verb, STR("upload"))   ? bucket_put_file(in_directory, name, site.fs, other, &err)
+        : str_eq(verb, STR("download")) ? bucket_get_file(in_directory, name, site.fs, other, &err)
+                                        : bucket_remove(in_directory, name, &err),
         &err);
 }
 
@@ -141,18 +141,19 @@ static void get(void)
 {
     struct buf out = { 0 };
     struct err err;
-    say_failure(bucket_get(in_folder, scenario_word(1), (uint64_t)scenario_number("at", 0),
-                           (uint64_t)scenario_number("bytes", -1), &out, &err),
-                &err);
-    scenario_say("%zu bytes: %s.", out.n, str_from(buf_view(&out), out.n > 10 ? out.n - 10 : 0).p);
+    print_failure(bucket_get(in_directory, scenario_word(1), (uint64_t)scenario_number("at", 0),
+                             (uint64_t)scenario_number("bytes", -1), &out, &err),
+                  &err);
+    scenario_print("%zu bytes: %s.", out.n,
+                   str_from(buf_view(&out), out.n > 10 ? out.n - 10 : 0).p);
     buf_deinit(&out);
 }
 
-static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
+static bool print_object(void *arg, const struct bucket_object *o, struct err *err)
 {
     (void)arg;
-    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
-                 (long long)o->modified_ms);
+    scenario_print("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
+                   (long long)o->modified_ms);
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 
@@ -160,42 +161,43 @@ static void head(void)
 {
     struct bucket_object o = { .name = scenario_word(1) };
     struct err err;
-    say_failure(bucket_stat(in_folder, o.name, &o, &err) && say_object(NULL, &o, &err), &err);
+    print_failure(bucket_stat(in_directory, o.name, &o, &err) && print_object(NULL, &o, &err),
+                  &err);
 }
 
 /* list FOLDER [--recursive] [--one] */
 static void list(void)
 {
     struct err err;
-    say_failure(
-        bucket_list(in_folder, scenario_word(1), scenario_has("recursive"), say_object, NULL, &err),
-        &err);
+    print_failure(bucket_list(in_directory, scenario_word(1), scenario_has("recursive"),
+                              print_object, NULL, &err),
+                  &err);
 }
 
 static void stop(void)
 {
-    bucket_stop(in_folder);
+    bucket_stop(in_directory);
 }
 
 static void begin(void)
 {
     spy_bucket_begin();
     site.stop = stop;
-    in_folder = bucket_in_dir(site.fs, STR("b"));
+    in_directory = bucket_in_dir(site.fs, STR("b"));
 }
 
 static void end(void)
 {
-    bucket_free(in_folder);
+    bucket_free(in_directory);
     spy_bucket_end();
 }
 
-static const struct scenario_verb verbs[] = {
-    { "folder", folder }, { "put", change },
-    { "upload", change }, { "download", change },
-    { "delete", change }, { "get", get },
-    { "head", head },     { "list", list },
-    SPY_BUCKET_VERBS,     { 0 },
+static const struct scenario_command commands[] = {
+    { "directory", directory }, { "put", change },
+    { "upload", change },       { "download", change },
+    { "delete", change },       { "get", get },
+    { "head", head },           { "list", list },
+    SPY_BUCKET_COMMANDS,        { 0 },
 };
 
 int main(void)
@@ -205,7 +207,7 @@ int main(void)
         cmocka_unit_test(prefix_is_hidden_from_caller),
         cmocka_unit_test(stopped_bucket_rejects_operations),
     };
-    static const char *const paths[] = { "tests/unit/longterm/objstore/folder.scn", NULL };
+    static const char *const paths[] = { "tests/unit/longterm/objstore/filesystem.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths) || failed;
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths) || failed;
 }

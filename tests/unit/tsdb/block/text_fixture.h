@@ -5,8 +5,8 @@
  *   in output and means "not a counter reset".
  * - Chunks are separated by bars: "10=1 20=2|30=3".
  * - Series are listed in label order: "a=1,b=2: 10=1|20=2; a=2: 10=5". */
-#ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_GIVEN_H
-#define TOCSIN_TESTS_UNIT_TSDB_BLOCK_GIVEN_H
+#ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_TEXT_FIXTURE_H
+#define TOCSIN_TESTS_UNIT_TSDB_BLOCK_TEXT_FIXTURE_H
 
 #include "unit/tsdb/block/fixture.h"
 
@@ -18,7 +18,7 @@
 static inline struct raw_samples samples_of(struct str text)
 {
     struct raw_samples s = { 0 };
-    for (struct str word, t; next_piece(&text, ' ', &word) && str_split(&word, '=', &t);) {
+    for (struct str word, t; next_fragment(&text, ' ', &word) && str_split(&word, '=', &t);) {
         struct raw_sample x = { .t = integer(t) };
         const char kind = word.p[0];
         const struct str n = str_from(word, 1);
@@ -68,7 +68,7 @@ static inline const char *shown_columns(const struct columns *c)
 static inline struct chunk_list chunks_of(struct str text)
 {
     struct chunk_list l = { .arena = &w.arena };
-    for (struct str one; next_piece(&text, '|', &one);) {
+    for (struct str one; next_fragment(&text, '|', &one);) {
         struct raw_samples s = samples_of(one);
         assert_true(raw_encode(&s, (struct raw_limits){ 0 }, chunk_list_add, &l, &w.err));
         raw_samples_deinit(&s);
@@ -147,10 +147,10 @@ static inline struct str index_of(struct index_parts x)
     buf_byte(&b, (char)x.version);
     put_summed(&b, str_c(x.symbols), 1, put_section_length);
     const size_t series_at = b.n;
-    for (struct str rest = str_c(x.series), one; next_piece(&rest, '|', &one);)
+    for (struct str rest = str_c(x.series), one; next_fragment(&rest, '|', &one);)
         put_summed(&b, one, x.series_align, buf_uvarint);
     const size_t series_end = b.n;
-    for (struct str rest = str_c(x.lists), one; next_piece(&rest, '|', &one);)
+    for (struct str rest = str_c(x.lists), one; next_fragment(&rest, '|', &one);)
         put_summed(&b, one, 4, put_section_length);
     const size_t toc[] = { 5, series_at, series_end, b.n, series_end, b.n };
     put_summed(&b, str_c(x.table), 1, put_section_length);
@@ -177,9 +177,9 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
     struct str *symbols = arena_alloc_array(&w.arena, strlen(text), sizeof *symbols);
     size_t n = 0;
     for (struct str all = str_c(text), series, labels;
-         next_piece(&all, ';', &series) && str_split(&series, ':', &labels);)
-        for (struct str pair; next_piece(&labels, ',', &pair);)
-            while (next_piece(&pair, '=', &symbols[n]))
+         next_fragment(&all, ';', &series) && str_split(&series, ':', &labels);)
+        for (struct str pair; next_fragment(&labels, ',', &pair);)
+            while (next_fragment(&pair, '=', &symbols[n]))
                 n++;
     n = str_sort_unique(symbols, n, 0);
     assert_true(w.sound.mkdir(w.fs, STR("d"), &w.err) && w.sound.sync_dir(w.fs, STR("."), &w.err));
@@ -187,11 +187,11 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
         return false;
     bool ok = true;
     for (struct str all = str_c(text), series, labels;
-         ok && next_piece(&all, ';', &series) && str_split(&series, ':', &labels);) {
+         ok && next_fragment(&all, ';', &series) && str_split(&series, ':', &labels);) {
         uint32_t numbers[16];
         size_t k = 0;
-        for (struct str pair, one; next_piece(&labels, ',', &pair);)
-            while (next_piece(&pair, '=', &one))
+        for (struct str pair, one; next_fragment(&labels, ',', &pair);)
+            while (next_fragment(&pair, '=', &one))
                 numbers[k++] = (uint32_t)str_index(symbols, n, one);
         struct chunk_list l = chunks_of(series);
         for (size_t i = 0; i < l.n; i++) {
@@ -231,7 +231,7 @@ static inline struct block *with_damage(struct block *b, const char *name, size_
 {
     const char last = b->meta.ulid.text[ULID_TEXT - 1];
     const struct str path = text_of("%s/%s", b->dir.text.p, name);
-    memfs_put(w.disk, path, damaged(file(path), at));
+    memfs_put(w.disk, path, corrupted(file(path), at));
     block_release(b);
     return opened(last);
 }
@@ -250,7 +250,7 @@ static inline const struct matchers *matchers_of(const char *text)
     struct matchers *ms = ARENA_NEW(&w.arena, struct matchers);
     ms->v = arena_alloc_array(&w.arena, strlen(text), sizeof *ms->v);
     for (struct str rest = str_c(text), word, name;
-         next_piece(&rest, ' ', &word) && str_split(&word, '=', &name);)
+         next_fragment(&rest, ' ', &word) && str_split(&word, '=', &name);)
         ms->v[ms->n++] = (struct matcher){ str_ends(name, STR("!")) ? MATCH_NE : MATCH_EQ,
                                            str_trim_set(name, STR("!")), word, NULL };
     return ms;

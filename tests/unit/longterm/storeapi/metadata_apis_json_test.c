@@ -24,9 +24,9 @@ static void path(void)
     struct buf b = { 0 };
     struct err err;
     if (metadata_api_path(topic(), pb_of_text(input()), &b, &err))
-        scenario_say("%s", b.p);
+        scenario_print("%s", b.p);
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
     buf_deinit(&b);
 }
 
@@ -37,15 +37,15 @@ static void data(void)
     struct err err;
     if (metadata_api_data(scenario_arena(), scenario_word(1), (int)scenario_number("status", 200),
                           &found, &err))
-        scenario_say("data: %.*s.", STR_ARG(found));
+        scenario_print("data: %.*s.", STR_ARG(found));
     else
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
-static bool hear(void *arg, struct str message)
+static bool receive(void *arg, struct str message)
 {
     (void)arg;
-    scenario_say("%s", pb_as_text(message));
+    scenario_print("%s", pb_as_text(message));
     return !scenario_has("leaves");
 }
 
@@ -53,9 +53,9 @@ static bool hear(void *arg, struct str message)
 static void send_topic(void)
 {
     struct err err;
-    if (!metadata_api_send(topic(), input(), scenario_labels(scenario_option("external")), hear,
+    if (!metadata_api_send(topic(), input(), scenario_labels(scenario_option("external")), receive,
                            NULL, &err))
-        scenario_say_err(&err);
+        scenario_print_err(&err);
 }
 
 static void write_rules(void *arg, struct json_writer *w)
@@ -84,7 +84,7 @@ static void json(void)
     else
         store_target_write_json(&w, message, str_eq(what, STR("active")), &without);
     jw_array_end(&w);
-    scenario_say("%s", b.p);
+    scenario_print("%s", b.p);
     buf_deinit(&b);
 }
 
@@ -99,8 +99,8 @@ static void timestamp(void)
         &w, pb_of_text(arena_printf(scenario_arena(), "7{%.*s}", STR_ARG(scenario_word(1)))), true,
         NULL);
     const struct str rest = str_from(buf_view(&b), str_find(buf_view(&b), STR("\"lastScrape\"")));
-    scenario_say("%lld s %d ns, %.*s", (long long)t.s, (int)t.ns,
-                 STR_ARG(str_sub(rest, 0, str_find_byte(rest, ','))));
+    scenario_print("%lld s %d ns, %.*s", (long long)t.s, (int)t.ns,
+                   STR_ARG(str_sub(rest, 0, str_find_byte(rest, ','))));
     buf_deinit(&b);
 }
 
@@ -110,11 +110,11 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "path", path },       { "data", data },
-                                                  { "send", send_topic }, { "json", json },
-                                                  { "time", timestamp },  { 0 } };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs },
-                         (const char *const[]){ "tests/unit/longterm/storeapi/metadata_apis.scn",
-                                                "tests/unit/longterm/storeapi/topics_json.scn",
-                                                NULL });
+    static const struct scenario_command commands[] = { { "path", path },       { "data", data },
+                                                        { "send", send_topic }, { "json", json },
+                                                        { "time", timestamp },  { 0 } };
+    return scenario_main(
+        &(struct scenario_fixture){ nothing, nothing, commands },
+        (const char *const[]){ "tests/unit/longterm/storeapi/metadata_apis.scn",
+                               "tests/unit/longterm/storeapi/metadata_apis_json.scn", NULL });
 }

@@ -1,4 +1,4 @@
-"""./dev bench mesh: compares clusters of tocsin and of Debian's Alertmanager on the same workload."""
+"""./dev bench cluster: compares clusters of tocsin and of Debian's Alertmanager on the same workload."""
 
 import ctypes
 import http.server
@@ -70,8 +70,8 @@ def gossip_port():
 class Cluster:
     def __init__(self, binary, kind, count, peer_timeout=15, sink=None):
         self.binary, self.kind, self.peer_timeout = binary, kind, peer_timeout
-        folder = scratch()
-        self.config = alertmanager_config(folder, CONFIG % (sink.port if sink else 1))
+        directory = scratch()
+        self.config = alertmanager_config(directory, CONFIG % (sink.port if sink else 1))
         self.ports = [gossip_port() for _ in range(count)]
         self.nodes = []
         for port in self.ports:
@@ -80,13 +80,13 @@ class Cluster:
 
     def start(self, gossip):
         peers = [f"--cluster.peer=127.0.0.1:{p}" for p in self.ports if p != gossip][:9]
-        folder = scratch()
+        directory = scratch()
         return Peer(
             self.binary,
             self.kind,
             [
                 f"--config.file={self.config}",
-                f"--storage.path={folder}",
+                f"--storage.path={directory}",
                 "--web.listen-address=127.0.0.1:{port}",
                 f"--cluster.listen-address=127.0.0.1:{gossip}",
                 "--cluster.settle-timeout=5s",
@@ -190,7 +190,7 @@ class Poster:
         return f"{self.head}{len(body)}\r\n\r\n{body}".encode()
 
     @staticmethod
-    def answer(connection):
+    def respond(connection):
         data = b""
         while True:
             data += connection.recv(65536)
@@ -210,7 +210,7 @@ class Poster:
             for connection, request in busy:
                 connection.sendall(request)
             for connection, _ in busy:
-                self.answer(connection)
+                self.respond(connection)
 
     def close(self):
         for c in self.connections:
@@ -321,10 +321,10 @@ def rolling_groups(binary, kind, seconds):
         time.sleep(max(0.0, begun + second + 1 - time.monotonic()))
     time.sleep(14)
     total = 200 * seconds
-    doubled = sum(c - 1 for c in sink.seen.values())
+    duplicates = sum(c - 1 for c in sink.seen.values())
     missing = total - len(sink.seen)
     cluster.stop()
-    return 100 * doubled / total, missing
+    return 100 * duplicates / total, missing
 
 
 def resends(binary, kind, seconds):
