@@ -212,14 +212,14 @@ def burst(binary, groups, fails=0, cut=False):
 
 COLUMNS = (
     ("silent", "firing", 7, 0),
-    ("doubled", "firing", 8, 0),
+    ("repeated", "firing", 8, 0),
     ("silent", "resolved", 9, 0),
-    ("doubled", "resolved", 9, 0),
+    ("repeated", "resolved", 9, 0),
     ("last after", "due, s", 11, 1),
     *((loop + " p99", "<= ms", 10, 1) for loop in LOOPS),
     ("sus-", "pects", 6, 0),
-    ("mesh", "KB/s", 7, 1),
-    ("claims un-", "answered", 11, 0),
+    ("gossip", "KB/s", 7, 1),
+    ("lease", "timeouts", 11, 0),
     ("timed", "out", 6, 0),
 )
 FORMS = (

@@ -389,7 +389,7 @@ def run(opt):
                 False,
                 "<= 2 s",
             ),
-            ("  of it after the last answer", a["many after"], b["many after"], "s", False, ""),
+            ("  of it after the last response", a["many after"], b["many after"], "s", False, ""),
             (
                 f"a fourth node has {n:,}, from its start",
                 a["joiner"],
@@ -407,12 +407,12 @@ def run(opt):
     show(
         f"200 new groups a second, {seconds} s, peer timeout 5 s",
         [
-            ("doubled, of 100", x, y, "", False, "0"),
+            ("duplicates per 100", x, y, "", False, "0"),
             ("not notified", lost_x, lost_y, "", False, "0"),
         ],
     )
     x, y = (resends(binary, kind, 60 if opt.quick else 180) for binary, kind in both)
     show(
         "10,000 alerts re-sent each minute to all three",
-        [("mesh messages: bytes a second and node", x, y, "B", False, "<= 20,000")],
+        [("gossip messages: bytes per second and node", x, y, "B", False, "<= 20,000")],
     )

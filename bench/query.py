@@ -324,7 +324,7 @@ def run(opt):
             )
         rows.append(("peak memory", peers[0].memory()[2], peers[1].memory()[2], "MiB", False, "4x"))
         for what, query, target in (
-            ("a large answer encoded and sent, a CPU second", REQUESTS, "1 GB"),
+            ("large response encoded and sent, per CPU second", REQUESTS, "1 GB"),
             ("the same of rates, with 17 digits each", f"rate({REQUESTS}[5m])", "1x"),
         ):
             rows.append((what, *(encoding(p, query) for p in peers), "GB", True, target))

@@ -68,7 +68,7 @@ def main():
     parser.add_argument(
         "--only",
         default="",
-        help="of the parts of a bench that has several (bursts, tsdb): those with this text",
+        help="run only the parts whose title contains this text (bursts, tsdb)",
     )
     parser.add_argument(
         "--alertmanager",
@@ -78,12 +78,12 @@ def main():
     parser.add_argument(
         "--thanos",
         default=shutil.which("thanos"),
-        help="of longterm, which `all` leaves out without it: Debian has none",
+        help="Thanos binary for longterm; without it, `all` skips that benchmark",
     )
     parser.add_argument(
         "--vmagent",
         default=shutil.which("vmagent"),
-        help="of scrape; Debian has it in victoria-metrics",
+        help="vmagent binary for scrape (Debian's victoria-metrics package)",
     )
     opt = parser.parse_args()
     if opt.name == "longterm" and not opt.thanos:

@@ -526,7 +526,7 @@ def check_outcome(load, fault, notified):
         "missed": [],
         "doubled": [],
         "resolved too early": [],
-        "told though silenced": [],
+        "notified though silenced": [],
         "latest first page, s": 0.0,
     }
     for a in load.alerts + fault.outages:
@@ -540,7 +540,7 @@ def check_outcome(load, fault, notified):
         )
         if a.tag:
             if firing:
-                out["told though silenced"].append(
+                out["notified though silenced"].append(
                     (a.name, fault.around(a.begin - SOON, firing[0].at))
                 )
             continue
@@ -587,7 +587,7 @@ def play(seconds, seed, kinds):
             "outages": fault.outages,
             "silences": load.silences,
             "samples lost": load.samples_lost,
-            "told": fixture.sink.notified,
+            "notified": fixture.sink.notified,
         }
         afterwards.callback(lambda: write_file("story.json", json.dumps(story)))
         people = threading.Thread(target=load.go_on, args=(seconds,), daemon=True)
@@ -665,7 +665,7 @@ def test_random_faults_lose_nothing():
         assert not result[what], f"seed {seed}: {what}: {result[what]}"
     unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, HALTED)]
     assert not unexplained, f"seed {seed}: doubled without a partition: {unexplained}"
-    for what in ("told though silenced", "resolved too early"):
+    for what in ("notified though silenced", "resolved too early"):
         assert not [f for f in result[what] if f[-1] == ["nothing"]], (
             f"seed {seed}: {what} without trouble: {result[what]}"
         )

@@ -105,7 +105,7 @@ def test_peer_dns_change_is_followed():
         addresses[:] = [n.host for n in c.nodes]
         c.wait_whole(deadline=60)
         addresses[:], requested[:] = [], []
-        wait_for("each to have asked in vain, and again", lambda: len(requested) >= 12, 90, 0.2)
+        wait_for("repeated failed requests from each node", lambda: len(requested) >= 12, 90, 0.2)
         assert [n.members() for n in c.nodes] == [3, 3, 3]
         resolver.close()
     finally:

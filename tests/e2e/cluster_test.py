@@ -133,7 +133,7 @@ def test_slow_failures_on_two_replicas_do_not_starve_third():
     c.sink.server.handle_error = lambda *_: None
     last = max(c.nodes, key=lambda n: n.status()["name"])
     c.fire(["page"])
-    assert through.wait(45), "by Alertmanager's timetable it is told after 31 s"
+    assert through.wait(45), "Alertmanager's peer wait would send it after 31 s"
 
 
 def test_notification_is_resent_if_sender_dies_mid_request():
@@ -152,7 +152,7 @@ def test_notification_is_resent_if_sender_dies_mid_request():
         c = Cluster(kind, kind, kind, sink=Sink(respond=kill_the_sender))
         c.sink.server.handle_error = lambda *_: None
         c.fire(["page"])
-        wait_for(f"{kind}: it is told again", lambda: c.received()["page"] == 2, 30, 0.1)
+        wait_for(f"{kind}: the repeated notification", lambda: c.received()["page"] == 2, 30, 0.1)
 
 
 def test_late_resolved_notification_is_followed_by_firing():

@@ -134,7 +134,7 @@ def test_halted_group_is_reported_and_others_continue():
     process = Process(
         command(bucket, "--wait", "--compact.concurrency=4", port=port), name="compact"
     )
-    wait_for("the halt to be told", lambda: samples(port).get("thanos_compact_halted") == 1)
+    wait_for("the halt to be reported", lambda: samples(port).get("thanos_compact_halted") == 1)
     wait_for("the round's end", lambda: samples(port)["thanos_compact_iterations_total"] == 1)
     assert any(name.startswith('tocsin_compact_quarantined{what="0@') for name in samples(port))
     assert call(port, "GET", "/-/healthy")[0] == call(port, "GET", "/-/ready")[0] == 200

@@ -74,7 +74,7 @@ FILES = {
             }
         ]
     ),
-    "folder/file": "",
+    "directory/file": "",
 }
 UNKNOWN = "11111111-2222-4333-8444-555555555555"
 # Arguments are split at spaces, and single quotes group them. @1@ is the ID of the first silence
@@ -179,7 +179,7 @@ check-config extra.yml
 check-config good.yml bad.yml good.yml
 check-config with-templates.yml
 check-config missing.yml
-check-config folder
+check-config directory
 template render --template.glob=x.tmpl --template.text='{{ template "greet" . }}' --template.data=data.json
 template render --template.glob=x.tmpl --template.text='{{ .Receiver }} {{ .GroupLabels.Names }} {{ range .Alerts }}{{ range .Labels.SortedPairs }}{{ .Name }}:{{ .Value }} {{ end }}{{ end }}'
 template render --template.glob=x.tmpl --template.text='{{ .CommonLabels.a }}' --template.data=data.json
@@ -773,9 +773,9 @@ TYPED_INTO_ZSH = """
 zmodload zsh/zpty
 zpty z zsh -f -i
 zpty -w z 'PS1=; unsetopt zle_bracketed_paste; %s; bindkey "^I" complete-word; echo ready-$((40 + 2))'
-until [[ $said == *ready-42* ]]; do zpty -r z piece && said+=$piece; done
+until [[ $output == *ready-42* ]]; do zpty -r z piece && output+=$piece; done
 zpty -w -n z $'tocsinctl config ro\tx\001echo \n'
-until [[ $said == *$'config routes'*x* ]]; do zpty -r z piece && said+=$piece; done
+until [[ $output == *$'config routes'*x* ]]; do zpty -r z piece && output+=$piece; done
 echo completed
 """
 

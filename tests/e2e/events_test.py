@@ -42,12 +42,12 @@ def test_events_are_written_to_every_output():
     )
     file = os.path.join(os.path.dirname(s.config_path), "events.jsonl")
     post_silence(s.port, silence({"alertname": "Silenced"}))
-    post_alerts(s.port, *[alert(name) for name in ("Told", "Silenced", "Source", "Target")])
+    post_alerts(s.port, *[alert(name) for name in ("ToNotify", "Silenced", "Source", "Target")])
     wait_for("every kind in the file", lambda: KINDS <= {kind_of(e) for e in read_events(file)})
     notified = [e for e in read_events(file) if kind_of(e) == "notification"][0]["data"][
         "notification"
     ]
-    assert {a["details"]["name"] for a in notified["alerts"]} == {"Told", "Source"}, notified
+    assert {a["details"]["name"] for a in notified["alerts"]} == {"ToNotify", "Source"}, notified
     assert (
         len(notified["mutedAlerts"]) == 2
         and notified["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION"
@@ -132,7 +132,7 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
         % kafka.brokers,
         extra=["--enable-feature=event-recorder"],
     )
-    post_alerts(s.port, alert("Told"))
+    post_alerts(s.port, alert("ToNotify"))
     notified = []
 
     def read(kind):

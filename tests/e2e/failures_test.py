@@ -30,10 +30,10 @@ def test_group_wait_continues_after_kill_9():
     time.sleep(4)
     server.kill()
     again = Server(GROUPED % ("6s", sink.url), storage=server.directory)
-    wait_for("it is told", lambda: sink.calls, 10)
+    wait_for("the notification", lambda: sink.calls, 10)
     took = time.time() - fired
     assert 5.5 < took < 9.9, (
-        f"told after {took:.1f} s: due after 6, and after 10 if it had begun anew"
+        f"notified after {took:.1f} s: due after 6, and after 10 if it had begun anew"
     )
     again.kill()
 
@@ -155,8 +155,8 @@ def test_corrupt_snapshot_loses_only_corrupt_records():
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     kept = {post_silence(server.port, silence({"alertname": f"Quiet{i}"})) for i in range(5)}
-    post_alerts(server.port, alert("Told"))
-    wait_for("it is told", lambda: sink.calls)
+    post_alerts(server.port, alert("ToNotify"))
+    wait_for("the notification", lambda: sink.calls)
     assert server.stop() == 0
     for name in ("silences", "nflog"):
         with open(os.path.join(server.storage, name), "r+b") as f:

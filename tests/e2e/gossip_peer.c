@@ -1,5 +1,5 @@
 /* A bare member of a mesh, for tests from outside: the gossip edge with nothing above it. It prints what happens, a line
- * each, and does what it is told on standard input:
+ * each, and does what the notification on standard input:
  *
  *     broadcast KEY HEX | send NAME KEY HEX | state KEY HEX | leave | quit
  *

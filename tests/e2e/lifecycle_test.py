@@ -436,10 +436,10 @@ def test_auto_reload_sees_changes_during_start_and_retries():
     os.write(held, b"{}\n")
     os.close(held)
     wait_for("a refusal", lambda: "Loading configuration file failed" in server.output())
-    write(jobs, "scrape_configs: [{job_name: mended}]\n")
+    write(jobs, "scrape_configs: [{job_name: fixed}]\n")
     wait_for(
         "the job",
-        lambda: get_json(server.port, "/api/v1/scrape_pools")["data"]["scrapePools"] == ["mended"],
+        lambda: get_json(server.port, "/api/v1/scrape_pools")["data"]["scrapePools"] == ["fixed"],
     )
 
 

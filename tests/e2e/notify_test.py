@@ -138,7 +138,7 @@ def test_recovered_receiver_gets_a_group_once():
     sink = Sink(respond=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
-    wait_for("it is told", lambda: len(sink.calls) >= 4, 20)
+    wait_for("the notification", lambda: len(sink.calls) >= 4, 20)
     wait_for("and counted", lambda: count(server, "notification_requests_total", "hook") == 4)
     time.sleep(2.5)  # two more intervals
     assert len(sink.calls) == 4, len(sink.calls)
@@ -389,7 +389,7 @@ def test_each_response_kind_is_retried_and_counted_correctly():
     assert any("<redacted>" in l for l in lines) and not any(sink.url in l for l in lines), (
         "the URL is a secret"
     )
-    assert max(len(l) for l in lines) < 10_000, "a line of the log holds somebody's answer"
+    assert max(len(l) for l in lines) < 10_000, "a log line contains a whole response"
     assert server.stop() == 0
 
 

@@ -316,7 +316,7 @@ def test_ruler_with_remote_write_is_not_a_store():
     directory, querier, port = scratch(), Querier(), free_port()
     write_rules(directory, RULES)
     endpoint = server(scratch(), port, "--web.enable-remote-write-receiver")
-    wait_for("the far end", ready(port))
+    wait_for("the remote write endpoint", ready(port))
     os.environ["FAR"] = f"127.0.0.1:{port}"
     flags = (
         f"--query={querier.address}",

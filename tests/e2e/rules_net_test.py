@@ -97,7 +97,7 @@ def test_firing_and_resolution_are_notified_once_per_fault():
                 0.1,
             )
             begin()
-            wait_for(f"{event}: it is told", lambda: notified(event), 60, 0.1)
+            wait_for(f"{event}: the notification", lambda: notified(event), 60, 0.1)
             end()
             c.wait_whole(deadline=60)
             wait_for(
@@ -107,7 +107,12 @@ def test_firing_and_resolution_are_notified_once_per_fault():
                 0.1,
             )
             Page.event = None
-            wait_for(f"{event}: its end is told", lambda: "resolved" in notified(event), 60, 0.1)
+            wait_for(
+                f"{event}: the resolved notification",
+                lambda: "resolved" in notified(event),
+                60,
+                0.1,
+            )
         time.sleep(3 * c.peer_timeout)  # The last replica's peer wait has ended by then.
         assert all(notified(event) == ["firing", "resolved"] for event in events), {
             event: notified(event) for event in events
@@ -128,12 +133,12 @@ def test_suspended_replica_does_not_renotify_expired_alert():
             return [body["status"] for body in c.sink.bodies()]
 
         Page.event, Page.hidden_from = "sleep", [n.host for n in others]
-        wait_for("it is told", notified, 60, 0.1)
+        wait_for("the notification", notified, 60, 0.1)
         for _ in range(2):
             wait_for("it is re-sent", lambda before=ends_at(): ends_at() > before, 30, 0.1)
         sleeper.signal(signal.SIGSTOP)
         Page.event, Page.hidden_from = None, ()
-        wait_for("its end is told", lambda: "resolved" in notified(), 60, 0.1)
+        wait_for("the resolved notification", lambda: "resolved" in notified(), 60, 0.1)
         sleeper.signal(signal.SIGCONT)
         wait_for(
             "it has ended everywhere",
@@ -155,7 +160,7 @@ def test_rolling_restart_keeps_alert_firing_while_for_restarts():
             return [body["status"] for body in c.sink.bodies()]
 
         Page.event, Page.hidden_from = "upgrade", ()
-        wait_for("it is told", notified, 60, 0.1)
+        wait_for("the notification", notified, 60, 0.1)
         for node in c.nodes:
             node.stop()
             node.begin()
@@ -176,14 +181,14 @@ def test_rolling_restart_keeps_alert_firing_while_for_restarts():
         )
         assert notified() == ["firing"], notified()
         Page.event = None
-        wait_for("its end is told", lambda: notified() == ["firing", "resolved"], 60, 0.1)
+        wait_for("the resolved notification", lambda: notified() == ["firing", "resolved"], 60, 0.1)
 
 
 def test_alert_ending_while_pending_everywhere_resolves_promptly():
     """Otherwise the alert would inhibit others for four more minutes."""
     with cluster(pending="0s") as c:
         Page.event, Page.hidden_from = "upgrade", ()
-        wait_for("it is told", c.sink.bodies, 60, 0.1)
+        wait_for("the notification", c.sink.bodies, 60, 0.1)
         with open(c.rules, "w", encoding="ascii") as f:
             f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 5m}]}]")
         for node in c.nodes:
@@ -197,7 +202,7 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
             )
         Page.event = None
         wait_for(
-            "its end is told",
+            "the resolved notification",
             lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
             60,
             0.1,
@@ -254,7 +259,7 @@ def test_killed_source_is_removed_despite_quick_restart():
         Page.event = None
         last.begin()
         wait_for(
-            "its end is told",
+            "the resolved notification",
             lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
             60,
             0.1,
@@ -296,4 +301,4 @@ def test_rule_removed_by_reload_is_no_longer_a_source():
             n.send_request("GET", "/api/v2/alerts") for n in c.nodes
         ), notified()
         Page.event = None
-        wait_for("its end is told", lambda: notified() == ["firing", "resolved"], 60, 0.1)
+        wait_for("the resolved notification", lambda: notified() == ["firing", "resolved"], 60, 0.1)

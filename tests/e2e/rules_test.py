@@ -87,7 +87,7 @@ def test_rule_fires_and_resolves_with_one_notification_each():
     sink = Sink()
     server = start("alone", sink)
     server.page.value = 75
-    wait_for("it is told", lambda: notified(sink) == ["firing"], 20)
+    wait_for("the notification", lambda: notified(sink) == ["firing"], 20)
     alert = sink.bodies()[0]["alerts"][0]
     assert alert["labels"] == {
         "alertname": "Loaded",
@@ -104,7 +104,7 @@ def test_rule_fires_and_resolves_with_one_notification_each():
     assert call(server.port, "POST", "/-/reload")[0] == 500
     assert "could not parse expression" in server.output()
     server.page.value = 1
-    wait_for("its end is told", lambda: notified(sink) == ["firing", "resolved"], 20)
+    wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
 def test_replica_without_data_does_not_resolve_peers_alert():
@@ -131,7 +131,7 @@ def test_replica_without_data_does_not_resolve_peers_alert():
         )
     for server in pair:
         server.page.value = 75
-    wait_for("it is told", lambda: notified(sink) == ["firing"], 30)
+    wait_for("the notification", lambda: notified(sink) == ["firing"], 30)
     firing = lambda s: (
         [a["state"] for a in get_json(s.port, "/api/v1/alerts")["data"]["alerts"]] == ["firing"]
     )
@@ -145,7 +145,7 @@ def test_replica_without_data_does_not_resolve_peers_alert():
     assert notified(sink) == ["firing"], notified(sink)
     assert len(get_json(pair[1].port, "/api/v2/alerts")) == 1
     pair[0].page.value = 1
-    wait_for("its end is told", lambda: notified(sink) == ["firing", "resolved"], 20)
+    wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
 def test_departed_source_is_removed_even_if_it_posted_by_http():
@@ -170,10 +170,10 @@ def test_departed_source_is_removed_even_if_it_posted_by_http():
         wait_for(
             "it fires", lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts")[2], 30
         )
-    wait_for("it is told", lambda: notified(sink), 30)
+    wait_for("the notification", lambda: notified(sink), 30)
     goes.stop()
     stays.page.value = 1
-    wait_for("its end is told", lambda: notified(sink)[-1] == "resolved", 30)
+    wait_for("the resolved notification", lambda: notified(sink)[-1] == "resolved", 30)
 
 
 def test_dangling_symlink_is_an_unreadable_file():

@@ -183,7 +183,7 @@ def test_group_with_huge_label_notifies_once_and_restarts():
     )
     server = Server(config)
     post_alerts(server.port, alert("\x7f" * 1100000))  # Each takes four bytes in the group key.
-    wait_for("it is told", sink.bodies, 60)
+    wait_for("the notification", sink.bodies, 60)
     post_alerts(server.port, alert("Small"))
     wait_for("so is the next", lambda: len(sink.bodies()) == 2, 60)
     assert server.stop() == 0 and len(sink.bodies()) == 2
@@ -399,7 +399,7 @@ def test_rules_are_not_gossiped_without_a_secret():
             Vsn=bytes([1, 5, 2, 0, 0, 0]),
         )
         untrusted.sendto(b"\4" + alive, ("127.0.0.1", a.gossip))
-        wait_for("the stranger is a member", lambda: a.members() == 2)
+        wait_for("the untrusted node to join", lambda: a.members() == 2)
         assert (
             a.send_request(
                 "POST", "/config/v1/rules/n", "{name: Hidden, rules: [{record: r, expr: up}]}"
@@ -881,7 +881,7 @@ def test_grpc_port_requires_no_password():
             "--web.enable-remote-write-receiver",
         ],
     )
-    assert push(server, {"told": "all"}, ADMIN) == 204
+    assert push(server, {"shown": "all"}, ADMIN) == 204
     Process(
         [
             TOCSIN,
@@ -892,8 +892,8 @@ def test_grpc_port_requires_no_password():
         ]
     )
     wait_for(
-        "a stranger's querier has it",
-        lambda: b'"told":"all"' in call(port, "GET", "/api/v1/query?query=m")[2],
+        "an unauthenticated querier to return the series",
+        lambda: b'"shown":"all"' in call(port, "GET", "/api/v1/query?query=m")[2],
     )
 
 

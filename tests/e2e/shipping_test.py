@@ -172,7 +172,7 @@ def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
         )
     prometheus.kill()
     wait_for(
-        "the loss to be told",
+        "the loss to be reported",
         lambda: (
             call(own, "GET", "/-/ready")[0] == 503
             and samples(own)["thanos_sidecar_prometheus_up"] == 0

@@ -99,7 +99,10 @@ class Fixture:
         )
         post_alerts(
             self.port,
-            *[alert(name) for name in ("Told", "Quiet", "Source", "Target", "Night", "Nowhere")],
+            *[
+                alert(name)
+                for name in ("ToNotify", "Quiet", "Source", "Target", "Night", "Nowhere")
+            ],
         )
         post_alerts(
             self.port,
@@ -165,7 +168,7 @@ def test_notification_link_opens_the_group_for_acknowledgement(w, b):
 
 @in_browser
 def test_group_silence_is_previewed_edited_and_expired(w, b):
-    b.open(w.port, "#/alerts?filter=" + quote('{alertname="Told"}'))
+    b.open(w.port, "#/alerts?filter=" + quote('{alertname="ToNotify"}'))
     b.press(".row > .actions button", "Silence")
     b.see("Mutes now: 1 alert")
     b.find("dialog label.wide input").send_keys("being replaced")
@@ -183,12 +186,12 @@ def test_group_silence_is_previewed_edited_and_expired(w, b):
             f"--alertmanager.url=http://127.0.0.1:{w.b.port}",
             "silence",
             "query",
-            'alertname="Told"',
+            'alertname="ToNotify"',
         ]
     )
     assert made["id"] in out, out
     b.open(w.port, "#/silences")
-    b.see("being replaced", "ann", 'alertname="Told"')
+    b.see("being replaced", "ann", 'alertname="ToNotify"')
     b.shot("silences")
     b.open(w.port, f"#/silences/{made['id']}/edit")
     b.click("fieldset button", "1w")
@@ -781,7 +784,7 @@ def test_new_rows_are_deferred_while_reading_under_a_prefix(w, b):
     b.see("40 firing")
     unchanged = "return performance.getEntriesByType('resource').some((r) => r.name.includes('groups') && r.responseStatus == 304)"
     wait_for(
-        "an answer without a body",
+        "a 304 response",
         lambda: b.refresh() or b.driver.execute_script(unchanged),
         20,
         0.1,

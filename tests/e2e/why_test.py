@@ -39,8 +39,8 @@ inhibit_rules:
 time_intervals:
 - {name: never, time_intervals: [{years: ['1999']}]}
 """
-FATES = {
-    "Told": "pager/webhook[0] was notified",
+OUTCOMES = {
+    "ToNotify": "pager/webhook[0] was notified",
     "Silenced": "muted by silence",
     "Target": "by an inhibition rule, because",
     "Night": "time interval never",
@@ -88,8 +88,8 @@ def test_each_outcome_has_the_right_reason_also_after_kill():
     sink = strict_sink()
     s = Server(config(sink))
     post_silence(s.port, silence({"alertname": "Silenced"}, comment="being fixed"))
-    post_alerts(s.port, *[alert(name) for name in [*FATES, "Source"] if name != "Unknown"])
-    for name, words in FATES.items():
+    post_alerts(s.port, *[alert(name) for name in [*OUTCOMES, "Source"] if name != "Unknown"])
+    for name, words in OUTCOMES.items():
         true_reason(s.port, name, words)
     _, out, _ = run(
         [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "Dead"]
@@ -98,14 +98,14 @@ def test_each_outcome_has_the_right_reason_also_after_kill():
     time_of = lambda name: [
         step["text"] for step in why(s.port, name)["steps"] if step["step"] == "sent"
     ]
-    before = time_of("Told")
-    on_disk(s, b'{alertname="Told"}')
+    before = time_of("ToNotify")
+    on_disk(s, b'{alertname="ToNotify"}')
     s.kill()
     again = Server(config(sink), storage=s.directory)
-    true_reason(again.port, "Told", FATES["Told"])
-    assert before[0] in [step["text"] for step in why(again.port, "Told")["steps"]], (
+    true_reason(again.port, "ToNotify", OUTCOMES["ToNotify"])
+    assert before[0] in [step["text"] for step in why(again.port, "ToNotify")["steps"]], (
         before,
-        why(again.port, "Told"),
+        why(again.port, "ToNotify"),
     )
 
 
@@ -113,8 +113,8 @@ RULES = """
 groups:
 - name: g
   rules:
-  - {alert: Told, expr: 'label_replace(vector(1), "host", "soon", "", "")', for: 1h, labels: {team: db}}
-  - {alert: Told, expr: 'label_replace(vector(1), "host", "test", "", "")', labels: {team: db}}
+  - {alert: ToNotify, expr: 'label_replace(vector(1), "host", "soon", "", "")', for: 1h, labels: {team: db}}
+  - {alert: ToNotify, expr: 'label_replace(vector(1), "host", "test", "", "")', labels: {team: db}}
   - {alert: Quiet, expr: vector(1) > 2, labels: {team: db, value: "{{ $value }}"}}
   - {alert: Broken, expr: 'label_replace(vector(1), "a", "", "a", "(")'}
 """
@@ -133,9 +133,9 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
         storage=directory,
         extra=[f"--storage.tsdb.path={directory}/samples"],
     )
-    true_reason(s.port, "Told", "after it has matched for 1h", "soon")
-    true_reason(s.port, "Told", "alert_relabel_configs would drop this alert", "test")
-    true_reason(s.port, "Told", "rule does not currently match these labels", "other")
+    true_reason(s.port, "ToNotify", "after it has matched for 1h", "soon")
+    true_reason(s.port, "ToNotify", "alert_relabel_configs would drop this alert", "test")
+    true_reason(s.port, "ToNotify", "rule does not currently match these labels", "other")
     true_reason(s.port, "Broken", "rule failed to evaluate: invalid regular expression")
     assert why(s.port, "Quiet")["labels"] == {"alertname": "Quiet", "cluster": "eu", "team": "db"}
     assert (
@@ -148,7 +148,7 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
             "--date.format=relative",
             "alert",
             "why",
-            "Told",
+            "ToNotify",
             "host=soon",
         ]
     )
@@ -177,7 +177,7 @@ def test_missing_notification_has_a_reason():
 def test_events_are_listed_newest_first():
     sink = strict_sink()
     s = Server(config(sink))
-    post_alerts(s.port, alert("Told", {"host": "a"}), alert("Dead"))
+    post_alerts(s.port, alert("ToNotify", {"host": "a"}), alert("Dead"))
     send_request = lambda query: events(s.port, query)
     wait_for(
         "both attempts",
@@ -185,7 +185,7 @@ def test_events_are_listed_newest_first():
         20,
         0.1,
     )
-    notified = send_request("filter=alertname%3DTold")
+    notified = send_request("filter=alertname%3DToNotify")
     assert [e["kind"] for e in notified] == ["notification", "group", "alert"], notified
     assert (
         notified[0]["ok"] and not send_request("filter=alertname%3DDead&kind=notification")[0]["ok"]
@@ -200,17 +200,20 @@ def test_recent_changes_and_due_groups_are_reported():
         for sender in "ab":
             post_alerts(
                 s.port,
-                {**alert("Told", {}, {"value": str(value)}), "generatorURL": f"http://{sender}/"},
+                {
+                    **alert("ToNotify", {}, {"value": str(value)}),
+                    "generatorURL": f"http://{sender}/",
+                },
             )
-    changes = ['changed {alertname="Told"} to {value="%d"}' % n for n in (1, 2, 3, 4)]
+    changes = ['changed {alertname="ToNotify"} to {value="%d"}' % n for n in (1, 2, 3, 4)]
     assert texts("kind=alert")[1:] == changes, texts("kind=alert")
-    true_reason(s.port, "Told", FATES["Told"])
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"])
     post_alerts(s.port, host("b"))
-    true_reason(s.port, "Told", FATES["Told"], "b")
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "b")
     post_alerts(s.port, host("b", ends=time.time()))
-    true_reason(s.port, "Told", "the resolution was sent", "b")
+    true_reason(s.port, "ToNotify", "the resolution was sent", "b")
     assert texts("kind=group&receiver=pager") == [
-        'flush due pager for %s {alertname="Told"}' % n for n in ("1 alert", "2 alerts")
+        'flush due pager for %s {alertname="ToNotify"}' % n for n in ("1 alert", "2 alerts")
     ]
     made = get_json(
         s.port, "/api/v2/silence/" + post_silence(s.port, silence({"a": "b"}, author="ann"))
@@ -223,7 +226,7 @@ def test_recent_changes_and_due_groups_are_reported():
     s.stop()
     s = Server(config(strict_sink()), storage=s.directory)
     assert texts("kind=alert") == before
-    post_alerts(s.port, alert("Told", {}, {"value": "new"}), alert("Nowhere"))
+    post_alerts(s.port, alert("ToNotify", {}, {"value": "new"}), alert("Nowhere"))
     wait_for(
         "one change more",
         lambda: (
@@ -299,27 +302,27 @@ def test_history_keeps_muting_and_expiry_of_a_past_alert():
 
 
 def host(name, **times):
-    return alert("Told", {"host": name}, **times)
+    return alert("ToNotify", {"host": name}, **times)
 
 
 def test_history_is_not_explained_by_current_routes():
     text = config(strict_sink())
     s = Server(text.replace("[alertname]", "[dc]"))
     post_alerts(s.port, host("over"), host("on"))
-    true_reason(s.port, "Told", FATES["Told"], "over")
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "over")
     post_alerts(s.port, host("over", ends=time.time()))
-    true_reason(s.port, "Told", "the resolution was sent", "over")
+    true_reason(s.port, "ToNotify", "the resolution was sent", "over")
     notified = [e["text"] for e in events(s.port, "kind=notification&filter=host%3Dover")]
     assert "(1 resolved)" in notified[0] and "resolved" not in notified[-1], notified
-    pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "Told"))
+    pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "ToNotify"))
     assert call(s.port, "POST", "/-/reload")[0] == 200
     true_reason(
         s.port,
-        "Told",
+        "ToNotify",
         "was notified that the alert fired (through a route that no longer matches); the resolution was sent",
         "over",
     )
-    true_reason(s.port, "Told", "was notified (through a route", "on")
+    true_reason(s.port, "ToNotify", "was notified (through a route", "on")
 
 
 def test_each_alert_of_a_group_has_its_own_history():
@@ -327,19 +330,22 @@ def test_each_alert_of_a_group_has_its_own_history():
     s = Server(config(Sink(respond=lambda n, path, body: status[0])))
     post_silence(s.port, silence({"host": "never"}))
     post_alerts(s.port, host("a"), host("b"), host("never"))
-    true_reason(s.port, "Told", FATES["Told"], "b")
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "b")
     post_silence(s.port, silence({"host": "b"}))
     post_alerts(s.port, host("c"), host("never", ends=time.time()))
-    true_reason(s.port, "Told", FATES["Told"], "c")
-    true_reason(s.port, "Told", "was notified earlier", "b")
-    true_reason(s.port, "Told", "No notification was sent while the alert fired", "never")
-    assert not events(s.port, "kind=notification&filter=alertname%3DTold&filter=host%3Dnever")
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "c")
+    true_reason(s.port, "ToNotify", "was notified earlier", "b")
+    true_reason(s.port, "ToNotify", "No notification was sent while the alert fired", "never")
+    assert not events(s.port, "kind=notification&filter=alertname%3DToNotify&filter=host%3Dnever")
     status[0] = 401
     post_alerts(s.port, host("a", ends=time.time()))
     true_reason(
-        s.port, "Told", "was notified that the alert fired; the resolution was not delivered", "a"
+        s.port,
+        "ToNotify",
+        "was notified that the alert fired; the resolution was not delivered",
+        "a",
     )
-    true_reason(s.port, "Told", "it was notified of this alert earlier", "c")
+    true_reason(s.port, "ToNotify", "it was notified of this alert earlier", "c")
 
 
 def test_truncated_or_unlisted_alert_is_not_shown_as_notified():
@@ -350,20 +356,20 @@ def test_truncated_or_unlisted_alert_is_not_shown_as_notified():
         *[host(f"h{i:03}") for i in range(130)],
     )
     true_reason(s.port, "Refused", "max_alerts removed the alert", "b")
-    true_reason(s.port, "Told", FATES["Told"], "h129")
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "h129")
     post_alerts(
         s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time())
     )
     true_reason(
         s.port, "Refused", "was notified that the alert fired; the resolution is not sent", "a"
     )
-    true_reason(s.port, "Told", "unknown whether this one was included", "h129")
+    true_reason(s.port, "ToNotify", "unknown whether this one was included", "h129")
 
 
 def test_flap_between_flushes_is_not_a_new_notification():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Rare"))
-    true_reason(s.port, "Rare", FATES["Told"])
+    true_reason(s.port, "Rare", OUTCOMES["ToNotify"])
     for over in (True, False, True):
         time.sleep(0.005)  # The history has millisecond resolution.
         post_alerts(s.port, alert("Rare", ends=time.time() if over else None))
@@ -373,19 +379,19 @@ def test_flap_between_flushes_is_not_a_new_notification():
 def test_restarted_replica_knows_when_an_alert_ended():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = c.nodes
-    post_alerts(here.port, alert("Told"))
-    true_reason(away.port, "Told", FATES["Told"])
-    on_disk(away, b"\x09alertname\x04Told")
+    post_alerts(here.port, alert("ToNotify"))
+    true_reason(away.port, "ToNotify", OUTCOMES["ToNotify"])
+    on_disk(away, b"\x09alertname\x04ToNotify")
     on_disk(away, b"pager/webhook[0]")
     away.kill()
-    post_alerts(here.port, alert("Told", ends=time.time()), alert("Missed"))
+    post_alerts(here.port, alert("ToNotify", ends=time.time()), alert("Missed"))
     ended = time.time()
     wait_for(
         "the notification", lambda: "[0] was notified" in why(here.port, "Missed")["summary"], 60
     )
     post_alerts(here.port, alert("Missed", ends=time.time()))
     away.restart()
-    for name in ("Told", "Missed"):
+    for name in ("ToNotify", "Missed"):
         wait_for(
             "its story",
             lambda n=name: (
@@ -395,10 +401,10 @@ def test_restarted_replica_knows_when_an_alert_ended():
             60,
         )
     output = lambda: datetime.datetime.strptime(
-        why(away.port, "Told")["summary"].split()[4][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
+        why(away.port, "ToNotify")["summary"].split()[4][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
     ).timestamp()
     wait_for("the time of its end", lambda: output() < ended + 0.01, 20)
-    assert "resolved" not in sent(away.port, "Told")[0]
+    assert "resolved" not in sent(away.port, "ToNotify")[0]
 
 
 def test_replica_rejoining_with_same_name_gets_missed_events():
@@ -409,7 +415,7 @@ def test_replica_rejoining_with_same_name_gets_missed_events():
     away.restart()
     c.wait_whole()
     away.stop()
-    post_alerts(here.port, alert("Told"))
+    post_alerts(here.port, alert("ToNotify"))
     on_disk(here, b"pager/webhook[0]")
     away.restart()
     on_disk(away, b"pager/webhook[0]")
@@ -480,13 +486,13 @@ def test_alerts_are_counted_by_hour_route_and_mute_source():
     ago = lambda hours: time.time() - hours * 3600
     post_alerts(
         s.port,
-        alert("Told", {"host": "a"}, starts=ago(4.5)),
-        alert("Told", {"host": "b"}, starts=ago(1.5)),
+        alert("ToNotify", {"host": "a"}, starts=ago(4.5)),
+        alert("ToNotify", {"host": "b"}, starts=ago(1.5)),
         alert("Both"),
     )
-    post_alerts(s.port, alert("Told", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
+    post_alerts(s.port, alert("ToNotify", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
     post_alerts(
-        s.port, alert("Told", {"host": "a"})
+        s.port, alert("ToNotify", {"host": "a"})
     )  # Only the history still has the alert's first firing.
     group = own("groups?filter=host%3Db")["groups"][0]
     b = group["examples"][0]["fingerprint"]
@@ -507,21 +513,23 @@ def test_alerts_are_counted_by_hour_route_and_mute_source():
 def test_every_replica_knows_the_actions_of_its_peers():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     post_silence(c.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
-    post_alerts(c.nodes[0].port, *[alert(name) for name in [*FATES, "Source"] if name != "Unknown"])
+    post_alerts(
+        c.nodes[0].port, *[alert(name) for name in [*OUTCOMES, "Source"] if name != "Unknown"]
+    )
     for node in c.nodes:
-        for name, words in FATES.items():
+        for name, words in OUTCOMES.items():
             true_reason(node.port, name, words)
     wait_for(
-        "the same account of who was told",
+        "the same notification history on both replicas",
         lambda: (
-            sent(c.nodes[0].port, "Told") == sent(c.nodes[1].port, "Told")
-            and " by " in sent(c.nodes[0].port, "Told")[0]
+            sent(c.nodes[0].port, "ToNotify") == sent(c.nodes[1].port, "ToNotify")
+            and " by " in sent(c.nodes[0].port, "ToNotify")[0]
         ),
     )
     c.nodes[1].kill()
     post_silence(c.nodes[0].port, silence({"alertname": "x"}, comment="meanwhile"))
     c.nodes[1].restart()
-    for name, words in FATES.items():
+    for name, words in OUTCOMES.items():
         true_reason(c.nodes[1].port, name, words)
     silences = lambda: [
         e["text"] for e in get_json(c.nodes[1].port, "/api/v2/tocsin/events?kind=silence")["events"]
@@ -579,8 +587,8 @@ def test_inconsistent_or_missing_replicas_are_reported():
 
 def test_why_names_an_acknowledgement_until_the_alert_resolves():
     s = Server(config(strict_sink()))
-    post_alerts(s.port, alert("Told"))
-    true_reason(s.port, "Told", FATES["Told"])
+    post_alerts(s.port, alert("ToNotify"))
+    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"])
     assert (
         run(
             [
@@ -588,16 +596,18 @@ def test_why_names_an_acknowledgement_until_the_alert_resolves():
                 f"--alertmanager.url=http://127.0.0.1:{s.port}",
                 "alert",
                 "ack",
-                "Told",
+                "ToNotify",
                 "--author=ann",
             ]
         )[0]
         == 0
     )
-    assert "The alert is acknowledged by ann" in why(s.port, "Told")["summary"]
-    post_alerts(s.port, alert("Told", ends=time.time()))
-    wait_for("the resolution", lambda: "The alert resolved at" in why(s.port, "Told")["summary"])
-    assert "acknowledged" not in why(s.port, "Told")["summary"]
+    assert "The alert is acknowledged by ann" in why(s.port, "ToNotify")["summary"]
+    post_alerts(s.port, alert("ToNotify", ends=time.time()))
+    wait_for(
+        "the resolution", lambda: "The alert resolved at" in why(s.port, "ToNotify")["summary"]
+    )
+    assert "acknowledged" not in why(s.port, "ToNotify")["summary"]
 
 
 def test_replica_that_never_joined_its_peers_is_reported():

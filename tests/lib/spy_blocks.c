@@ -119,7 +119,7 @@ void spy_blocks_block(void)
         fill_block(&g, &m, &t);
     m.stats.samples = (uint64_t)scenario_number("samples", (int64_t)m.stats.samples);
     m.stats.tombstones = (uint64_t)scenario_number("tombstones", 0);
-    m.maxt = scenario_span("says-until", m.maxt);
+    m.maxt = scenario_span("meta-until", m.maxt);
     m.level = (int)scenario_number("level", 1);
     m.sources_count = !scenario_has("sources");
     for (struct str rest = scenario_option("sources"), one; rest.n && str_split(&rest, ',', &one);)

@@ -9,7 +9,7 @@
  *            [--in=DIRECTORY]      writes to disk in Prometheus's layout, with stub files
  *            [--resolution=5m] [--level=2] [--sources=a,b] [--parent=a] [--samples=N]
  *            [--tombstones=N] [--source=ruler] [--rewrites=JSON]
- *            [--says-until=]       overrides the end time in meta.json
+ *            [--meta-until=]       overrides the end time in meta.json
  *      name a [--made=]            defines an ID without creating a block
  *      mark a deletion|no-compact|no-downsample TIME [DETAILS] [--reason=]
  *      blocks [--made]             lists the blocks in the bucket
@@ -29,7 +29,7 @@ void spy_blocks_block(void);
 void spy_blocks_name(void);
 void spy_blocks_mark(void);
 void spy_blocks_list(void);
-#define SPY_BLOCKS_VERBS                                                                           \
+#define SPY_BLOCKS_COMMANDS                                                                        \
     SPY_BUCKET_COMMANDS, { "block", spy_blocks_block }, { "name", spy_blocks_name },               \
         { "mark", spy_blocks_mark },                                                               \
     {                                                                                              \

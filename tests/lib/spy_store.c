@@ -443,9 +443,9 @@ void spy_store_set(void)
             spy.status = (enum append_status)i;
     spy.fails = scenario_option("fails");
     spy.code = scenario_has("code") ? scenario_code(scenario_option("code")) : ERR_IO;
-    spy.rejects = scenario_option("refuses");
+    spy.rejects = scenario_option("rejects");
     spy.warning = scenario_option("warns");
-    spy.reports_reads = scenario_has("tells-reads");
+    spy.reports_reads = scenario_has("trace-reads");
     spy.quiet = scenario_has("quiet");
     spy.life += scenario_has("forgets");
 }

@@ -5,10 +5,10 @@
  *            [--exemplar=20s] [--type=counter] [--help=] [--unit=]
  *            [--count=N]                         adds N series, numbered by the label i
  *      store [--fails=OPERATION] [--code=io]     makes an operation fail
- *            [--refuses=NAME --status=late]      rejects the metric's samples or exemplars
+ *            [--rejects=NAME --status=late]      rejects the metric's samples or exemplars
  *            [--forgets]                         invalidates series references
  *            [--warns=TEXT]                      makes queriers return a warning
- *            [--tells-reads] [--quiet]           control the tracing
+ *            [--trace-reads] [--quiet]           control the tracing
  *
  * OPERATION is appender, commit, querier, select, next, read, labels, exemplars or admin. Each
  * `store` step replaces all earlier settings. */

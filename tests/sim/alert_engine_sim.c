@@ -14,7 +14,7 @@
  * - alerts: Acknowledged alerts survive a process crash. A power failure loses at most the last
  *   second.
  * - heals: After the disk recovers, a silence is accepted and the engine reports no fault.
- * - told: A fault is logged when it starts and when it ends, and not in between.
+ * - logged: A fault is logged when it starts and when it ends, and not in between.
  * - news: Restarts and reloads cause no duplicate notifications, and all others are sent in time.
  *
  * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
@@ -69,9 +69,9 @@ struct sender {
     /* Acknowledged during a disk fault, so it is only in memory until the disk recovers. */
     int kept;
     int64_t acked_ms;
-    int64_t since_ms;                /* The time of the last state change. */
-    int64_t down_ms;                 /* The downtime of the process since then. */
-    bool told_firing, told_resolved; /* The state in the last notification. */
+    int64_t since_ms;                        /* The time of the last state change. */
+    int64_t down_ms;                         /* The downtime of the process since then. */
+    bool notified_firing, notified_resolved; /* The state in the last notification. */
 };
 struct attempt {
     uint64_t id;
@@ -304,11 +304,11 @@ static void record_attempt(struct sim *s, const struct notify_attempt *at)
         const struct notification_alert *n = &at->n->alerts[i];
         struct sender *a = alert_of(s, alert_label_value(n->alert, STR("alertname")));
         tell(s, n->resolved ? "heard resolved" : "heard firing", str_c(a->name), (int)at->number);
-        if (strict && n->resolved && a->told_resolved)
-            fail(s, "a resolved alert is told again", str_c(a->name));
-        news = news || (n->resolved ? !a->told_resolved : !a->told_firing);
-        a->told_resolved = n->resolved;
-        a->told_firing = !n->resolved;
+        if (strict && n->resolved && a->notified_resolved)
+            fail(s, "a resolved alert is notified again", str_c(a->name));
+        news = news || (n->resolved ? !a->notified_resolved : !a->notified_firing);
+        a->notified_resolved = n->resolved;
+        a->notified_firing = !n->resolved;
     }
     if (strict && !news)
         fail(s, "a message says nothing new", at->n->group_key);
@@ -318,13 +318,13 @@ static void record_attempt(struct sim *s, const struct notify_attempt *at)
     notify_receivers_release(at->receivers);
 }
 
-static void check_told(struct sim *s)
+static void check_notified(struct sim *s)
 {
     for (size_t i = 0; i < ALERTS; i++) {
         const struct sender *a = &s->alerts[i];
-        bool told = a->firing ? a->told_firing : !a->told_firing;
-        if (a->posted && !told && s->now_ms - a->since_ms > INTERVAL_MS + a->down_ms + SLACK_MS)
-            fail(s, "a change is told late, or never", str_c(a->name));
+        bool notified = a->firing ? a->notified_firing : !a->notified_firing;
+        if (a->posted && !notified && s->now_ms - a->since_ms > INTERVAL_MS + a->down_ms + SLACK_MS)
+            fail(s, "a change is notified late, or never", str_c(a->name));
     }
 }
 
@@ -523,7 +523,7 @@ static void post(struct sim *s, size_t i, bool change)
         x->since_ms = s->now_ms;
         x->down_ms = 0;
     }
-    x->told_resolved = false; /* Any update puts the alert back into its group. */
+    x->notified_resolved = false; /* Any update puts the alert back into its group. */
     x->posted = a->number;
     a->alert = i;
     a->labels[0] = (struct label){ STR("alertname"), str_c(x->name) };
@@ -700,9 +700,7 @@ static void restart(struct sim *s)
 {
     bool power_cut = s->has_trouble && chance(s, 3);
     int64_t began = s->now_ms;
-    while (
-        s->attempts_count &&
-        !s->killed) { /* what is on its way at the end may be told twice: not the question here */
+    while (s->attempts_count && !s->killed) { /* Attempts in flight at a kill may be repeated. */
         s->now_ms++;
         answer_attempts(s);
         run_jobs(s);
@@ -729,7 +727,8 @@ static void restart(struct sim *s)
 static void check_healed(struct sim *s)
 {
     if (alert_engine_disk_error(s->k).n)
-        fail(s, "the disk is well, and the keeper does not see it", alert_engine_disk_error(s->k));
+        fail(s, "the disk has recovered, but the engine still reports an error",
+             alert_engine_disk_error(s->k));
     for (size_t i = 0; i < ALERTS; i++) {
         struct sender *x = &s->alerts[i];
         if (x->kept > x->acked) {
@@ -770,7 +769,7 @@ static bool simulate(uint64_t seed, bool verbose)
         else if (!s->trouble_until && s->now_ms - s->well_since > 3000)
             check_healed(s);
         if (!s->has_trouble)
-            check_told(s);
+            check_notified(s);
         if (!s->failure && chance(s, 15))
             restart(s);
         else if (!s->failure && !s->has_trouble && chance(s, 25))

@@ -67,7 +67,7 @@ enum {
 struct replica_node {
     struct alert_fixture a;
     struct replicated_state states[2];
-    int64_t skew_ms, paused_until, turn_told;
+    int64_t skew_ms, paused_until, turn_reported;
     bool alive, ready;
     bool woken; /* The node resumed from a pause, and the dispatcher has not been informed yet. */
     size_t turns_count, absent;
@@ -533,10 +533,10 @@ static void accept_one(struct sim *s, const struct accepted *x)
          * know of each other's attempts until the log entry arrives. With packet loss, a replica
          * that resumes during another's attempt may send or grant a lease. A replica may wrongly
          * consider a peer dead. */
-        bool strangers = gossip_sim_is_upstream(s->world, x->node) ||
-                         gossip_sim_is_upstream(s->world, g->node) || any_has_just_woken(s) ||
-                         s->nodes[x->node].absent || s->nodes[g->node].absent;
-        bool crossed = strangers && now_ms(s) - g->accepted_ms < CROSSED_MS;
+        bool with_upstream = gossip_sim_is_upstream(s->world, x->node) ||
+                             gossip_sim_is_upstream(s->world, g->node) || any_has_just_woken(s) ||
+                             s->nodes[x->node].absent || s->nodes[g->node].absent;
+        bool crossed = with_upstream && now_ms(s) - g->accepted_ms < CROSSED_MS;
         bool given_up =
             crossed || g->unknown ||
             a->cancelled; /* It was accepted after the flush timed out, so no replica knows. */
@@ -594,7 +594,7 @@ static int64_t turn_due(const struct sim *s, size_t i)
     if (turn == INT64_MAX)
         return turn;
     turn -= TURN_LEAD_MS;
-    return turn < n->turn_told + TURN_EVERY_MS ? n->turn_told + TURN_EVERY_MS : turn;
+    return turn < n->turn_reported + TURN_EVERY_MS ? n->turn_reported + TURN_EVERY_MS : turn;
 }
 
 static int64_t app_next(const struct sim *s, size_t i)
@@ -632,7 +632,7 @@ static void run_app(struct sim *s, size_t i)
         }
     alert_fixture_run(&n->a, 0);
     if (now_ms(s) >= turn_due(s, i)) {
-        n->turn_told = now_ms(s);
+        n->turn_reported = now_ms(s);
         gossip_sim_compare(s->world, i, 0);
     }
 }
@@ -911,7 +911,7 @@ static void heal(struct sim *s)
     else if (!silences_everywhere(s))
         fail(s, "silence", STR("one has not reached everybody"));
     else if (!settled(s))
-        fail(s, "members", STR("somebody never settles"));
+        fail(s, "members", STR("a node never settles"));
 }
 
 static void last_groups(struct sim *s)

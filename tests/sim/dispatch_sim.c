@@ -43,7 +43,7 @@ struct sender { /* One alert, as its sender sees it. */
     int64_t lapsed_ms; /* The last resend that arrived too late because of a restart. */
     int64_t muted_ms;  /* The last time when the alert was muted or the process was down. */
 };
-struct told { /* What a receiver has accepted for one notification log key. */
+struct accepted_state { /* What a receiver has accepted for one notification log key. */
     struct str key;
     const struct alert_fixture_sent *last;
     size_t last_index;
@@ -62,8 +62,8 @@ struct sim {
     int64_t broken_until_ms[RECEIVERS], last_broken_ms[RECEIVERS];
     bool refuses[RECEIVERS];
     bool send_resolved[RECEIVERS];
-    struct told told[KEYS_MAX];
-    size_t told_count;
+    struct accepted_state accepted[KEYS_MAX];
+    size_t accepted_count;
     size_t checked; /* Index into w.sent. */
     size_t oldest;  /* The first entry of w.sent without a response. */
     int64_t configured_ms, stopped_ms, restarted_ms;
@@ -152,19 +152,19 @@ static enum send_outcome respond(void *arg, struct alert_fixture_sent *sent, int
     return s->refuses[r] ? SEND_FAIL : SEND_RETRY;
 }
 
-static struct told *told_of(struct sim *s, const struct alert_fixture_sent *sent)
+static struct accepted_state *accepted_of(struct sim *s, const struct alert_fixture_sent *sent)
 {
     char text[512];
     int n =
         snprintf(text, sizeof text, "%.*s:%.*s", STR_ARG(sent->group_key), STR_ARG(sent->receiver));
     struct str key = str_of(text, (size_t)n);
-    for (size_t i = 0; i < s->told_count; i++)
-        if (str_eq(s->told[i].key, key))
-            return &s->told[i];
-    if (s->told_count == KEYS_MAX)
+    for (size_t i = 0; i < s->accepted_count; i++)
+        if (str_eq(s->accepted[i].key, key))
+            return &s->accepted[i];
+    if (s->accepted_count == KEYS_MAX)
         return NULL;
-    struct told *t = &s->told[s->told_count++];
-    *t = (struct told){ .key = arena_str(&s->w.arena, key) };
+    struct accepted_state *t = &s->accepted[s->accepted_count++];
+    *t = (struct accepted_state){ .key = arena_str(&s->w.arena, key) };
     return t;
 }
 
@@ -204,7 +204,7 @@ static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms
 
 static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
 {
-    struct told *t = told_of(s, a);
+    struct accepted_state *t = accepted_of(s, a);
     if (!t)
         return;
     if (t->in_flight++)
@@ -249,7 +249,7 @@ static void observe_answers(struct sim *s)
         if (!a->responded || a->data_count == SEEN)
             continue;
         a->data_count = SEEN;
-        struct told *t = told_of(s, a);
+        struct accepted_state *t = accepted_of(s, a);
         if (!t)
             continue;
         t->in_flight--;
@@ -317,10 +317,10 @@ static void check_said(struct sim *s, const struct sender *x, const struct route
     arena_init(&a, ARENA_NO_LIMIT);
     route_group_key_write(&key, r, route_group_labels(&a, r, x->set));
     buf_printf(&key, ":%.*s", STR_ARG(r->receiver));
-    const struct told *t = NULL;
-    for (size_t i = 0; !t && i < s->told_count; i++)
-        if (str_eq(s->told[i].key, buf_view(&key)))
-            t = &s->told[i];
+    const struct accepted_state *t = NULL;
+    for (size_t i = 0; !t && i < s->accepted_count; i++)
+        if (str_eq(s->accepted[i].key, buf_view(&key)))
+            t = &s->accepted[i];
     bool said_firing = t && t->any &&
                        is_subset(&x->hash, 1, s->w.sent[t->last_index].firing_hashes,
                                  s->w.sent[t->last_index].firing_count);
@@ -397,7 +397,7 @@ static void restart(struct sim *s)
      * decides. */
     for (size_t i = 0; i < s->w.pending_count; i++) {
         struct alert_fixture_sent *a = &s->w.sent[s->w.pending[i].sent];
-        struct told *t = told_of(s, a);
+        struct accepted_state *t = accepted_of(s, a);
         if (t) {
             t->unknown = true;
             t->in_flight = 0;

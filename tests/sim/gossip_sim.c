@@ -152,7 +152,7 @@ static const char *check_calm(struct run *r)
     departures = 0;
     gossip_sim_run(w, CALM_MS);
     if (departures > 0)
-        return "somebody is taken for dead";
+        return "a live node is considered dead";
     if (alive < 2)
         return NULL;
     gossip_sim_crash(w, last);

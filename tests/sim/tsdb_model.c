@@ -711,12 +711,13 @@ static void op_full_disk(struct sim *s)
  * are only removed, because truncated chunks have no copy in memory. */
 static void op_damage(struct sim *s)
 {
-    static const char *const folders[] = { "data/wal", "data/wal", "data/wbl", "data/chunks_head" };
-    const size_t folder = (size_t)rng_below(&s->rng, ARRAY_LEN(folders));
+    static const char *const directories[] = { "data/wal", "data/wal", "data/wbl",
+                                               "data/chunks_head" };
+    const size_t which = (size_t)rng_below(&s->rng, ARRAY_LEN(directories));
     struct fs *fs = memfs_fs(s->m);
     struct buf path = { 0 }, bytes = { 0 };
     struct err err = { 0 };
-    buf_c(&path, folders[folder]);
+    buf_c(&path, directories[which]);
     do { /* Descend to a file or pick a whole directory. */
         struct str rest, name, picked = STR_EMPTY;
         buf_reset(&bytes);
@@ -729,7 +730,7 @@ static void op_damage(struct sim *s)
         buf_str(&path, picked);
     } while (rng_below(&s->rng, 4));
     buf_reset(&bytes);
-    if (folder < 3 && rng_below(&s->rng, 2) && memfs_get(s->m, buf_view(&path), &bytes) && bytes.n)
+    if (which < 3 && rng_below(&s->rng, 2) && memfs_get(s->m, buf_view(&path), &bytes) && bytes.n)
         memfs_put(s->m, buf_view(&path), str_of(bytes.p, (size_t)rng_below(&s->rng, bytes.n)));
     else if (fs_exists(fs, buf_view(&path)) && !fs_remove_tree(fs, buf_view(&path), &err))
         fail(s, "damage: %s", err.text);

@@ -350,7 +350,7 @@ static void print_group(struct buf *calls, struct str reported)
     if (calls->n == 0)
         return;
     store_print(calls);
-    for (struct str rest = reported.n ? reported : STR("nothing is told"); rest.n;) {
+    for (struct str rest = reported.n ? reported : STR("no callbacks"); rest.n;) {
         const struct str line = store_cut(&rest, "\n");
         scenario_print("    %.*s", STR_ARG(line));
     }

@@ -162,14 +162,14 @@ static void source_is_rebroadcast_after_a_third_of_validity(void **state)
     (void)state;
     static const struct {
         int64_t now, ends;
-        bool told;
+        bool broadcast;
     } words[] = { { 0, 100, true }, { 33, 133, false }, { 34, 134, true },
                   { 60, 60, true }, { 61, 60, false },  { 62, 70, true } };
     struct alert_store *st = new_store();
     struct alert_source_updates *updates = alert_store_source_updates(st);
     for (size_t i = 0; i < ARRAY_LEN(words); i++, updates->n = 0) {
         (void)report(st, A, words[i].now, words[i].ends);
-        assert_int_equal(updates->n, words[i].told);
+        assert_int_equal(updates->n, words[i].broadcast);
 
         /* The end is one millisecond later, so that the source does not expire before its alert. */
         if (updates->n)

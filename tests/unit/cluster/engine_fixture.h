@@ -83,8 +83,8 @@ static inline void forget(struct fixture *w)
 static inline void trace_batch(struct fixture *w, const struct engine_job *job)
 {
     static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial" };
-    static const char *const of_alerts[] = { "",      "whole", "times", "timer",
-                                             "saved", "told",  "voices" };
+    static const char *const of_alerts[] = { "",      "whole",    "times",  "timer",
+                                             "saved", "notified", "sources" };
     const char *before = NULL;
     size_t same = 0;
     trace(w, "%s(", job->sync ? "commit" : "write");

@@ -138,7 +138,7 @@ static void broadcasts_are_split_after_256_kib(void **state)
 
 /* ---- Sources ---- */
 
-enum { OURS = 1, THEIRS = 2, VOICED = DISPATCH_ALERTS_MAX + 1 };
+enum { OURS = 1, THEIRS = 2, SOURCED = DISPATCH_ALERTS_MAX + 1 };
 
 static void report(struct fixture *w, size_t n, int64_t ends_ms)
 {
@@ -201,16 +201,16 @@ static void peer_source_extends_alert_expiring_before_next_sync(void **state)
     static const struct {
         int64_t ours_ms, theirs_ms;
         size_t firing;
-    } rows[] = { { 12000, 20000, VOICED },
+    } rows[] = { { 12000, 20000, SOURCED },
                  { 12000, 16000, 0 },
                  { ALERT_SYNC_INTERVAL_MS + 1000, 20000, 0 },
                  { -1, 20000, 0 } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct fixture w;
         begin(&w);
-        report(&w, VOICED, rows[i].ours_ms);
+        report(&w, SOURCED, rows[i].ours_ms);
         w.broadcasts = 0;
-        report_via_peer(&w, VOICED, rows[i].theirs_ms);
+        report_via_peer(&w, SOURCED, rows[i].theirs_ms);
         assert_int_equal(w.broadcasts, 0);
         w.now_ms += 18000;
         assert_int_equal(firing(&w), rows[i].firing);
@@ -223,8 +223,8 @@ static void resolution_is_rebroadcast_while_another_source_fires(void **state)
     (void)state;
     struct fixture w;
     begin(&w);
-    report(&w, VOICED, HOUR_MS);
-    report_via_peer(&w, VOICED, HOUR_MS);
+    report(&w, SOURCED, HOUR_MS);
+    report_via_peer(&w, SOURCED, HOUR_MS);
 
     /* No source, this node's source, or both sources have resolved. */
     for (int ended = 0; ended < 3; ended++) {
@@ -236,7 +236,7 @@ static void resolution_is_rebroadcast_while_another_source_fires(void **state)
         assert_int_equal(w.broadcasts, ended == 1 ? 2 : 0);
         if (ended == 1)
             expect_broadcast(&w, 0, 1);
-        (ended ? report_via_peer : report)(&w, VOICED, 0);
+        (ended ? report_via_peer : report)(&w, SOURCED, 0);
     }
     end(&w);
 }
@@ -247,15 +247,15 @@ static void loss_of_last_source_resolves_and_broadcasts_alert(void **state)
     for (int dies = 0; dies < 2; dies++) {
         struct fixture w;
         begin(&w);
-        report(&w, VOICED, HOUR_MS);
-        report_via_peer(&w, VOICED, HOUR_MS);
-        report(&w, VOICED, 0);
-        assert_int_equal(firing(&w), VOICED);
+        report(&w, SOURCED, HOUR_MS);
+        report_via_peer(&w, SOURCED, HOUR_MS);
+        report(&w, SOURCED, 0);
+        assert_int_equal(firing(&w), SOURCED);
         w.broadcasts = 0;
         if (dies)
             alert_engine_remove_source(w.k, now(&w), THEIRS);
         else
-            report_via_peer(&w, VOICED, 0);
+            report_via_peer(&w, SOURCED, 0);
         end_turn(&w);
         assert_int_equal(firing(&w), 0);
         assert_int_equal(w.broadcasts, 2);
@@ -306,7 +306,7 @@ static void dispatcher_changes_are_journaled_once(void **state)
     run(&w, 299990, true);
     forget(&w);
     run(&w, 10, true);
-    EXPECT(&w, "@330000 attempt of 1; write(saved); @330002 write(nflog timers told)");
+    EXPECT(&w, "@330000 attempt of 1; write(saved); @330002 write(nflog timers notified)");
     put_alert(&w, "B", 100000);
     EXPECT(
         &w,

@@ -51,7 +51,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *s)
         for (size_t k = 0; k < g->targets_count; k++)
             buf_printf(&b, " %.*s", STR_ARG(labels_get(g->targets[k], STR("__address__"))));
     }
-    scenario_print("tells %s%s", consumer.p, arena_str_take(scenario_arena(), &b).p);
+    scenario_print("updates %s%s", consumer.p, arena_str_take(scenario_arena(), &b).p);
     w.sets[w.sets_count++] = s;
 }
 
@@ -104,7 +104,7 @@ static void apply(void)
     report();
 }
 
-/* hear PROVIDER [ADDRESS] [--partial] [--unasked]: reports provider data. With --unasked, the
+/* hear PROVIDER [ADDRESS] [--partial] [--no-response]: reports provider data. With --no-response, the
  * groups change without a response. */
 static void receive(void)
 {
@@ -115,7 +115,7 @@ static void receive(void)
     if (scenario_word(2).n)
         label_put(group_builder_add_target(&g), "__address__", scenario_word(2));
     mechanism_put_group(p->m, group_builder_finish(&g, &(struct err){ 0 }));
-    p->m->received = !scenario_has("unasked");
+    p->m->received = !scenario_has("no-response");
     p->m->partial = scenario_has("partial");
     manager_provider_updated(&w.m, p, w.now);
     assert_false(p->m->changed || p->m->received);

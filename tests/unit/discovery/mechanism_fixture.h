@@ -85,7 +85,7 @@ static inline struct sd_request *sd_fixture_pop_request(struct sd_fixture *h, co
         if (str_contains((*at)->url, str_c(part)))
             found = at;
     if (!found)
-        fail_msg("nothing was asked with \"%s\" in it", part);
+        fail_msg("no request had \"%s\"", part);
     struct sd_request *a = *found;
     *found = a->next;
     a->next = NULL;

@@ -322,7 +322,7 @@ static void perform(struct run *r)
         scenario_print("%s", r->open[i].text.p);
     print_groups(r);
     if (seen)
-        scenario_print(m->partial ? "has heard a part" : "has heard");
+        scenario_print(m->partial ? "received partial data" : "received data");
     if (m->wake.ms != r->wake.ms)
         scenario_print("wakes %s%s", m->wake.ms == MONO_NEVER.ms ? "no more" : "in ",
                        m->wake.ms == MONO_NEVER.ms ? "" : show_span(m->wake.ms - r->now.ms).p);
@@ -370,7 +370,7 @@ static struct sd_request *requested(struct str part)
 {
     struct sd_request *a = find_request(&w.run, part);
     if (!a)
-        fail_msg("nothing was asked with \"%.*s\" in it", STR_ARG(part));
+        fail_msg("no request had \"%.*s\"", STR_ARG(part));
     return a;
 }
 

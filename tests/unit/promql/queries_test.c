@@ -4,7 +4,7 @@
  *   --stale-histograms, staleness markers are histograms.
  * - `query TEXT` evaluates from 0 to 5m with a step of 1m. --from=, --to=, --step=, --at=,
  *   --lookback= and --subquery-step= change the times. --delayed, --starts and --types enable
- *   features. --tells prints the requests that the storage receives, and --warns=TEXT makes the
+ *   features. --trace prints the requests that the storage receives, and --warns=TEXT makes the
  *   storage return a warning.
  * - `starve TEXT` runs the query under every limit that is too small for it, and with a storage
  *   that fails at each of its calls in turn.
@@ -344,7 +344,7 @@ static void query(void)
     struct promql_run run;
     struct err err = { 0 };
     struct promql_expr *e = prepare(&run);
-    store.reports = scenario_has("tells");
+    store.reports = scenario_has("trace");
     struct promql_result *r = try_query(e, &run, &err);
     store.reports = false;
     if (r)

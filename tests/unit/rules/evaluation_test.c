@@ -7,7 +7,7 @@
 #include "rules/rule_file.h"
 
 static struct {
-    struct rule_env set_environment;
+    struct rule_env env;
     struct rule_list *groups;
     struct metric_registry *registry;
     struct rule_stats *stats;
@@ -25,7 +25,7 @@ static void trace(void *arg, const struct alert_spec *v, size_t n)
 {
     (void)arg;
     for (const struct alert_spec *a = v; a < v + n; a++)
-        scenario_print("tell %s%s %s from %s until %s%s%.*s",
+        scenario_print("send %s%s %s from %s until %s%s%.*s",
                        a->withdrawn ? "withdrawn "
                        : a->pending ? "pending "
                                     : "",
@@ -60,7 +60,7 @@ static void report(void *arg, const struct rule_report *r)
 static void run_reversed(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
 {
     (void)arg;
-    scenario_print("%zu side by side", n);
+    scenario_print("%zu concurrently", n);
     while (n)
         run(ctx, --n);
 }
@@ -73,7 +73,7 @@ static bool remote_query(void *arg, struct arena *a, const struct rule_remote_qu
     struct rule_element *v = arena_alloc_array(a, 8, sizeof *v);
     (void)arg;
     *out = (struct rule_elements){ v, 0 };
-    scenario_print("ask %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms,
+    scenario_print("remote query %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms,
                    q->partial ? ", partly" : "");
     for (struct str rest = str_trim(scenario_more()), line, begins, labels;
          rest.n && str_split(&rest, '\n', &line);)
@@ -107,16 +107,16 @@ static void rules(void)
     count();
 }
 
-/* world [--offset=] [--resend=] [--grace=] [--own-page] [--side-by-side] [--asks] [--cancelled] [--takes-pending] */
+/* environment [--offset=] [--resend=] [--grace=] [--own-graph-url] [--concurrent] [--remote] [--cancelled] [--takes-pending] */
 static void set_environment(void)
 {
     w.sink.takes_pending = scenario_has("takes-pending");
-    w.set_environment.query_offset_ms = scenario_span("offset", 0);
-    w.set_environment.resend_ms = scenario_span("resend", 60000);
-    w.set_environment.grace_ms = scenario_span("grace", 0);
-    w.set_environment.graph_before = scenario_has("own-page") ? STR("/q?e=") : STR_EMPTY;
-    w.set_environment.run_concurrently = scenario_has("side-by-side") ? run_reversed : NULL;
-    w.set_environment.remote_query = scenario_has("asks") ? remote_query : NULL;
+    w.env.query_offset_ms = scenario_span("offset", 0);
+    w.env.resend_ms = scenario_span("resend", 60000);
+    w.env.grace_ms = scenario_span("grace", 0);
+    w.env.graph_before = scenario_has("own-graph-url") ? STR("/q?e=") : STR_EMPTY;
+    w.env.run_concurrently = scenario_has("concurrent") ? run_reversed : NULL;
+    w.env.remote_query = scenario_has("remote") ? remote_query : NULL;
     w.stop = scenario_has("cancelled") ? PROMQL_CANCELLED : PROMQL_CONTINUE;
 }
 
@@ -124,13 +124,12 @@ static void set_environment(void)
 static void evaluate(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++)
-        given_rules_evaluate(w.groups, &w.set_environment, scenario_ms(scenario_word(i)));
+        given_rules_evaluate(w.groups, &w.env, scenario_ms(scenario_word(i)));
 }
 
 static void retire(void)
 {
-    rule_group_retire(w.groups->v[0], &w.set_environment,
-                      scenario_ms(scenario_word(1)) * RULE_NS_PER_MS + 1);
+    rule_group_retire(w.groups->v[0], &w.env, scenario_ms(scenario_word(1)) * RULE_NS_PER_MS + 1);
     rule_stats_forget(w.stats, w.groups->v[0]);
 }
 
@@ -198,16 +197,16 @@ static void begin(void)
     w.sink.send = trace;
     w.registry = metric_registry_new();
     w.stats = rule_stats_new(w.registry);
-    w.set_environment = (struct rule_env){ .storage = spy_store_begin(),
-                                           .sink = &w.sink,
-                                           .external_url = STR("http://p"),
-                                           .path_prefix = STR("/x"),
-                                           .external_labels = scenario_labels(STR("site=s")),
-                                           .resend_ms = 60000,
-                                           .outage_tolerance_ms = 3600000,
-                                           .query.stop = &w.stop,
-                                           .query_begins = query_begins,
-                                           .report = report };
+    w.env = (struct rule_env){ .storage = spy_store_begin(),
+                               .sink = &w.sink,
+                               .external_url = STR("http://p"),
+                               .path_prefix = STR("/x"),
+                               .external_labels = scenario_labels(STR("site=s")),
+                               .resend_ms = 60000,
+                               .outage_tolerance_ms = 3600000,
+                               .query.stop = &w.stop,
+                               .query_begins = query_begins,
+                               .report = report };
 }
 
 static void end(void)

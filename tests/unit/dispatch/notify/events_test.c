@@ -43,30 +43,30 @@ static void alert_event_has_alertmanager_format(void **state)
     (void)state;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct alert *reported = make("Told", &a);
+    struct alert *reported = make("ToNotify", &a);
     struct event_lines ev = { .instance = STR("vm"), .position = 2 };
     events_alert_created(&ev, now, reported, (struct wire_time){ 1766592300, 0 });
     expect(
         &ev, EVENT_ALERT_CREATED,
         "{\"@timestamp\":\"2025-12-24T16:00:00.5Z\",\"instance\":\"vm\",\"data\":{\"alertCreated\":"
         "{\"alert\":{"
-        "\"fingerprint\":\"8947781004636134895\",\"name\":\"Told\",\"labels\":{\"labels\":[{"
+        "\"fingerprint\":\"5305427243949738608\",\"name\":\"ToNotify\",\"labels\":{\"labels\":[{"
         "\"key\":\"alertname\",\"value\":"
-        "\"Told\"}]},\"annotations\":{\"labels\":[{\"key\":\"summary\",\"value\":\"a<b\"}]},"
+        "\"ToNotify\"}]},\"annotations\":{\"labels\":[{\"key\":\"summary\",\"value\":\"a<b\"}]},"
         "\"startsAt\":"
         "\"2025-12-24T15:59:50Z\",\"endsAt\":\"2025-12-24T16:05:00Z\"}}},\"clusterPosition\":2}");
-    const struct event_group g = { .key = STR("{}:{alertname=\"Told\"}"),
+    const struct event_group g = { .key = STR("{}:{alertname=\"ToNotify\"}"),
                                    .receiver = STR("pager") };
     events_alert_resolved(&ev, now, &g, reported, now);
     struct str rest = buf_view(&ev.lines), json;
     enum event_type type;
     assert_true(events_next(&rest, &type, &json));
-    assert_true(str_find(json, STR("\"hash\":\"12344469625721464450\"")) != STR_NPOS);
+    assert_true(str_find(json, STR("\"hash\":\"1398906864708093671\"")) != STR_NPOS);
     assert_true(str_find(json, STR("\"resolved\":true")) != STR_NPOS);
     assert_true(
         str_find(json,
                  STR("\"groupId\":"
-                     "\"e05cd2579182c3a1187fcf259460349d6bdb22c017736af969d65c36a6655d0f\"")) !=
+                     "\"5f85e5ebc84d11422b37626ff1f9a9f1fdd07d17eba7c37a1b70071a58418a94\"")) !=
         STR_NPOS);
     alert_release(reported);
     buf_deinit(&ev.lines);
@@ -96,10 +96,10 @@ static void null_buffer_records_nothing(void **state)
 /* ---- All event types; the expected JSON uses ' in place of " ---- */
 
 #define BARE_LABELS                                                                                \
-    "'labels':{'labels':[{'key':'alertname','value':'Told'},{'key':'b','value':'c'}]}"
+    "'labels':{'labels':[{'key':'alertname','value':'ToNotify'},{'key':'b','value':'c'}]}"
 #define STARTS    "'annotations':{},'startsAt':'2025-12-24T15:59:50Z'"
 #define NOW       "'2025-12-24T16:00:00.5Z'"
-#define DETAILS   "{'hash':'9','details':{'fingerprint':'7','name':'Told'," BARE_LABELS "," STARTS
+#define DETAILS   "{'hash':'9','details':{'fingerprint':'7','name':'ToNotify'," BARE_LABELS "," STARTS
 #define MUTED     "'mutedAlert':{" BARE_LABELS ",'fingerprint':'7'}"
 #define EQUAL     "{'type':'TYPE_EQUAL','name':'a','pattern':'1','rendered':'a=\\'1\\''}"
 #define NOT_EQUAL "{'type':'TYPE_NOT_EQUAL','name':'b','rendered':'b!=\\'\\''}"
@@ -111,7 +111,7 @@ static void null_buffer_records_nothing(void **state)
     "'groupId':'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'" /* SHA-256 of abc */
 #define BARE_GROUP "'groupInfo':{'groupKey':'abc','groupLabels':{}," GROUP_ID "}"
 
-static const struct label two[] = { { STR_INIT("alertname"), STR_INIT("Told") },
+static const struct label two[] = { { STR_INIT("alertname"), STR_INIT("ToNotify") },
                                     { STR_INIT("b"), STR_INIT("c") } };
 static struct matcher four[] = { { MATCH_EQ, STR_INIT("a"), STR_INIT("1"), NULL },
                                  { MATCH_NE, STR_INIT("b"), STR_INIT(""), NULL },
@@ -146,8 +146,8 @@ static void grouped_alert_is_resolved_if_ended_or_removed(void **state)
     const struct event_group bare = { .key = STR("abc"), .matchers = &(struct matchers){ 0 } };
     events_alert_created(&ev, now, a, now);
     expect_data(&ev, EVENT_ALERT_CREATED,
-                "'alertCreated':{'alert':{'fingerprint':'7','name':'Told'," BARE_LABELS "," STARTS
-                ",'endsAt':" NOW ",'resolved':true}}");
+                "'alertCreated':{'alert':{'fingerprint':'7','name':'ToNotify'," BARE_LABELS
+                "," STARTS ",'endsAt':" NOW ",'resolved':true}}");
     events_alert_grouped(&ev, now, &bare, a, now);
     expect_data(&ev, EVENT_ALERT_GROUPED,
                 "'alertGrouped':{'alert':" DETAILS ",'endsAt':" NOW ",'resolved':true}}," BARE_GROUP
@@ -244,7 +244,7 @@ static void silence_and_inhibit_events_include_matchers(void **state)
     events_silence(&ev, now, &s, true);
     expect_data(&ev, EVENT_SILENCE_UPDATED,
                 "'silenceUpdated':{'silence':{'id':'i','matchers':[" EQUAL
-                "],'annotations':{'labels':[{'key':'alertname','value':'Told'},"
+                "],'annotations':{'labels':[{'key':'alertname','value':'ToNotify'},"
                 "{'key':'b','value':'c'}]}," TIMES
                 ",'createdBy':'me','comment':'why','matcherSets':[{'matchers':[" EQUAL
                 "]},{'matchers':[" NOT_EQUAL "]}]}}");

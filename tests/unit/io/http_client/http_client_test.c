@@ -967,7 +967,7 @@ static void client_certificate_is_sent_and_reloaded_on_change(void **state)
     c.tls_config.cert_file = str_c(cert_path);
     c.tls_config.key_file = str_c(key_path);
     struct cert untrusted;
-    cert_make(&untrusted, "stranger", &certs.other_ca, NULL, NULL, 10);
+    cert_make(&untrusted, "untrusted", &certs.other_ca, NULL, NULL, 10);
     write_file(cert_path, (const char *)untrusted.crt_pem.data);
     write_file(key_path, (const char *)untrusted.key_pem.data);
     struct requested wrong = { .call = {

@@ -97,7 +97,7 @@ static void turn_until(struct fixture *f, const unsigned *seen, unsigned wanted)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (*seen != wanted) {
         if (test_now_ms() > end)
-            fail_msg("waited in vain");
+            fail_msg("timed out");
         loop_run_once(f->loop, 100);
     }
 }

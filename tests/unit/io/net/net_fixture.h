@@ -46,7 +46,7 @@ static inline bool read_until(int fd, struct buf *b, const char *needle)
     while (!b->p || !strstr(b->p, needle)) {
         char chunk[4096];
         if (!readable_in(fd, FIXTURE_DEADLINE_MS))
-            fail_msg("waited in vain for \"%s\", got \"%s\"", needle, b->p ? b->p : "");
+            fail_msg("timed out waiting for \"%s\", got \"%s\"", needle, b->p ? b->p : "");
         ssize_t n = recv(fd, chunk, sizeof chunk, 0);
         if (n <= 0)
             return false;

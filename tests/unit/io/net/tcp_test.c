@@ -126,7 +126,7 @@ static void stop(struct fixture *f)
         int64_t end_ = test_now_ms() + FIXTURE_DEADLINE_MS;                                        \
         while (!(condition)) {                                                                     \
             if (test_now_ms() > end_)                                                              \
-                fail_msg("waited in vain for %s", #condition);                                     \
+                fail_msg("timed out waiting for %s", #condition);                                  \
             loop_run_once((f)->loop, 100);                                                         \
         }                                                                                          \
     } while (0)
@@ -402,7 +402,7 @@ static void client_certificates_are_requested_and_verified(void **state)
     struct certs c;
     struct cert untrusted;
     certs_make(&c);
-    cert_make(&untrusted, "stranger", &c.other, "x.test", NULL, 10);
+    cert_make(&untrusted, "untrusted", &c.other, "x.test", NULL, 10);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture f;
         const struct cert *own = cases[i].peer == KNOWN ? &c.client : &untrusted;

@@ -93,7 +93,7 @@ static void many_senders_lose_nothing_and_keep_their_order(void **state)
     deinit(&r);
 }
 
-static struct message *letter(unsigned number)
+static struct message *message(unsigned number)
 {
     struct message *l = MEM_NEW(struct message);
     l->number = number;
@@ -105,7 +105,7 @@ static void full_mailbox_rejects_posts_but_accepts_responses(void **state)
     (void)state;
     struct reader r = { .loop = loop_new("reader"), .in_order = true };
     r.mb = mailbox_new(r.loop, "box", 2, deliver, &r);
-    struct message *l[4] = { letter(0), letter(1), letter(9), letter(2) };
+    struct message *l[4] = { message(0), message(1), message(9), message(2) };
     assert_true(mailbox_post(r.mb, &l[0]->envelope));
     assert_true(mailbox_post(r.mb, &l[1]->envelope));
     assert_false(mailbox_post(r.mb, &l[2]->envelope));
@@ -124,7 +124,7 @@ static void close_delivers_queued_and_rejects_new_messages(void **state)
     (void)state;
     struct reader r;
     init(&r, 8);
-    struct message *a = letter(0), *b = letter(1);
+    struct message *a = message(0), *b = message(1);
     assert_true(mailbox_post(r.mb, &a->envelope));
     mailbox_close(r.mb);
     assert_int_equal(r.got, 1);
@@ -134,24 +134,24 @@ static void close_delivers_queued_and_rejects_new_messages(void **state)
     deinit(&r);
 }
 
-static void a_bundle_arrives_in_its_order_and_empties(void **state)
+static void a_batch_arrives_in_its_order_and_empties(void **state)
 {
     (void)state;
     struct reader r;
     init(&r, 1);
     struct mailbox_batch b = { 0 };
     for (unsigned i = 0; i < 3; i++)
-        mailbox_batch_add(&b, &letter(i)->envelope);
+        mailbox_batch_add(&b, &message(i)->envelope);
     assert_true(mailbox_post_batch(r.mb, &b)); /* Responses are not limited by the capacity. */
     assert_int_equal(b.n, 0);
     assert_int_equal(mailbox_count(r.mb), 3);
-    assert_true(mailbox_post_batch(r.mb, &b)); /* Posting an empty bundle succeeds. */
-    assert_true(mailbox_post_response(r.mb, &letter(3)->envelope));
+    assert_true(mailbox_post_batch(r.mb, &b)); /* Posting an empty batch succeeds. */
+    assert_true(mailbox_post_response(r.mb, &message(3)->envelope));
     loop_run_once(r.loop, 1000);
     assert_int_equal(r.got, 4);
     assert_true(r.in_order);
     mailbox_close(r.mb);
-    struct message *late = letter(4);
+    struct message *late = message(4);
     mailbox_batch_add(&b, &late->envelope);
     assert_false(mailbox_post_batch(r.mb, &b));
     assert_int_equal(b.n, 1);
@@ -183,17 +183,17 @@ static void between(void *arg)
 static void timers_fire_between_delivery_slices(void **state)
 {
     (void)state;
-    enum { LETTERS = 4000 };
+    enum { MESSAGES = 4000 };
     struct slow s = { .loop = loop_new("slow") };
-    struct mailbox *mb = mailbox_new(s.loop, "slow", LETTERS, deliver_slowly, &s);
-    for (unsigned i = 0; i < LETTERS; i++)
-        assert_true(mailbox_post(mb, &letter(i)->envelope));
+    struct mailbox *mb = mailbox_new(s.loop, "slow", MESSAGES, deliver_slowly, &s);
+    for (unsigned i = 0; i < MESSAGES; i++)
+        assert_true(mailbox_post(mb, &message(i)->envelope));
     s.timer = (struct loop_timer){ .fire = between, .arg = &s };
     loop_timer_in(s.loop, &s.timer, 1);
-    while (s.got < LETTERS)
+    while (s.got < MESSAGES)
         loop_run_once(s.loop, 1000);
     assert_true(s.got_at_timer > 0);
-    assert_true(s.got_at_timer < LETTERS);
+    assert_true(s.got_at_timer < MESSAGES);
     mailbox_free(mb);
     loop_free(s.loop);
 }
@@ -203,7 +203,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_senders_lose_nothing_and_keep_their_order),
         cmocka_unit_test(full_mailbox_rejects_posts_but_accepts_responses),
-        cmocka_unit_test(a_bundle_arrives_in_its_order_and_empties),
+        cmocka_unit_test(a_batch_arrives_in_its_order_and_empties),
         cmocka_unit_test(close_delivers_queued_and_rejects_new_messages),
         cmocka_unit_test(timers_fire_between_delivery_slices),
     };

@@ -85,7 +85,7 @@ static void groups(void)
     block_groups_deinit(&gs);
 }
 
-/* upload FOLDER LABELS [--hashes] */
+/* upload DIRECTORY LABELS [--hashes] */
 static void upload(void)
 {
     struct thanos_file stale = { .name = STR("stale") };
@@ -151,7 +151,7 @@ int main(void)
         { "groups", groups },       { "upload", upload },
         { "download", with_block }, { "remove", with_block },
         { "unmark", with_block },   { "thanos", thanos },
-        SPY_BLOCKS_VERBS,           { 0 },
+        SPY_BLOCKS_COMMANDS,        { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/block/sync.scn",
                                          "tests/unit/longterm/block/groups.scn",

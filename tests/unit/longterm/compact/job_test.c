@@ -156,7 +156,7 @@ int main(void)
         { "round", round_at },
         { "counters", counters },
         { "delete", delete_series },
-        SPY_BLOCKS_VERBS,
+        SPY_BLOCKS_COMMANDS,
         { 0 },
     };
     static const char *const paths[] = {

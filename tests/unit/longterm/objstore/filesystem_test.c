@@ -165,7 +165,7 @@ static void head(void)
                   &err);
 }
 
-/* list FOLDER [--recursive] [--one] */
+/* list DIRECTORY [--recursive] [--one] */
 static void list(void)
 {
     struct err err;

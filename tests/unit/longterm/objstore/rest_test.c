@@ -74,7 +74,7 @@ static void azure(void)
 
 /* ---- Requests ---- */
 
-/* ask KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
+/* request KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
 static void send_request(void)
 {
     static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"),
@@ -103,7 +103,7 @@ static void send_request(void)
         scenario_print("%.*s: %.*s", STR_ARG(q.headers[i].name), STR_ARG(q.headers[i].value));
 }
 
-/* query [FOLDER] [--recursive] [--after=] */
+/* query [DIRECTORY] [--recursive] [--after=] */
 static void query(void)
 {
     const bool recursive = scenario_has("recursive");
@@ -165,7 +165,7 @@ static void region(void)
     scenario_print("%.*s", STR_ARG(found));
 }
 
-/* refused [XML] --status=N */
+/* rejected [XML] --status=N */
 static void rejected(void)
 {
     struct err err;
@@ -204,8 +204,9 @@ static void open_store(void)
     struct err err;
     struct objstore *o = objstore_open(input(), environment, site.fs, STR("test"), &err);
     if (output(o != NULL, &err))
-        scenario_print("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)),
-                       STR_ARG(objstore_dir(o)), buf_view(&objstore_bucket(o)->prefix).p);
+        scenario_print("name \"%.*s\", directory \"%.*s\", prefix \"%s\"",
+                       STR_ARG(objstore_name(o)), STR_ARG(objstore_dir(o)),
+                       buf_view(&objstore_bucket(o)->prefix).p);
     objstore_free(o);
 }
 

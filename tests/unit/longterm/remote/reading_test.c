@@ -59,7 +59,7 @@ static void serve(void)
 
 /* ---- client ---- */
 
-/* ask MATCHERS [--external=] [--unfiltered] [--required=] [--hints] */
+/* request MATCHERS [--external=] [--unfiltered] [--required=] [--hints] */
 static void encode_request(void)
 {
     const struct str grouping[] = { STR("a"), STR("b") };
@@ -88,7 +88,7 @@ static void encode_request(void)
         for (size_t i = 0; i < q.added_count; i++)
             scenario_print("added %.*s", STR_ARG(q.added[i]));
     } else {
-        scenario_print("not asked");
+        scenario_print("not queried");
     }
     matchers_deinit(&ms);
 }

@@ -248,7 +248,7 @@ static void family_generation_wraps_and_skips_wal_marker(void **state)
         family_table_end(&families);
         assert_int_equal(families.generation, i ? 1 : OUT_METADATA_FROM_WAL - 1);
     }
-    family_table_add(&families, STR("half told"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
+    family_table_add(&families, STR("incomplete"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
     family_table_deinit(&families);
     assert_int_equal(symtab_count(texts), 0);
     symtab_free(texts);

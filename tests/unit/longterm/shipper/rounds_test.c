@@ -84,7 +84,7 @@ int main(void)
         { "rounds", rounds },
         { "state", state },
         { "counters", counters },
-        SPY_BLOCKS_VERBS,
+        SPY_BLOCKS_COMMANDS,
         { 0 },
     };
     return scenario_main(&(struct scenario_fixture){ spy_blocks_begin, end, commands },

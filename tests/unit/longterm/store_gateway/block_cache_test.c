@@ -103,7 +103,7 @@ static void print_samples(struct querier *q)
     matchers_deinit(&ms);
 }
 
-/* ask MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--borrows] [--read=MATCHERS [--first]] [--hold] */
+/* request MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--borrows] [--read=MATCHERS [--first]] [--hold] */
 static void send_request(void)
 {
     const struct store_source source = bucket_store_source(w.s);
@@ -209,7 +209,7 @@ int main(void)
         { "counters", counters },
         { "open", open_block },
         { "need", need },
-        SPY_BLOCKS_VERBS,
+        SPY_BLOCKS_COMMANDS,
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/store_gateway/bucketstore.scn",

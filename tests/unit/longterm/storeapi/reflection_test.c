@@ -5,7 +5,7 @@
 #include "lib/pb_text.h"
 #include "lib/scenario.h"
 
-/* ask REQUEST [--name]: prints the response, with one line per element of a file, or only the file
+/* request REQUEST [--name]: prints the response, with one line per element of a file, or only the file
  * name. */
 static void send_request(void)
 {

@@ -70,8 +70,8 @@ static struct reader *requested(struct querier *q, const char *what, const struc
     struct reader *r = container_of(q, struct reader, base);
     struct buf b = { 0 };
     matchers_write(&b, ms);
-    if (scenario_has("tells"))
-        scenario_print("%s is asked for %s of %s", scenario_show(r->part->external), what, b.p);
+    if (scenario_has("trace"))
+        scenario_print("%s is queried for %s of %s", scenario_show(r->part->external), what, b.p);
     buf_deinit(&b);
     return r;
 }
@@ -142,8 +142,8 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
     static struct str warning;
     (void)arg;
     assert_true(q->borrows_labels);
-    if (scenario_has("refuses"))
-        return err_set(err, scenario_code(scenario_option("refuses")), "not open");
+    if (scenario_has("rejects"))
+        return err_set(err, scenario_code(scenario_option("rejects")), "not open");
     *v = arena_alloc_array(a, w.n, sizeof **v);
     for (*n = 0; *n < w.n; ++*n) {
         struct reader *r = MEM_NEW(struct reader);
@@ -281,7 +281,7 @@ static void series(void)
     }
 }
 
-/* ask METHOD MESSAGE: a method without a slash is the Store's. --tiles: only how many series are read between two frames. */
+/* request METHOD MESSAGE: a method without a slash is the Store's. --tiles: only how many series are read between two frames. */
 static void send_request(void)
 {
     const struct store_source source = { .open = open_parts,

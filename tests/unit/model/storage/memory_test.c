@@ -140,7 +140,7 @@ static void rollback_restores_last_committed_sample(void **state)
 {
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
-    static const char *const all[] = { "anew", "afloat", "ahistogram", "aboth" };
+    static const char *const all[] = { "aempty", "afloat", "ahistogram", "aboth" };
     put_histogram(f, "afloat", 4, h), put(f, "afloat", 5, 7);
     put_histogram(f, "ahistogram", 5, h);
     put(f, "aboth", 4, 0), put_histogram(f, "aboth", 5, h);

@@ -119,7 +119,7 @@ static void measured(void)
 static void begin(void)
 {
     static const struct api_flag flag = { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") };
-    static char alerts[] = "alert half", control[] = "control";
+    static char alerts[] = "alerting", control[] = "control";
     struct storage *st = spy_store_begin();
     memset(&w, 0, sizeof w);
     w.alerts.backend =
