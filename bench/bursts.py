@@ -192,7 +192,7 @@ def burst(binary, groups, fails=0, cut=False):
     wire = (cluster_bench.gossip_bytes(cluster) - wire) / 3 / busy
     post(cluster, names, time.time() - 1)
     wait_for(receiver.resolved, groups, 120)
-    after = [turns(n) for n in cluster.nodes]  # what follows is idle
+    after = [turns(n) for n in cluster.nodes]  # The cluster is idle from here on.
     time.sleep(PEER_TIMEOUT * 2 + 5)
     figures = [
         groups - len(receiver.fired),

@@ -134,7 +134,7 @@ def compacting(binary, blocks):
     ]
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL) as p:
         ended = peak = 0
-        while not ended:  # ru_maxrss would begin at this interpreter's
+        while not ended:  # ru_maxrss would include this interpreter's memory.
             with open(f"/proc/{p.pid}/status", encoding="ascii") as f:
                 peak = next((int(line.split()[1]) for line in f if line.startswith("VmHWM")), peak)
             time.sleep(0.005)
@@ -192,7 +192,9 @@ def query_benchmark(binary, blocks, days):
         time.sleep(0.1)
     before, rounds = store.cpu() + querier.cpu(), 3
     took = timed(lambda: querier.call("GET", path), rounds)
-    cpu = (store.cpu() + querier.cpu() - before) / (rounds + 1)  # timed() warms up with one
+    cpu = (store.cpu() + querier.cpu() - before) / (
+        rounds + 1
+    )  # timed() makes one extra call to warm up.
     querier.stop()
     store.stop()
     return took, cpu

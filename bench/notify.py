@@ -39,8 +39,8 @@ receivers:
 DEFAULT_TEMPLATES = os.path.join(
     os.path.dirname(__file__), "../build/peers/root/usr/share/prometheus/alertmanager/default.tmpl"
 )
-ROUNDS = 200  # squared: how often a text is rendered
-BURST = 200  # groups of one turn in side_by_side()
+ROUNDS = 200  # A text is rendered the square of this many times.
+BURST = 200  # The number of groups in one burst of side_by_side().
 LABELS = {"alertname": "HighCPU", "job": "node", "severity": "critical"}
 RENDERED = {
     "receiver": "team-x",
@@ -219,7 +219,7 @@ def side_by_side(binary, variants, groups):
             peer.call("POST", "/api/v2/alerts", body)
             notified += BURST
             hook.wait(notified, pause=0.01)
-    time.sleep(0.3)  # the history is written a moment later
+    time.sleep(0.3)  # The history is written after a short delay.
     spent = [peer.cpu() - cpu for peer, cpu in zip(peers, before)]
     for one in (*peers, hook):
         one.stop()
@@ -325,7 +325,7 @@ def run(opt):
     servers = ((opt.alertmanager, "am"), (os.path.join(opt.bin, "tocsin"), "tocsin"))
     found = [
         [measure(b, k, groups) for b, k in servers] for _ in range(rounds)
-    ]  # in turn: what a burst costs swings
+    ]  # The servers alternate, because the cost of a burst varies.
     peer, own = (
         {what: statistics.mean(r[i][what] for r in found) for what in found[0][i]}
         for i in range(len(servers))

@@ -278,7 +278,7 @@ def encoding(peer, query):
     more = statistics.median(whole[1] - cut[1] for whole, cut in pairs)
     return (
         (pairs[0][0][2] - pairs[0][1][2]) / 1e6 / more if more > 0 else 0
-    )  # an older peer has no limit
+    )  # Older Prometheus versions ignore the limit.
 
 
 def run(opt):

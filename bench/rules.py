@@ -18,7 +18,7 @@ import urllib.parse
 from harness import Peer, scratch, show
 
 INTERVAL, GROUPS, RULES = 5, 40, 50
-VERSIONS = 64  # of the page, one a scrape of a target
+VERSIONS = 64  # Successive scrapes of a target get successive versions.
 MODES = ("idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user")
 BOUNDS = ("0.005", "0.01", "0.025", "0.05", "0.1", "0.25", "0.5", "1", "2.5", "5", "10", "+Inf")
 
@@ -229,7 +229,7 @@ def measure(binary, name, exporter, targets, seconds):
     with_rules = cpus(peer, seconds)
     rate = (evaluations(peer) - before) / (
         time.monotonic() - started
-    )  # who cannot keep up leaves some out
+    )  # An overloaded server skips evaluations.
     groups = json.loads(peer.call("GET", "/api/v1/rules"))["data"]["groups"]
     bad = [r["lastError"] for g in groups for r in g["rules"] if r["health"] != "ok"]
     if bad or len(groups) != GROUPS:

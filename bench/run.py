@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""./dev bench NAME [--quick]: the real peer and tocsin on the same work in one run; ratios are what to trust.
-`all` runs every one of them and writes their tables into docs/reference/performance.md, below its own text."""
+"""./dev bench NAME [--quick]: runs tocsin and the upstream program on the same workload.
+
+Both run in the same session, so their ratio is more reliable than the absolute numbers. `all` runs
+every benchmark and writes the tables into docs/reference/performance.md, below its introduction.
+"""
 
 import argparse
 import importlib
@@ -90,7 +93,7 @@ def main():
         parser.error("longterm needs --thanos")
     compared = [
         n for n in KNOWN if n != "bursts" and (n != "longterm" or opt.thanos)
-    ]  # bursts has no peer
+    ]  # bursts has no upstream comparison.
     for name in compared if opt.name == "all" else [opt.name]:
         importlib.import_module(name).run(opt)
     if opt.name == "all":

@@ -412,7 +412,7 @@ int main(int argc, char **argv)
     static struct bench b;
     const char *what = argc > 2 ? argv[1] : "";
     b.start = ((int64_t)time(NULL) - 8 * 3600) / 7200 * 7200 *
-              1000; /* the peer rejects what is too old */
+              1000; /* Prometheus rejects samples that are too old. */
     log_configure(LOG_ERROR, LOG_LOGFMT);
     if (strcmp(what, "fill") == 0 && argc == 5)
         fill(&b, argv[2], number(argv[3]), number(argv[4]));

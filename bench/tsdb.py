@@ -76,7 +76,7 @@ def compaction(binary, name, data):
     while not glob.glob(own + "/*/meta.json") and time.monotonic() < end:
         time.sleep(0.2)
     last = -1.0
-    while peer.cpu() - last > 0.02 and time.monotonic() < end:  # until it has nothing left to do
+    while peer.cpu() - last > 0.02 and time.monotonic() < end:  # Wait until the server is idle.
         last = peer.cpu()
         time.sleep(3)
     cpu = peer.cpu() - before

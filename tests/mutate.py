@@ -1,9 +1,13 @@
 #!/usr/bin/env python3
-"""Do the tests notice? Puts one fault at a time into a copy of the tree, built with sanitizers, and prints those that pass.
+"""Measures how many injected faults the C tests detect (mutation testing).
 
-Lines are drawn uniformly from the functions of all cores, whether tests reach them or not; assertions are left alone, being
-tests themselves. A fault that does not compile does not count. Each meets the tests in C that reach its line (measured in the
-coverage build), nearest first, until one fails or hangs. End-to-end tests take no part. Fails if less than 90 % are caught.
+The program inserts one fault at a time into a copy of the source tree, builds it with sanitizers,
+and prints each fault that no test detects. It fails if fewer than 90 % are detected.
+
+Lines are drawn uniformly from the functions that perform no I/O, whether or not a test covers
+them. Assertions are not mutated, and a fault that does not compile is not counted. For each fault,
+the C tests that execute its line in the coverage build run until one fails or hangs, starting with
+the most closely related test. End-to-end tests are not run.
 """
 
 import argparse
@@ -36,7 +40,7 @@ COVERAGE_BUILD = os.path.join(ROOT, "build", "cover")
 COPY = os.path.join(ROOT, "build", "mutate")
 BUILD = os.path.join(COPY, "build", "dev")
 PERCENT_MIN = 90
-PROGRAMS_MAX = 12  # a line of base/ is reached by hundreds
+PROGRAMS_MAX = 12  # Hundreds of tests execute a line of base/.
 SWAPS = {
     "==": "!=",
     "!=": "==",
@@ -58,7 +62,7 @@ SWAPS = {
     "<<": ">>",
     ">>": "<<",
 }
-# kind: what is looked for in a line without its comments and strings, and what takes its place.
+# Maps each kind of fault to a pattern and its replacement. Comments and strings are not searched.
 FAULTS = {
     "comparison": (r"(?<= )(?:[=!]=|[<>]=?)(?= |$)", SWAPS.get),
     "condition": (
@@ -94,7 +98,10 @@ def programs():
 
 
 def execute(argv, env, cpu_seconds=3600):
-    """Whether it ended well, and the CPU seconds that it took. Who spins is ended by CPU time, which load does not stretch."""
+    """Returns whether the command succeeded, and its CPU seconds.
+
+    An endless loop is stopped by a CPU time limit, which does not depend on machine load.
+    """
     process = subprocess.Popen(
         argv,
         cwd=ROOT,
@@ -116,7 +123,7 @@ def execute(argv, env, cpu_seconds=3600):
 
 
 def lines_of(objects):
-    """{file of src/: {line: count}} for files that gcov reads."""
+    """Runs gcov on the files and returns {source in src/: {line: execution count}}."""
     files = collections.defaultdict(collections.Counter)
     out = subprocess.run(
         ["gcov", "--json-format", "--stdout", *objects], cwd=COVERAGE_BUILD, capture_output=True
@@ -131,7 +138,11 @@ def lines_of(objects):
 
 
 def has_counts(path):
-    """Most of what a program links it never enters, and gcov is slow to say so. Counters that are all 0 have a negative length."""
+    """Returns whether a gcov data file has a non-zero counter.
+
+    A test executes little of the code that it links, and skipping those files is faster than running
+    gcov on them. A record whose counters are all zero has a negative length.
+    """
     with open(path, "rb") as f:
         data, at = f.read(), 16
     while at + 8 <= len(data):
@@ -158,7 +169,7 @@ def measure(argv):
 
 
 def candidates():
-    """(file, line number, the line without comments and strings) wherever a fault fits."""
+    """Finds the mutable lines, as (file, line number, code without comments and strings)."""
     found = []
     for path in tidy.tracked("src/*.c"):
         if tidy.may_perform_io(path):
@@ -178,7 +189,7 @@ def candidates():
 
 
 def fault(rng, code, line):
-    """One of the kinds that fit, at one of its places."""
+    """Applies a random applicable kind of fault at a random position in the line."""
     kind = rng.choice([kind for kind, (pattern, _) in FAULTS.items() if re.search(pattern, code)])
     pattern, change = FAULTS[kind]
     start, end = rng.choice(list(re.finditer(pattern, code))).span()
@@ -186,7 +197,11 @@ def fault(rng, code, line):
 
 
 def nearest(path, number, results):
-    """The tests that reach a line: the file's own, its folder's, conformance runners, simulations, the rest; the cheaper first."""
+    """Returns the tests that execute a line, in the order in which to run them.
+
+    The file's own test comes first, then those of its directory, the conformance runners, the
+    simulations and all others. Within each class, faster tests come first.
+    """
     module, stem = tidy.module_of(path).replace("/", "_"), os.path.basename(path)[:-2]
     order = (f"unit_{module}_{stem}_test", f"unit_{module}_", "conformance_", "sim_", "")
     ranked = sorted(
@@ -260,7 +275,7 @@ def main():
         def put(line):
             pathlib.Path(BUILD, target).unlink(
                 missing_ok=True
-            )  # times of files are too coarse to go by
+            )  # Modification times are too coarse to trigger a rebuild.
             source.write_text("\n".join([*text[: number - 1], line, *text[number:]]), "utf-8")
 
         old = text[number - 1]
@@ -269,7 +284,7 @@ def main():
         if not builds(target):
             put(old)
             continue
-        known = sorted(counted[path])  # gcov may know a statement by its first line only
+        known = sorted(counted[path])  # gcov may report only the first line of a statement.
         names = nearest(path, known[max(bisect.bisect(known, number) - 1, 0)], results)
         catcher = next((name for name in names if not passes(name)), None)
         put(old)

@@ -1,8 +1,12 @@
 #!/usr/bin/env python3
-"""Static analysis of src/ by cppcheck: errors, warnings, portability. Prints each finding, then "N passed, N failed"; one check a file.
+"""Runs cppcheck on src/ and reports errors, warnings and portability problems.
 
-usage: tools/analyze.py [PATH...]    Files that have not changed are not analysed again.
-A file that cppcheck cannot parse fails too, since nothing in it was looked at. It stumbles over `a ? (type){ 0 } : b`."""
+usage: tools/analyze.py [PATH...]
+
+Prints each finding and ends with "N passed, N failed", counting files. Unchanged files are not
+analyzed again. A file that cppcheck cannot parse fails, because none of it was checked. One
+construct that cppcheck cannot parse is `a ? (type){ 0 } : b`.
+"""
 
 import os
 import shutil

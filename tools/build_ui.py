@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Bundles ui/ and writes an assembler file that holds every asset packed, with a table (src/server/web/web_ui.h: struct page_asset).
+"""Bundles ui/ and writes an assembler file that embeds the compressed assets.
 
-Packages are fetched once per lock file into --modules and shared by all build folders. --none writes an empty table.
+The file contains a table of struct page_asset (see src/server/web/web_ui.h). The npm packages are
+fetched into --modules once for each lock file and are shared by all build directories. --none
+writes an empty table.
 """
 
 import argparse

@@ -1,7 +1,12 @@
 #!/usr/bin/env python3
-"""Writes src/base/unicode_table.c: the ranges of runes that strconv.IsPrint of Go accepts (letters, marks, numbers,
-punctuation, symbols and the ASCII space). Go's tables are Unicode 15.0, so this wants a Python with the same ones
-(3.12), which the build cannot count on: run `python3.12 tools/gen_unicode.py > src/base/unicode_table.c`."""
+"""Generates the table of code points that Go's strconv.IsPrint accepts.
+
+usage: python3.12 tools/gen_unicode.py > src/base/unicode_table.c
+
+These are letters, marks, numbers, punctuation, symbols and the ASCII space. Go uses Unicode 15.0,
+so the script needs Python 3.12, which has the same version. The output is committed because the
+build cannot rely on that Python version.
+"""
 
 import sys
 import unicodedata

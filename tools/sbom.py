@@ -1,6 +1,11 @@
 #!/usr/bin/env python3
-"""usage: sbom.py ROOT PACKAGE...: what a release or an image is made of, as CycloneDX, for scanners of known vulnerabilities: these packages
-of the Debian at ROOT, and those of npm that are in the pages. It has no date and no serial number, so that it can be made again."""
+"""Prints a CycloneDX software bill of materials for a release or a container image.
+
+usage: sbom.py ROOT PACKAGE...
+
+It lists the given packages of the Debian system at ROOT and the npm packages in the web UI, for
+use by vulnerability scanners. It has no date or serial number, so that it is reproducible.
+"""
 
 import json
 import pathlib

@@ -40,7 +40,6 @@ struct str js_scalar(struct arena *a, const json_t *value);
 /* Like js_scalar(), but formats every number as a float ("1e+06"), as Go does for values decoded
  * without a type. */
 struct str js_any(struct arena *a, const json_t *value);
-/* xml_to_json() shows a list of one as the one: whatever is no array counts as one element. */
 
 /* Returns the length of a list, or 0 for NULL. A value that is not an array counts as one element,
  * because xml_to_json() represents a one-element list by that element. */

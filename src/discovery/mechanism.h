@@ -129,8 +129,6 @@ struct mechanism {
     mono_ms now; /* The I/O driver sets both times before each event. */
     struct wire_time wall;
 
-    /* What must happen now. */
-
     /* Effects for the I/O driver to apply. New and cancelled requests are listed newest first. */
     struct sd_request *requests, *dropped;
     mono_ms wake;

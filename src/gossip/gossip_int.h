@@ -491,9 +491,7 @@ void outbox_drop(struct gossip *g, struct node *n);
 
 /* user_state.c */
 
-/* user_state.c
- *
- * Appends the FullState for the response to a push/pull. It is `own`, without the data of each Part
+/* Appends the FullState for the response to a push/pull. It is `own`, without the data of each Part
  * that has the same records in `theirs`. Nodes nearly always agree, so usually only one of the two
  * states is transferred. */
 void full_state_response_encode(struct buf *out, struct str own, struct str theirs, uint64_t seed);

@@ -53,10 +53,9 @@ struct transport {
     struct map64 streams;
     struct map pool;
 
-    /* The source address in outgoing TLS packet frames. */
     uint64_t next_stream, sends;
-    char from[GOSSIP_ADDR_TEXT_MAX]; /* what TLS packets say they come from */
-    struct buf frame;                /* scratch */
+    char from[GOSSIP_ADDR_TEXT_MAX]; /* The source address in outgoing TLS packet frames. */
+    struct buf frame;                /* A scratch buffer. */
 };
 
 static struct addr to_addr(struct gossip_addr a)

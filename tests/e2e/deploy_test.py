@@ -307,7 +307,7 @@ def test_ports_probes_and_volumes_are_consistent():
 
 
 def start_with(arguments, config, responses, keys=""):
-    """Starts tocsin with these arguments, substituting local directories and addresses. `answers`
+    """Starts tocsin with these arguments, substituting local directories and addresses. `responses`
     lists the (port, path) pairs that must respond.
     """
     directory = scratch()

@@ -1,12 +1,21 @@
-/* A bare member of a mesh, for tests from outside: the gossip edge with nothing above it. It prints what happens, a line
- * each, and does what the notification on standard input:
+/* A cluster member for end-to-end tests that runs only the gossip layer and its I/O driver.
  *
- *     broadcast KEY HEX | send NAME KEY HEX | state KEY HEX | leave | quit
+ *      gossip_peer --listen IP:PORT [--peer HOST:PORT]... [--name NAME] [--label L] [--key-file F]
+ *                  [--tls-cert F --tls-key F --tls-ca F]
  *
- * gossip_peer --listen IP:PORT [--peer HOST:PORT]... [--name NAME] [--label L] [--key-file F]
- *             [--tls-cert F --tls-key F --tls-ca F]
- * Lines: `listening NAME ADDRESS`, `started [ERROR]`, `member joined|left NAME tocsin=0|1`, `view ready=0|1 position=N
- * NAME=ADDRESS...`, `deliver KEY update|full HEX`, `need_state own=0|1`, `left`. */
+ * It reads these commands from standard input:
+ *
+ *      broadcast KEY HEX | send NAME KEY HEX | state KEY HEX | leave | quit
+ *
+ * It prints one line for each event:
+ *
+ *      listening NAME ADDRESS
+ *      started [ERROR]
+ *      member joined|left NAME tocsin=0|1
+ *      view ready=0|1 position=N NAME=ADDRESS...
+ *      deliver KEY update|full HEX
+ *      need_state own=0|1
+ *      left */
 #include "base/base64.h"
 #include "base/crypto/aead.h"
 #include "base/mem.h"

@@ -272,7 +272,7 @@ class Server(Process):
 
 
 class Sink:
-    """A webhook receiver. `answer(n, path, body)` gives the status of the n-th call (default 200)."""
+    """A webhook receiver. respond(n, path, body) returns the status of call n (default 200)."""
 
     def __init__(self, respond=None, delay=0.0, host="127.0.0.1"):
         self.calls, self.lock = [], threading.Lock()

@@ -135,7 +135,7 @@ class Request:
 
 class Gate:
     """An HTTP server that verifies requests. check(request) returns an error or None.
-    answer(request) returns (status, headers, body) for an accepted request.
+    respond(request) returns (status, headers, body) for an accepted request.
     """
 
     def __init__(self, check=None, tls=None, respond=None):

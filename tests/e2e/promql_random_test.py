@@ -263,7 +263,7 @@ class Generator:
         return f"{op}{grouping}({self.vector(depth - 1, exact, inside)})"
 
     def chosen(self, depth, inside):
-        """Returns an operand for topk and similar operators, whose elements have distinct values."""
+        """Returns a random topk, bottomk, quantile, count_values or quantile_over_time query."""
         kind = self.r.randrange(4)
         if kind == 0:
             return f"{self.pick('topk', 'bottomk')}{self.grouping()}({self.r.randrange(0, 5)}, {self.selector(inside, ['temperature', 'requests_total'])})"

@@ -233,7 +233,7 @@ def test_exposition_is_parsed_as_by_pushgateway():
 
 
 class Api(http.server.BaseHTTPRequestHandler):
-    """Runs a command behind a proxy that allows only GET and rejects paths below /closed."""
+    """A query API that responds to GET and rejects POST, with 401 below /closed and else 405."""
 
     histogram = {
         "count": "3",

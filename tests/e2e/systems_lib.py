@@ -99,7 +99,7 @@ class System:
 
 
 def kept(name, make):
-    """Returns a cached directory. make(folder) is called only once, even if tests run concurrently."""
+    """Returns a cached directory. make(directory) is called only once, even if tests run concurrently."""
     require_program("debootstrap")
     if not os.path.exists(SOURCES):
         pytest.skip(f"needs {SOURCES}")

@@ -13,7 +13,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
-#define INPUT_BYTES_MAX 16384 /* one frame; nobody has to read before it is written */
+#define INPUT_BYTES_MAX 16384 /* One frame, which can be written without blocking. */
 enum { DATA = 0, HEADERS = 1, SETTINGS = 4, END_STREAM = 1, END_HEADERS = 4 };
 
 static struct grpc_server *server;

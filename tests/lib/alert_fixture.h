@@ -31,8 +31,7 @@ struct alert_fixture_sent {
 
     /* The value of each alert's label `n`, or else alertname, in the order sent: "A B(resolved)".
      */
-    struct str
-        alerts; /* "A B(resolved)": values of the label `n`, or of alertname, sorted as sent */
+    struct str alerts;
     size_t alerts_count;
 
     /* The alert hashes for the notification log, in ascending order. */
@@ -79,8 +78,7 @@ struct alert_fixture {
     struct buf last_error;   /* The error of the latest NOTIFY_NOTICE_FLUSH_FAILED. */
 
     /* Receives encoded lease messages for the peer `to`, or for all peers if `to` is empty. */
-    void (*on_lease_message)(void *arg, struct str to,
-                             struct str bytes); /* to: one member, or empty: all */
+    void (*on_lease_message)(void *arg, struct str to, struct str bytes);
     void (*on_record)(void *arg, struct str bytes);
 
     /* Receives requests to synchronize with peers. If NULL, they complete immediately. */
@@ -139,8 +137,7 @@ struct str alert_fixture_silence(struct alert_fixture *w, const char *matchers, 
 void alert_fixture_step(struct alert_fixture *w, const struct dispatch_event *ev);
 
 /* Advances the clock by ms and processes all timers and responses that become due. */
-void alert_fixture_run(struct alert_fixture *w,
-                       int64_t ms); /* advances the clock, performing everything on the way */
+void alert_fixture_run(struct alert_fixture *w, int64_t ms);
 
 /* Returns the number of attempts that were sent to the receiver. */
 size_t alert_fixture_sent_to(const struct alert_fixture *w, const char *receiver);

@@ -65,8 +65,7 @@ bool cases_check_str(const char *what, struct str got, struct str want);
 
 /* These functions read a member of a JSON object. If it is absent or has another type, they return
  * the fallback, or a string whose p is NULL. A string may contain NUL bytes. */
-struct str cases_get_str(const json_t *object,
-                         const char *key); /* may hold NUL; p == NULL if absent */
+struct str cases_get_str(const json_t *object, const char *key);
 int64_t cases_get_int(const json_t *object, const char *key, int64_t fallback);
 bool cases_get_bool(const json_t *object, const char *key, bool fallback);
 

@@ -37,10 +37,11 @@ struct gossip_sim_app {
 
     /* Appends the node's state to out as a FullState message. */
     void (*state)(void *arg, struct gossip_sim *w, size_t node, bool own, struct buf *out);
-    void (*member)(void *arg, struct gossip_sim *w, size_t node,
-                   const struct gossip_effect *e);                                /* may be NULL */
-    void (*crashed)(void *arg, struct gossip_sim *w, size_t node);                /* may be NULL */
-    void (*compared)(void *arg, struct gossip_sim *w, size_t node, uint64_t tag); /* may be NULL */
+
+    /* These three callbacks may be NULL. */
+    void (*member)(void *arg, struct gossip_sim *w, size_t node, const struct gossip_effect *e);
+    void (*crashed)(void *arg, struct gossip_sim *w, size_t node);
+    void (*compared)(void *arg, struct gossip_sim *w, size_t node, uint64_t tag);
 };
 
 struct gossip_sim_config {
@@ -53,8 +54,7 @@ struct gossip_sim_config {
 
     /* `upstream` nodes, starting at index upstream_from, send empty metadata as Alertmanager does.
      */
-    size_t upstream,
-        upstream_from; /* so many nodes from this one on have an empty Meta, as Alertmanager has */
+    size_t upstream, upstream_from;
     int64_t probe_interval_ms, pushpull_interval_ms; /* An interval of 0 selects the default. */
     bool peers;              /* Runs the peer layer, which joins, reconnects and refreshes. */
     int64_t peer_timeout_ms; /* How long an unresponsive peer keeps its position. */
@@ -84,8 +84,7 @@ void gossip_sim_crash(struct gossip_sim *w, size_t i);
 void gossip_sim_leave(struct gossip_sim *w, size_t i);
 
 /* Suspends node i as SIGSTOP would. The node receives all pending input when it resumes. */
-void gossip_sim_pause(struct gossip_sim *w, size_t i,
-                      int64_t ms); /* as SIGSTOP: hears nothing, then everything */
+void gossip_sim_pause(struct gossip_sim *w, size_t i, int64_t ms);
 bool gossip_sim_is_up(const struct gossip_sim *w, size_t i);
 
 /* Sets whether packets and streams from node a to node b are lost. */

@@ -74,7 +74,6 @@ void memfs_write_back(struct memfs *m);
 void memfs_put(struct memfs *m, struct str path, struct str bytes);
 
 /* Reads a file into out, bypassing faults and counters. Returns false if it does not exist. */
-bool memfs_get(struct memfs *m, struct str path,
-               struct buf *out); /* false if there is no such file */
+bool memfs_get(struct memfs *m, struct str path, struct buf *out);
 
 #endif

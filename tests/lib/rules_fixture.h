@@ -7,8 +7,7 @@
 
 /* Returns the groups in file order. The default interval is one minute. The caller releases the
  * list. An invalid file fails the test. */
-struct rule_list *given_rules(
-    void); /* in the order of the file, each every minute unless it says; the caller releases them */
+struct rule_list *given_rules(void);
 
 /* Evaluates every group for the timestamp at_ms, with a clock that reads 7 ms later. */
 void given_rules_evaluate(const struct rule_list *l, const struct rule_env *w, int64_t at_ms);

@@ -19,8 +19,6 @@ struct encoded_chunk chunk_of_text(struct str text);
 
 /* Formats the samples, floats first. A histogram is shown as half of its count, its counter reset
  * hint (unless that is "no reset"), its schema and its zero bucket. */
-const char *columns_as_text(
-    const struct columns *
-        c); /* floats first; a histogram as half its count, its hint unless that is "no reset", schema and zero bucket */
+const char *columns_as_text(const struct columns *c);
 
 #endif

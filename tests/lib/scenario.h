@@ -1,7 +1,7 @@
 /* Runs tests that are written as text files of steps and expected output. A test program defines
- * the commands (verbs) and calls scenario_main().
+ * the commands and calls scenario_main().
  *
- *      verb word --option=value 'two words'   a step
+ *      command word --option=x 'two words'    a step
  *        | text                               the step's body, such as a configuration
  *        > text                               the step's complete output, with log lines last
  *      == test name                           starts a test, which gets a new fixture
@@ -46,7 +46,7 @@ int scenario_main(const struct scenario_fixture *fixture, const char *const *pat
 
 /* ---- Arguments of the current step ---- */
 
-/* Returns word i of the step, or an empty string if there are fewer words. Word 0 is the verb.
+/* Returns word i of the step, or an empty string if there are fewer words. Word 0 is the command.
  * Options do not count as words. */
 struct str scenario_word(size_t i);
 

@@ -269,7 +269,7 @@ void spy_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *j
         one(job, n);
 }
 
-/* ---- verbs ---- */
+/* ---- Commands ---- */
 
 static void add_fault(void)
 {

@@ -407,7 +407,7 @@ static struct strs spy_metas(struct storage *st, struct arena *a)
     return (struct strs){ metas, ARRAY_LEN(metas) };
 }
 
-/* ---- verbs ---- */
+/* ---- Commands ---- */
 
 struct storage *spy_store_begin(void)
 {

@@ -48,8 +48,6 @@ struct rest_bucket { /* The common state that each provider embeds in its own st
     struct http_client_config http;
     struct http_blocking *blocking;
 
-    /* The provider may set the following fields after rest_bucket_init(). */
-
     /* The provider may set this and the following settings after rest_bucket_init(). The bucket
      * owns bearer, which is NULL if the provider signs requests itself. */
     struct bearer *bearer;

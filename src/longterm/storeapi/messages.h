@@ -30,8 +30,6 @@ struct store_request {
     size_t limit;        /* The maximum number of series or strings; 0 means no limit. */
     bool abort;          /* Missing data is an error instead of a warning. */
     struct str label;    /* STORE_METHOD_LABEL_VALUES */
-    /* Series only. */
-
     /* The remaining fields apply only to Series. This is the coarsest acceptable resolution. */
     int64_t resolution_ms;
     unsigned aggregates; /* Has bit 1 << part set for each requested part. */

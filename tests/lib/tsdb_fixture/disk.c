@@ -244,7 +244,7 @@ struct memfs *disk_copy(struct memfs *from)
     return to;
 }
 
-/* ---- verbs ---- */
+/* ---- Commands ---- */
 
 /* fail CALL PART [--after=N --times=N --as=CODE]: fails the call for paths that contain PART. A $
  * in PART matches the end of the path. */

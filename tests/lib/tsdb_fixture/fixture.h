@@ -30,8 +30,7 @@ int64_t store_int(struct str text);
 size_t store_user(struct str text);
 
 /* Consumes and returns the text before the separator, or all text if there is no separator. */
-struct str store_cut(struct str *rest,
-                     const char *separator); /* what is before it; all, if there is none */
+struct str store_cut(struct str *rest, const char *separator);
 
 /* Parses matchers. An empty text selects all series. */
 struct matchers store_matchers(struct str text);
@@ -67,8 +66,7 @@ bool given_is_sample(struct str word);
 struct given_samples given_parse(struct str word);
 
 /* Stores the next sample in out. Histograms are allocated in the scenario's arena. */
-bool given_next(struct given_samples *g,
-                struct raw_sample *out); /* histograms are in the scenario's arena */
+bool given_next(struct given_samples *g, struct raw_sample *out);
 void given_write(struct buf *out, const struct raw_sample *s);
 void given_write_columns(struct buf *out, const struct columns *c);
 

@@ -104,7 +104,7 @@ static void apply(void)
     report();
 }
 
-/* hear PROVIDER [ADDRESS] [--partial] [--no-response]: reports provider data. With --no-response, the
+/* receive PROVIDER [ADDRESS] [--partial] [--no-response]: reports provider data. With --no-response, the
  * groups change without a response. */
 static void receive(void)
 {

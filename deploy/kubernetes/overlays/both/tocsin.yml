@@ -2,7 +2,7 @@ global:
   scrape_interval: 30s
   external_labels: { cluster: main, replica: "${POD_NAME}" }
 rule_files: [rules-*.yml]
-alerting: # what two replicas say is one alert
+alerting: # the same alert from two replicas is deduplicated
   alert_relabel_configs: [{ regex: replica, action: labeldrop }]
 scrape_configs:
   - job_name: pods

@@ -33,7 +33,7 @@
 #define EXEMPLAR_RUNES_MAX  128  /* of all labels of an exemplar, as OpenMetrics specifies */
 #define INFO_INTERVALS_MAX  10000
 #define LOOKBACK_DEFAULT_MS (5 * 60 * 1000)
-#define ZERO_THRESHOLD      1e-128 /* Prometheus uses this one, whatever the data point says */
+#define ZERO_THRESHOLD      1e-128 /* Prometheus ignores the data point's own threshold. */
 
 enum { TEMPORALITY_DELTA = 1, TEMPORALITY_CUMULATIVE = 2 };
 enum { FLAG_NO_RECORDED_VALUE = 1 };

@@ -26,7 +26,7 @@ struct out_series {
     uint32_t labels_bytes;
     uint16_t labels_count;
 
-    /* The generation of the family table at the last lookup, 0 if there was none, or OUT_TOLD if
+    /* The generation of the family table at the last lookup, 0 if there was none, or OUT_METADATA_FROM_WAL if
      * the WAL provided the metadata. */
     uint16_t looked_up : 14;
     bool item_is_float : 1;

@@ -6,7 +6,7 @@
  *   send KIND YAML       does the same and starts an attempt; --resolved resolves the alerts,
  *                        --only=PART prints only the lines that contain PART
  *   again                starts another attempt; --repeat marks it as a repeat notification
- *   answer STATUS BODY   delivers a response; --json sets the content type
+ *   respond STATUS BODY  delivers a response; --json sets the content type
  *   broken               delivers a transport error; --timeout makes it a timeout
  *   file PATH TEXT, env NAME VALUE, wait SPAN, annotate BYTES, show KEY
  *

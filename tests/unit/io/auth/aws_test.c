@@ -3,7 +3,7 @@
  *
  *   env NAME VALUE, file PATH TEXT, wait SPAN   Set up the system. A file with "!" is unreadable.
  *   aws YAML                                    Start the chain with this `sigv4` section.
- *   answer STATUS BODY, broken                  Respond to the pending request, or fail it.
+ *   respond STATUS BODY, broken                 Respond to the pending request, or fail it.
  *   azure WAY --client= ..., google --file= ... Print the token request.
  *   grant YAML, token STATUS TYPE BODY          Build an `oauth2` grant, or parse a response.
  *

@@ -391,7 +391,7 @@ static void client_certificates_are_requested_and_verified(void **state)
         { TLS_CLIENT_AUTH_REQUIRE_ANY, UNTRUSTED, false, true },
         { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, NONE, false, true },
         { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, UNTRUSTED, false,
-          false }, /* sent although its issuer was not asked for */
+          false }, /* The client sends it although the server does not list its issuer. */
         { TLS_CLIENT_AUTH_VERIFY_IF_GIVEN, KNOWN, false, true },
         { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, NONE, false, false },
         { TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, UNTRUSTED, false, false },

@@ -281,7 +281,7 @@ static void series(void)
     }
 }
 
-/* request METHOD MESSAGE: a method without a slash is the Store's. --tiles: only how many series are read between two frames. */
+/* request METHOD MESSAGE: calls a method, which belongs to the Store service if it has no slash. With --tiles, it prints only the number of series read between frames. */
 static void send_request(void)
 {
     const struct store_source source = { .open = open_parts,

@@ -1,5 +1,6 @@
-/* Templates and what they render, as text. The results are those of Go 1.26 with the functions of Alertmanager and Prometheus,
- * except in scenarios that say otherwise. The usual error messages are Go's too; the others are snapshots.
+/* Runs the template scenarios. Unless a scenario states otherwise, the expected results are those
+ * of Go 1.26 with the functions of Alertmanager and Prometheus. The common error messages are also
+ * Go's, and the others are snapshots.
  *
  *     file NAME TEXT             adds definitions to the set
  *     text TEXT, html TEXT       rendered as Alertmanager does

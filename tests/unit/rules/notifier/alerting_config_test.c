@@ -71,7 +71,7 @@ static void list_urls(void)
         target_group_release(groups[n]);
 }
 
-/* tell LABELS... [--external=] [--annotations=] [--url=] */
+/* notify LABELS... [--external=] [--annotations=] [--url=] */
 static void notify(void)
 {
     struct alert_spec alerts[4], kept[4];
