@@ -983,7 +983,7 @@ def test_config_file_is_read_as_amtool_and_not_by_promtool():
         assert "could not load config file" in ctl(s, "alert")[2], text
 
 
-def test_update_succeeds_before_it_reaches_next_replica():
+def test_silence_update_succeeds_despite_replication_lag():
     old = {
         "id": UNKNOWN,
         "status": {"state": "pending"},

@@ -506,7 +506,7 @@ def image_tree():
     return out
 
 
-def test_the_image_is_complete():
+def test_image_runs_without_files_from_the_host():
     """The tree that the Dockerfile copies into an empty image runs without any outside file."""
     if os.geteuid() != 0 or sanitized():
         pytest.skip("chroot needs root, sanitizers need /proc")
@@ -537,7 +537,7 @@ def test_the_image_is_complete():
         assert done.returncode == 0, f"{argv}: {done.stdout}{done.stderr}"
 
 
-def test_the_image_is_small():
+def test_image_stays_within_its_size_limit():
     """The Dockerfile's build includes neither the C++ runtime nor the extra dependencies of
     Debian's libcurl (LDAP, Kerberos, SSH and their OpenSSL), so they are not counted. The code that
     it links statically is smaller than the other libraries that it omits.

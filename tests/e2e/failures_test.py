@@ -193,7 +193,7 @@ def test_corrupt_snapshot_byte_is_repaired_by_peers():
     assert "Snapshot checksum does not match" in node.output()
 
 
-def test_wrong_clock_with_one_peer_uses_former_majority_time():
+def test_replicas_restarted_with_skew_keep_the_cluster_time():
     c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
     for node in c.nodes[1:]:
         assert node.stop() == 0
@@ -208,7 +208,7 @@ def test_wrong_clock_with_one_peer_uses_former_majority_time():
     assert samples(c.nodes[0].port)["tocsin_clock_offset_seconds"] == 0
 
 
-def test_rules_api_on_full_disk_is_server_error_and_restarts():
+def test_rules_api_on_full_disk_returns_500_and_keeps_rules():
     with Tmpfs("2m") as disk:
 
         def start():

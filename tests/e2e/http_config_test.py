@@ -126,7 +126,7 @@ def drive(make_rows, env=None):
     server.stop()
 
 
-def test_credentials():
+def test_each_credential_form_is_sent():
     def rows(w):
         user, password, token = (
             w.file("user", " alice\n"),
@@ -186,7 +186,7 @@ def test_credentials():
     drive(rows)
 
 
-def test_tls():
+def test_each_tls_setting_is_applied():
     def rows(w):
         ca, pem = {"tls_config": {"ca_file": w.ca.crt}}, text_of(w.ca.crt)
         crt, key = w.client
@@ -298,7 +298,7 @@ def test_http2_is_offered_unless_switched_off():
     server.stop()
 
 
-def test_proxies():
+def test_requests_use_the_configured_proxy():
     def rows(w):
         ca = {"tls_config": {"ca_file": w.ca.crt}}
         plain, auth, header = (Gate() for _ in range(3))
@@ -499,7 +499,7 @@ def test_ca_certificates_are_read_from_the_environment():
         )
 
 
-def test_redirects():
+def test_redirects_are_followed_unless_disabled():
     def rows(_):
         target = Gate()
         first = Gate(respond=lambda r: (307, {"Location": target.url("127.0.0.1", r.path)}, b""))
@@ -628,7 +628,7 @@ def verify_jwt(public, token, algorithm):
     )
 
 
-def test_oauth2():
+def test_each_oauth2_grant_yields_a_bearer_token():
     def rows(w):
         secret = w.file("oauth", "s3cr&t\n")
         rsa, public = os.path.join(w.directory, "rsa.key"), os.path.join(w.directory, "rsa.pub")

@@ -276,7 +276,7 @@ def test_three_crashes_enter_safe_mode_until_reload():
     assert s.start().metric("tocsin_safe_mode") == 0
 
 
-def test_oom_kills_count_and_rules_run_every_other_start():
+def test_three_oom_kills_enter_safe_mode_with_rules_running():
     kills, s = Reading("/proc/vmstat", "oom_kill 0"), Both()
     for n in range(4):
         assert s.start(preexec=kills.mount).metric("tocsin_safe_mode") == (n == 3)
@@ -366,7 +366,7 @@ def test_missing_landlock_is_reported_and_server_runs():
 # Outgoing requests
 
 
-def test_alert_controls_address_only_if_url_is_a_template():
+def test_alert_labels_affect_only_templated_webhook_urls():
     s, inner = Both().start(), Sink()
     post_alerts(
         s.port,

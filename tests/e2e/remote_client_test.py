@@ -415,7 +415,7 @@ def test_remote_read_survives_removal_and_errors_are_warnings():
     ends_well(reader)
 
 
-def test_stalled_remote_neither_delays_exit_nor_is_skipped_by_rule():
+def test_shutdown_cancels_rule_blocked_on_remote_read():
     endpoint, rule = Played(), {"record": "missed", "expr": "absent(m)"}
     rules = write_file(
         scratch() + "/rules.yml",

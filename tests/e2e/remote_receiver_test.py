@@ -36,7 +36,7 @@ def test_histogram_may_lose_all_its_buckets():
     assert [len(histograms) for _, histograms in store.everything().values()] == [2]
 
 
-def test_exemplars_and_histograms_count_by_their_cost():
+def test_request_limit_counts_exemplars_and_histograms():
     store = Store(TOCSIN, scratch())
     for status, text in (
         push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),

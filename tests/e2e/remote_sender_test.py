@@ -202,7 +202,7 @@ def test_shards_stay_in_step_through_hours_of_backlog():
     )
 
 
-def test_shard_count_is_limited_to_what_a_restart_can_read():
+def test_shard_count_is_capped_so_progress_file_stays_readable():
     entry = {
         "url": f"http://127.0.0.1:{free_port()}/api/v1/write",
         "queue_config": {"min_shards": 10001, "max_shards": 20000},

@@ -164,7 +164,7 @@ def booted(name):
 
 
 @each_system
-def test_the_unit_serves_in_its_sandbox(name):
+def test_systemd_unit_runs_sandboxed_and_reloads(name):
     with booted(name) as m:
         assert m.show("tocsin", "ActiveState") == "inactive", "the package starts nothing"
         m.type("systemctl enable --now tocsin")

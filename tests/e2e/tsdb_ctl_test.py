@@ -49,7 +49,7 @@ def directories():
     return theirs, ours, printed
 
 
-def test_imports_make_the_same_blocks():
+def test_import_creates_the_same_blocks_as_promtool():
     theirs, ours, printed = directories()
     columns = [[re.split(r"  +", line) for line in out.splitlines()] for out in printed]
     # Older releases cut float chunks only by sample count, and newer ones also at 1 KiB. Block
@@ -59,7 +59,7 @@ def test_imports_make_the_same_blocks():
     assert dump(theirs) == dump(ours) and len(dump(ours)) == 300 * 10
 
 
-def test_lists_and_dumps_are_the_same():
+def test_list_and_dump_output_matches_promtool():
     theirs, _, _ = directories()
     for words in (
         ["list"],
@@ -106,7 +106,7 @@ def test_openmetrics_import_and_dump_round_trip():
     assert dump(again) == dump(ours)
 
 
-def test_nanoseconds_are_not_imported():
+def test_import_rejects_nanosecond_timestamps():
     path = scratch() + "/far.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1 1790000000000000000\n# EOF\n")

@@ -221,7 +221,7 @@ def test_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
 
 
 @in_browser
-def test_why_is_correct_on_the_replica_that_did_not_send(w, b):
+def test_explain_page_is_correct_on_both_replicas(w, b):
     for name, words in (
         ("Source", "pager/webhook[0] was notified"),
         ("Quiet", "being fixed"),
@@ -592,7 +592,7 @@ def test_silence_is_created_once_using_the_server_clock(w, b):
 
 
 @in_browser
-def test_tap_affects_only_what_the_page_shows(w, b):
+def test_buttons_affect_only_the_displayed_silence_or_alert(w, b):
     id = post_silence(w.port, silence({"alertname": "Stale"}))
     b.load(w.port, f"#/silences/{id}")
     end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
@@ -774,7 +774,7 @@ def test_every_graph_link_parameter_is_applied(w, b):
 
 
 @in_browser
-def test_new_rows_are_deferred_while_reading_under_a_prefix(w, b):
+def test_prefixed_ui_defers_new_rows_while_scrolled_down(w, b):
     s = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
     post = lambda names: (
         call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200

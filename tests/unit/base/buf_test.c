@@ -133,7 +133,7 @@ static void detaching_contents_leaves_an_empty_buffer(void **state)
     mem_free(p);
 }
 
-static void a_borrowed_array_never_grows(void **state)
+static void buffer_over_caller_array_overflows_without_growing(void **state)
 {
     (void)state;
     char text[8];
@@ -228,7 +228,7 @@ int main(void)
         cmocka_unit_test(fixed_width_integers_have_their_byte_order),
         cmocka_unit_test(erasing_the_front_keeps_the_rest),
         cmocka_unit_test(detaching_contents_leaves_an_empty_buffer),
-        cmocka_unit_test(a_borrowed_array_never_grows),
+        cmocka_unit_test(buffer_over_caller_array_overflows_without_growing),
         cmocka_unit_test(growth_at_least_doubles),
         cmocka_unit_test(random_appends_match_a_reference_array),
         cmocka_unit_test(capacity_grows_only_when_needed),

@@ -112,8 +112,7 @@ static int by_byte(const void *a, const void *b)
     return *(const char *)a - *(const char *)b;
 }
 
-static void arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest(
-    void **state)
+static void sort_align_and_grow_handle_extreme_sizes(void **state)
 {
     (void)state;
     char two[] = "ba";
@@ -135,8 +134,7 @@ int main(void)
         cmocka_unit_test(out_of_range_size_aborts),
         cmocka_unit_test(in_range_size_is_converted),
         cmocka_unit_test(a_stopwatch_never_runs_backwards),
-        cmocka_unit_test(
-            arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest),
+        cmocka_unit_test(sort_align_and_grow_handle_extreme_sizes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

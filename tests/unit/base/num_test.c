@@ -129,7 +129,7 @@ static void plain_format_is_fixed_for_mid_range_values(void **state)
 
 /* The values drift like samples and change their length. Occasionally one is of a different kind.
  */
-static void prefixed_batch_matches_single_values(void **state)
+static void batch_formatting_matches_formatting_each_value(void **state)
 {
     (void)state;
     static const double odd[] = { 0,    -0.0, -7,     -0.25,   0.5, 1e-6, 9e-7,     1e15,
@@ -334,8 +334,7 @@ static void check_shortest(double v)
     buf_deinit(&b);
 }
 
-static void shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short(
-    void **state)
+static void shortest_format_is_correct_near_powers_of_two(void **state)
 {
     (void)state;
     struct rng rng;
@@ -388,7 +387,7 @@ int main(void)
         cmocka_unit_test(given_precisions_round_half_to_even),
         cmocka_unit_test(json_float_notation_matches_go),
         cmocka_unit_test(plain_format_is_fixed_for_mid_range_values),
-        cmocka_unit_test(prefixed_batch_matches_single_values),
+        cmocka_unit_test(batch_formatting_matches_formatting_each_value),
         cmocka_unit_test(shortest_format_round_trips_and_is_minimal),
         cmocka_unit_test(floats_parse_to_the_nearest_double),
         cmocka_unit_test(malformed_floats_are_rejected),
@@ -396,8 +395,7 @@ int main(void)
         cmocka_unit_test(integers_parse_in_full_range_and_not_beyond),
         cmocka_unit_test(base_zero_reads_go_literals),
         cmocka_unit_test(booleans_parse_as_in_strconv),
-        cmocka_unit_test(
-            shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short),
+        cmocka_unit_test(shortest_format_is_correct_near_powers_of_two),
         cmocka_unit_test(integers_of_every_length_match_printf),
         cmocka_unit_test(upper_case_and_uncommon_bases_match_go),
     };

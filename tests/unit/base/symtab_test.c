@@ -24,7 +24,7 @@ static void equal_strings_have_equal_symbols(void **state)
     symtab_free(t);
 }
 
-static void the_empty_string_is_zero_and_uncounted(void **state)
+static void empty_string_is_symbol_zero_without_refcount(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -105,7 +105,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_strings_have_equal_symbols),
-        cmocka_unit_test(the_empty_string_is_zero_and_uncounted),
+        cmocka_unit_test(empty_string_is_symbol_zero_without_refcount),
         cmocka_unit_test(last_release_frees_symbol_for_reuse),
         cmocka_unit_test(random_operations_match_reference_counts),
         cmocka_unit_test(free_symbols_are_reused_first_and_counts_are_exposed),

@@ -675,7 +675,7 @@ static void many_due_groups_are_flushed_in_slices(void **state)
 
 /* ---- Views ---- */
 
-static void view_is_shared_until_something_changes(void **state)
+static void api_view_is_reused_until_state_changes(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -1091,7 +1091,7 @@ static void event(struct alert_fixture *w, enum dispatch_event_kind kind, uint64
     alert_fixture_step(w, &(struct dispatch_event){ .kind = kind, .sync_id = received });
 }
 
-static void late_step_syncs_with_peers_for_at_most_3_seconds(void **state)
+static void delayed_flush_waits_up_to_3s_for_peer_sync(void **state)
 {
     (void)state;
     static const struct {
@@ -1404,7 +1404,7 @@ static uint64_t view_version(struct alert_fixture *w, int64_t ms, bool groups)
     return version;
 }
 
-static void view_is_built_once_per_change(void **state)
+static void api_view_is_built_once_per_change(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -1694,7 +1694,7 @@ static void step_flushes_or_frees_200_single_alert_groups(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void new_silence_makes_deadline_due(void **state)
+static void new_silence_wakes_dispatcher_immediately(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -1806,7 +1806,7 @@ static void routing_and_views_do_not_accumulate_memory(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void rows_of_released_view_are_reused(void **state)
+static void api_view_reuses_memory_of_released_view(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -1855,7 +1855,7 @@ int main(void)
         cmocka_unit_test(alert_expiring_soon_after_downtime_is_unconfirmed),
         cmocka_unit_test(alert_expiring_during_suspension_is_unconfirmed),
         cmocka_unit_test(many_due_groups_are_flushed_in_slices),
-        cmocka_unit_test(view_is_shared_until_something_changes),
+        cmocka_unit_test(api_view_is_reused_until_state_changes),
         cmocka_unit_test(view_shows_groups_with_their_alerts_and_mutes),
         cmocka_unit_test(alert_metrics_reflect_last_flush),
         cmocka_unit_test(failed_flush_is_retried_at_once_after_restart),
@@ -1870,7 +1870,7 @@ int main(void)
         cmocka_unit_test(reload_keeps_wait_of_unflushed_group),
         cmocka_unit_test(notified_resolution_creates_no_group_after_reload),
         cmocka_unit_test(timers_are_written_in_slices),
-        cmocka_unit_test(late_step_syncs_with_peers_for_at_most_3_seconds),
+        cmocka_unit_test(delayed_flush_waits_up_to_3s_for_peer_sync),
         cmocka_unit_test(wall_clock_jump_over_one_second_is_suspension),
         cmocka_unit_test(only_latest_sync_response_ends_sync),
         cmocka_unit_test(suspension_delays_retry_and_stall_detection),
@@ -1884,7 +1884,7 @@ int main(void)
         cmocka_unit_test(alert_metrics_are_optionally_split_by_group),
         cmocka_unit_test(refiring_alert_is_unprocessed_resolved_is_uncounted),
         cmocka_unit_test(alert_lifecycle_events_are_recorded),
-        cmocka_unit_test(view_is_built_once_per_change),
+        cmocka_unit_test(api_view_is_built_once_per_change),
         cmocka_unit_test(view_matches_stores_with_new_or_reused_rows),
         cmocka_unit_test(group_muted_by_reflects_last_flush),
         cmocka_unit_test(alert_leaves_each_group_after_notified_resolution),
@@ -1894,13 +1894,13 @@ int main(void)
         cmocka_unit_test(peer_times_apply_and_older_update_creates_no_group),
         cmocka_unit_test(groups_queued_while_blocked_are_flushed_once),
         cmocka_unit_test(step_flushes_or_frees_200_single_alert_groups),
-        cmocka_unit_test(new_silence_makes_deadline_due),
+        cmocka_unit_test(new_silence_wakes_dispatcher_immediately),
         cmocka_unit_test(reload_after_grace_period_drops_unused_timers),
         cmocka_unit_test(restored_timer_at_full_interval_keeps_schedule),
         cmocka_unit_test(alert_expired_before_suspension_is_not_unconfirmed),
         cmocka_unit_test(alerts_are_not_counted_by_state_before_config),
         cmocka_unit_test(routing_and_views_do_not_accumulate_memory),
-        cmocka_unit_test(rows_of_released_view_are_reused),
+        cmocka_unit_test(api_view_reuses_memory_of_released_view),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

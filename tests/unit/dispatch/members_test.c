@@ -93,7 +93,7 @@ static void members_stay_sorted_under_churn(void **state)
     alert_store_free(st);
 }
 
-static void misplaced_member_is_still_found(void **state)
+static void alert_with_changed_sort_key_can_be_removed(void **state)
 {
     (void)state;
     struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
@@ -121,7 +121,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(members_sort_by_job_then_instance_missing_last),
         cmocka_unit_test(members_stay_sorted_under_churn),
-        cmocka_unit_test(misplaced_member_is_still_found),
+        cmocka_unit_test(alert_with_changed_sort_key_can_be_removed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -288,7 +288,7 @@ static void stalled_member_does_not_delay_others(void **state)
     assert_int_equal(o.g->streams.count, 0);
 }
 
-static void own_keys_go_to_tocsin_members_only(void **state)
+static void tocsin_keys_go_to_tocsin_members_only(void **state)
 {
     (void)state;
     three_members();
@@ -306,7 +306,7 @@ static void own_keys_go_to_tocsin_members_only(void **state)
     assert_int_equal(count, 1);
 }
 
-static void recently_dead_node_still_receives_own_keys(void **state)
+static void recently_dead_node_still_receives_tocsin_keys(void **state)
 {
     (void)state;
     three_members();
@@ -806,8 +806,8 @@ int main(void)
         T(small_burst_uses_several_packets),
         T(large_burst_goes_by_tcp_in_large_parts),
         T(stalled_member_does_not_delay_others),
-        T(own_keys_go_to_tocsin_members_only),
-        T(recently_dead_node_still_receives_own_keys),
+        T(tocsin_keys_go_to_tocsin_members_only),
+        T(recently_dead_node_still_receives_tocsin_keys),
         T(burst_of_own_messages_is_batched_and_unpacked),
         T(batch_drops_upstream_keys_and_nested_batches),
         T(direct_message_reaches_only_a_tocsin_member),

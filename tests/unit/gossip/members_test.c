@@ -98,7 +98,7 @@ static void own_name_at_other_address_is_conflict_not_refuted(void **state)
     assert_int_equal(m.incarnation, 1);
 }
 
-static void v4_in_16_bytes_is_another_address(void **state)
+static void ipv4_mapped_address_differs_from_plain_ipv4(void **state)
 {
     (void)state;
     struct gossip_addr mapped = { .ip_bytes = 16, .port = 9094 };
@@ -629,7 +629,7 @@ int main(void)
         T(older_or_equal_alive_is_ignored),
         T(another_address_is_a_conflict_unless_the_node_has_left),
         T(own_name_at_other_address_is_conflict_not_refuted),
-        T(v4_in_16_bytes_is_another_address),
+        T(ipv4_mapped_address_differs_from_plain_ipv4),
         T(meta_change_is_an_update),
         T(alives_are_counted_by_peer),
         T(malformed_vsn_is_ignored_and_not_gossiped),

@@ -129,7 +129,7 @@ static void response_omits_records_present_in_request(void **state)
     }
 }
 
-static void response_has_own_keys_only_if_request_does(void **state)
+static void response_has_tocsin_keys_only_if_request_does(void **state)
 {
     (void)state;
     put_push_pull(&b, false, NULL, 0, full_state((const char *[]){ "sil", "tocsin.claim" }, 2));
@@ -138,7 +138,7 @@ static void response_has_own_keys_only_if_request_does(void **state)
     assert_true(one_effect(&o, GOSSIP_NEED_STATE)->own);
 }
 
-static void request_has_own_keys_only_for_tocsin_peer(void **state)
+static void request_has_tocsin_keys_only_for_tocsin_peer(void **state)
 {
     (void)state;
     one_alive(&o, "am", 2, 1);
@@ -273,7 +273,7 @@ static size_t compared(void)
     return n;
 }
 
-static void compare_contacts_all_upstream_and_two_tocsin_peers(void **state)
+static void state_sync_contacts_all_upstream_and_two_tocsin_peers(void **state)
 {
     (void)state;
     static const char *const upstream[] = { "u1", "u2", "u3" }, *const tocsin[] = { "t1", "t2",
@@ -287,7 +287,7 @@ static void compare_contacts_all_upstream_and_two_tocsin_peers(void **state)
 }
 
 /* A stalled push/pull blocks a new one for only 1.5 s, because its host may be gone. */
-static void compare_in_progress_is_not_restarted(void **state)
+static void state_sync_in_progress_is_not_restarted(void **state)
 {
     (void)state;
     one_tocsin(&o, "t", 20);
@@ -602,7 +602,7 @@ static void push_pull_phase_has_full_timeout_and_own_event(void **state)
     assert_true(one_effect(&o, GOSSIP_ABORT)->stream == id && !one_effect(&o, GOSSIP_COMPARED));
 }
 
-static void tagged_compare_ends_with_last_stream(void **state)
+static void state_sync_completes_when_its_last_stream_ends(void **state)
 {
     (void)state;
     one_step(&o, &(struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = 4 });
@@ -1006,7 +1006,7 @@ static void nameless_ping_is_acked_and_empty_message_dropped(void **state)
     }
 }
 
-static void compare_skips_suspects_and_active_push_pulls(void **state)
+static void state_sync_skips_suspects_and_active_push_pulls(void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -1083,15 +1083,15 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(response_has_node_list_from_before_merge),
         T(response_omits_records_present_in_request),
-        T(response_has_own_keys_only_if_request_does),
-        T(request_has_own_keys_only_for_tocsin_peer),
+        T(response_has_tocsin_keys_only_if_request_does),
+        T(request_has_tocsin_keys_only_for_tocsin_peer),
         T(join_merges_response_and_succeeds),
         T(joins_fail_with_a_reason),
         T(refused_connection_marks_peer_as_exited),
         T(alive_after_refused_connection_clears_exit_mark),
         T(other_stream_errors_do_not_mark_exit),
-        T(compare_contacts_all_upstream_and_two_tocsin_peers),
-        T(compare_in_progress_is_not_restarted),
+        T(state_sync_contacts_all_upstream_and_two_tocsin_peers),
+        T(state_sync_in_progress_is_not_restarted),
         T(versions_without_a_common_range_merge_nothing),
         T(dead_node_without_version_rejects_merge),
         T(outer_layer_error_gets_error_response),
@@ -1107,7 +1107,7 @@ int main(void)
         T(push_pulls_follow_their_interval),
         T(recovered_node_triggers_push_pull),
         T(push_pull_phase_has_full_timeout_and_own_event),
-        T(tagged_compare_ends_with_last_stream),
+        T(state_sync_completes_when_its_last_stream_ends),
         T(full_list_is_sent_and_dead_entries_are_suspected),
         T(versions_in_use_must_suit_all_live_nodes),
         T(large_state_warns_once_and_oversized_state_always),
@@ -1124,7 +1124,7 @@ int main(void)
         T(events_for_closed_streams_are_ignored),
         T(remote_error_is_truncated_to_200_bytes),
         T(nameless_ping_is_acked_and_empty_message_dropped),
-        T(compare_skips_suspects_and_active_push_pulls),
+        T(state_sync_skips_suspects_and_active_push_pulls),
         T(periodic_and_resync_push_pulls_report_no_result),
         T(zero_interval_disables_push_pulls),
         T(new_keyring_replaces_old_one),

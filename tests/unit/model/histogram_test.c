@@ -222,7 +222,7 @@ static void custom_bounds_are_intersected(void **state)
     assert_true(before.count == 15);
 }
 
-static void hints_are_joined(void **state)
+static void addition_combines_counter_reset_hints(void **state)
 {
     (void)state;
     static const struct {
@@ -530,7 +530,7 @@ int main(void)
         cmocka_unit_test(different_layouts_add_at_lower_schema),
         cmocka_unit_test(zero_thresholds_are_raised_past_populated_buckets),
         cmocka_unit_test(custom_bounds_are_intersected),
-        cmocka_unit_test(hints_are_joined),
+        cmocka_unit_test(addition_combines_counter_reset_hints),
         cmocka_unit_test(kahan_sum_preserves_rounding_error),
         cmocka_unit_test(scaling_by_a_negative_number_makes_a_gauge),
         cmocka_unit_test(compacting_drops_empty_buckets_and_joins_spans),

@@ -177,7 +177,7 @@ static int sign(int v)
     return (v > 0) - (v < 0);
 }
 
-static void both_orders_are_total(void **state)
+static void prometheus_and_alertmanager_label_orders_are_total(void **state)
 {
     (void)state;
     static const struct {
@@ -254,7 +254,7 @@ int main(void)
         cmocka_unit_test(json_is_an_object_of_strings),
         cmocka_unit_test(classic_and_utf8_names_are_validated),
         cmocka_unit_test(sets_of_every_size_keep_the_last_value_of_each_name),
-        cmocka_unit_test(both_orders_are_total),
+        cmocka_unit_test(prometheus_and_alertmanager_label_orders_are_total),
         cmocka_unit_test(protobuf_has_a_message_for_each_label),
         cmocka_unit_test(json_input_is_normalized_and_limited),
     };

@@ -50,7 +50,7 @@ static void errors_match_alertmanager(void **state)
     assert_string_equal(err.text, "both start and end times must be provided");
 }
 
-static void texts_round_trip(void **state)
+static void weekday_month_and_day_ranges_round_trip(void **state)
 {
     (void)state;
     struct interval_range r;
@@ -126,7 +126,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(errors_match_alertmanager),
-        cmocka_unit_test(texts_round_trip),
+        cmocka_unit_test(weekday_month_and_day_ranges_round_trip),
         cmocka_unit_test(absent_allows_all_and_empty_allows_none),
         cmocka_unit_test(days_count_from_both_ends_of_the_month),
         cmocka_unit_test(zone_determines_day),

@@ -193,7 +193,7 @@ static void parse_error_marks_only_unreached_series_stale(void **state)
     expect(w, "{__name__=\"a\", job=\"j\"} ended@3\n");
 }
 
-static void series_with_two_spellings_is_stale_after_both_go(void **state)
+static void reordered_labels_do_not_make_series_stale(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a{x=\"1\",y=\"2\"} 1\n");
@@ -381,7 +381,7 @@ static void comments_that_move_keep_their_families_and_types(void **state)
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
 }
 
-static void expected_lines_are_not_parsed_again(void **state)
+static void lines_cached_from_last_scrape_are_not_parsed_again(void **state)
 {
     struct fixture *w = *state;
     for (int page = 0; page < 2; page++) {
@@ -437,7 +437,7 @@ int main(void)
         FIXTURE_TEST(missing_series_gets_staleness_marker),
         FIXTURE_TEST(failed_scrape_marks_all_series_stale_once),
         FIXTURE_TEST(parse_error_marks_only_unreached_series_stale),
-        FIXTURE_TEST(series_with_two_spellings_is_stale_after_both_go),
+        FIXTURE_TEST(reordered_labels_do_not_make_series_stale),
         FIXTURE_TEST(a_repeated_line_counts_once),
         FIXTURE_TEST(series_unknown_to_storage_is_recreated),
         FIXTURE_TEST(sample_limit_fails_scrape_after_reading_it),
@@ -449,7 +449,7 @@ int main(void)
         FIXTURE_TEST(response_is_processed_in_slices),
         FIXTURE_TEST(fast_path_lines_count_towards_limit_and_stay_fresh),
         FIXTURE_TEST(comments_that_move_keep_their_families_and_types),
-        FIXTURE_TEST(expected_lines_are_not_parsed_again),
+        FIXTURE_TEST(lines_cached_from_last_scrape_are_not_parsed_again),
         FIXTURE_TEST(dropped_line_is_not_a_series_and_survives_flush),
         FIXTURE_TEST(scratch_memory_is_bounded_by_one_series),
     };

@@ -88,7 +88,7 @@ static const char *run_round(const char *lines)
     return buf_view(&w.trace).p;
 }
 
-static void lookup_makes_previous_successor_expected(void **state)
+static void cache_predicts_next_line_from_previous_scrape(void **state)
 {
     (void)state;
     static const char *const pages[][2] = {
@@ -116,7 +116,7 @@ static void repeated_lines_resynchronize_within_16_lines(void **state)
     assert_string_equal(run_round("abba"), "===?");
 }
 
-static void any_response_is_expected_after_one_read(void **state)
+static void repeated_response_is_fully_predicted(void **state)
 {
     (void)state;
     struct rng r;
@@ -266,9 +266,9 @@ static void failed_scrapes_grow_cache_to_double_plus_1000(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(lookup_makes_previous_successor_expected),
+        FIXTURE_TEST(cache_predicts_next_line_from_previous_scrape),
         FIXTURE_TEST(repeated_lines_resynchronize_within_16_lines),
-        FIXTURE_TEST(any_response_is_expected_after_one_read),
+        FIXTURE_TEST(repeated_response_is_fully_predicted),
         FIXTURE_TEST(memory_shrinks_with_a_much_smaller_response),
         FIXTURE_TEST(metadata_line_changes_only_its_own_field),
         FIXTURE_TEST(family_lives_while_seen_and_its_slot_is_reused),

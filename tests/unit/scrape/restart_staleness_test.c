@@ -114,7 +114,7 @@ static void last_scrape_must_precede_start_within_five_minutes(void **state)
     CHECK(false, ROW(UP, NOW - 300001), ROW("__name__=m" OWN, NOW - 300001));
 }
 
-static void a_target_with_more_labels_keeps_its_series(void **state)
+static void series_of_target_with_extra_labels_are_not_marked_stale(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST), ROW("__name__=m,k=1" OWN, LAST));
@@ -128,7 +128,7 @@ int main(void)
         cmocka_unit_test(only_series_missing_since_last_scrape_become_stale),
         cmocka_unit_test(honored_labels_may_differ_except_job_and_instance),
         cmocka_unit_test(last_scrape_must_precede_start_within_five_minutes),
-        cmocka_unit_test(a_target_with_more_labels_keeps_its_series),
+        cmocka_unit_test(series_of_target_with_extra_labels_are_not_marked_stale),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

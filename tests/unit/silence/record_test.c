@@ -50,7 +50,7 @@ static void expect_bytes(struct str got, struct str want)
     assert_memory_equal(got.p, want.p, want.n);
 }
 
-static void encoding_matches_upstream_and_size_limit_omits_copy(void **state)
+static void encoding_matches_upstream_and_size_omits_legacy_matchers(void **state)
 {
     (void)state;
     struct matcher v[] = { { MATCH_EQ, STR("a"), STR("x"), NULL },
@@ -134,7 +134,7 @@ static void every_field_is_read(void **state)
     end(&w);
 }
 
-static void record_is_rewritten_only_for_set_copy_and_old_comments(void **state)
+static void record_is_rewritten_only_for_legacy_matchers_and_comments(void **state)
 {
     (void)state;
 #define UNKNOWN "6'six' 12=1 13#2 14%3 "
@@ -341,9 +341,9 @@ static void merge_slices_are_limited_by_record_weight(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(encoding_matches_upstream_and_size_limit_omits_copy),
+        cmocka_unit_test(encoding_matches_upstream_and_size_omits_legacy_matchers),
         cmocka_unit_test(every_field_is_read),
-        cmocka_unit_test(record_is_rewritten_only_for_set_copy_and_old_comments),
+        cmocka_unit_test(record_is_rewritten_only_for_legacy_matchers_and_comments),
         cmocka_unit_test(expiry_preserves_all_fields),
         cmocka_unit_test(corruption_anywhere_rejects_record),
         cmocka_unit_test(record_limits_are_exact),

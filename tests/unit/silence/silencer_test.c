@@ -86,7 +86,7 @@ static size_t muted(struct fixture *w, int64_t now, struct alert_slot *s)
     return silencer_query(w->sl, at(now), s, ids, IDS);
 }
 
-static void new_silence_mutes_at_once_even_before_its_slice(void **state)
+static void new_silence_mutes_before_background_matching_runs(void **state)
 {
     (void)state;
     struct fixture w;
@@ -312,7 +312,7 @@ static void silence_with_up_to_4096_candidates_matches_in_one_step(void **state)
     end(&w);
 }
 
-static void each_set_is_matched_by_its_rarest_value(void **state)
+static void matcher_set_is_looked_up_by_its_rarest_value(void **state)
 {
     (void)state;
     struct fixture w;
@@ -570,7 +570,7 @@ static void queued_silences_are_matched_in_order(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(new_silence_mutes_at_once_even_before_its_slice),
+        cmocka_unit_test(new_silence_mutes_before_background_matching_runs),
         cmocka_unit_test(pending_silence_takes_effect_by_the_clock_alone),
         cmocka_unit_test(expiring_unmutes_at_once),
         cmocka_unit_test(cached_result_needs_no_search_or_allocation),
@@ -578,7 +578,7 @@ int main(void)
         cmocka_unit_test(matching_runs_in_slices),
         cmocka_unit_test(results_match_linear_search_under_random_changes),
         cmocka_unit_test(silence_with_up_to_4096_candidates_matches_in_one_step),
-        cmocka_unit_test(each_set_is_matched_by_its_rarest_value),
+        cmocka_unit_test(matcher_set_is_looked_up_by_its_rarest_value),
         cmocka_unit_test(over_eight_queued_silences_use_the_index),
         cmocka_unit_test(extending_either_expired_silence_mutes_new_alert),
         cmocka_unit_test(alert_is_muted_by_silence_beyond_cache_limit),

@@ -219,7 +219,7 @@ static void expired_silence_is_replaced_without_touching_it(void **state)
     end(&w);
 }
 
-static void a_plan_changes_nothing_until_it_is_applied(void **state)
+static void prepared_change_has_no_effect_until_applied(void **state)
 {
     (void)state;
     struct fixture w;
@@ -258,7 +258,7 @@ static void a_plan_changes_nothing_until_it_is_applied(void **state)
     end(&w);
 }
 
-static void state_at_last_write_holds_despite_clock_skew(void **state)
+static void silence_written_by_fast_clock_has_its_intended_state(void **state)
 {
     (void)state;
     struct fixture w;
@@ -512,7 +512,7 @@ static void record_is_relayed_unchanged_with_unknown_fields(void **state)
 }
 
 /* An old peer treats a record without field 2 as matching everything. */
-static void first_set_is_copied_before_sending(void **state)
+static void relayed_record_gets_legacy_matchers_field(void **state)
 {
     (void)state;
     struct fixture w;
@@ -717,7 +717,7 @@ static void list_is_sorted_by_state_and_time(void **state)
     end(&w);
 }
 
-static void filters_compare_text(void **state)
+static void filter_compares_matcher_text_without_evaluating_it(void **state)
 {
     (void)state;
     struct fixture w;
@@ -1186,7 +1186,7 @@ static void error_quotes_256_bytes_and_handles_any_input(void **state)
     end(&w);
 }
 
-static void records_are_relayed_singly_and_extra_set_replaces(void **state)
+static void merged_records_are_relayed_and_matcher_sets_updated(void **state)
 {
     (void)state;
     struct fixture w;
@@ -1231,8 +1231,8 @@ int main(void)
         cmocka_unit_test(active_silence_updates_in_place_if_start_and_matchers_stay),
         cmocka_unit_test(pending_silence_is_updated_in_place_if_it_stays_pending),
         cmocka_unit_test(expired_silence_is_replaced_without_touching_it),
-        cmocka_unit_test(a_plan_changes_nothing_until_it_is_applied),
-        cmocka_unit_test(state_at_last_write_holds_despite_clock_skew),
+        cmocka_unit_test(prepared_change_has_no_effect_until_applied),
+        cmocka_unit_test(silence_written_by_fast_clock_has_its_intended_state),
         cmocka_unit_test(expiring_twice_is_fine_and_changes_once),
         cmocka_unit_test(limits_reject_before_any_change),
         cmocka_unit_test(silences_are_dropped_when_retention_has_passed),
@@ -1241,7 +1241,7 @@ int main(void)
         cmocka_unit_test(peer_record_wins_only_if_newer_and_retained),
         cmocka_unit_test(equal_update_times_prefer_later_end),
         cmocka_unit_test(record_is_relayed_unchanged_with_unknown_fields),
-        cmocka_unit_test(first_set_is_copied_before_sending),
+        cmocka_unit_test(relayed_record_gets_legacy_matchers_field),
         cmocka_unit_test(old_comments_become_author_and_comment),
         cmocka_unit_test(silence_without_matchers_matches_nothing_and_is_never_sent),
         cmocka_unit_test(uncompilable_silence_is_stored_but_hidden),
@@ -1249,7 +1249,7 @@ int main(void)
         cmocka_unit_test(one_bad_record_rejects_the_message),
         cmocka_unit_test(state_encoded_in_slices_is_the_whole_state),
         cmocka_unit_test(list_is_sorted_by_state_and_time),
-        cmocka_unit_test(filters_compare_text),
+        cmocka_unit_test(filter_compares_matcher_text_without_evaluating_it),
         cmocka_unit_test(next_transition_is_next_start_or_end),
         cmocka_unit_test(silence_too_large_to_expire_is_rejected),
         cmocka_unit_test(regex_cost_is_limited_per_silence_and_per_slice),
@@ -1267,7 +1267,7 @@ int main(void)
         cmocka_unit_test(a_change_within_the_same_instant_is_newer),
         cmocka_unit_test(iteration_skips_collected_entries),
         cmocka_unit_test(error_quotes_256_bytes_and_handles_any_input),
-        cmocka_unit_test(records_are_relayed_singly_and_extra_set_replaces),
+        cmocka_unit_test(merged_records_are_relayed_and_matcher_sets_updated),
         cmocka_unit_test(over_8192_matchers_in_all_sets_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -301,8 +301,7 @@ static void file_is_synced_before_next_is_created(void **state)
     assert_int_equal(put(3), at(4, 8));
 }
 
-static void the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails(
-    void **state)
+static void failed_buffer_write_is_retried_every_257th_chunk(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -360,8 +359,7 @@ static void failed_rotation_keeps_using_open_file(void **state)
     assert_files("000001:173 000002:8");
 }
 
-static void dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile(
-    void **state)
+static void removed_chunk_files_stay_readable_until_freed(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -437,15 +435,13 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(chunk_longer_than_its_file_is_rejected, setup, teardown),
         cmocka_unit_test_setup_teardown(file_is_synced_before_next_is_created, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails,
-            setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_buffer_write_is_retried_every_257th_chunk, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(failed_file_creation_cleans_up_and_buffers_chunks, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(failed_rotation_keeps_using_open_file, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile,
-            setup, teardown),
+        cmocka_unit_test_setup_teardown(removed_chunk_files_stay_readable_until_freed, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(files_are_removed_newest_first_unless_read_only, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(removed_or_truncated_file_is_marked_corrupt_once, setup,

@@ -58,7 +58,7 @@ static void same(struct postings *p, const struct set *want)
         assert_false(want->has[i]);
 }
 
-static void combinations_equal_their_definitions(void **state)
+static void postings_set_operations_match_reference_sets(void **state)
 {
     (void)state;
     static struct set sets[6], want;
@@ -285,7 +285,7 @@ static void values_stay_sorted_while_they_grow(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(combinations_equal_their_definitions),
+        cmocka_unit_test(postings_set_operations_match_reference_sets),
         cmocka_unit_test(seek_finds_next_id_and_never_moves_back),
         cmocka_unit_test(postings_matching_equals_linear_scan),
         cmocka_unit_test(removed_series_leave_no_trace),

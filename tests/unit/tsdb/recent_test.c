@@ -154,7 +154,7 @@ static void check_and_close(struct reading *r)
     arena_deinit(&r->arena);
 }
 
-static void hinted_reads_match_ordinary_reads(void **state)
+static void reads_from_recent_sample_cache_match_chunk_reads(void **state)
 {
     (void)state;
     static const int64_t windows[] = { 30000, 60000, 5 * 60000, 20 * 60000 };
@@ -196,7 +196,7 @@ static void hinted_reads_match_ordinary_reads(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hinted_reads_match_ordinary_reads),
+        cmocka_unit_test(reads_from_recent_sample_cache_match_chunk_reads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

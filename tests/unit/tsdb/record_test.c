@@ -246,7 +246,7 @@ static void records_round_trip_and_end_only_after_an_item(void **state)
     record_deinit(&r);
 }
 
-static void foreign_records_are_decoded_or_rejected(void **state)
+static void records_tocsin_never_writes_are_decoded_or_rejected(void **state)
 {
     struct record r = { 0 };
     (void)state;
@@ -283,7 +283,7 @@ static void record_holds_any_number_of_minimal_items(void **state)
     }
 }
 
-static void samples_histograms_and_exemplars_have_times(void **state)
+static void only_sample_and_exemplar_records_have_timestamps(void **state)
 {
     (void)state;
     for (uint8_t type = 0; type < 16; type++)
@@ -294,9 +294,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_round_trip_and_end_only_after_an_item),
-        cmocka_unit_test(foreign_records_are_decoded_or_rejected),
+        cmocka_unit_test(records_tocsin_never_writes_are_decoded_or_rejected),
         cmocka_unit_test(record_holds_any_number_of_minimal_items),
-        cmocka_unit_test(samples_histograms_and_exemplars_have_times),
+        cmocka_unit_test(only_sample_and_exemplar_records_have_timestamps),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -152,7 +152,7 @@ static void windows_grow_to_stay_within_65536(void **state)
     memory_storage_free(st);
 }
 
-static void metric_resumes_after_series_that_filled_group(void **state)
+static void reader_continues_metric_after_series_that_fills_a_batch(void **state)
 {
     struct storage *st = memory_storage_new();
     struct wal_summary o = { 0 };
@@ -182,7 +182,7 @@ int main(void)
         cmocka_unit_test(summary_has_newest_time_deltas_and_checksum),
         cmocka_unit_test(series_is_read_in_its_range_under_each_reference),
         cmocka_unit_test(windows_grow_to_stay_within_65536),
-        cmocka_unit_test(metric_resumes_after_series_that_filled_group),
+        cmocka_unit_test(reader_continues_metric_after_series_that_fills_a_batch),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -128,7 +128,7 @@ static void constant_time_equality_compares_contents(void **state)
     assert_true(crypto_equal(STR(""), str_of(NULL, 0)));
 }
 
-static void guarded_secrets_are_copies(void **state)
+static void guarded_memory_keeps_a_copy_of_the_secret(void **state)
 {
     (void)state;
     struct guarded g = { 0 };
@@ -195,7 +195,7 @@ int main(void)
         cmocka_unit_test(empty_plaintext_round_trips),
         cmocka_unit_test(invalid_key_sizes_are_rejected),
         cmocka_unit_test(constant_time_equality_compares_contents),
-        cmocka_unit_test(guarded_secrets_are_copies),
+        cmocka_unit_test(guarded_memory_keeps_a_copy_of_the_secret),
         cmocka_unit_test(random_bytes_differ),
         cmocka_unit_test(seal_and_open_append_nul_terminated_output),
     };

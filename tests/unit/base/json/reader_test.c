@@ -567,7 +567,7 @@ static void string_bytes_are_handled_alike_at_every_offset(void **state)
     arena_deinit(&a);
 }
 
-static void finish_first_ignores_trailing_text(void **state)
+static void reading_only_first_value_ignores_trailing_text(void **state)
 {
     (void)state;
     struct json_reader r;
@@ -605,7 +605,7 @@ int main(void)
         cmocka_unit_test(reader_does_not_read_past_the_input),
         cmocka_unit_test(surrogate_pair_requires_high_then_low),
         cmocka_unit_test(string_bytes_are_handled_alike_at_every_offset),
-        cmocka_unit_test(finish_first_ignores_trailing_text),
+        cmocka_unit_test(reading_only_first_value_ignores_trailing_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

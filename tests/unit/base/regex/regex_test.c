@@ -138,7 +138,7 @@ static void prefix_is_common_to_all_matches(void **state)
     }
 }
 
-static void gaps_match_newlines_only_with_dotall(void **state)
+static void wildcards_match_newlines_only_with_dotall(void **state)
 {
     (void)state;
     assert_true(matches(".*", REGEX_ANCHORED, ""));
@@ -298,7 +298,7 @@ static void replace_all_takes_linear_time(void **state)
     regex_release(re);
 }
 
-static void a_literal_between_gaps_is_searched_once(void **state)
+static void substring_fast_path_agrees_with_re2(void **state)
 {
     (void)state;
     static const char *const patterns[] = { ".*a.*",  ".+a.*",    ".*a.+",
@@ -331,7 +331,7 @@ int main(void)
         cmocka_unit_test(anchored_pattern_must_match_whole_input),
         cmocka_unit_test(literals_of_a_set_are_sorted_and_unique),
         cmocka_unit_test(prefix_is_common_to_all_matches),
-        cmocka_unit_test(gaps_match_newlines_only_with_dotall),
+        cmocka_unit_test(wildcards_match_newlines_only_with_dotall),
         cmocka_unit_test(matches_empty_is_reported),
         cmocka_unit_test(replacement_expands_as_in_go),
         cmocka_unit_test(literal_pattern_supports_capture_groups),
@@ -341,7 +341,7 @@ int main(void)
         cmocka_unit_test(expensive_pattern_is_rejected_before_compiling),
         cmocka_unit_test(replace_all_takes_linear_time),
         cmocka_unit_test(compiled_pattern_is_usable_by_many_threads),
-        cmocka_unit_test(a_literal_between_gaps_is_searched_once),
+        cmocka_unit_test(substring_fast_path_agrees_with_re2),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

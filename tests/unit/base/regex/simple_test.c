@@ -44,7 +44,7 @@ static void all_are(const char *const (*cases)[2], size_t n)
     }
 }
 
-static void sets_expand_to_all_literals(void **state)
+static void finite_pattern_expands_to_all_its_literals(void **state)
 {
     static const char *const cases[][2] = {
         { "", "set " },
@@ -66,7 +66,7 @@ static void sets_expand_to_all_literals(void **state)
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void complex_pattern_is_not_a_set(void **state)
+static void complex_pattern_is_not_expanded_to_literals(void **state)
 {
     static const char *const texts[] = {
         "[^a]",   "[a-]",       "[-a]",  "[b-a]", "[A-a]", "[0-a]", "[0-:]",        "[:-;]",
@@ -79,7 +79,7 @@ static void complex_pattern_is_not_a_set(void **state)
         all_are(&(const char *const[2]){ texts[i], "none" }, 1);
 }
 
-static void a_literal_may_have_a_gap_on_either_side(void **state)
+static void literal_with_leading_or_trailing_wildcard_is_simple(void **state)
 {
     static const char *const cases[][2] = {
         { ".*", "affix *" },          { ".+", "affix +" },      { "a.*", "affix a*, prefix a" },
@@ -169,9 +169,9 @@ static void set_size_is_limited(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sets_expand_to_all_literals),
-        cmocka_unit_test(complex_pattern_is_not_a_set),
-        cmocka_unit_test(a_literal_may_have_a_gap_on_either_side),
+        cmocka_unit_test(finite_pattern_expands_to_all_its_literals),
+        cmocka_unit_test(complex_pattern_is_not_expanded_to_literals),
+        cmocka_unit_test(literal_with_leading_or_trailing_wildcard_is_simple),
         cmocka_unit_test(other_patterns_yield_prefix_unless_alternated),
         cmocka_unit_test(nul_is_a_literal_except_in_a_class),
         cmocka_unit_test(set_size_is_limited),

@@ -125,7 +125,7 @@ static void rejects(const char *text, const char *want)
     done(&f);
 }
 
-static void every_kind_is_read(void **state)
+static void every_field_type_is_decoded(void **state)
 {
     (void)state;
     struct fixture f;
@@ -365,7 +365,7 @@ static void only_keys_within_two_edits_get_a_hint(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_kind_is_read),
+        cmocka_unit_test(every_field_type_is_decoded),
         cmocka_unit_test(defaults_apply_and_null_clears_them),
         cmocka_unit_test(type_errors_are_collected),
         cmocka_unit_test(failed_check_stops_decoding),

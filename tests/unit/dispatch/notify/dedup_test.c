@@ -51,7 +51,7 @@ static const struct row rows[] = {
       NOTIFY_REASON_SOME_RESOLVED },
 };
 
-static void decision_follows_the_table(void **state)
+static void notify_reason_depends_on_alerts_and_log_entry(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -107,7 +107,7 @@ static void reason_texts_match_alertmanager(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(decision_follows_the_table),
+        cmocka_unit_test(notify_reason_depends_on_alerts_and_log_entry),
         cmocka_unit_test(duplicate_hashes_do_not_affect_decision),
         cmocka_unit_test(reason_texts_match_alertmanager),
     };

@@ -236,7 +236,7 @@ static void route_labels_are_rendered_once(void **state)
     drive_end(&d);
 }
 
-static void the_sample_is_complete(void **state)
+static void sample_notification_data_renders_default_templates(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -406,7 +406,7 @@ int main(void)
         cmocka_unit_test(label_sets_have_their_methods),
         cmocka_unit_test(json_data_is_read_leniently),
         cmocka_unit_test(route_labels_are_rendered_once),
-        cmocka_unit_test(the_sample_is_complete),
+        cmocka_unit_test(sample_notification_data_renders_default_templates),
         cmocka_unit_test(alerts_firing_can_be_called_in_every_iteration),
         cmocka_unit_test(alertname_sorts_first_from_any_position),
         cmocka_unit_test(json_round_trips_and_later_members_win),

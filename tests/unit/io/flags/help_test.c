@@ -262,7 +262,7 @@ static void group_without_default_requires_subcommand(void **state)
     assert_string_equal(err.text, "required flag(s) '--text' not provided");
 }
 
-static void a_flag_of_the_default_command_enters_it(void **state)
+static void flag_of_default_subcommand_selects_that_subcommand(void **state)
 {
     (void)state;
     assert_true(parse("thing -q one"));
@@ -311,7 +311,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(no_line_of_prose_is_wider_than_a_terminal, setup, teardown),
         cmocka_unit_test_setup_teardown(man_page_escapes_roff_syntax, setup, teardown),
         cmocka_unit_test_setup_teardown(group_without_default_requires_subcommand, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_flag_of_the_default_command_enters_it, setup, teardown),
+        cmocka_unit_test_setup_teardown(flag_of_default_subcommand_selects_that_subcommand, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(completion_offers_valid_candidates, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1089,8 +1089,7 @@ static void respond_on(struct fixture *f, int connection, struct requested *a)
     assert_int_equal(a->status, 200);
 }
 
-static void a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it(
-    void **state)
+static void connection_is_reused_until_server_closes_it(void **state)
 {
     (void)state;
     struct fixture f;
@@ -1169,8 +1168,7 @@ int main(void)
         cmocka_unit_test(a_server_is_trusted_by_ca_and_name),
         cmocka_unit_test(client_certificate_is_sent_and_reloaded_on_change),
         cmocka_unit_test(unresponsive_host_leaves_slots_for_others),
-        cmocka_unit_test(
-            a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it),
+        cmocka_unit_test(connection_is_reused_until_server_closes_it),
         cmocka_unit_test(many_dead_hosts_do_not_starve_healthy_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -266,8 +266,7 @@ static void deferred_exchange_is_finished_from_another_thread(void **state)
     stop(&f);
 }
 
-static void an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late(
-    void **state)
+static void timed_out_request_gets_503_and_handler_may_finish_late(void **state)
 {
     (void)state;
     struct fixture f;
@@ -292,7 +291,7 @@ static void an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_fi
     stop(&f);
 }
 
-static void a_client_that_hangs_up_is_noticed(void **state)
+static void client_disconnect_is_detected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -1125,9 +1124,8 @@ int main(void)
         cmocka_unit_test(head_response_has_length_and_no_body),
         cmocka_unit_test(a_client_that_expects_100_continue_gets_it),
         cmocka_unit_test(deferred_exchange_is_finished_from_another_thread),
-        cmocka_unit_test(
-            an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late),
-        cmocka_unit_test(a_client_that_hangs_up_is_noticed),
+        cmocka_unit_test(timed_out_request_gets_503_and_handler_may_finish_late),
+        cmocka_unit_test(client_disconnect_is_detected),
         cmocka_unit_test(half_closed_client_receives_response),
         cmocka_unit_test(first_request_may_have_long_headers),
         cmocka_unit_test(request_may_have_thousands_of_parameters),

@@ -291,7 +291,7 @@ static void tls_start(struct fixture *f, const struct tls_server_spec *spec,
     listen_fixture(f);
 }
 
-static void one_write_is_one_record(void **state)
+static void each_write_becomes_one_tls_record(void **state)
 {
     (void)state;
     struct certs c;
@@ -546,7 +546,7 @@ int main(void)
         cmocka_unit_test(write_above_queue_limit_is_rejected),
         cmocka_unit_test(an_accepted_connection_may_be_dropped_at_once),
         cmocka_unit_test(listener_pauses_at_limit_and_resumes),
-        cmocka_unit_test(one_write_is_one_record),
+        cmocka_unit_test(each_write_becomes_one_tls_record),
         cmocka_unit_test(wrong_server_name_or_ca_is_rejected),
         cmocka_unit_test(expired_certificate_is_rejected_unless_insecure),
         cmocka_unit_test(client_certificates_are_requested_and_verified),

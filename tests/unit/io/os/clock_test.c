@@ -57,8 +57,7 @@ static void single_replica_uses_system_time(void **state)
            { -60000, NO_MAJORITY, -60000, -60000 });
 }
 
-static void alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have(
-    void **state)
+static void alert_time_follows_majority_and_sample_time_stays_local(void **state)
 {
     (void)state;
     FOLLOW({ 0, 60000, 0, 60000 }, { 0, 4999, 0, 0 }, { 0, 5000, 0, 5000 }, { 0, -5000, 0, -5000 },
@@ -95,8 +94,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(single_replica_uses_system_time),
-        cmocka_unit_test(
-            alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have),
+        cmocka_unit_test(alert_time_follows_majority_and_sample_time_stays_local),
         cmocka_unit_test(jump_away_from_majority_is_undone),
         cmocka_unit_test(jump_is_kept_unless_majority_disagrees),
         cmocka_unit_test(cluster_time_far_ahead_is_ignored),

@@ -134,7 +134,7 @@ static void close_delivers_queued_and_rejects_new_messages(void **state)
     deinit(&r);
 }
 
-static void a_batch_arrives_in_its_order_and_empties(void **state)
+static void posted_batch_arrives_in_order_and_is_emptied(void **state)
 {
     (void)state;
     struct reader r;
@@ -203,7 +203,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_senders_lose_nothing_and_keep_their_order),
         cmocka_unit_test(full_mailbox_rejects_posts_but_accepts_responses),
-        cmocka_unit_test(a_batch_arrives_in_its_order_and_empties),
+        cmocka_unit_test(posted_batch_arrives_in_order_and_is_emptied),
         cmocka_unit_test(close_delivers_queued_and_rejects_new_messages),
         cmocka_unit_test(timers_fire_between_delivery_slices),
     };

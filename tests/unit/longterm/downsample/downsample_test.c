@@ -77,7 +77,7 @@ static struct raw_sample at(int64_t t, double v)
     return (struct raw_sample){ .t = t, .v = f64_bits(v) };
 }
 
-static void five_minutes_of_raw_samples(void **state)
+static void raw_samples_downsample_to_5m_aggregates(void **state)
 {
     (void)state;
     struct fixture f;
@@ -101,7 +101,7 @@ static void five_minutes_of_raw_samples(void **state)
     end(&f);
 }
 
-static void an_hour_of_five_minutes(void **state)
+static void aggregates_of_5m_downsample_to_1h(void **state)
 {
     (void)state;
     struct fixture raw, f;
@@ -127,7 +127,7 @@ static void an_hour_of_five_minutes(void **state)
     end(&f);
 }
 
-static void infinities_have_no_finite_minimum(void **state)
+static void minimum_of_positive_infinity_is_largest_double(void **state)
 {
     (void)state;
     struct fixture f;
@@ -248,9 +248,9 @@ static void invalid_input_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(five_minutes_of_raw_samples),
-        cmocka_unit_test(an_hour_of_five_minutes),
-        cmocka_unit_test(infinities_have_no_finite_minimum),
+        cmocka_unit_test(raw_samples_downsample_to_5m_aggregates),
+        cmocka_unit_test(aggregates_of_5m_downsample_to_1h),
+        cmocka_unit_test(minimum_of_positive_infinity_is_largest_double),
         cmocka_unit_test(long_series_are_cut_between_windows),
         cmocka_unit_test(histograms_have_sum_and_running_total),
         cmocka_unit_test(invalid_input_is_rejected),

@@ -172,7 +172,7 @@ static void expect_config(struct fs *fs, const char *text, const char *error_tex
 
 #define AZURE "type: AZURE\nconfig:\n  storage_account: a\n  container: c\n"
 #define S3    "type: S3\nconfig:\n  bucket: b\n  endpoint: h:1\n  access_key: k\n"
-static void configurations_are_read(void **state)
+static void bucket_config_is_parsed_and_validated(void **state)
 {
     struct memfs *disk = memfs_new();
     struct fs *fs = memfs_fs(disk);
@@ -244,7 +244,7 @@ int main(void)
         cmocka_unit_test(objects_are_stored_as_configured),
         cmocka_unit_test(listing_is_paginated),
         cmocka_unit_test(error_response_reports_cause),
-        cmocka_unit_test(configurations_are_read),
+        cmocka_unit_test(bucket_config_is_parsed_and_validated),
         cmocka_unit_test(acl_header_is_not_user_metadata),
         cmocka_unit_test(region_is_parsed_from_success_or_error_response),
     };

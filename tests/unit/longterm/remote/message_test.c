@@ -299,7 +299,7 @@ static void add_scrapes(struct fixture *f, enum values values, int scrapes)
 
 /* Tests ME3. The sizes are a snapshot of the current encoder. A change may lower them, but must
  * justify an increase. */
-static void scrape_compresses_to_a_ninth_without_plain_message(void **state)
+static void direct_snappy_encoding_of_a_scrape_stays_small(void **state)
 {
     static const struct {
         enum values values;
@@ -361,7 +361,7 @@ static void long_label_uses_general_encoder_and_frees_buffer(void **state)
     buf_deinit(&name);
 }
 
-static void stamp_wraparound_clears_label_cache(void **state)
+static void message_counter_wraparound_clears_label_cache(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -390,9 +390,9 @@ int main(void)
         cmocka_unit_test(symbols_are_unique_and_first_is_empty),
         cmocka_unit_test(direct_snappy_output_decodes_to_plain_message),
         cmocka_unit_test(reference_can_be_reassigned_while_series_is_queued),
-        cmocka_unit_test(scrape_compresses_to_a_ninth_without_plain_message),
+        cmocka_unit_test(direct_snappy_encoding_of_a_scrape_stays_small),
         cmocka_unit_test(long_label_uses_general_encoder_and_frees_buffer),
-        cmocka_unit_test(stamp_wraparound_clears_label_cache),
+        cmocka_unit_test(message_counter_wraparound_clears_label_cache),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,7 +28,7 @@ static void learn(struct receive_cache *k, uint64_t i, series_ref ref, bool is_n
     receive_cache_insert(k, &(struct known_item){ key_of(i), ref, is_new }, 1);
 }
 
-static void colliding_keys_are_distinguished_by_both_halves(void **state)
+static void keys_that_share_half_their_hash_stay_distinct(void **state)
 {
     enum { N = 2100 };
     struct receive_cache k;
@@ -75,7 +75,7 @@ static void entry_unused_for_a_generation_is_evicted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(colliding_keys_are_distinguished_by_both_halves),
+        cmocka_unit_test(keys_that_share_half_their_hash_stay_distinct),
         cmocka_unit_test(only_new_items_with_a_reference_are_inserted),
         cmocka_unit_test(entry_unused_for_a_generation_is_evicted),
     };

@@ -123,7 +123,7 @@ static void series_gets_metadata_from_its_family(void **state)
     symtab_free(texts);
 }
 
-static void float_run_ends_at_sample_needing_slow_path(void **state)
+static void float_fast_path_stops_at_first_unsuitable_sample(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -166,8 +166,7 @@ static struct out_series *put_series(struct series_table *t, uint64_t ref, const
     return s;
 }
 
-static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut(
-    void **state)
+static void repeated_series_is_reused_and_old_one_freed_at_truncation(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -193,7 +192,7 @@ static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_
     symtab_free(texts);
 }
 
-static void drop_marker_lasts_while_series_is_in_wal(void **state)
+static void dropped_series_is_remembered_while_it_is_in_wal(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -236,7 +235,7 @@ static void type_unit_or_help_alone_counts_as_metadata(void **state)
     symtab_free(texts);
 }
 
-static void family_generation_wraps_and_skips_wal_marker(void **state)
+static void metadata_generation_wraps_before_reserved_value(void **state)
 {
     struct symtab *texts = symtab_new();
     struct family_table families;
@@ -279,12 +278,11 @@ int main(void)
         cmocka_unit_test(series_labels_override_external_and_relabeling_applies),
         cmocka_unit_test(queued_series_survives_wal_truncation),
         cmocka_unit_test(series_gets_metadata_from_its_family),
-        cmocka_unit_test(float_run_ends_at_sample_needing_slow_path),
-        cmocka_unit_test(
-            a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut),
-        cmocka_unit_test(drop_marker_lasts_while_series_is_in_wal),
+        cmocka_unit_test(float_fast_path_stops_at_first_unsuitable_sample),
+        cmocka_unit_test(repeated_series_is_reused_and_old_one_freed_at_truncation),
+        cmocka_unit_test(dropped_series_is_remembered_while_it_is_in_wal),
         cmocka_unit_test(type_unit_or_help_alone_counts_as_metadata),
-        cmocka_unit_test(family_generation_wraps_and_skips_wal_marker),
+        cmocka_unit_test(metadata_generation_wraps_before_reserved_value),
         cmocka_unit_test(reset_batch_is_empty_and_frees_large_buffer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -31,7 +31,7 @@ static struct str bytes(struct arena *a, const char *hex)
     return s;
 }
 
-static void requests_are_read(void **state)
+static void series_request_is_decoded_and_encoded(void **state)
 {
     struct arena a;
     struct store_request q;
@@ -294,7 +294,7 @@ static const struct scenario_command commands[] = {
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(requests_are_read),
+        cmocka_unit_test(series_request_is_decoded_and_encoded),
         cmocka_unit_test(lists_of_labels_in_a_request_are_bounded),
         cmocka_unit_test(series_are_written_and_read),
         cmocka_unit_test(info_response_is_encoded_and_decoded),

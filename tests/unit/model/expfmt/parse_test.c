@@ -172,7 +172,7 @@ static void labels_are_sorted_and_duplicates_reported(void **state)
     arena_deinit(&a);
 }
 
-static void known_line_is_recognized_by_its_mark(void **state)
+static void cached_series_line_is_recognized_by_its_hash(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -244,7 +244,7 @@ static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, in
     return mark;
 }
 
-static void comment_mark_matches_only_in_same_format(void **state)
+static void cached_comment_matches_only_in_same_format(void **state)
 {
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT, om = EXPFMT_SYNTAX_OPENMETRICS;
@@ -273,7 +273,7 @@ static void comment_mark_matches_only_in_same_format(void **state)
     assert_int_equal(mark_of(EXPFMT_SYNTAX_PROTOBUF, STR("\x05\x22\x00\x0a\x01\n"), 0, false).n, 0);
 }
 
-static void known_series_hits_only_if_value_follows(void **state)
+static void cached_series_matches_only_if_value_follows(void **state)
 {
     (void)state;
     static const struct {
@@ -297,7 +297,7 @@ static void known_series_hits_only_if_value_follows(void **state)
     }
 }
 
-static void skip_plain_needs_known_series_and_plain_number(void **state)
+static void fast_path_needs_cached_series_and_plain_number(void **state)
 {
     (void)state;
     static const struct {
@@ -443,7 +443,7 @@ static void histogram_allocation_depends_on_field_counts(void **state)
     buf_deinit(&page);
 }
 
-static void mark_collision_yields_no_labels(void **state)
+static void line_hash_collision_yields_a_parse_error(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -472,15 +472,15 @@ int main(void)
         cmocka_unit_test(openmetrics_rejects_extra_tokens),
         cmocka_unit_test(openmetrics_validates_every_token),
         cmocka_unit_test(labels_are_sorted_and_duplicates_reported),
-        cmocka_unit_test(known_line_is_recognized_by_its_mark),
+        cmocka_unit_test(cached_series_line_is_recognized_by_its_hash),
         cmocka_unit_test(fast_path_values_are_correctly_rounded),
-        cmocka_unit_test(comment_mark_matches_only_in_same_format),
-        cmocka_unit_test(known_series_hits_only_if_value_follows),
-        cmocka_unit_test(skip_plain_needs_known_series_and_plain_number),
+        cmocka_unit_test(cached_comment_matches_only_in_same_format),
+        cmocka_unit_test(cached_series_matches_only_if_value_follows),
+        cmocka_unit_test(fast_path_needs_cached_series_and_plain_number),
         cmocka_unit_test(label_count_and_error_length_are_limited),
         cmocka_unit_test(allocations_do_not_grow_with_body_size),
         cmocka_unit_test(histogram_allocation_depends_on_field_counts),
-        cmocka_unit_test(mark_collision_yields_no_labels),
+        cmocka_unit_test(line_hash_collision_yields_a_parse_error),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -149,7 +149,7 @@ static void push_any(struct columns *c, int64_t t, bool histogram, double v)
 
 /* Joins two random runs and compares the result with a table indexed by time. The first run takes
  * precedence, and a histogram keeps RESET_NO only if it follows a sample of its own run. */
-static void runs_join_in_order_of_time(void **state)
+static void two_sample_sequences_merge_in_time_order(void **state)
 {
     (void)state;
     enum { TIMES = 40, FIRST = 1, SECOND = 2 };
@@ -706,7 +706,7 @@ int main(void)
         T(merged_series_are_unique_and_in_label_order),
         T(equal_timestamps_prefer_first_source),
         T(label_values_are_merged_sorted_and_limited),
-        T(runs_join_in_order_of_time),
+        T(two_sample_sequences_merge_in_time_order),
         T(optional_source_that_fails_becomes_a_warning),
         T(required_source_failure_fails_select),
         T(optional_source_that_is_cancelled_fails_the_select),

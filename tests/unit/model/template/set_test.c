@@ -170,7 +170,7 @@ static void a_rendering_can_be_cancelled(void **state)
     end(&f);
 }
 
-static void long_results_are_reported_to_spend_hook(void **state)
+static void long_results_are_charged_to_cost_callback(void **state)
 {
     struct fixture f;
     (void)state;
@@ -342,7 +342,7 @@ static bool note(void *arg, uint64_t steps, struct err *err)
     return l->n != l->abort_at || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static void spend_hook_receives_costs_and_can_abort(void **state)
+static void cost_callback_receives_steps_and_can_abort(void **state)
 {
     struct fixture f;
     struct ledger l;
@@ -412,7 +412,7 @@ static void memory_limit_excludes_earlier_arena_use(void **state)
     end(&f);
 }
 
-static void the_last_eight_long_results_are_shared(void **state)
+static void last_eight_long_strings_are_deduplicated(void **state)
 {
     static const struct {
         const char *order;
@@ -778,17 +778,17 @@ int main(void)
         cmocka_unit_test(output_limit_is_removed_after_rendering),
         cmocka_unit_test(endless_template_hits_limit),
         cmocka_unit_test(a_rendering_can_be_cancelled),
-        cmocka_unit_test(long_results_are_reported_to_spend_hook),
+        cmocka_unit_test(long_results_are_charged_to_cost_callback),
         cmocka_unit_test(deep_nesting_is_rejected_without_crash),
         cmocka_unit_test(route_labels_render_lazily_and_report_cycles),
         cmocka_unit_test(template_check_allows_only_builtin_functions),
         cmocka_unit_test(warm_rendering_does_not_allocate),
         cmocka_unit_test(regexes_compiled_in_loop_do_not_accumulate),
         cmocka_unit_test(steps_count_instructions_and_long_results),
-        cmocka_unit_test(spend_hook_receives_costs_and_can_abort),
+        cmocka_unit_test(cost_callback_receives_steps_and_can_abort),
         cmocka_unit_test(regex_is_cached_until_cache_is_full),
         cmocka_unit_test(memory_limit_excludes_earlier_arena_use),
-        cmocka_unit_test(the_last_eight_long_results_are_shared),
+        cmocka_unit_test(last_eight_long_strings_are_deduplicated),
         cmocka_unit_test(one_result_takes_a_quarter_of_the_memory_at_most),
         cmocka_unit_test(output_uses_lower_of_two_limits),
         cmocka_unit_test(value_nesting_is_limited_when_printing),

@@ -149,7 +149,7 @@ static void cluster_time_is_adopted_from_a_peer(void **state)
     end(&w);
 }
 
-static void no_clock_counts_twice(void **state)
+static void renamed_peer_has_only_one_clock_vote(void **state)
 {
     struct fixture w;
     wall_ms at_zero;
@@ -244,7 +244,7 @@ int main(void)
         cmocka_unit_test(cluster_time_follows_majority),
         cmocka_unit_test(messages_right_after_suspension_do_not_change_time),
         cmocka_unit_test(cluster_time_is_adopted_from_a_peer),
-        cmocka_unit_test(no_clock_counts_twice),
+        cmocka_unit_test(renamed_peer_has_only_one_clock_vote),
         cmocka_unit_test(impossible_clock_is_ignored),
         cmocka_unit_test(peer_with_new_name_is_not_missing_under_old_name),
         cmocka_unit_test(single_node_lists_itself),

@@ -374,7 +374,7 @@ static void dump_loads_to_the_same_configuration(void **state)
     buf_deinit(&two);
 }
 
-static void both_lists_of_intervals_are_compiled(void **state)
+static void time_intervals_and_mute_time_intervals_are_compiled(void **state)
 {
     (void)state;
     struct config *c =
@@ -522,7 +522,7 @@ int main(void)
         cmocka_unit_test(an_error_has_its_line_and_field),
         cmocka_unit_test(inactive_settings_produce_notices),
         cmocka_unit_test(dump_loads_to_the_same_configuration),
-        cmocka_unit_test(both_lists_of_intervals_are_compiled),
+        cmocka_unit_test(time_intervals_and_mute_time_intervals_are_compiled),
         cmocka_unit_test(snapshots_are_reference_counted),
         cmocka_unit_test(every_field_is_documented_and_secrets_are_hidden),
         cmocka_unit_test(dump_with_inherited_values_can_be_loaded),

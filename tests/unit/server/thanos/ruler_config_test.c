@@ -99,7 +99,7 @@ static void invalid_label_flags_are_rejected(void **state)
     arena_deinit(&a);
 }
 
-static void alertmanagers_by_url(void **state)
+static void alertmanager_url_flags_are_parsed(void **state)
 {
     static const char *const urls[] = { "http://user:pw@am:9093/prefix", "dns+https://am",
                                         "dnssrv+http://_web._tcp.am" };
@@ -125,7 +125,7 @@ static void alertmanagers_by_url(void **state)
     teardown(&f);
 }
 
-static void alertmanagers_by_file(void **state)
+static void alertmanagers_config_file_is_parsed(void **state)
 {
     struct fixture f = { 0 };
     (void)state;
@@ -194,8 +194,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ruler_labels_are_applied_to_alerts),
         cmocka_unit_test(invalid_label_flags_are_rejected),
-        cmocka_unit_test(alertmanagers_by_url),
-        cmocka_unit_test(alertmanagers_by_file),
+        cmocka_unit_test(alertmanager_url_flags_are_parsed),
+        cmocka_unit_test(alertmanagers_config_file_is_parsed),
         cmocka_unit_test(invalid_config_files_are_rejected),
         cmocka_unit_test(querier_settings_are_parsed),
         cmocka_unit_test(query_template_is_split_at_expression),

@@ -83,7 +83,7 @@ static void partly_deleted_chunk_must_be_decodable(void **state)
     assert_string_equal(merged(0, 10, plain), "!invalid chunk encoding \"<unknown>\" (9)");
 }
 
-static void keeps_all_rejects_chunk_outside_range(void **state)
+static void lossless_compaction_rejects_chunk_outside_range(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -267,7 +267,7 @@ int main(void)
         FIXTURE_TEST(merged_series_are_sorted_and_unique),
         FIXTURE_TEST(tombstone_applies_to_own_block_and_skips_reads),
         FIXTURE_TEST(partly_deleted_chunk_must_be_decodable),
-        FIXTURE_TEST(keeps_all_rejects_chunk_outside_range),
+        FIXTURE_TEST(lossless_compaction_rejects_chunk_outside_range),
         FIXTURE_TEST(custom_merge_and_rewrite_are_applied),
         FIXTURE_TEST(compaction_stops_on_io_error_or_cancellation),
         FIXTURE_TEST(both_index_versions_are_validated_and_merged),

@@ -232,7 +232,7 @@ static void a_series_is_checked_when_it_is_read(void **state)
     index_series_deinit(&s);
 }
 
-static void a_list_is_checked_when_it_is_read(void **state)
+static void postings_list_is_validated_when_read(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
@@ -300,7 +300,7 @@ int main(void)
         FIXTURE_TEST(header_and_toc_are_checked_on_open),
         FIXTURE_TEST(symbols_and_the_table_are_checked_at_opening),
         FIXTURE_TEST(a_series_is_checked_when_it_is_read),
-        FIXTURE_TEST(a_list_is_checked_when_it_is_read),
+        FIXTURE_TEST(postings_list_is_validated_when_read),
         FIXTURE_TEST(value_lookup_uses_sampled_offsets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -13,7 +13,7 @@
 
 /* Reference i is in list i % keys. With few keys a run reaches its entry limit, and with many its
  * list limit. */
-static void lists_are_complete_across_runs(void **state)
+static void postings_are_complete_after_spilling_to_disk(void **state)
 {
     enum { REFS = 300000 };
     (void)state;
@@ -73,7 +73,7 @@ static void spill_read_error_ends_output(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lists_are_complete_across_runs),
+        cmocka_unit_test(postings_are_complete_after_spilling_to_disk),
         cmocka_unit_test(spill_read_error_ends_output),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -118,7 +118,7 @@ static void missing_file_is_empty_and_corrupt_file_is_named(void **state)
     assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err));
 }
 
-static void a_body_is_a_version_and_entries(void **state)
+static void tombstone_body_requires_version_1(void **state)
 {
     (void)state;
     struct tombstones t = { 0 };
@@ -151,7 +151,7 @@ int main(void)
         FIXTURE_TEST(file_round_trips_and_corruption_is_detected),
         FIXTURE_TEST(file_bytes_match_format),
         FIXTURE_TEST(missing_file_is_empty_and_corrupt_file_is_named),
-        FIXTURE_TEST(a_body_is_a_version_and_entries),
+        FIXTURE_TEST(tombstone_body_requires_version_1),
         FIXTURE_TEST(intervals_merge_at_int64_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

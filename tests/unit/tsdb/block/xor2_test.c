@@ -86,7 +86,7 @@ static void each_prefix_decodes_its_time_and_value(void **state)
         assert_string_equal(last_of(cases[i].n, cases[i].bits), cases[i].last);
 }
 
-static void start_times_are_skipped_and_stale_is_not_a_base(void **state)
+static void decoder_skips_start_times_and_never_xors_with_stale_nan(void **state)
 {
     (void)state;
     const struct str bytes =
@@ -104,7 +104,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         FIXTURE_TEST(chunks_decode_and_truncation_is_an_error),
         FIXTURE_TEST(each_prefix_decodes_its_time_and_value),
-        FIXTURE_TEST(start_times_are_skipped_and_stale_is_not_a_base),
+        FIXTURE_TEST(decoder_skips_start_times_and_never_xors_with_stale_nan),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -250,7 +250,7 @@ static void fast_path_writes_identical_bytes(void **state)
     assert_true(taken > 64 * 500 / 2);
 }
 
-static void both_writers_take_the_smallest_class_and_keep_their_window(void **state)
+static void both_encoders_use_shortest_deltas_and_reuse_xor_window(void **state)
 {
     (void)state;
     static const struct {
@@ -337,7 +337,7 @@ int main(void)
         FIXTURE_TEST(invalid_window_is_corrupt),
         FIXTURE_TEST(counters_at_a_fixed_interval_stay_small),
         FIXTURE_TEST(fast_path_writes_identical_bytes),
-        FIXTURE_TEST(both_writers_take_the_smallest_class_and_keep_their_window),
+        FIXTURE_TEST(both_encoders_use_shortest_deltas_and_reuse_xor_window),
         FIXTURE_TEST(times_are_reported_ascending_if_overflow_is_impossible),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

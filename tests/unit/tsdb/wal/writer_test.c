@@ -96,7 +96,7 @@ static void record_starts_new_segment_only_if_it_does_not_fit(void **state)
     }
 }
 
-static void buffered_wal_is_written_at_write_bytes(void **state)
+static void wal_buffer_is_written_when_it_reaches_threshold(void **state)
 {
     (void)state;
     start((struct wal_options){ .write_bytes = 30 });
@@ -132,7 +132,7 @@ static void buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
     assert_place(wal_written, 0, PAGE + 107);
 }
 
-static void retry_skips_a_batch_per_mib_and_frees_buffer(void **state)
+static void write_retry_backs_off_with_backlog_size_and_frees_buffer(void **state)
 {
     (void)state;
     start((struct wal_options){ .segment_bytes = PAGE });
@@ -366,7 +366,7 @@ static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t 
     assert_true(b.mint == wanted.mint && b.maxt == wanted.maxt);
 }
 
-static void time_index_keeps_stretches_until_truncation(void **state)
+static void time_index_keeps_time_ranges_until_truncation(void **state)
 {
     struct wal_times t = { 0 }, copy;
     (void)state;
@@ -485,11 +485,12 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(record_starts_new_segment_only_if_it_does_not_fit, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(buffered_wal_is_written_at_write_bytes, setup, teardown),
+        cmocka_unit_test_setup_teardown(wal_buffer_is_written_when_it_reaches_threshold, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(buffer_limit_is_exact_and_flush_precedes_rejection, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(retry_skips_a_batch_per_mib_and_frees_buffer, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(write_retry_backs_off_with_backlog_size_and_frees_buffer,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(failed_rotation_extends_current_segment, setup, teardown),
         cmocka_unit_test_setup_teardown(at_most_eight_finished_segments_await_sync, setup,
                                         teardown),
@@ -503,7 +504,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(record_type_is_visible_unless_zstd_compressed, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(segments_are_sorted_and_repair_is_durable, setup, teardown),
-        cmocka_unit_test_setup_teardown(time_index_keeps_stretches_until_truncation, setup,
+        cmocka_unit_test_setup_teardown(time_index_keeps_time_ranges_until_truncation, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(checkpoint_uses_time_index_and_builds_its_own, setup,
                                         teardown),

@@ -165,7 +165,7 @@ static void opsgenie_closes_and_trims_its_key_file(void **state)
 
 /* ---- victorops, pushover, incident.io ---- */
 
-static void victorops_types_and_template_errors(void **state)
+static void victorops_defaults_unknown_type_and_reports_errors(void **state)
 {
     struct drive d;
     (void)state;
@@ -242,7 +242,7 @@ static void incidentio_error_includes_response_details(void **state)
 
 /* ---- sns ---- */
 
-static void sns_signs_a_form(void **state)
+static void sns_sends_form_request_signed_with_sigv4(void **state)
 {
     struct drive d;
     (void)state;
@@ -343,10 +343,10 @@ int main(void)
         cmocka_unit_test(pagerduty_keys_must_not_be_empty),
         cmocka_unit_test(opsgenie_creates_then_updates_and_stops_at_a_failure),
         cmocka_unit_test(opsgenie_closes_and_trims_its_key_file),
-        cmocka_unit_test(victorops_types_and_template_errors),
+        cmocka_unit_test(victorops_defaults_unknown_type_and_reports_errors),
         cmocka_unit_test(pushover_sends_parameters_in_query),
         cmocka_unit_test(incidentio_error_includes_response_details),
-        cmocka_unit_test(sns_signs_a_form),
+        cmocka_unit_test(sns_sends_form_request_signed_with_sigv4),
         cmocka_unit_test(sns_uses_configured_api_url),
         cmocka_unit_test(sns_template_errors_are_retried_as_client_errors),
         cmocka_unit_test(sns_assumes_role_and_caches_credentials),

@@ -167,7 +167,7 @@ static void chunk_boundaries_do_not_change_the_document(void **state)
 
 /* The first chunk has the envelope. After that, labels are written with the first float, further
  * floats in batches of 128, and histograms one at a time. */
-static void pull_makes_progress_unless_the_chunk_is_full(void **state)
+static void streamed_response_advances_unless_chunk_is_full(void **state)
 {
     (void)state;
     static const struct {
@@ -243,8 +243,7 @@ static void annotations_beyond_ten_are_only_counted(void **state)
     "\"innerEvalTime\":4,\"execQueueTime\":0.5,\"execTotalTime\":8.5},\"samples\":{"
 #define SAMPLES "\"totalQueryableSamples\":11,\"peakSamples\":12,\"samplesRead\":13}}}}"
 
-static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps(
-    void **state)
+static void query_statistics_are_encoded_as_requested(void **state)
 {
     (void)state;
     static uint64_t per_step[] = { 5, 0, 6 };
@@ -277,12 +276,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(chunk_boundaries_do_not_change_the_document),
-        cmocka_unit_test(pull_makes_progress_unless_the_chunk_is_full),
+        cmocka_unit_test(streamed_response_advances_unless_chunk_is_full),
         cmocka_unit_test(list_can_be_split_between_any_elements),
         cmocka_unit_test(timestamps_have_three_decimals_or_none),
         cmocka_unit_test(annotations_beyond_ten_are_only_counted),
-        cmocka_unit_test(
-            statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps),
+        cmocka_unit_test(query_statistics_are_encoded_as_requested),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
