@@ -416,7 +416,7 @@ static void sync_dirs(struct tsdb *db)
     struct str parent = fs_dir_of(dir);
     struct err err = { 0 };
     if (!db->fs->sync_dir(db->fs, dir, &err) || !db->fs->sync_dir(db->fs, parent, &err))
-        log_warn("Syncing the directory failed", LOG_ERR(&err));
+        log_warn("Failed to sync the TSDB directory", LOG_ERR(&err));
 }
 
 bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **out, struct err *err)

@@ -244,7 +244,7 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
     }
 
     if (h->has_wbl && !wal_truncate(&h->wbl, segment, &err))
-        log_warn("Removing write-behind segments failed", LOG_ERR(&err));
+        log_warn("Failed to truncate the write-behind log", LOG_ERR(&err));
 
     h->ooo_drop_counts = counts;
     h->ooo_drop_n = n;
@@ -275,7 +275,8 @@ static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
         v[i]->meta.failed |= as == FAILED;
         v[i]->meta.deletable |= as == DELETABLE;
         if (!block_meta_write(db->fs, buf_view(&v[i]->dir.text), &v[i]->meta, &err))
-            log_warn("Marking a block failed", LOG_ERR(&err));
+            log_warn("Failed to mark a block as failed or deletable in its meta.json",
+                     LOG_ERR(&err));
     }
 }
 

@@ -62,7 +62,7 @@ void setup_logging(const struct command_line *cl, struct str level_name, struct 
     for (const struct flag *f = cl->path[0]->flags;
          f < cl->path[0]->flags + cl->path[0]->flags_count; f++)
         if (f->inactive && command_line_given(cl, str_c(f->name)))
-            log_warn("This flag is accepted and has no effect here", LOG_CSTR("flag", f->name));
+            log_warn("Ignoring flag that has no effect in tocsin", LOG_CSTR("flag", f->name));
 }
 
 int role_main(const struct role *role, struct arena *a, int argc, char **argv)

@@ -267,8 +267,10 @@ static void publish(struct kubernetes *k, const struct scope *s, const struct k8
         if (made)
             mechanism_put_group(&k->m, made);
         else
-            log_error("Too many targets", LOG_ERR(&err), LOG_CSTR("discovery", "kubernetes"),
-                      LOG_STR("config", k->m.consumer));
+            log_error(
+                "Discovered target group exceeds the size limit, keeping the previous targets",
+                LOG_ERR(&err), LOG_CSTR("discovery", "kubernetes"),
+                LOG_STR("config", k->m.consumer));
     }
     arena_reset(&k->scratch);
 }

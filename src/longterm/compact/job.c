@@ -330,7 +330,7 @@ void step_replace(struct job *j, block_change *change, void *arg, struct str rew
                  written ? STR(MARK_DETAILS_SOURCE) : STR("nothing is left of it"), &j->err);
 
     if (j->ok)
-        log_info("rewrote block", LOG_CSTR("from", b->ulid.text),
+        log_info("Rewrote block to delete series", LOG_CSTR("from", b->ulid.text),
                  LOG_CSTR("to", written ? m.ulid.text : "nothing"),
                  LOG_INT("series", m.stats.series));
 

@@ -18,8 +18,8 @@ static const struct bind_type top_bind = BIND_TYPE("client.BucketConfig", struct
 struct filesystem_config {
     struct str directory;
 };
-static const struct bind filesystem_fields[] = { BIND_STR(struct filesystem_config, directory,
-                                                          "directory", "The folder.") };
+static const struct bind filesystem_fields[] = { BIND_STR(
+    struct filesystem_config, directory, "directory", "The directory that holds the objects.") };
 static const struct bind_type filesystem_bind =
     BIND_TYPE("filesystem.Config", struct filesystem_config, filesystem_fields);
 

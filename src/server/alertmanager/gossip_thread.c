@@ -604,7 +604,8 @@ static void on_left(void *arg)
 static void leave_timed_out(void *arg)
 {
     struct gossip_thread *m = arg;
-    log_warn("leaving the cluster took too long", LOG_STR("component", STR("cluster")));
+    log_warn("Timed out leaving the cluster, shutting down anyway",
+             LOG_STR("component", STR("cluster")));
     loop_stop(m->loop);
 }
 

@@ -43,7 +43,8 @@ static void add_globs(struct auto_reload *a, struct str_list globs, struct buf *
     struct err err;
     for (size_t i = 0; i < globs.n; i++)
         if (!glob_list(a->process->fs, globs.v[i], &files, &err))
-            log_debug("Failed to list files", LOG_STR("pattern", globs.v[i]), LOG_ERR(&err));
+            log_debug("Failed to list files to watch for automatic reload",
+                      LOG_STR("pattern", globs.v[i]), LOG_ERR(&err));
 
     struct str rest = buf_view(&files), file;
     while (str_split(&rest, '\0', &file))

@@ -83,8 +83,9 @@ static void parse_one(struct features *f, struct str name)
         if (known_features[i].feature != NONE)
             f->on |= 1u << known_features[i].feature;
         else
-            log_warn(known_features[i].warning ? known_features[i].warning
-                                               : "This feature is accepted and has no effect here",
+            log_warn(known_features[i].warning
+                         ? known_features[i].warning
+                         : "Ignoring feature flag that has no effect in tocsin",
                      LOG_STR("feature", name));
         return;
     }

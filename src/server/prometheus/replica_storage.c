@@ -91,7 +91,8 @@ static void record_downtime(struct replica_storage *r)
     for (size_t i = 0; i < r->away_count; i++)
         buf_printf(&text, "%lld %lld\n", (long long)r->away[i].from, (long long)r->away[i].to);
     if (is_long && !fs_replace_file(r->o.process->fs, path, buf_view(&text), &err))
-        log_warn("Failed to save downtime periods, the latest will be lost on restart",
+        log_warn("Failed to save this replica's downtime periods, queries may show a gap after a "
+                 "restart",
                  LOG_ERR(&err));
     buf_deinit(&text);
     arena_deinit(&a);

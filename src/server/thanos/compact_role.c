@@ -184,7 +184,8 @@ static void run_round(void *arg)
     if (!ok)
         log_error("Compaction round failed", LOG_ERR(&err));
     if (compactor_quarantined_count(r->compactor))
-        log_error("Groups or blocks are quarantined and require manual intervention",
+        log_error("Compaction is halted for corrupt or overlapping blocks until they are repaired "
+                  "or deleted",
                   LOG_INT("count", compactor_quarantined_count(r->compactor)));
 
     if (r->o->wait) {

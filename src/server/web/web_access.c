@@ -90,8 +90,8 @@ static bool load(struct web_access *a, struct str text, struct http_auth **guard
     }
 
     for (size_t i = 0; ok && !a->warned_http2 && i < notices.n; i++)
-        log_warn("web configuration", LOG_STR("file", path), LOG_INT("line", notices.v[i].line),
-                 LOG_STR("notice", notices.v[i].text));
+        log_warn("Ignoring setting in the web configuration", LOG_STR("file", path),
+                 LOG_INT("line", notices.v[i].line), LOG_STR("notice", notices.v[i].text));
     a->warned_http2 = true;
     notices_deinit(&notices);
     arena_deinit(&arena);
