@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#define DIRECTORY "/folder/of/the/file"
+#define DIRECTORY "/directory/of/the/file"
 
 static bool dump(struct str text, struct buf *out, struct err *err)
 {

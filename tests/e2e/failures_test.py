@@ -33,7 +33,7 @@ def test_group_wait_continues_after_kill_9():
     wait_for("the notification", lambda: sink.calls, 10)
     took = time.time() - fired
     assert 5.5 < took < 9.9, (
-        f"notified after {took:.1f} s: due after 6, and after 10 if it had begun anew"
+        f"notified after {took:.1f} s: due after 6, and after 10 if group_wait had restarted"
     )
     again.kill()
 

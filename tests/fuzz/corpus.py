@@ -23,8 +23,8 @@ KEPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "corpus")
 INPUT_BYTES_MAX, FILE_BYTES_MAX = 600, 24000
 
 
-def folders(name):
-    """Folders with the kept inputs as files."""
+def input_directories(name):
+    """Returns the directories that hold the stored inputs as files."""
     by_hand, packed, unpacked = (
         os.path.join(KEPT, name),
         os.path.join(KEPT, name + ".txt"),
@@ -39,7 +39,7 @@ def folders(name):
 
 
 def keep(program, found):
-    """Chooses among the kept inputs and those in the folder `found`."""
+    """Selects from the stored inputs and those in the directory `found`."""
     name, chosen, lines = os.path.basename(program), tempfile.mkdtemp(), []
     subprocess.run(
         [
@@ -50,7 +50,7 @@ def keep(program, found):
             f"-artifact_prefix={found}-",
             chosen,
             found,
-            folders(name)[0],
+            input_directories(name)[0],
         ],
         check=True,
         capture_output=True,
@@ -84,7 +84,7 @@ def main(action, program):
         options += ["-runs=0"]
 
     with tempfile.TemporaryDirectory() as tempfile.tempdir:
-        status = subprocess.run([program, *options, *folders(name)], check=False).returncode
+        status = subprocess.run([program, *options, *input_directories(name)], check=False).returncode
         if status == 0 and action == "search" and os.environ.get("TOCSIN_KEEP"):
             keep(program, found)
     return status
