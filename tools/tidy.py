@@ -57,6 +57,31 @@ GENERATED_HEADERS = ("cmd/commit.h",)
 SOURCE_NAME = r"(?<![\w/<>*.-])(?:[\w/]+\.(?:c|cc|py)|\w+/[\w/]+\.h)\b"
 LONG_FUNCTION_LINES, LONG_FILE_LINES = 120, 1200
 
+# Patterns of non-standard terms, and the terms to use instead. Words that also have an ordinary
+# technical meaning, such as "claim" or "page", are left to review.
+TERMS = {
+    "keepers?": "alert engine",
+    "porters?": "file broker",
+    "(?:out)?voice[sd]?": "alert source",
+    "lenders?": "lease coordinator",
+    "far ends?": "remote write endpoint",
+    "(?:alert|prometheus) half": "Alertmanager or Prometheus component",
+    "node cards?": "peer status message",
+    "agreed clock": "cluster time",
+    "protective mode": "safe mode",
+    "strangers?": "unverified peer or untrusted client",
+    "newcomers?": "new peer or new connection",
+    "folders?": "directory",
+    "told": "notified, reported or logged",
+    "anew|afresh": "again",
+    "mend(?:s|ed|ing)?": "fix or repair",
+    "whoever": "the caller, client or peer",
+    "in vain": "unsuccessfully",
+}
+TERM_PATTERN = re.compile(r"\b(?:" + "|".join(TERMS) + r")\b")
+TERM_DIRECTORIES = ("src", "ui/src", "tests", "tools", "bench", "deploy")
+TERM_EXEMPT = ("tests/conformance/data/", "tests/fuzz/corpus/", "tools/tidy.py")
+
 
 def tracked(*patterns):
     """Returns the files that git tracks or does not ignore, relative to the root."""
@@ -150,6 +175,16 @@ def check_calls(path, code):
             yield f"{path}:{line_of(code, match)}: {match[1]}() is banned; use {BANNED[match[1]]}"
 
 
+def check_terms(path):
+    """Rejects non-standard terms in prose and in the parts of snake_case and camelCase names."""
+    text = re.sub("(?i)zookeeper", "", read(path))
+    text = re.sub(r"[A-Z](?<=[a-z].)", r" \g<0>", text)
+    words = text.lower().replace("_", " ").replace("-", " ")
+    for match in TERM_PATTERN.finditer(words):
+        replacement = next(new for old, new in TERMS.items() if re.fullmatch(old, match[0]))
+        yield f'{path}:{line_of(words, match)}: "{match[0]}" is not a standard term; use {replacement}'
+
+
 def check_test_coverage():
     """Every source needs a unit test of its name or an entry in tests/covered.txt, but not both."""
 
@@ -204,10 +239,14 @@ def main():
             for note in size_notes(path, code):
                 print("note: " + note)
 
+    texts = [path for path in tracked(*TERM_DIRECTORIES) if not path.startswith(TERM_EXEMPT)]
+    for path in texts:
+        errors += check_terms(path)
+
     for error in errors:
         print(error)
     failed = {error.split(":")[0] for error in errors}
-    print(f"{len(set(sources) - failed)} passed, {len(failed)} failed")
+    print(f"{len({*sources, *texts} - failed)} passed, {len(failed)} failed")
     return 1 if errors else 0
 
 
