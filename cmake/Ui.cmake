@@ -1,28 +1,36 @@
 # Bundles ui/ with esbuild, compresses it, and embeds it in tocsin_server_web. All build directories
-# share the npm packages, which the lock file pins. If npm or esbuild is missing, ON fails, and AUTO
-# builds without the web UI and serves a notice instead.
+# share the npm packages, which the lock file pins and which are downloaded while configuring. If a
+# tool is missing or the download fails, ON stops with an error. AUTO then builds without the web UI,
+# and the server shows a notice instead.
 set(TOCSIN_UI "AUTO" CACHE STRING "Build the web UI: AUTO, ON or OFF")
 find_program(NPM npm)
 find_program(ESBUILD esbuild)
 set(UI_EMBEDDED ${PROJECT_BINARY_DIR}/ui/embedded.S)
-set(ui_ready FALSE)
-if(NPM AND ESBUILD AND NOT TOCSIN_UI STREQUAL "OFF")
-  set(ui_ready TRUE)
-elseif(TOCSIN_UI STREQUAL "ON")
-  message(FATAL_ERROR "TOCSIN_UI=ON needs npm and esbuild (Debian: esbuild, nodejs, npm)")
-else()
-  message(STATUS "Not building the web UI: it needs npm and esbuild")
+set(ui_tool ${PROJECT_SOURCE_DIR}/tools/build_ui.py)
+set(ui_paths --source ${PROJECT_SOURCE_DIR}/ui --modules ${PROJECT_SOURCE_DIR}/build/ui)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/ui/package-lock.json)
+
+set(ui_arguments --none)
+if(NOT TOCSIN_UI STREQUAL "OFF")
+  set(ui_problem "It needs npm and esbuild (in Debian: esbuild, nodejs and npm).")
+  if(NPM AND ESBUILD)
+    execute_process(COMMAND python3 ${ui_tool} --download ${NPM} ${ui_paths}
+      RESULT_VARIABLE ui_status ERROR_VARIABLE ui_errors)
+    set(ui_problem "npm could not download its packages:\n${ui_errors}")
+  endif()
+
+  if(ui_status STREQUAL "0")
+    set(ui_arguments --esbuild ${ESBUILD})
+  elseif(TOCSIN_UI STREQUAL "ON")
+    message(FATAL_ERROR "The web UI cannot be built. ${ui_problem}")
+  else()
+    message(WARNING "tocsin will be built without its web UI. ${ui_problem}")
+  endif()
 endif()
 
-set(ui_tool ${PROJECT_SOURCE_DIR}/tools/build_ui.py)
 file(GLOB_RECURSE ui_sources CONFIGURE_DEPENDS ui/src/*)
-if(ui_ready)
-  set(ui_arguments --npm ${NPM} --esbuild ${ESBUILD} --modules ${PROJECT_SOURCE_DIR}/build/ui)
-else()
-  set(ui_arguments --none)
-endif()
 add_custom_command(OUTPUT ${UI_EMBEDDED}
-  COMMAND python3 ${ui_tool} ${ui_arguments} --source ${PROJECT_SOURCE_DIR}/ui --out ${PROJECT_BINARY_DIR}/ui
+  COMMAND python3 ${ui_tool} ${ui_arguments} ${ui_paths} --out ${PROJECT_BINARY_DIR}/ui
   DEPENDS ${ui_tool} ${ui_sources} ${PROJECT_SOURCE_DIR}/ui/package-lock.json
   COMMENT "Bundling the web UI" VERBATIM)
 target_sources(tocsin_server_web PRIVATE ${UI_EMBEDDED})

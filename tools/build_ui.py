@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
-"""Bundles ui/ and writes an assembler file that embeds the compressed assets.
+"""Bundles ui/ into an assembler file with the compressed assets and a table of them.
 
-The file contains a table of struct page_asset (see src/server/web/web_ui.h). The npm packages are
-fetched into --modules once for each lock file and are shared by all build directories. --none
-writes an empty table.
+src/server/web/web_ui.h describes the table. With --none, the table is empty. With --download NPM,
+the script only installs the npm packages into --modules, which all build directories share.
 """
 
 import argparse
@@ -24,24 +23,25 @@ TYPES = {
 }
 
 
-def fetch(args):
-    """Installs node_modules for this lock file. Returns False if the packages cannot be fetched."""
+def download(args):
+    """Installs node_modules unless it matches the lock file. Returns the exit code of npm."""
     lock = open(os.path.join(args.source, "package-lock.json"), "rb").read()
     stamp = os.path.join(args.modules, ".lock")
     want = hashlib.sha256(lock).hexdigest()
     if os.path.exists(stamp) and open(stamp, encoding="ascii").read() == want:
-        return
+        return 0
     os.makedirs(args.modules, exist_ok=True)
     for name in ("package.json", "package-lock.json", ".npmrc"):
         shutil.copy(os.path.join(args.source, name), args.modules)
-    subprocess.run(
-        [args.npm, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"],
+    status = subprocess.call(
+        [args.download, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"],
         cwd=args.modules,
-        check=True,
         stdout=subprocess.DEVNULL,
     )
-    with open(stamp, "w", encoding="ascii") as f:
-        f.write(want)
+    if status == 0:
+        with open(stamp, "w", encoding="ascii") as f:
+            f.write(want)
+    return status
 
 
 def bundle(args):
@@ -145,16 +145,16 @@ def assemble(args, files):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("npm", "esbuild", "modules", "source", "out"):
+    for name in ("download", "esbuild", "modules", "source", "out"):
         parser.add_argument("--" + name)
     parser.add_argument("--none", action="store_true")
     args = parser.parse_args()
+    if args.download:
+        return download(args)
+
     os.makedirs(args.out, exist_ok=True)
-    files = {}
-    if not args.none:
-        fetch(args)
-        files = bundle(args)
-    assemble(args, files)
+    assemble(args, {} if args.none else bundle(args))
+    return 0
 
 
 if __name__ == "__main__":
