@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/spelling.h"
 #include "base/utf8.h"
 #include "base/yaml/bind_int.h"
 
@@ -28,9 +29,8 @@
 #define FIELDS_MAX 160
 
 /* How often merges may repeat a key in one object. Each repetition copies the existing value. */
-#define REPEATS_MAX       100
-#define HINT_DISTANCE_MAX 2
-#define HINT_KEY_MAX      48
+#define REPEATS_MAX    100
+#define HINT_EDITS_MAX 2
 
 /* ---- Errors ---- */
 
@@ -730,65 +730,36 @@ static const struct bind *find_field(const struct bind_type *type, struct str ke
     return NULL;
 }
 
-/* Returns the optimal string alignment distance, or HINT_DISTANCE_MAX + 1 if the lengths rule out a
- * close match. */
-static size_t edit_distance(struct str a, struct str b)
-{
-    size_t rows[3][HINT_KEY_MAX + 1];
-    size_t longer = a.n > b.n ? a.n - b.n : b.n - a.n;
-    if (a.n > HINT_KEY_MAX || b.n > HINT_KEY_MAX || longer > HINT_DISTANCE_MAX)
-        return HINT_DISTANCE_MAX + 1;
-
-    for (size_t j = 0; j <= b.n; j++)
-        rows[0][j] = j;
-    for (size_t i = 1; i <= a.n; i++) {
-        size_t *row = rows[i % 3], *up = rows[(i - 1) % 3], *upper = rows[(i + 1) % 3];
-        row[0] = i;
-        for (size_t j = 1; j <= b.n; j++) {
-            size_t best = up[j - 1] + (a.p[i - 1] != b.p[j - 1]);
-            best = up[j] + 1 < best ? up[j] + 1 : best;
-            best = row[j - 1] + 1 < best ? row[j - 1] + 1 : best;
-            bool swapped = i > 1 && j > 1 && a.p[i - 1] == b.p[j - 2] && a.p[i - 2] == b.p[j - 1];
-            if (swapped && upper[j - 2] + 1 < best)
-                best = upper[j - 2] + 1;
-            row[j] = best;
-        }
-    }
-    return rows[a.n % 3][b.n];
-}
-
-static void closest_field(const struct bind_type *type, struct str key, const char **best,
-                          size_t *best_distance)
+static void consider_fields(const struct bind_type *type, struct spelling *s)
 {
     for (size_t i = 0; i < type->fields_count; i++) {
         const struct bind *f = &type->fields[i];
-        if (f->kind == BIND_KIND_INLINE) {
-            closest_field(f->type, key, best, best_distance);
-            continue;
-        }
-        size_t d = edit_distance(key, str_c(f->key));
-        if (d < *best_distance) {
-            *best_distance = d;
-            *best = f->key;
-        }
+        if (f->kind == BIND_KIND_INLINE)
+            consider_fields(f->type, s);
+        else
+            spelling_consider(s, str_c(f->key));
     }
 }
 
-/* Records an unknown key, and suggests a similar known key if there is one. */
+/* Records an unknown key, and suggests a similar known key if there is one. The suggestion is a
+ * notice if the caller collects notices, and otherwise part of the error. */
 static void unknown_key(struct binding *b, const struct bind_type *type,
                         const struct yaml_node *key)
 {
     if (b->ignores_unknown)
         return;
-    record_type_error(b, "line %u: field %.*s not found in type %s", key->line, STR_ARG(key->text),
-                      type->name);
 
-    const char *best = NULL;
-    size_t best_distance = HINT_DISTANCE_MAX + 1;
-    closest_field(type, key->text, &best, &best_distance);
-    if (best && best_distance < key->text.n)
-        notice_add(b->notices, NOTICE_HINT, key->line, NULL, 0, "field %.*s: did you mean %s?",
-                   STR_ARG(key->text), best);
+    struct spelling s = { .word = key->text, .edits_max = HINT_EDITS_MAX };
+    consider_fields(type, &s);
+
+    struct str suffix = STR("");
+    if (s.best.n && b->notices)
+        notice_add(b->notices, NOTICE_HINT, key->line, NULL, 0, "field %.*s: did you mean %.*s?",
+                   STR_ARG(key->text), STR_ARG(s.best));
+    else if (s.best.n)
+        suffix = arena_printf(b->arena, " (did you mean %.*s?)", STR_ARG(s.best));
+    record_type_error(b, "line %u: field %.*s not found in type %s%.*s", key->line,
+                      STR_ARG(key->text), type->name, STR_ARG(suffix));
 }
 
 /* Tracks which fields were set, by the mapping itself and by each merge group. */

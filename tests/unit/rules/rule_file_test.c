@@ -99,8 +99,8 @@ static void every_error_is_reported_with_its_position(void **state)
             "3:20: group \"a\", rule 1, \"x{}\": braces present in the recording rule name; should "
             "it be in expr?: x{}|"
             "group \"a\", rule 1, \"x{}\": invalid label name: __name__");
-    rejects("groups:\n- nam: a\n",
-            "yaml: unmarshal errors:\n  line 2: field nam not found in type rulefmt.RuleGroup");
+    rejects("groups:\n- nam: a\n", "yaml: unmarshal errors:\n  line 2: field nam not found in type "
+                                   "rulefmt.RuleGroup (did you mean name?)");
 }
 
 static void error_in_both_passes_is_reported_twice(void **state)

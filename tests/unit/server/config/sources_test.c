@@ -113,9 +113,10 @@ static void tracing_null_sections_and_empty_files_do_not_conflict(void **state)
 static void error_names_the_file_that_causes_it(void **state)
 {
     (void)state;
-    assert_rejected(ROUTE, "\nrule_file: []\n",
-                    "/b/second.yml: yaml: unmarshal errors:\n"
-                    "  line 2: field rule_file not found in type config.plain");
+    assert_rejected(
+        ROUTE, "\nrule_file: []\n",
+        "/b/second.yml: yaml: unmarshal errors:\n"
+        "  line 2: field rule_file not found in type config.plain (did you mean rule_files?)");
     assert_rejected("route: {receiver: x}\n", "receivers: [{name: r}]\n",
                     "/a/first.yml: undefined receiver \"x\" used in route");
     assert_rejected("route: {receiver: r}\n", "receivers: [{name: r}, {name: r}]\n",
