@@ -1,5 +1,7 @@
 /* Parses and formats byte sizes. A size is a sum of terms that each have a number and a unit; only
- * 0 needs no unit. One text cannot mix units with and without the "i". */
+ * 0 needs no unit. All units of one text must have the same spelling: GiB, GB, or that of a
+ * Kubernetes quantity. A quantity such as 4Gi counts in powers of 1024, and 4G in powers of 1000, so
+ * that a value copied from a pod specification keeps its meaning. */
 #include "model/sizes.h"
 
 #include "base/num.h"
@@ -23,10 +25,25 @@ static const struct unit units[] = {
     { STR_INIT("GB"), INT64_C(1) << 30 },
     { STR_INIT("MB"), INT64_C(1) << 20 },
     { STR_INIT("KB"), INT64_C(1) << 10 },
+    { STR_INIT("Ei"), INT64_C(1) << 60 },
+    { STR_INIT("Pi"), INT64_C(1) << 50 },
+    { STR_INIT("Ti"), INT64_C(1) << 40 },
+    { STR_INIT("Gi"), INT64_C(1) << 30 },
+    { STR_INIT("Mi"), INT64_C(1) << 20 },
+    { STR_INIT("Ki"), INT64_C(1) << 10 },
+    { STR_INIT("E"), INT64_C(1000000000000000000) },
+    { STR_INIT("P"), INT64_C(1000000000000000) },
+    { STR_INIT("T"), INT64_C(1000000000000) },
+    { STR_INIT("G"), INT64_C(1000000000) },
+    { STR_INIT("M"), INT64_C(1000000) },
+    { STR_INIT("k"), INT64_C(1000) },
 };
 
 /* The number of leading entries that are IEC units. Output uses these, largest first. */
 #define IEC_COUNT 7
+
+/* The index of the first Kubernetes unit. */
+#define KUBERNETES_FIRST 13
 
 static bool is_number_byte(char c)
 {
@@ -56,8 +73,10 @@ static bool parse_term(struct str all, struct str *rest, size_t from, size_t to,
             *sum += value * (double)units[i].bytes;
             return true;
         }
-    return err_set(err, ERR_INVALID, "units: unknown unit %.*s in %.*s", STR_ARG(name),
-                   STR_ARG(all));
+    return err_set(
+        err, ERR_INVALID,
+        "units: unknown unit %.*s in %.*s (use a unit such as B, KiB, MiB, GiB, MB, GB, Mi or Gi)",
+        STR_ARG(name), STR_ARG(all));
 }
 
 static bool sum_terms(struct str all, struct str rest, size_t from, size_t to, double *sum,
@@ -85,9 +104,10 @@ bool size_parse(struct str text, int64_t *bytes, struct err *err)
     if (rest.n == 0)
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(text));
 
-    /* Try the IEC spelling first, and then the spelling without the "i". */
+    /* Prometheus reports the error of the spelling without the "i", so that one is tried last. */
     if (!sum_terms(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) &&
-        !sum_terms(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
+        !sum_terms(text, rest, KUBERNETES_FIRST, ARRAY_LEN(units), &sum, &(struct err){ 0 }) &&
+        !sum_terms(text, rest, IEC_COUNT - 1, KUBERNETES_FIRST, &sum, err))
         return false;
 
     if (sum >= 9223372036854775808.0)

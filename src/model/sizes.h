@@ -1,5 +1,6 @@
 /* Parses and formats byte sizes in Prometheus's syntax (alecthomas/units): 512MB, 1.5GiB or 0.
- * Units are powers of 1024, with or without the "i". The functions may be called on any thread. */
+ * These units are powers of 1024, with or without the "i". The parser also accepts Kubernetes
+ * quantities such as 4Gi and 500M. The functions may be called on any thread. */
 #ifndef TOCSIN_MODEL_SIZES_H
 #define TOCSIN_MODEL_SIZES_H
 

@@ -39,11 +39,23 @@ static void units_are_powers_of_1024(void **state)
     is("-1KB", -1024, "-1KiB");
 }
 
+/* The values are those of the Kubernetes documentation, "Memory resource units". */
+static void kubernetes_quantities_keep_their_meaning(void **state)
+{
+    (void)state;
+    is("4Gi", INT64_C(4) << 30, "4GiB");
+    is("0.5Mi", 512 << 10, "512KiB");
+    is("2k", 2000, "1KiB976B");
+    is("1M", 1000000, "976KiB576B");
+}
+
+#define VALID_UNITS " (use a unit such as B, KiB, MiB, GiB, MB, GB, Mi or Gi)"
+
 static void bare_numbers_need_a_unit(void **state)
 {
     (void)state;
-    assert_rejected("5", "units: unknown unit  in 5");
-    assert_rejected("5X", "units: unknown unit X in 5X");
+    assert_rejected("5", "units: unknown unit  in 5" VALID_UNITS);
+    assert_rejected("5X", "units: unknown unit X in 5X" VALID_UNITS);
     assert_rejected("", "units: invalid ");
     assert_rejected("MB", "units: invalid MB");
     assert_rejected("16EiB", "units: overflow parsing unit");
@@ -53,6 +65,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(units_are_powers_of_1024),
+        cmocka_unit_test(kubernetes_quantities_keep_their_meaning),
         cmocka_unit_test(bare_numbers_need_a_unit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
