@@ -944,7 +944,8 @@ def test_invalid_flags_exit_1_with_kingpin_messages():
         (["--log.level=loud"], None),
         (
             ["--web.timeout=5x"],
-            'tocsin: error: time: unknown unit "x" in duration "5x", try --help\n',
+            'tocsin: error: time: unknown unit "x" in duration "5x", try --help\n'
+            "The value of --web.timeout must be a duration such as 30s, 5m or 2h.\n",
         ),
         (["--web.get-concurrency=many"], None),
         (

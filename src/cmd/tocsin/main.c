@@ -20,10 +20,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static int usage_error(const struct err *err)
+/* Returns a hint for a word that the server rejects, such as a misspelled role or a client command. */
+static struct str subcommand_hint(struct arena *a, struct str word)
 {
-    fprintf(stderr, "tocsin: error: %s, try --help\n", err->text);
-    return 1;
+    struct str role = roles_similar(word);
+    if (role.n)
+        return arena_printf(a, "Did you mean \"tocsin %.*s\"?", STR_ARG(role));
+    if (command_child(&amtool_program, word) || command_child(&promtool_program, word))
+        return arena_printf(a, "Did you mean \"tocsinctl %.*s\"?", STR_ARG(word));
+    if (str_eq(word, STR("help")) || str_eq(word, STR("version")))
+        return arena_printf(a, "Did you mean --%.*s?", STR_ARG(word));
+    if (str_ends(word, STR(".yml")) || str_ends(word, STR(".yaml")))
+        return arena_printf(a, "Did you mean --config.file=%.*s?", STR_ARG(word));
+    return STR_EMPTY;
 }
 
 static const char description[] =
@@ -152,7 +161,9 @@ int main(int argc, char **argv)
     if (role) {
         code = role_main(role, &arena, argc, argv);
     } else if (!expanded || !command_line_parse(&cl, &tocsin_command, argc, argv, &err)) {
-        code = usage_error(&err);
+        if (cl.rejected_word.n)
+            cl.hint = subcommand_hint(&arena, cl.rejected_word);
+        code = usage_error("tocsin", &cl, &err);
     } else if (cl.help || cl.help_long || cl.help_man) {
         code = show_help(&cl);
     } else if (cl.version) {

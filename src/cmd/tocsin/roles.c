@@ -48,6 +48,23 @@ void roles_write(struct buf *out)
                    STR_ARG(help_summary(roles[i]->help)));
 }
 
+struct str roles_similar(struct str word)
+{
+    struct command subcommands[ARRAY_LEN(roles)];
+    for (size_t i = 0; i < ARRAY_LEN(roles); i++)
+        subcommands[i] = (struct command){ .name = roles[i]->name };
+    return command_similar_child(
+        &(struct command){ .commands = subcommands, .commands_count = ARRAY_LEN(roles) }, word);
+}
+
+int usage_error(const char *program, const struct command_line *cl, const struct err *err)
+{
+    fprintf(stderr, "%s: error: %s, try --help\n", program, err->text);
+    if (cl->hint.n)
+        fprintf(stderr, "%.*s\n", STR_ARG(cl->hint));
+    return 1;
+}
+
 void setup_logging(const struct command_line *cl, struct str level_name, struct str format_name)
 {
     enum log_level level;
@@ -79,8 +96,7 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv)
 
     struct command_line cl = { .arena = a, .values = arena_alloc(a, role->options_bytes) };
     if (!command_line_parse(&cl, &program, argc, argv, &err)) {
-        fprintf(stderr, "%s: error: %s, try --help\n", name.p, err.text);
-        code = 1;
+        code = usage_error(name.p, &cl, &err);
     } else if (cl.help || cl.help_long || cl.help_man) {
         cl.path[0] = role->flags; /* Print the help as if the role were a separate program. */
         cl.depth = cl.named_depth = 1;

@@ -20,4 +20,10 @@ void roles_write(struct buf *out);
  * has no effect. The level and format must have been validated by the flag parser. */
 void setup_logging(const struct command_line *cl, struct str level_name, struct str format_name);
 
+/* Returns the name of the role that `word` is a misspelling of, or an empty string. */
+struct str roles_similar(struct str word);
+
+/* Prints a command-line error and its hint to stderr, and returns the exit code. */
+int usage_error(const char *program, const struct command_line *cl, const struct err *err);
+
 #endif

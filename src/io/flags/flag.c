@@ -96,8 +96,8 @@ static bool bad_syntax(const char *of, struct str value, struct err *err)
                    STR_ARG(value));
 }
 
-static bool set_value(struct command_line *cl, const struct flag *f, struct str value,
-                      struct err *err)
+static bool parse_value(struct command_line *cl, const struct flag *f, struct str value,
+                        struct err *err)
 {
     void *field = (char *)cl->values + f->offset;
     double decimal;
@@ -115,7 +115,7 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
         return match_choice(f, value, field, err);
     case FLAG_I64: /* Parse as a decimal, because upstream writes one default limit as 5e7. */
         if (!parse_decimal(value, &decimal) || isnan(decimal))
-            return bad_syntax("Float", value, err);
+            return f->takes_units ? size_parse(value, field, err) : bad_syntax("Float", value, err);
         *(int64_t *)field = decimal >= 9.2e18    ? INT64_MAX
                             : decimal <= -9.2e18 ? INT64_MIN
                                                  : (int64_t)decimal;
@@ -135,6 +135,23 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
     return false;
 }
 
+static bool set_value(struct command_line *cl, const struct flag *f, struct str value,
+                      struct err *err)
+{
+    if (parse_value(cl, f, value, err))
+        return true;
+    cl->hint = command_line_value_hint(cl, f);
+    return false;
+}
+
+static bool is_named(const char *name, const char *aliases, struct str word)
+{
+    for (struct str rest = str_c(aliases), alias; rest.n && str_split(&rest, ',', &alias);)
+        if (str_eq(alias, word))
+            return true;
+    return str_eq(str_c(name), word);
+}
+
 const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
                                 char letter)
 {
@@ -142,7 +159,7 @@ const struct flag *command_flag(const struct command *const *path, size_t depth,
         for (size_t i = 0; i < path[depth]->flags_count; i++) {
             const struct flag *f = &path[depth]->flags[i];
             if (f->kind != FLAG_HEADING &&
-                (letter ? f->letter == letter : str_eq(str_c(f->name), name)))
+                (letter ? f->letter == letter : is_named(f->name, f->aliases, name)))
                 return f;
         }
     }
@@ -152,7 +169,7 @@ const struct flag *command_flag(const struct command *const *path, size_t depth,
 const struct command *command_child(const struct command *c, struct str name)
 {
     for (size_t i = 0; i < c->commands_count; i++)
-        if (str_eq(str_c(c->commands[i].name), name))
+        if (is_named(c->commands[i].name, c->commands[i].aliases, name))
             return &c->commands[i];
     return NULL;
 }
@@ -230,16 +247,27 @@ static bool parse_long(struct parse *p, struct str token)
     const bool negated = !f && str_starts(name, STR("no-"));
     if (negated)
         f = find_flag_entering(p, str_from(name, 3), 0);
-    if (!f || (negated && f->kind != FLAG_BOOL))
-        return built_in(p, name) ||
-               err_set(p->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
+    if (!f || (negated && f->kind != FLAG_BOOL)) {
+        if (built_in(p, name))
+            return true;
+        p->cl->hint = command_line_flag_hint(p->cl, name, 0);
+        return err_set(p->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
+    }
     if (!mark_given(p, f))
         return false;
 
     if (f->kind == FLAG_BOOL) {
         /* A boolean flag has no value, so text after "=" is parsed as a separate word. */
-        return set_value(p->cl, f, negated ? STR("false") : STR("true"), p->err) &&
-               (eq == STR_NPOS || parse_word(p, value));
+        if (!set_value(p->cl, f, negated ? STR("false") : STR("true"), p->err))
+            return false;
+        if (eq == STR_NPOS || (!p->cl->rejects_typos && parse_word(p, value)))
+            return true;
+        if (p->cl->rejects_typos)
+            err_set(p->err, ERR_INVALID, "unexpected %.*s", STR_ARG(value));
+        p->cl->hint = arena_printf(p->cl->arena, "This flag has no value. Write --%s or --no-%s.",
+                                   f->name, f->name);
+        p->cl->rejected_word = STR_EMPTY;
+        return false;
     }
 
     return (eq != STR_NPOS || next_value(p, token, &value)) && set_value(p->cl, f, value, p->err);
@@ -255,6 +283,13 @@ static bool parse_letters(struct parse *p, struct str token)
                 p->cl->help = true;
                 continue;
             }
+
+            /* The token may be a long flag with only one dash. */
+            struct str name = str_from(token, 1);
+            name = str_sub(name, 0, str_find_byte(name, '='));
+            p->cl->hint = name.n > 2 ? command_line_flag_hint(p->cl, name, 0) : STR_EMPTY;
+            if (p->cl->hint.n == 0)
+                p->cl->hint = command_line_flag_hint(p->cl, STR_EMPTY, letter);
             return err_set(p->err, ERR_INVALID, "unknown short flag '-%c'", letter);
         }
         if (!mark_given(p, f))
@@ -278,6 +313,23 @@ static void enter_named(struct parse *p, const struct command *c)
     p->cl->named_depth = p->cl->depth;
 }
 
+static bool reject_command(struct parse *p, struct str word)
+{
+    p->cl->hint = command_line_command_hint(p->cl, word);
+    p->cl->rejected_word = word;
+    return err_set(p->err, ERR_INVALID, "expected command but got \"%.*s\"", STR_ARG(word));
+}
+
+/* Returns whether a word is more likely a mistyped subcommand of c than an argument of its default
+ * subcommand. Command names consist of lower-case letters and dashes. */
+static bool is_mistyped_command(const struct command *c, struct str word)
+{
+    for (size_t i = 0; i < word.n; i++)
+        if ((word.p[i] < 'a' || word.p[i] > 'z') && word.p[i] != '-')
+            return false;
+    return command_similar_child(c, word).n > 0;
+}
+
 /* A word after `help`. */
 static bool parse_help_word(struct parse *p, struct str word)
 {
@@ -287,7 +339,7 @@ static bool parse_help_word(struct parse *p, struct str word)
     else if (p->cl->depth == 1 && str_eq(word, STR("help")))
         enter_named(p, &command_line_help_command);
     else if (c->commands_count)
-        return err_set(p->err, ERR_INVALID, "expected command but got \"%.*s\"", STR_ARG(word));
+        return reject_command(p, word);
     return true;
 }
 
@@ -309,13 +361,25 @@ static bool parse_word(struct parse *p, struct str word)
         }
         const struct command *fallback = command_default(c);
         if (!fallback)
-            return err_set(p->err, ERR_INVALID, "expected command but got \"%.*s\"", STR_ARG(word));
+            return reject_command(p, word);
+        if (p->cl->rejects_typos && !fallback->args_count && !fallback->commands_count)
+            return reject_command(p, word);
+        if (p->cl->rejects_typos && is_mistyped_command(c, word)) {
+            (void)reject_command(p, word);
+            p->cl->hint = arena_printf(
+                p->cl->arena, "%.*s To use the word as an argument, write \"%s %s %.*s\".",
+                STR_ARG(p->cl->hint), c->name, fallback->name, STR_ARG(word));
+            return false;
+        }
+        p->cl->implying_word = word;
         enter_command(p, fallback);
     }
 
     const struct command *leaf = current(p->cl);
-    if (p->args_seen >= leaf->args_count)
+    if (p->args_seen >= leaf->args_count) {
+        p->cl->rejected_word = word;
         return err_set(p->err, ERR_INVALID, "unexpected %.*s", STR_ARG(word));
+    }
 
     const struct command_arg *arg = &leaf->args[p->args_seen];
     char *field = (char *)p->cl->values + arg->offset;
@@ -460,8 +524,10 @@ bool command_line_parse(struct command_line *cl, const struct command *program, 
         enter_command(&p, fallback);
     cl->nothing_named = cl->depth == 1 && program->commands_count;
     bool lenient = cl->help || cl->help_long || cl->help_man || cl->version || cl->nothing_named;
-    if (!lenient && current(cl)->commands_count)
+    if (!lenient && current(cl)->commands_count) {
+        cl->hint = command_line_command_hint(cl, STR_EMPTY);
         return err_set(err, ERR_INVALID, "must select a subcommand of '%s'", current(cl)->name);
+    }
     if (!fill_defaults(&p, lenient))
         return false;
 

@@ -27,7 +27,7 @@ enum flag_kind {
     FLAG_F64,           /* double */
     FLAG_GO_DURATION,   /* int64_t ns; days and weeks, too */
     FLAG_PROM_DURATION, /* int64_t ms */
-    FLAG_BYTES,         /* int64_t; "512MB", "1GiB" */
+    FLAG_BYTES,         /* int64_t; "512MB", "1GiB", "4Gi" */
     FLAG_ENUM,          /* struct str, one of `choices` */
     FLAG_EXISTING_FILE, /* struct str */
     FLAG_HEADING,       /* not a flag: see FLAGS_HEADING() */
@@ -35,7 +35,8 @@ enum flag_kind {
 
 struct flag {
     const char *name;
-    char letter; /* 0: none */
+    const char *aliases; /* other names, as "a,b", or NULL */
+    char letter;         /* 0: none */
     enum flag_kind kind;
     size_t offset;
     const char *fallback; /* text of the default; NULL: zero value */
@@ -48,6 +49,7 @@ struct flag {
 
     /* A FLAG_ENUM value matches in any case and is stored as spelled in `choices`. */
     bool any_case;
+    bool takes_units; /* A FLAG_I64 counts bytes, and also accepts a size such as 4Mi. */
     bool required, hidden;
     bool secret;   /* The value may contain passwords and is never displayed. */
     bool inactive; /* The flag is validated but has no effect. Using it logs one warning. */
@@ -68,6 +70,7 @@ struct command_arg {
 struct ctl;
 struct command {
     const char *name;
+    const char *aliases;  /* other names, as "a,b", or NULL */
     const char *help;     /* a one-line summary, optionally followed by a blank line and details */
     const char *examples; /* shell command lines, one per line; % stands for the program's name */
     const struct flag *flags;
@@ -77,6 +80,7 @@ struct command {
     const struct command *commands; /* subcommands */
     size_t commands_count;
     bool is_default;           /* of its parent */
+    bool is_extension;         /* the program that this one can replace has no such command */
     int (*run)(struct ctl *c); /* leaf: exit code */
 };
 
@@ -92,6 +96,11 @@ struct command_line {
     /* Optional. It is queried for unset flags of the program and of the last command. */
     flag_source *source;
     void *source_arg;
+
+    /* Reject two mistakes that kingpin passes on as an argument: a misspelled subcommand next to a
+     * default one, and the value in --boolean=value. */
+    bool rejects_typos;
+
     /* result */
     const struct command *path[COMMAND_DEPTH_MAX];
     size_t depth; /* path[0] is the program itself */
@@ -103,6 +112,13 @@ struct command_line {
     bool nothing_named;
     struct str_list given; /* names of the flags that were given */
     bool help, help_long, help_man, version;
+
+    /* The word that selected a default subcommand by being its first argument, or empty. */
+    struct str implying_word;
+
+    /* After a failure: a sentence that says how to correct the command line, and the word that no
+     * command or argument accepted. Either may be empty. */
+    struct str hint, rejected_word;
 };
 
 /* Replaces each @FILE argument by the file's lines, allocated in the arena. command_line_parse()
@@ -119,7 +135,7 @@ bool command_line_given(const struct command_line *cl, struct str name);
 /* Returns the selected command, or NULL if a group without a default was named. */
 const struct command *command_line_leaf(const struct command_line *cl);
 
-/* These lookup functions return NULL if there is no match. */
+/* These lookup functions also match aliases, and return NULL if there is no match. */
 const struct command *command_child(const struct command *c, struct str name);
 const struct command *command_default(const struct command *c);
 
@@ -127,6 +143,24 @@ const struct command *command_default(const struct command *c);
  * name. */
 const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
                                 char letter);
+
+/* ---- Suggestions (suggest.c). Results are allocated in cl->arena. ---- */
+
+/* Returns the name of the subcommand of c that `word` is a misspelling of, or an empty string. */
+struct str command_similar_child(const struct command *c, struct str word);
+
+/* Returns a hint for a word that names no subcommand of the current command. An empty word means
+ * that the subcommand is missing. */
+struct str command_line_command_hint(const struct command_line *cl, struct str word);
+
+/* Returns a hint for an unknown flag, or an empty string. The flag is given by letter if that is not
+ * 0, and otherwise by its name without dashes. */
+struct str command_line_flag_hint(const struct command_line *cl, struct str name, char letter);
+
+/* Returns a hint for a value that the flag has rejected. */
+struct str command_line_value_hint(const struct command_line *cl, const struct flag *f);
+
+/* ---- Help and completion (help.c) ---- */
 
 /* Appends the help that the parsed command line requests: the page of the named command, all commands
  * for --help-long, or a man page for --help-man. name is the program's name. description has the form

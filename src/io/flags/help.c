@@ -178,10 +178,22 @@ static void write_value_syntax(struct buf *out, const struct flag *f)
     if (f->placeholder)
         buf_c(out, f->placeholder);
     else if (f->kind != FLAG_ENUM)
-        buf_c(out, types[f->kind]);
+        buf_c(out, types[f->takes_units ? FLAG_BYTES : f->kind]);
     else
         for (const char *c = f->choices + (f->choices[0] == ','); *c; c++)
             buf_byte(out, *c == ',' ? '|' : *c);
+}
+
+/* Appends " (also a, b)" if there are aliases. Each is preceded by `prefix`. */
+static void write_aliases(struct buf *out, const char *aliases, const char *prefix)
+{
+    const char *separator = " (also ";
+    for (struct str rest = str_c(aliases), alias; rest.n && str_split(&rest, ',', &alias);) {
+        buf_printf(out, "%s%s%.*s", separator, prefix, STR_ARG(alias));
+        separator = ", ";
+    }
+    if (aliases)
+        buf_byte(out, ')');
 }
 
 static void page_flag(const struct page *p, const struct flag *f)
@@ -193,6 +205,7 @@ static void page_flag(const struct page *p, const struct flag *f)
     write_value_syntax(&term, f);
 
     buf_c(&text, f->help);
+    write_aliases(&text, f->aliases, "--");
     if (f->required)
         buf_c(&text, " (required)");
     else if (has_default(f) && !f->inactive)
@@ -301,10 +314,13 @@ static void page_subcommands(const struct page *p, const struct command *c)
         page_heading(p, "Commands");
     for (size_t i = 0; i < c->commands_count; i++) {
         const struct command *sub = &c->commands[i];
-        struct buf term = { 0 };
+        struct buf term = { 0 }, text = { 0 };
         buf_printf(&term, "%s%s", sub->name, sub->is_default ? " (default)" : "");
-        page_item(p, buf_view(&term), help_summary(sub->help));
+        buf_str(&text, help_summary(sub->help));
+        write_aliases(&text, sub->aliases, "");
+        page_item(p, buf_view(&term), buf_view(&text));
         buf_deinit(&term);
+        buf_deinit(&text);
     }
 }
 
@@ -401,9 +417,14 @@ void command_line_help(const struct command_line *cl, const char *name, const ch
 
 static void offer_flags(const struct command *c, struct buf *out)
 {
-    for (size_t i = 0; i < c->flags_count; i++)
-        if (!c->flags[i].hidden && c->flags[i].kind != FLAG_HEADING)
-            buf_printf(out, "--%s\n", c->flags[i].name);
+    for (size_t i = 0; i < c->flags_count; i++) {
+        const struct flag *f = &c->flags[i];
+        if (f->hidden || f->kind == FLAG_HEADING)
+            continue;
+        buf_printf(out, "--%s\n", f->name);
+        for (struct str rest = str_c(f->aliases), alias; rest.n && str_split(&rest, ',', &alias);)
+            buf_printf(out, "--%.*s\n", STR_ARG(alias));
+    }
 }
 
 static const struct flag *flag_on_path(const struct command *const *path, size_t depth,

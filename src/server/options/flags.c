@@ -95,7 +95,8 @@ static const struct flag flags[] = {
       "Reject a new silence while this many are stored. Expired silences count until they are "
       "removed. 0 or less disables the limit."),
     F(I64, silences_max_size_bytes, "silences.max-silence-size-bytes", "0",
-      "Reject a silence whose encoded form is larger than this. 0 or less disables the limit."),
+      "Reject a silence whose encoded form is larger than this. 0 or less disables the limit.",
+      .takes_units = true),
     F(BOOL, log_silences, "log.silences", "false",
       "Write a log message whenever a silence is created, updated or expired."),
     F(GO_DURATION, alerts_gc_interval_ns, "alerts.gc-interval", "30m",
@@ -275,7 +276,7 @@ static const struct flag flags[] = {
     F(I64, remote_read_concurrent_limit, "storage.remote.read-concurrent-limit", "10",
       "Number of remote read requests that may be served at once."),
     F(I64, remote_read_max_bytes_in_frame, "storage.remote.read-max-bytes-in-frame", "1048576",
-      "Size at which a streamed remote read response starts a new frame."),
+      "Size at which a streamed remote read response starts a new frame.", .takes_units = true),
 
     FLAGS_HEADING("Deduplicating remote write from HA pairs"),
     F(BOOL, ha_enable, "distributor.ha-tracker.enable", NULL,
