@@ -162,3 +162,18 @@ def test_bench_write_reports_throughput():
         directory + "/metrics.json",
     )
     assert " > total samples: 15000\n" in out and " > samples/sec: " in out, out
+
+
+def test_openmetrics_dump_quotes_utf8_names():
+    """The quoting is that of the OpenMetrics UTF-8 proposal, which the importer reads."""
+    text = (
+        '{"my.alone"} 2 1700000000.000\n'
+        '{"my.metric","la.bel"="v\\"é",ok="1"} 1 1700000000.000\n'
+        'plain{"a b"="x"} 3 1700000000.000\n'
+        "# EOF\n"
+    )
+    data = scratch() + "/data"
+    with open(data + ".om", "w", encoding="utf-8") as f:
+        f.write(text)
+    ctl("create-blocks-from", "openmetrics", data + ".om", data)
+    assert ctl("dump-openmetrics", data) == text

@@ -61,24 +61,40 @@ static bool write_prom(struct ctl *ctl, struct labels ls, const struct columns *
     return ok;
 }
 
+/* Appends name{labels}. A name outside the classic character set is quoted, and such a metric name
+ * moves into the braces. promtool 3.14 quotes neither, and then cannot import its own output. */
+static void write_openmetrics_series(struct buf *out, struct labels ls)
+{
+    struct str name = labels_get(ls, STR("__name__"));
+    const bool quoted = name.n && !metric_name_is_classic(name);
+    const char *separator = quoted ? "," : "";
+
+    buf_str(out, quoted ? STR_EMPTY : name);
+    buf_byte(out, '{');
+    if (quoted)
+        tsdb_cmd_quote(out, name);
+
+    for (size_t i = 0; i < ls.n; i++) {
+        if (str_eq(ls.v[i].name, STR("__name__")))
+            continue;
+        buf_c(out, separator);
+        separator = ",";
+        if (label_name_is_classic(ls.v[i].name))
+            buf_str(out, ls.v[i].name);
+        else
+            tsdb_cmd_quote(out, ls.v[i].name);
+        buf_byte(out, '=');
+        tsdb_cmd_quote(out, ls.v[i].value);
+    }
+    buf_byte(out, '}');
+}
+
 /* Prints the float samples of a series as `name{labels} value seconds`. Histograms are omitted. */
 static bool write_openmetrics(struct ctl *ctl, struct labels ls, const struct columns *c)
 {
     struct buf text = { 0 };
-    struct str name = labels_get(ls, STR("__name__"));
-    bool ok = true, first = true;
-
-    buf_str(&text, name);
-    buf_byte(&text, '{');
-    for (size_t i = 0; i < ls.n; i++) {
-        if (str_eq(ls.v[i].name, STR("__name__")))
-            continue;
-        buf_c(&text, first ? "" : ",");
-        first = false;
-        buf_printf(&text, "%.*s=", STR_ARG(ls.v[i].name));
-        tsdb_cmd_quote(&text, ls.v[i].value);
-    }
-    buf_byte(&text, '}');
+    bool ok = true;
+    write_openmetrics_series(&text, ls);
 
     for (size_t i = 0; ok && i < c->n; i++) {
         buf_str(&ctl->out, buf_view(&text));
