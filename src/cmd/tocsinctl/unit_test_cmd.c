@@ -67,7 +67,7 @@ static bool **no_results(struct arena *a, const struct rule_file *f)
 }
 
 /* Loads the rule files that match the patterns, relative to the directory `base`. Parse errors are
- * kept with each file and reported by each test. */
+ * kept with each file; see report_rule_errors(). */
 static bool load_files(struct ctl *c, struct str base, struct str_list patterns,
                        struct loaded_files *out, struct err *err)
 {
@@ -243,18 +243,25 @@ static void insert_group(struct test *x, struct rule_group *g, bool *had_result)
 }
 
 /* Creates the rule groups for one test. Records a failure if a rule file is invalid. */
-static bool make_groups(struct test *x, const struct loaded_files *files)
+/* Adds a failure for each parse error in the rule files. Returns whether all files are valid. */
+static bool report_rule_errors(struct failures *failures, const struct loaded_files *files)
 {
-    size_t count = 0;
     bool ok = true;
     for (size_t i = 0; i < files->n; i++) {
         const struct rule_file *f = &files->v[i].rules;
         for (size_t k = 0; k < f->errors_count; k++)
-            add_failure(x->failures, "%.*s: %.*s", STR_ARG(files->v[i].path),
-                        STR_ARG(f->errors[k]));
+            add_failure(failures, "%.*s: %.*s", STR_ARG(files->v[i].path), STR_ARG(f->errors[k]));
         ok &= files->v[i].ok;
-        count += f->groups_count;
     }
+    return ok;
+}
+
+static bool make_groups(struct test *x, const struct loaded_files *files)
+{
+    bool ok = report_rule_errors(x->failures, files);
+    size_t count = 0;
+    for (size_t i = 0; i < files->n; i++)
+        count += files->v[i].rules.groups_count;
 
     x->groups = arena_alloc_array(x->arena, count, sizeof *x->groups);
     for (size_t i = 0; ok && i < files->n; i++)
@@ -848,6 +855,10 @@ static bool test_file(struct ctl *c, struct str path, const struct regex *wanted
         for (size_t i = 0; i < file.tests_count; i++)
             if (regex_match(wanted, file.tests[i].name))
                 test_one(c, &file, i, &rules, &failures, junit);
+
+        /* Each test reports invalid rules, but there may have been no test to run. */
+        if (failures.n == 0 && !report_rule_errors(&failures, &rules))
+            junit_abort(junit, failures.v[0]);
     }
     junit_end_suite(junit, path, started);
 
