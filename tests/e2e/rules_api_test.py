@@ -148,3 +148,20 @@ def test_deletion_is_persisted_by_retry_after_disk_error():
     assert groups(start("a", free_port(), free_port(), storage=server.directory)) == [
         ("rules.yml", "of a file")
     ]
+
+
+def test_failed_rule_file_does_not_block_others_and_is_retried():
+    server = start("a", free_port(), free_port())
+    blocked = server.directory + "/ruler/blocked.yaml"
+    os.mkdir(blocked)
+    for space in ("blocked", "free"):
+        group = GROUP % ("g", space, 1)
+        status = call(server.port, "POST", "/config/v1/rules/" + space, group)[0]
+        assert status == 500
+    assert os.path.isfile(server.directory + "/ruler/free.yaml")
+    with open(server.directory + "/ruler/groups", "rb") as f:
+        assert b"blocked" in f.read()
+
+    os.rmdir(blocked)
+    post(server, "/config/v1/rules/free", "g", "two", 2)
+    assert os.path.isfile(blocked)

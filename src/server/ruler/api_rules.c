@@ -26,6 +26,10 @@ struct api_rules {
     struct api_groups groups;
     bool save_failed; /* The last save failed, so the file `groups` is outdated. */
 
+    /* The namespaces whose rule files are outdated because a write failed. */
+    struct buf *unwritten;
+    size_t unwritten_count, unwritten_capacity;
+
     struct mutex inbox_lock; /* Protects the three following fields. Rank: leaf. */
     struct buf inbox;
     bool is_open, is_posted;
@@ -60,28 +64,52 @@ static bool write_namespace(struct api_rules *r, struct str space, struct err *e
     return ok;
 }
 
+/* Writes the rule files of the namespaces that have changed or that an earlier call failed to
+ * write. A failure does not stop the others, and err describes the first one. */
+static bool write_namespaces(struct api_rules *r, bool *any, struct err *err)
+{
+    struct str space;
+    *any = false;
+    while (api_groups_unsaved(&r->groups, &space)) {
+        *any = true;
+        size_t i = 0;
+        while (i < r->unwritten_count && !str_eq(buf_view(&r->unwritten[i]), space))
+            i++;
+        if (i == r->unwritten_count) {
+            MEM_RESERVE(r->unwritten, r->unwritten_capacity, i + 1);
+            r->unwritten[r->unwritten_count++] = (struct buf){ 0 };
+            buf_str(&r->unwritten[i], space);
+        }
+    }
+
+    size_t failed = 0;
+    for (size_t i = 0; i < r->unwritten_count; i++) {
+        if (write_namespace(r, buf_view(&r->unwritten[i]), failed ? &(struct err){ 0 } : err))
+            buf_deinit(&r->unwritten[i]);
+        else
+            r->unwritten[failed++] = r->unwritten[i];
+    }
+    r->unwritten_count = failed;
+    return failed == 0;
+}
+
 /* Persists all unsaved changes and sets *any if there were some. The caller holds the lock. */
 static bool save(struct api_rules *r, bool *any, struct err *err)
 {
     struct buf path = { 0 }, all = { 0 };
-    struct str space;
-    bool ok = true;
-    *any = false;
-    while (api_groups_unsaved(&r->groups, &space)) {
-        *any = true;
-        ok = ok && write_namespace(r, space, err);
-    }
+    bool ok = write_namespaces(r, any, err);
 
-    if ((*any || r->save_failed) && ok) {
+    /* A restart loads only the file `groups`, so it is written even if a rule file was not. */
+    if (*any || r->save_failed) {
         buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
         api_groups_write(&r->groups, &all);
-        ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all), err);
+        r->save_failed = !fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all),
+                                          ok ? err : &(struct err){ 0 });
     }
 
     buf_deinit(&path);
     buf_deinit(&all);
-    r->save_failed = !ok;
-    return ok || err_wrap(err, "failed to persist ruler API groups");
+    return (ok && !r->save_failed) || err_wrap(err, "failed to persist ruler API groups");
 }
 
 static bool load(struct api_rules *r, struct err *err)
@@ -330,6 +358,9 @@ void api_rules_free(struct api_rules *r)
     api_rules_stop(r);
     loop_free(r->loop);
     api_groups_deinit(&r->groups);
+    for (size_t i = 0; i < r->unwritten_count; i++)
+        buf_deinit(&r->unwritten[i]);
+    mem_free(r->unwritten);
     buf_deinit(&r->inbox);
     mutex_deinit(&r->inbox_lock);
     mutex_deinit(&r->lock);
