@@ -59,6 +59,12 @@ static int64_t reply_timeout_ms(const struct notifier *nt)
     return nt->options.peer_timeout_ms < 10 ? 1 : nt->options.peer_timeout_ms / 10;
 }
 
+/* Returns the time on which stall detection is based. Without a cluster there is no peer timeout. */
+static int64_t stall_timeout_ms(const struct notifier *nt)
+{
+    return nt->options.peer_timeout_ms > 0 ? nt->options.peer_timeout_ms : STALL_DEFAULT_MS;
+}
+
 /* Returns the minimum time that the coordinator waits for a lease holder. */
 static int64_t lease_min_ms(const struct notifier *nt)
 {
@@ -117,8 +123,7 @@ static int64_t clamp(int64_t v, int64_t low, int64_t high)
 static mono_ms stall_deadline(const struct notifier *nt, const struct delivery *r)
 {
     const struct receiver_latency *latency = receiver_latency_get(nt, r);
-    int64_t timeout_ms =
-        nt->options.peer_timeout_ms > 0 ? nt->options.peer_timeout_ms : STALL_DEFAULT_MS;
+    int64_t timeout_ms = stall_timeout_ms(nt);
     int64_t usual_ms = latency ? STALL_FACTOR * latency->usual_ms : 0,
             last_ms = clamp(usual_ms, timeout_ms - timeout_ms / 30, LEASE_AGE_MAX_MS);
     mono_ms last = mono_add(r->sent_at, last_ms);
@@ -166,7 +171,7 @@ static bool ended_stalled(const struct notifier *nt, const struct delivery *r,
     const struct receiver_latency *latency = receiver_latency_get(nt, r);
     double usual_ms = latency ? (double)latency->usual_ms : 0, took_ms = res->seconds * 1000;
     bool begun = atomic_load_explicit(&r->n->begun, memory_order_relaxed);
-    return begun && !r->suspended && took_ms >= (double)lease_min_ms(nt) &&
+    return begun && !r->suspended && took_ms >= (double)stall_timeout_ms(nt) / 4 &&
            took_ms >= STALL_FACTOR * usual_ms;
 }
 
