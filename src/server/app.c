@@ -101,9 +101,17 @@ void app_version_block(struct buf *out, struct str name, const char *commit)
 
 /* ---- configuration ---- */
 
+/* Returns whether a notice explains the error of a failed load. */
+static bool explains_error(const struct notice *n)
+{
+    return n->kind == NOTICE_LOCATION || n->kind == NOTICE_HINT;
+}
+
 static void log_notices(const struct notices *ns, struct str file)
 {
     for (size_t i = 0; i < ns->n; i++) {
+        if (explains_error(&ns->v[i]))
+            continue;
         struct buf line = { 0 };
         notice_write(&line, &ns->v[i]);
         log_warn("configuration", LOG_STR("file", file), LOG_STR("notice", buf_view(&line)));
@@ -127,19 +135,22 @@ static void warn_of_finding(void *arg, const struct config_finding *finding)
              LOG_STR("err", finding->message));
 }
 
-/* Appends a line with the file, line number and field of the error, if the loader found them. */
-static void append_error_location(struct buf *location, const struct config_input *input)
+/* Appends a line to the error for its location and for each suggestion, if the loader has any. */
+static void append_explanation(struct err *err, const struct config_input *input)
 {
     for (size_t i = 0; i < input->notices->n; i++) {
-        if (input->notices->v[i].kind != NOTICE_LOCATION)
+        struct buf line = { 0 };
+        if (!explains_error(&input->notices->v[i]))
             continue;
-        buf_printf(location, "\n%.*s: ", STR_ARG(input->path));
-        notice_write(location, &input->notices->v[i]);
+        notice_write(&line, &input->notices->v[i]);
+        err_set(err, err->code, "%s\n%.*s: %.*s", err->text, STR_ARG(input->path),
+                STR_ARG(buf_view(&line)));
+        buf_deinit(&line);
     }
 }
 
-/* Reads and loads all configuration files, and logs their notices. `place` may be NULL; see append_error_location(). */
-static bool read_config(struct app *a, struct config **c, struct buf *location, struct err *err)
+/* Reads and loads all configuration files, and logs their notices. */
+static bool read_config(struct app *a, struct config **c, struct err *err)
 {
     const struct str_list *files = &a->o->config_files;
     struct arena arena;
@@ -171,8 +182,8 @@ static bool read_config(struct app *a, struct config **c, struct buf *location, 
 
     for (size_t i = 0; i < files->n; i++) {
         log_notices(inputs[i].notices, inputs[i].path);
-        if (location)
-            append_error_location(location, &inputs[i]);
+        if (!ok)
+            append_explanation(err, &inputs[i]);
         notices_deinit(inputs[i].notices);
     }
     arena_deinit(&arena);
@@ -181,23 +192,20 @@ static bool read_config(struct app *a, struct config **c, struct buf *location, 
 
 static bool load_config(void *arg, struct config **c, struct err *err)
 {
-    return read_config(arg, c, NULL, err);
+    return read_config(arg, c, err);
 }
 
 /* Loads the configuration for a reload, and rejects it if it would add or remove a component. */
 static bool load_for_reload(void *arg, struct config **c, struct err *err)
 {
     struct app *a = arg;
-    struct buf location = { 0 };
     auto_reload_reading(a->auto_reload);
-    if (!read_config(a, c, &location, err)) {
+    if (!read_config(a, c, err)) {
         if (!a->has_alerts && err->code == ERR_INVALID)
             err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
         if (!a->has_alerts)
             err_wrap(err, "couldn't load configuration (--config.file=%s)",
                      bind_quote(a->config_names).text);
-        err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&location)));
-        buf_deinit(&location);
         return false;
     }
 
@@ -604,8 +612,10 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
         return (a->o->web_external_url.n == 0 || external_url(a, err)) &&
                check_and_print_config(c, a->o, &a->process.features, err);
 
-    log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
-             LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
+    log_info("Starting tocsin", LOG_CSTR("version", TOCSIN_VERSION),
+             LOG_CSTR("components", !a->has_prometheus ? "alertmanager"
+                                    : a->has_alerts    ? "alertmanager,prometheus"
+                                                       : "prometheus"));
     data_dirs_log(a->o, c);
     config_lint(c, fs_posix(), warn_of_finding, NULL);
     if (a->o->sandbox)
