@@ -197,12 +197,23 @@ static void end_event(struct gossip_io *io)
     io->events.view(io->events.arg, &view);
 }
 
+/* A tocsin node's metadata continues after GOSSIP_META with its host name and a newline. Later
+ * versions can append more. */
+#define META_HOSTNAME_BYTES_MAX 64
+
+static struct str hostname_of(const struct gossip_effect *e)
+{
+    struct str rest = e->tocsin ? str_from(e->bytes, GOSSIP_META_BYTES) : STR_EMPTY;
+    return str_sub(rest, 0, str_find_byte(rest, '\n'));
+}
+
 static void report_member(struct gossip_io *io, const struct gossip_effect *e)
 {
     struct peer_event ev = { .kind = e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
                                      : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
                                                                      : PEER_MEMBER_UPDATED,
                              .name = e->name,
+                             .hostname = hostname_of(e),
                              .addr = e->addr,
                              .dead = e->dead };
     if (io->events.member) /* The member is reported before the view that contains it. */
@@ -662,8 +673,10 @@ static bool create_state_machines(struct gossip_io *io, const struct gossip_io_o
     g.advertise = io->advertised;
     g.label = o->label;
     g.peers_configured = o->peers_count;
-    if (o->plain)
-        g.meta = STR_EMPTY;
+    char meta[GOSSIP_META_BYTES + META_HOSTNAME_BYTES_MAX + 2];
+    snprintf(meta, sizeof meta, GOSSIP_META "%.*s\n",
+             STR_ARG(str_sub(o->hostname, 0, META_HOSTNAME_BYTES_MAX)));
+    g.meta = o->plain ? STR_EMPTY : str_c(meta);
     g.unverified_burst = o->authenticated ? 0 : UNVERIFIED_BURST;
     g.gossip_interval_ms = o->gossip_interval_ms;
     g.probe_interval_ms = o->probe_interval_ms;

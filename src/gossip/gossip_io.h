@@ -61,7 +61,8 @@ struct gossip_io_options { /* gossip_io_open() copies the options, except where 
     struct str bind;      /* --cluster.listen-address: an optional literal IP address and a port. */
     struct str advertise; /* --cluster.advertise-address, or empty to detect it. */
     bool allow_public_advertise;
-    struct str name; /* --cluster.peer-name, or empty to generate a ULID. */
+    struct str name;     /* --cluster.peer-name, or empty to generate a ULID. */
+    struct str hostname; /* Sent to peers, which show it in place of a generated name. */
     struct str label;
     const struct str *peers;
     size_t peers_count;

@@ -17,6 +17,7 @@
  *   forged node list from causing six hours of connection attempts to arbitrary addresses. */
 #include "gossip/peer.h"
 
+#include "base/crypto/ids.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/url/ip.h"
@@ -47,6 +48,8 @@ struct target { /* One --cluster.peer value. */
     size_t addrs_count;
 };
 
+#define HOSTNAME_BYTES_MAX 64
+
 struct join {
     uint64_t tag;
     enum join_kind kind;
@@ -57,6 +60,7 @@ struct member {
     struct str name;
     struct gossip_addr addr;
     char address[GOSSIP_ADDR_TEXT_MAX];
+    char host[HOSTNAME_BYTES_MAX + GOSSIP_ADDR_TEXT_MAX + 3]; /* "name (address)" or the address. */
 };
 
 struct lingering_peer { /* A recently failed member that keeps its position in the send order. */
@@ -67,6 +71,7 @@ struct lingering_peer { /* A recently failed member that keeps its position in t
 struct failed_peer {
     struct gossip_addr addr;
     mono_ms since;
+    bool was_member; /* Otherwise it is a configured address that has not been reached yet. */
 };
 
 struct peer {
@@ -95,8 +100,8 @@ struct peer {
     bool started, ready;
 
     struct peer_member *view;
-    struct str *send_order;
-    size_t view_capacity, send_order_capacity;
+    struct str *send_order, *display_names;
+    size_t view_capacity, send_order_capacity, display_names_capacity;
     struct peer_out *out;
 };
 
@@ -210,6 +215,7 @@ void peer_free(struct peer *p)
     mem_free(p->failed);
     mem_free(p->view);
     mem_free(p->send_order);
+    mem_free(p->display_names);
     mem_free(p);
 }
 
@@ -246,17 +252,20 @@ static void failed_remove_at(struct peer *p, size_t i)
     gauge_set(&p->stats->failed_peers, (double)p->failed_count);
 }
 
+/* Removes an address from the failed peers. Returns whether a member used to have it. */
 static bool failed_remove(struct peer *p, struct gossip_addr addr)
 {
     for (size_t i = 0; i < p->failed_count; i++)
         if (gossip_addr_eq(p->failed[i].addr, addr)) {
+            bool was_member = p->failed[i].was_member;
             failed_remove_at(p, i);
-            return true;
+            return was_member;
         }
     return false;
 }
 
-static void failed_add(struct peer *p, struct gossip_addr addr)
+/* Adds an address to reconnect to. `former` is the member that had it, or NULL. */
+static void failed_add(struct peer *p, struct gossip_addr addr, const struct member *former)
 {
     if (gossip_addr_eq(addr, p->config.advertise) || has_member_at(p, addr))
         return; /* L2 */
@@ -264,7 +273,7 @@ static void failed_add(struct peer *p, struct gossip_addr addr)
     if (p->failed_count == FAILED_MAX)
         failed_remove_at(p, 0); /* L5 */
     MEM_RESERVE(p->failed, p->failed_capacity, p->failed_count + 1);
-    p->failed[p->failed_count++] = (struct failed_peer){ addr, p->now };
+    p->failed[p->failed_count++] = (struct failed_peer){ addr, p->now, former != NULL };
     ASSERT(p->failed_count <= FAILED_MAX); /* L5 */
     gauge_set(&p->stats->failed_peers, (double)p->failed_count);
 }
@@ -309,7 +318,26 @@ static bool lingering_remove(struct peer *p, struct str name)
     return false;
 }
 
-static void member_joined(struct peer *p, struct str name, struct gossip_addr addr)
+/* Returns whether a host name that a peer sent is safe to show. */
+static bool hostname_is_valid(struct str hostname)
+{
+    for (size_t i = 0; i < hostname.n; i++)
+        if (!ascii_is_alnum(hostname.p[i]) && str_find_byte(STR("-._"), hostname.p[i]) == STR_NPOS)
+            return false;
+    return hostname.n > 0 && hostname.n <= HOSTNAME_BYTES_MAX;
+}
+
+/* A generated name is a ULID, which means nothing to a reader, so the host is shown instead. */
+static struct str display_name(const struct member *m)
+{
+    bool generated = m->name.n == ULID_TEXT_BYTES;
+    for (size_t i = 0; generated && i < m->name.n; i++)
+        generated = ascii_is_digit(m->name.p[i]) || (m->name.p[i] >= 'A' && m->name.p[i] <= 'Z');
+    return generated ? str_c(m->host) : m->name;
+}
+
+static void member_joined(struct peer *p, struct str name, struct str hostname,
+                          struct gossip_addr addr)
 {
     bool found;
     size_t at = member_search(p, name, &found);
@@ -324,11 +352,21 @@ static void member_joined(struct peer *p, struct str name, struct gossip_addr ad
         p->members_count++;
     }
 
+    struct member *m = p->members[at];
+    m->addr = addr;
+    (void)gossip_addr_text(addr, m->address);
+    if (hostname_is_valid(hostname))
+        snprintf(m->host, sizeof m->host, "%.*s (%s)", STR_ARG(hostname), m->address);
+    else
+        snprintf(m->host, sizeof m->host, "%s", m->address);
+
     bool was_missing = lingering_remove(p, name); /* L4 */
-    p->members[at]->addr = addr;
-    (void)gossip_addr_text(addr, p->members[at]->address);
     if (failed_remove(p, addr) || was_missing)
-        add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has rejoined the cluster", STR_ARG(name));
+        add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has rejoined the cluster",
+                    STR_ARG(display_name(m)));
+    else if (!found && !str_eq(name, p->name))
+        add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has joined the cluster",
+                    STR_ARG(display_name(m)));
     view_changed(p);
 }
 
@@ -339,21 +377,22 @@ static void member_left(struct peer *p, struct str name, bool dead)
     if (!found)
         return;
 
-    struct gossip_addr addr = p->members[at]->addr;
-    if (dead && p->config.linger_ms > 0 && p->lingering_count < LINGERING_MAX)
-        p->lingering[p->lingering_count++] =
-            (struct lingering_peer){ p->members[at], mono_add(p->now, p->config.linger_ms) };
-    else
-        mem_free(p->members[at]);
-
+    struct member *m = p->members[at];
     memmove(p->members + at, p->members + at + 1,
             (p->members_count - at - 1) * sizeof(struct member *));
     p->members_count--;
 
     add_message(p, PEER_LOG, dead ? LOG_WARN : LOG_INFO,
-                dead ? "Peer %.*s is missing: it stopped responding" : "%.*s has left",
-                STR_ARG(name));
-    failed_add(p, addr);
+                dead ? "Peer %.*s is missing: it stopped responding"
+                     : "Peer %.*s has left the cluster",
+                STR_ARG(display_name(m)));
+    failed_add(p, m->addr, m);
+
+    if (dead && p->config.linger_ms > 0 && p->lingering_count < LINGERING_MAX)
+        p->lingering[p->lingering_count++] =
+            (struct lingering_peer){ m, mono_add(p->now, p->config.linger_ms) };
+    else
+        mem_free(m);
     view_changed(p);
 }
 
@@ -497,7 +536,7 @@ static void first_joins(struct peer *p)
     for (size_t i = 0; i < p->targets_count; i++) {
         struct target *t = &p->targets[i];
         for (size_t k = 0; k < t->addrs_count; k++)
-            failed_add(p, t->addrs[k]);
+            failed_add(p, t->addrs[k], NULL);
     }
 
     for (size_t i = 0; i < p->targets_count; i++) {
@@ -715,7 +754,7 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
     case PEER_MEMBER_JOINED:
     case PEER_MEMBER_UPDATED:
         counter_add(ev->kind == PEER_MEMBER_JOINED ? &p->stats->joined : &p->stats->updated, 1);
-        member_joined(p, ev->name, ev->addr);
+        member_joined(p, ev->name, ev->hostname, ev->addr);
         break;
     case PEER_MEMBER_LEFT:
         counter_add(&p->stats->left, 1);
@@ -758,16 +797,22 @@ static size_t build_send_order(struct peer *p)
 {
     size_t n = p->members_count;
     MEM_RESERVE(p->send_order, p->send_order_capacity, n + p->lingering_count);
-    for (size_t i = 0; i < n; i++)
+    MEM_RESERVE(p->display_names, p->display_names_capacity, n + p->lingering_count);
+    for (size_t i = 0; i < n; i++) {
         p->send_order[i] = p->members[i]->name;
+        p->display_names[i] = display_name(p->members[i]);
+    }
 
     size_t own = p->position;
     for (size_t k = 0; k < p->lingering_count; k++) {
         struct str name = p->lingering[k].member->name;
         size_t at = n++;
-        for (; at > 0 && str_cmp(name, p->send_order[at - 1]) < 0; at--)
+        for (; at > 0 && str_cmp(name, p->send_order[at - 1]) < 0; at--) {
             p->send_order[at] = p->send_order[at - 1];
+            p->display_names[at] = p->display_names[at - 1];
+        }
         p->send_order[at] = name;
+        p->display_names[at] = display_name(p->lingering[k].member);
         own += str_cmp(name, p->name) < 0;
     }
     return own;
@@ -790,4 +835,5 @@ void peer_view_get(struct peer *p, struct peer_view *view)
         .failed_count = p->failed_count,
     };
     view->send_order = p->send_order;
+    view->display_names = p->display_names;
 }

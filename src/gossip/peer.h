@@ -59,6 +59,7 @@ struct peer_event {
     bool dead; /* For PEER_MEMBER_LEFT: the peer failed and may still be running. */
     uint64_t tag;
     struct str name, bytes;
+    struct str hostname; /* For a member that joined or was updated: its host name, if known. */
     struct gossip_addr addr;
     const struct gossip_addr *addrs;
     size_t addrs_count;
@@ -131,6 +132,10 @@ struct peer_view {
      * refuses connections has exited and is not listed. */
     const struct str *send_order;
     size_t send_order_count, send_position;
+
+    /* How to refer to each entry of send_order in text for people: by its name if that was
+     * configured, and otherwise by host name and address, as in "web-1 (10.0.0.1:9094)". */
+    const struct str *display_names;
     size_t failed_count;
 };
 

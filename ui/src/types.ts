@@ -128,6 +128,7 @@ export interface Event {
   error?: string;
   receiver?: string;
   node?: string;
+  host?: string;
   alertNames?: string[];
 }
 

@@ -166,13 +166,15 @@ static void encode(struct buf *b, const struct history_event *e)
         encode_text(b, e->labels.v[i].value);
     }
 
-    if (e->node.n || e->list.n)
+    if (e->node.n || e->list.n || e->host.n)
         encode_text(b, e->node);
-    if (e->list.n) {
+    if (e->list.n || e->host.n) {
         uvarint_write(b, e->resolved);
         uvarint_write(b, e->truncated);
         encode_text(b, e->list);
     }
+    if (e->host.n)
+        encode_text(b, e->host);
 }
 
 static void drop_oldest(struct history *h)
@@ -318,6 +320,8 @@ static bool decode(struct str s, struct arena *a, struct history_event *e)
         return false;
     if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->truncated) &&
                  uvarint_take_str(&s, &e->list)))
+        return false;
+    if (s.n && !uvarint_take_str(&s, &e->host))
         return false;
     return s.n == 0 && e->truncated <= e->count;
 }

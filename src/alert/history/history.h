@@ -35,7 +35,7 @@ enum history_kind {
     /* group is the silence ID, and text describes it, as in "by ann: being replaced". */
     HISTORY_SILENCED,
     HISTORY_SILENCE_EXPIRED,
-    HISTORY_JOINED, /* text is the member's name. */
+    HISTORY_JOINED, /* text is the member's name, or its host if the name is generated. */
     HISTORY_LEFT,
     /* A flush omitted the alert for the first time. labels is set, text is the cause, and seconds
      * is the longest that it can have been muted. */
@@ -52,6 +52,7 @@ struct history_event {
     struct labels labels;
     struct str group, receiver, text;
     struct str node; /* The replica on which the event originated. An empty name means this one. */
+    struct str host; /* That replica's host, if its name is a generated one. */
     uint64_t count;
     double seconds;
 

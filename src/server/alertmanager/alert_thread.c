@@ -46,6 +46,7 @@ struct alert_message {
     struct notify_result result;
     struct arena arena; /* Holds the strings of result, members and key. */
     struct lease_members members;
+    struct str *display_names; /* One for each member. */
     bool settled;
     struct str key;
     struct buf bytes;
@@ -453,7 +454,7 @@ static void deliver(void *arg, struct mailbox_message *envelope)
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &m->result });
         break;
     case MESSAGE_MEMBERS:
-        history_log_members(t->history, clock_cluster_ms(), &m->members);
+        history_log_members(t->history, clock_cluster_ms(), &m->members, m->display_names);
         t->events.position = u32_from_size(m->members.self);
         t->has_upstream = false;
         for (size_t i = 0; i < m->members.n; i++)
@@ -548,11 +549,14 @@ void alert_thread_results_end(struct alert_thread *t)
     t->results = (struct mailbox_batch){ 0 };
 }
 
-void alert_thread_members(struct alert_thread *t, const struct lease_members *members, bool settled)
+void alert_thread_members(struct alert_thread *t, const struct lease_members *members,
+                          const struct str *display_names, bool settled)
 {
     struct alert_message *m = message_new(MESSAGE_MEMBERS);
     struct lease_member *v = arena_alloc_array(&m->arena, members->n, sizeof *v);
+    m->display_names = arena_alloc_array(&m->arena, members->n, sizeof *m->display_names);
     for (size_t i = 0; i < members->n; i++) {
+        m->display_names[i] = arena_str(&m->arena, display_names[i]);
         v[i] = members->v[i];
         v[i].name = arena_str(&m->arena, members->v[i].name);
     }

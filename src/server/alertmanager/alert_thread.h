@@ -46,9 +46,10 @@ void alert_thread_submit(struct alert_thread *t, struct api_op *q);
 void alert_thread_result(struct alert_thread *t, struct notify_result *r);
 void alert_thread_results_end(struct alert_thread *t);
 
-/* Reports the current cluster members. The list is copied. */
+/* Reports the current cluster members. display_names has one entry for each member, for use in the
+ * history. Both lists are copied. */
 void alert_thread_members(struct alert_thread *t, const struct lease_members *members,
-                          bool settled);
+                          const struct str *display_names, bool settled);
 
 /* Delivers a copy of a peer's message. Malformed records are logged and dropped. */
 void alert_thread_deliver(struct alert_thread *t, struct str key, struct str bytes);

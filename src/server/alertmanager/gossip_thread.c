@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/url/ip.h"
 #include "base/wire/pb.h"
 #include "base/wire/varint.h"
 #include "cluster/alert_sync.h"
@@ -553,7 +554,7 @@ static void on_view(void *arg, const struct peer_view *v)
 
     const struct lease_members all = { members, v->send_order_count, v->send_position };
     if (v->members_count)
-        alert_thread_members(m->alerts, &all, v->ready);
+        alert_thread_members(m->alerts, &all, v->display_names, v->ready);
     arena_deinit(&arena);
 }
 
@@ -611,11 +612,17 @@ static void leave_timed_out(void *arg)
 
 /* ---- lifecycle ---- */
 
-/* Logs that the cluster port is unauthenticated. This is a warning if the web API requires
- * authentication. */
+/* Logs that the cluster port is unauthenticated. This is a warning if other hosts can reach the
+ * port, or if the web API requires authentication. */
 static void log_unauthenticated(const struct gossip_thread *m)
 {
-    LOG_AT(web_access_requires_auth(m->process->web) ? LOG_WARN : LOG_INFO,
+    struct str host, port;
+    struct ip ip;
+    const char *why;
+    bool local = host_port_split(m->process->options->cluster_listen_address, &host, &port, &why) &&
+                 ip_parse(host, &ip) && ip_is_loopback(&ip);
+
+    LOG_AT(!local || web_access_requires_auth(m->process->web) ? LOG_WARN : LOG_INFO,
            shares_alerts(m) ? "The cluster has no secret: anyone who can reach its port can read "
                               "and change alerts, silences and the notification log"
 
@@ -635,6 +642,7 @@ static bool open_gossip(struct gossip_thread *m, struct err *err)
 
     m->closed = io.authenticated;
     io.plain = !shares_alerts(m);
+    io.hostname = p->hostname;
     io.loop = m->loop;
     io.events = (struct gossip_io_events){ .deliver = deliver,
                                            .need_state = need_state,

@@ -36,8 +36,10 @@ struct history_log {
     struct buf receiver, list; /* Scratch buffers for the event that is being built. */
     struct str_list members;   /* The names of the current members, allocated in `names`. */
     struct arena names;
-    struct str self;   /* This node's name, or empty without a cluster. */
-    struct buf shared; /* Encoded events that wait to be broadcast. */
+    struct str self;         /* This node's name, or empty without a cluster. */
+    const struct str *hosts; /* The display name of each member, allocated in `names`. */
+    struct str self_host;    /* This node's display name if it differs from `self`. */
+    struct buf shared;       /* Encoded events that wait to be broadcast. */
     history_send_fn *send;
     void *send_arg;
 
@@ -146,6 +148,7 @@ void history_log_catch_up(struct history_log *l)
 static void add_own(struct history_log *l, struct history_event *e)
 {
     e->node = l->self;
+    e->host = l->self_host;
     history_add(l->history, e);
     if (l->send && l->members.n > 1 && l->shared.n < SHARED_MAX)
         history_write(&l->shared, e);
@@ -371,7 +374,8 @@ static bool sorted_contains(const struct str *names, size_t n, size_t *at, struc
     return *at < n && str_eq(names[*at], name);
 }
 
-void history_log_members(struct history_log *l, wall_ms now, const struct lease_members *members)
+void history_log_members(struct history_log *l, wall_ms now, const struct lease_members *members,
+                         const struct str *display_names)
 {
     if (l->retention_ms == 0)
         return;
@@ -380,13 +384,15 @@ void history_log_members(struct history_log *l, wall_ms now, const struct lease_
     arena_init(&texts, ARENA_NO_LIMIT);
     struct str *names = arena_alloc_array(&texts, members->n, sizeof *names),
                *joined = mem_alloc_array(members->n, sizeof *joined);
+    struct str *hosts = arena_alloc_array(&texts, members->n, sizeof *hosts);
     size_t joined_count = 0, before = 0, after = 0;
     for (size_t i = 0; i < members->n; i++) {
         names[i] = arena_str(&texts, members->v[i].name);
+        hosts[i] = arena_str(&texts, display_names[i]);
         bool is_new = !sorted_contains(l->members.v, l->members.n, &before, names[i]);
         if (l->members.n && is_new)
             history_add(l->history, &(struct history_event){
-                                        .kind = HISTORY_JOINED, .at = now, .text = names[i] });
+                                        .kind = HISTORY_JOINED, .at = now, .text = hosts[i] });
         if (i != members->self && members->v[i].uses_leases && is_new)
             joined[joined_count++] = names[i];
     }
@@ -394,12 +400,15 @@ void history_log_members(struct history_log *l, wall_ms now, const struct lease_
     for (size_t i = 0; i < l->members.n; i++)
         if (!sorted_contains(names, members->n, &after, l->members.v[i]))
             history_add(l->history, &(struct history_event){
-                                        .kind = HISTORY_LEFT, .at = now, .text = l->members.v[i] });
+                                        .kind = HISTORY_LEFT, .at = now, .text = l->hosts[i] });
 
     arena_deinit(&l->names);
     l->members = (struct str_list){ names, members->n };
     l->names = texts;
     l->self = members->n ? names[members->self] : STR_EMPTY;
+    l->hosts = hosts;
+    l->self_host =
+        members->n && !str_eq(hosts[members->self], l->self) ? hosts[members->self] : STR_EMPTY;
 
     if (l->send && joined_count)
         request_missed_events(l, joined, joined_count);

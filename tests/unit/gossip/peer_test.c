@@ -198,7 +198,7 @@ static void peer_failure_and_recovery_are_logged_once(void **state)
     (void)state;
     begin(NULL, 0);
     member(PEER_MEMBER_JOINED, "b", 2);
-    assert_int_equal(count(PEER_LOG), 0);
+    assert_true(str_eq(first(PEER_LOG)->bytes, STR("Peer b has joined the cluster")));
     step(&(struct peer_event){
         .kind = PEER_MEMBER_LEFT, .name = STR("b"), .addr = addr(2), .dead = true });
     assert_int_equal(count(PEER_LOG), 1);
@@ -508,6 +508,24 @@ static void expect_log(enum log_level level, const char *text)
         fail_msg("%.*s instead of %s", STR_ARG(e ? e->bytes : STR_EMPTY), text);
 }
 
+static void generated_name_is_shown_as_host(void **state)
+{
+    (void)state;
+    const char *name = "01J9ZQ3V7K8M2N4P6R8T0W2Y4A";
+    struct peer_event joined = {
+        .kind = PEER_MEMBER_JOINED, .name = str_c(name), .addr = addr(2), .hostname = STR("web-2")
+    };
+    begin(NULL, 0);
+    step(&joined);
+    expect_log(LOG_INFO, "Peer web-2 (10.0.0.2:9094) has joined the cluster");
+    leave(name, false);
+    expect_log(LOG_INFO, "Peer web-2 (10.0.0.2:9094) has left the cluster");
+
+    joined.hostname = STR("web\033[2J"); /* A peer must not be able to control a terminal. */
+    step(&joined);
+    expect_log(LOG_INFO, "Peer 10.0.0.2:9094 has rejoined the cluster");
+}
+
 /* Advances to the next deadline, which must be `ms` away. */
 static void wake_after(int64_t ms)
 {
@@ -602,7 +620,7 @@ static void failed_address_expires_6h_after_last_failure(void **state)
     for (unsigned i = 0; i < 2; i++) {
         member(PEER_MEMBER_JOINED, i ? "b" : "a", 2 + i);
         leave(i ? "b" : "a", false);
-        expect_log(LOG_INFO, i ? "b has left" : "a has left");
+        expect_log(LOG_INFO, i ? "Peer b has left the cluster" : "Peer a has left the cluster");
         (void)pass(1, PEER_LOG);
     }
     leave("unknown", true);
@@ -777,6 +795,7 @@ int main(void)
         T(graceful_leave_frees_position),
         T(exited_peer_loses_position),
         T(rejoined_peer_is_listed_once),
+        T(generated_name_is_shown_as_host),
         T(linger_time_excludes_suspicion_timeout),
         T(joins_are_logged_and_counted_by_kind),
         T(only_empty_name_is_retried_and_named_in_error),

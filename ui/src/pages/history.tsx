@@ -256,7 +256,7 @@ export default function HistoryPage({ place }: { place: Place }) {
                             </b>
                           )}
                         </td>
-                        <td class="dim">{e.node}</td>
+                        <td class="dim">{e.host ?? e.node}</td>
                       </tr>
                     ))}
                 </tbody>

@@ -232,6 +232,8 @@ static void write_event(struct json_writer *w, const struct events *ev,
         jw_kv(w, STR("group"), e->group);
     if (e->node.n)
         jw_kv(w, STR("node"), e->node);
+    if (e->host.n)
+        jw_kv(w, STR("host"), e->host);
     api_write_labels(w, STR("labels"), ls);
     jw_object_end(w);
     buf_deinit(&text);

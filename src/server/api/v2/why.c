@@ -305,7 +305,8 @@ static struct history_event copy_event(struct why *w, const struct history_event
                                    .resolved = e->resolved,
                                    .truncated = e->truncated,
                                    .text = arena_str(w->l.arena, e->text),
-                                   .node = arena_str(w->l.arena, e->node) };
+                                   .node = arena_str(w->l.arena, e->node),
+                                   .host = arena_str(w->l.arena, e->host) };
 }
 
 /* Makes the event's alert the subject if it matches the request. An expiry enters the history only
@@ -706,7 +707,7 @@ static void append_event(struct buf *text, const char *before, const struct hist
 {
     append_time(text, before, e->at);
     if (e->node.n)
-        buf_printf(text, " by %.*s", STR_ARG(e->node));
+        buf_printf(text, " by %.*s", STR_ARG(e->host.n ? e->host : e->node));
 }
 
 /* Returns true if two replicas sent the same notification within one group interval. */

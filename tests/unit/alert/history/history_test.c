@@ -385,6 +385,7 @@ static void event_encoding_is_exact_and_truncation_is_rejected(void **state)
                                                      STR("r"),
                                                      STR("t"),
                                                      STR("n"),
+                                                     STR_EMPTY,
                                                      3,
                                                      0.25,
                                                      1,
@@ -408,6 +409,19 @@ static void event_encoding_is_exact_and_truncation_is_rejected(void **state)
     w.bytes.p[1] = HISTORY_KINDS;
     assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), 0);
     buf_deinit(&list);
+    end(&w);
+}
+
+static void host_is_restored_without_an_alert_list(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w, 0);
+    history_write(&w.bytes,
+                  &(struct history_event){
+                      .kind = HISTORY_SILENCED, .at = 7, .node = STR("n"), .host = STR("web-1") });
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
+    assert_true(str_eq(newest(&w).host, STR("web-1")));
     end(&w);
 }
 
@@ -699,6 +713,7 @@ int main(void)
         cmocka_unit_test(peer_events_are_added_with_peer_name),
         cmocka_unit_test(notification_event_lists_alerts_or_reports_unknown),
         cmocka_unit_test(event_encoding_is_exact_and_truncation_is_rejected),
+        cmocka_unit_test(host_is_restored_without_an_alert_list),
         cmocka_unit_test(long_strings_are_truncated_and_oversized_events_dropped),
         cmocka_unit_test(blocks_fill_completely_and_are_dropped_whole),
         cmocka_unit_test(credit_limits_change_and_due_events),
