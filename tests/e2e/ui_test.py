@@ -886,6 +886,10 @@ def test_pages_are_accessible_responsive_and_self_contained(w, b):
             )
             b.shot(("phone " if small else "page ") + page[:26])
             problems += [f"{page}{' (phone)' if small else ''}: {v}" for v in b.violations()]
+            if not b.driver.execute_script(
+                "return [...document.querySelectorAll('h1')].some((h) => h.getClientRects().length)"
+            ):
+                problems.append(f"{page} has no h1")
             width = b.driver.execute_script(
                 "return document.documentElement.scrollWidth - document.documentElement.clientWidth"
             )

@@ -371,6 +371,7 @@ function App() {
           </button>
           <Theme />
         </span>
+        <h1 class="page-title">{page.title}</h1>
       </header>
       <main id="main" tabIndex={-1}>
         {session && (page.under ?? page.title) === "Status" && (

@@ -203,10 +203,12 @@ export function Copy({ text, children }: { text: string; children: ComponentChil
 export function Paged<T>({
   items,
   size = 100,
+  as: Item = "li",
   children,
 }: {
   items: T[];
   size?: number;
+  as?: "li" | "div" /* The element around the button. A list may contain only list items. */;
   children: (item: T, i: number) => ComponentChildren;
 }) {
   const [shown, show] = useState(size);
@@ -214,9 +216,11 @@ export function Paged<T>({
     <>
       {items.slice(0, shown).map(children)}
       {items.length > shown && (
-        <button class="more" onClick={() => show(shown + size)}>
-          {Math.min(size, items.length - shown)} more of {items.length}
-        </button>
+        <Item>
+          <button class="more" onClick={() => show(shown + size)}>
+            {Math.min(size, items.length - shown)} more of {items.length}
+          </button>
+        </Item>
       )}
     </>
   );

@@ -102,7 +102,9 @@ function RouteRow({ b, above }: { b: Branch; above: string }) {
       </div>
       {open && b.below.length > 0 && (
         <div class="inside">
-          <Paged items={b.below}>{(c) => <RouteRow b={c} above={filters} />}</Paged>
+          <Paged items={b.below} as="div">
+            {(c) => <RouteRow b={c} above={filters} />}
+          </Paged>
         </div>
       )}
     </div>
