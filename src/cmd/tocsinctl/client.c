@@ -38,7 +38,7 @@ struct ctl_client {
     /* This arena is separate from c->arena, which some subcommands replace temporarily. */
     struct arena config_arena;
     struct yaml_doc doc;
-    struct server *servers; /* From --alertmanager.url. */
+    struct server *servers; /* From --url. */
     size_t servers_count;
     struct server current; /* The server that receives API requests. */
     struct labels headers; /* From --header. */
@@ -85,7 +85,7 @@ static bool load_http_config(struct ctl *c, struct ctl_client *cl)
                     ok ? "failed to create a new HTTP client" : "failed to load HTTP config file");
 }
 
-/* Parses one --alertmanager.url. The scheme defaults to http and the host to localhost:9093. */
+/* Parses one --url. The scheme defaults to http and the host to localhost:9093. */
 static bool read_url(struct ctl *c, struct str text, struct server *out)
 {
     struct http_url u;
@@ -269,14 +269,29 @@ static void check_version(struct ctl *c, struct ctl_response response)
                 c->name, STR_ARG(own), tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
 }
 
+bool ctl_no_server(struct ctl *c, const char *message)
+{
+    c->no_blank_line = true;
+    c->hint =
+        STR("Name the server with --url, as in --url=http://localhost:9093, or set TOCSIN_URL.");
+    return err_set(&c->err, ERR_INVALID, "%s", message);
+}
+
+bool ctl_default_server(struct ctl *c, struct str *server, const char *fallback,
+                        const char *missing)
+{
+    if (server->n == 0)
+        *server = c->f.urls.n ? c->f.urls.v[0] : str_c(fallback);
+    c->usage_error = server->n == 0;
+    return server->n || ctl_no_server(c, missing ? missing : "the value of --url is empty");
+}
+
 bool ctl_connect(struct ctl *c)
 {
     if (c->client)
         return true;
-    if (c->f.urls.n == 0 || c->f.urls.v[0].n == 0) {
-        c->no_blank_line = true;
-        return err_set(&c->err, ERR_INVALID, "required flag --alertmanager.url not provided");
-    }
+    if (c->f.urls.n == 0 || c->f.urls.v[0].n == 0)
+        return ctl_no_server(c, "required flag --alertmanager.url not provided");
 
     struct ctl_client *cl = make_client(c);
     if (!read_urls(c, cl) || (c->f.http_config_file.n && !load_http_config(c, cl)))

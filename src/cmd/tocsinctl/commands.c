@@ -9,10 +9,9 @@
 
 static const struct flag global_flags[] = {
     FLAGS_HEADING("Connection flags"),
-    F(STRS, urls, "alertmanager.url", 0, NULL,
-      "Base URL of the tocsin or Alertmanager server. Repeat it for each replica: queries merge "
-      "their results, and other commands use the first that responds.",
-      .placeholder = "URL"),
+    SERVER_URL("alertmanager.url,server",
+               "Base URL of the server, for every command that contacts one. Repeat it for each "
+               "replica to merge their lists of alerts and silences."),
     HTTP_CONFIG,
     F(GO_DURATION, timeout_ns, "timeout", 0, "30s",
       "Give up when the server has not responded within this time."),
@@ -93,9 +92,18 @@ static const struct flag alert_ack_flags[] = {
     F(STR, comment, "comment", 'c', NULL, "Note to store with the acknowledgement."),
 };
 
+static const struct flag alert_history_flags[] = {
+    F(GO_DURATION, within_ns, "since", 0, "24h", "List the events of this period, which ends now."),
+    F(I64, limit, "limit", 0, "100", "List at most this many events, counted from the newest."),
+    F(STR, receiver, "receiver", 'r', NULL, "List only the events of the receiver with this name.",
+      .placeholder = "NAME"),
+    F(BOOL, failed, "failed", 0, "false", "List only notifications that failed."),
+};
+
 static const struct command alert_commands[] = {
     {
         .name = "query",
+        .aliases = "list,ls",
         .run = ctl_alert_query,
         FLAGS(alert_query_flags),
         ARGS(matcher_args),
@@ -119,6 +127,7 @@ static const struct command alert_commands[] = {
     {
         .name = "watch",
         .run = ctl_alert_watch,
+        .is_extension = true,
         FLAGS(alert_watch_flags),
         ARGS(matcher_args),
         .help = "Follow alerts as they fire, change and resolve.\n\n"
@@ -128,8 +137,22 @@ static const struct command alert_commands[] = {
         .examples = "% alert watch severity=critical --interval=5s",
     },
     {
+        .name = "history",
+        .run = ctl_alert_history,
+        .is_extension = true,
+        FLAGS(alert_history_flags),
+        ARGS(matcher_args),
+        .help = "List past alerts and their notifications.\n\n"
+                "The events are listed oldest first and include the notifications of all "
+                "replicas. Without matchers, changes of silences and of the cluster are listed "
+                "too.\n\n" MATCHER_SYNTAX,
+        .examples = "% alert history DiskFull --since=7d\n"
+                    "% alert history --failed --receiver=on-call",
+    },
+    {
         .name = "why",
         .run = ctl_alert_why,
+        .is_extension = true,
         ARGS(matcher_args),
         .help = "Explain why an alert was or was not notified.\n\n"
                 "The output shows the alert's route and group, what mutes it, and the last result "
@@ -140,6 +163,7 @@ static const struct command alert_commands[] = {
     {
         .name = "ack",
         .run = ctl_alert_ack,
+        .is_extension = true,
         FLAGS(alert_ack_flags),
         ARGS(matcher_args),
         .help =
@@ -218,6 +242,7 @@ static const struct command_arg silence_update_args[] = {
 static const struct command silence_commands[] = {
     {
         .name = "add",
+        .aliases = "create",
         .run = ctl_silence_add,
         FLAGS(silence_add_flags),
         ARGS(matcher_args),
@@ -227,6 +252,7 @@ static const struct command silence_commands[] = {
     },
     {
         .name = "expire",
+        .aliases = "delete,rm",
         .run = ctl_silence_expire,
         ARGS(silence_expire_args),
         .help = "End silences immediately.",
@@ -242,10 +268,11 @@ static const struct command silence_commands[] = {
                 "The input has the format that \"silence query -o json\" prints. A silence whose "
                 "ID the server already has is updated.",
         .examples = "% silence query -o json > silences.json\n"
-                    "% silence import silences.json --alertmanager.url=http://new:9093",
+                    "% silence import silences.json --url=http://new:9093",
     },
     {
         .name = "query",
+        .aliases = "list,ls",
         .run = ctl_silence_query,
         FLAGS(silence_query_flags),
         ARGS(silence_query_args),
@@ -271,6 +298,7 @@ static const struct flag cluster_watch_flags[] = { POLLING };
 static const struct command cluster_commands[] = {
     {
         .name = "show",
+        .aliases = "status",
         .run = ctl_cluster_show,
         .is_default = true,
         .help = "Print the state of the cluster.\n\n"
@@ -280,6 +308,7 @@ static const struct command cluster_commands[] = {
     {
         .name = "watch",
         .run = ctl_cluster_watch,
+        .is_extension = true,
         FLAGS(cluster_watch_flags),
         .help = "Follow members as they join and leave.\n\n"
                 "On a terminal the list is redrawn. Otherwise each change is one line, which "
@@ -345,13 +374,14 @@ static const struct command config_commands[] = {
         FLAGS(routes_flags),
         COMMANDS(routes_commands),
         .help = "Draw or test the routing tree.\n\n"
-                "These commands use the routes of the server at --alertmanager.url, unless "
+                "These commands use the routes of the server at --url, unless "
                 "--config.file is given.",
         .examples = "% config routes --config.file=tocsin.yml",
     },
     {
         .name = "diff",
         .run = ctl_config_diff,
+        .is_extension = true,
         ARGS(diff_args),
         .help = "Show how a new file would route current alerts.\n\n"
                 "The command routes the server's alerts with the running configuration and with "
@@ -425,6 +455,7 @@ static const struct command_arg bucket_mark_args[] = {
 static const struct command bucket_commands[] = {
     {
         .name = "ls",
+        .aliases = "list",
         .run = ctl_bucket_ls,
         FLAGS(bucket_ls_flags),
         .is_default = true,
@@ -491,6 +522,7 @@ static const struct command commands[] = {
     {
         .name = "listen",
         .run = ctl_listen,
+        .is_extension = true,
         FLAGS(listen_flags),
         ARGS(listen_args),
         .help = "Receive webhook notifications and print them.\n\n"
@@ -501,6 +533,7 @@ static const struct command commands[] = {
     {
         .name = "bucket",
         COMMANDS(bucket_commands),
+        .is_extension = true,
         .help = "List and mark blocks in object storage.",
         .examples = "% bucket --objstore.config-file=bucket.yml",
     },
@@ -509,7 +542,7 @@ static const struct command commands[] = {
 const struct command amtool_program = {
     FLAGS(global_flags),
     COMMANDS(commands),
-    .examples = "% --alertmanager.url=http://localhost:9093 alert\n"
+    .examples = "% --url=http://localhost:9093 alert\n"
                 "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
                 "% help config routes test",
 };

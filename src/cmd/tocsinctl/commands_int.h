@@ -25,6 +25,8 @@
 #define COMMANDS(table) .commands = (table), .commands_count = ARRAY_LEN(table)
 
 /* Flags that several tables contain. */
+#define SERVER_URL(aliases_, help_)                                                                \
+    F(STRS, urls, "url", 0, NULL, help_, .aliases = (aliases_), .placeholder = "URL")
 #define HTTP_CONFIG                                                                                \
     F(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL,                                \
       "YAML file with the TLS, authentication and proxy settings for requests, in the format of "  \

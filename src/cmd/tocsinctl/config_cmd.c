@@ -151,13 +151,12 @@ static struct config *load_file_or_running(struct ctl *c)
 {
     c->no_blank_line = true;
     if (c->f.config_file.n == 0 && c->f.urls.n == 0) {
-        err_set(&c->err, ERR_INVALID,
-                "You have to specify one of --config.file or --alertmanager.url flags.");
+        ctl_no_server(c, "You have to specify one of --config.file or --alertmanager.url flags.");
         return NULL;
     }
 
     if (c->f.config_file.n) {
-        if (c->f.urls.n)
+        if (c->persona == CTL_AMTOOL ? c->f.urls.n > 0 : command_line_given(c->line, STR("url")))
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
         return ctl_load_config_file(
             c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL,

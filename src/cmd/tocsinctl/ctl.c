@@ -28,6 +28,7 @@
 struct defaults {
     struct yaml_doc docs[DEFAULTS_FILES];
     size_t count;
+    struct str url; /* From the environment. It takes precedence over the files. */
 };
 
 /* Checks that a document is empty or maps names to scalar values. */
@@ -58,12 +59,21 @@ static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
     return ok || err_wrap(&c->err, "could not load config file: %.*s", STR_ARG(path));
 }
 
-/* Looks up the default of a flag. The key comment_required is an alias of require-comment. */
+/* Looks up the default of a flag. Two flags also have the key that amtool uses for them. */
 static bool default_for(void *arg, struct str name, struct str *value)
 {
     struct defaults *d = arg;
+    const bool is_url = str_eq(name, STR("url"));
+    if (is_url && d->url.n) {
+        *value = d->url;
+        return true;
+    }
+
     for (size_t i = 0; i < d->count; i++) {
-        const struct yaml_node *root = d->docs[i].root, *node = yaml_get(root, name);
+        const struct yaml_node *root = d->docs[i].root;
+        const struct yaml_node *node = is_url ? yaml_get(root, STR("alertmanager.url")) : NULL;
+        if (!node)
+            node = yaml_get(root, name);
         if (!node && str_eq(name, STR("require-comment")))
             node = yaml_get(root, STR("comment_required"));
         if (node) {
@@ -83,6 +93,9 @@ static bool open_defaults(struct defaults *d, struct ctl *c)
         arena_printf(c->arena, "%s/.config/prometheus/amtool.yml", home ? home : ""),
         STR("/etc/prometheus/amtool.yml"),
     };
+
+    if (c->persona == CTL_TOCSINCTL)
+        d->url = str_c(getenv("TOCSIN_URL"));
 
     bool ok = true;
     for (size_t i = 0; ok && i < ARRAY_LEN(paths); i++)
@@ -312,10 +325,10 @@ static bool read_promql_feature(struct ctl *c, struct str name)
     c->promql_features |= feature;
     if (feature || str_eq(name, STR("promql-duration-expr")))
         return true;
-    if (c->program == &promtool_program)
+    if (c->persona == CTL_PROMTOOL)
         buf_printf(&c->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s",
                    STR_ARG(name));
-    return c->program == &promtool_program;
+    return c->persona == CTL_PROMTOOL;
 }
 
 /* Applies --enable-feature. Alertmanager features that affect only the server are accepted and
@@ -359,6 +372,15 @@ static void write_version(struct ctl *c)
                "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
 }
 
+#define DEFAULTS_HELP                                                                              \
+    "A YAML file can supply defaults for flags, one line per flag, such as \"url: "                \
+    "http://localhost:9093\" or \"require-comment: false\". The command line takes precedence, "   \
+    "then these files in order:\n\n"                                                               \
+    "  ~/.config/amtool/config.yml\n"                                                              \
+    "  /etc/amtool/config.yml\n"                                                                   \
+    "  ~/.config/prometheus/amtool.yml\n"                                                          \
+    "  /etc/prometheus/amtool.yml"
+
 static const char promtool_description[] =
     "Check, test and query Prometheus configurations, rules and data.\n\n"
     "This is tocsinctl running under the name promtool. It offers only promtool's commands, and it "
@@ -372,13 +394,12 @@ static const char tocsinctl_description[] =
     "also works with "
     "Alertmanager and Prometheus. Through a link named amtool or promtool it replaces that program "
     "in scripts.\n\n"
-    "A YAML file can supply defaults for flags, one line per flag, such as \"alertmanager.url: "
-    "http://localhost:9093\" or "
-    "\"require-comment: false\". The command line takes precedence, then these files in order:\n\n"
-    "  ~/.config/amtool/config.yml\n"
-    "  /etc/amtool/config.yml\n"
-    "  ~/.config/prometheus/amtool.yml\n"
-    "  /etc/prometheus/amtool.yml";
+    "Every command that contacts a server takes it from --url, or else from the environment "
+    "variable TOCSIN_URL.\n\n" DEFAULTS_HELP;
+static const char amtool_description[] =
+    "Manage the alerts and silences of an Alertmanager.\n\n"
+    "This is tocsinctl running under the name amtool. It offers only amtool's commands, and it "
+    "works with both tocsin and Alertmanager.\n\n" DEFAULTS_HELP;
 
 /* Handles the shell completion flags, which must be the first argument. Returns whether one was
  * given. */
@@ -397,22 +418,44 @@ static bool handle_completion(struct ctl *c, int argc, char **argv)
     return true;
 }
 
+/* Explains on a terminal that a word which looks like a command was taken as an alert name, because
+ * the result is otherwise just an empty table. */
+static void note_implied_command(struct ctl *c)
+{
+    const struct command_line *line = c->line;
+    struct str word = line->implying_word;
+    if (c->persona != CTL_TOCSINCTL || word.n == 0 || !(isatty(2) || c->f.verbose))
+        return;
+    for (size_t i = 0; i < word.n; i++)
+        if (word.p[i] < 'a' || word.p[i] > 'z')
+            return;
+
+    const char *group = line->path[line->depth - 2]->name;
+    ctl_warn(c, arena_printf(c->arena,
+                             "\"%.*s\" is not a command and is read as alertname=%.*s; see "
+                             "\"tocsinctl help %s\"",
+                             STR_ARG(word), STR_ARG(word), group));
+}
+
 /* Parses the command line and runs the subcommand, or prints the help or version. Returns the exit
  * code. */
 static int run_subcommand(struct ctl *c, struct defaults *d, int argc, char **argv)
 {
-    struct command_line line = {
-        .arena = c->arena, .values = c, .source = default_for, .source_arg = d
-    };
+    struct command_line line = { .arena = c->arena,
+                                 .values = c,
+                                 .source = default_for,
+                                 .source_arg = d,
+                                 .rejects_typos = c->persona == CTL_TOCSINCTL };
     c->line = &line;
 
     if (handle_completion(c, argc, argv))
         return 0;
 
-    if (c->program != &promtool_program && !open_defaults(d, c))
+    if (c->persona != CTL_PROMTOOL && !open_defaults(d, c))
         return 1;
     if (!command_line_parse(&line, c->program, argc, argv, &c->err)) {
         c->usage_error = true;
+        c->hint = line.hint;
         return 1;
     }
 
@@ -422,25 +465,41 @@ static int run_subcommand(struct ctl *c, struct defaults *d, int argc, char **ar
     }
 
     const struct command *leaf = command_line_leaf(&line);
-    const char *description =
-        c->program == &promtool_program ? promtool_description : tocsinctl_description;
-    if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run)
+    if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run) {
+        note_implied_command(c);
         return read_features(c) ? leaf->run(c) : 1;
+    }
+
+    const char *description = c->persona == CTL_PROMTOOL ? promtool_description
+                              : c->persona == CTL_AMTOOL ? amtool_description
+                                                         : tocsinctl_description;
     command_line_help(&line, c->name, description, &c->out);
     return 0;
 }
 
+/* Returns a copy of a command without aliases and extensions. amtool reads these words as alert
+ * names, and so must a replacement. */
+static struct command without_extensions(struct arena *a, const struct command *c)
+{
+    struct command copy = *c, *kept = arena_alloc_array(a, c->commands_count, sizeof *kept);
+    copy.aliases = NULL;
+    copy.commands = kept;
+    copy.commands_count = 0;
+    for (size_t i = 0; i < c->commands_count; i++)
+        if (!c->commands[i].is_extension)
+            kept[copy.commands_count++] = without_extensions(a, &c->commands[i]);
+    return copy;
+}
+
 /* Returns amtool's command table with promtool's commands appended. */
-static const struct command *combined_program(struct arena *a)
+static struct command combined_program(struct arena *a)
 {
     size_t own = amtool_program.commands_count, more = promtool_program.commands_count;
-    struct command *all = arena_alloc_array(a, own + more, sizeof *all),
-                   *program = ARENA_NEW(a, struct command);
+    struct command program = amtool_program, *all = arena_alloc_array(a, own + more, sizeof *all);
     memcpy(all, amtool_program.commands, own * sizeof *all);
     memcpy(all + own, promtool_program.commands, more * sizeof *all);
-    *program = amtool_program;
-    program->commands = all;
-    program->commands_count = own + more;
+    program.commands = all;
+    program.commands_count = own + more;
     return program;
 }
 
@@ -455,10 +514,16 @@ const char *ctl_name(const char *path)
 }
 
 /* Prints c->err in the format of the program being replaced. promtool adds a prefix only to usage
- * errors. */
+ * errors. tocsinctl adds the hint, if there is one. */
 static void print_error(const struct ctl *c)
 {
-    if (c->program != &promtool_program)
+    struct str hint = c->hint;
+    if (hint.n == 0 && (isatty(2) || c->f.verbose))
+        hint = ctl_error_hint(&c->err);
+
+    if (c->persona == CTL_TOCSINCTL && hint.n)
+        fprintf(stderr, "%s: error: %s\n%.*s\n", c->name, c->err.text, STR_ARG(hint));
+    else if (c->persona != CTL_PROMTOOL)
         fprintf(stderr, "%s: error: %s\n%s", c->name, c->err.text, c->no_blank_line ? "" : "\n");
     else if (c->usage_error)
         fprintf(stderr, "%s: error: %s, try --help\n", c->name, c->err.text);
@@ -475,8 +540,14 @@ int ctl_main(int argc, char **argv, const char *commit)
 
     const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
     struct ctl c = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
-    bool is_promtool = strcmp(c.name, "promtool") == 0;
-    c.program = is_promtool ? &promtool_program : combined_program(&arena);
+    c.persona = strcmp(c.name, "promtool") == 0 ? CTL_PROMTOOL
+                : strcmp(c.name, "amtool") == 0 ? CTL_AMTOOL
+                                                : CTL_TOCSINCTL;
+    const struct command program = c.persona == CTL_PROMTOOL ? promtool_program
+                                   : c.persona == CTL_AMTOOL
+                                       ? without_extensions(&arena, &amtool_program)
+                                       : combined_program(&arena);
+    c.program = &program;
 
     log_configure(LOG_WARN, LOG_LOGFMT);
     int code = run_subcommand(&c, &defaults, argc, argv);

@@ -46,7 +46,7 @@ struct ctl_flags {
     struct str_list enable_features;
 
     /* Flags of `alert`. */
-    bool inhibited, silenced, active, unprocessed;
+    bool inhibited, silenced, active, unprocessed, failed;
     struct str receiver, generator_url, fingerprint;
     struct str_list matchers; /* Also holds the labels of `alert add` and `config routes test`. */
     struct str_list annotations;
@@ -80,7 +80,6 @@ struct ctl_flags {
     struct str tsdb_path, format, match, pattern, input, output_dir;
     struct str_list tsdb_args, labels;
     struct str_list queries;
-    struct str server;
     struct str_list headers; /* Each is "NAME=VALUE". ctl_http() sends them. */
     bool human, extended, native_histograms;
     int64_t limit, min_time, max_time, max_block_duration_ms, metrics_count, scrapes_count;
@@ -93,6 +92,7 @@ struct ctl_flags {
 /* The state of one invocation. */
 struct ctl {
     const char *name; /* "amtool", "promtool" or "tocsinctl". */
+    enum ctl_persona { CTL_TOCSINCTL, CTL_AMTOOL, CTL_PROMTOOL } persona; /* Follows from name. */
     const char *commit;
     const struct command *program;
     struct arena *arena;
@@ -100,6 +100,7 @@ struct ctl {
     struct ctl_flags f;
     struct buf out; /* Output that has not been written to stdout yet. */
     struct err err;
+    struct str hint;    /* How to correct the error, or empty. Only tocsinctl prints it. */
     bool no_blank_line; /* No blank line follows the error message. */
     bool usage_error;   /* The error is about the command line. */
     struct ctl_client *client;
@@ -126,6 +127,9 @@ int ctl_failf(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* Adds `what` as a prefix to the message in c->err and returns 1. */
 int ctl_fail_in(struct ctl *c, const char *what);
+
+/* Returns a sentence that says how to correct a common error, or an empty string (hints.c). */
+struct str ctl_error_hint(const struct err *err);
 
 /* ---- Terminal output (terminal.c) ---- */
 
@@ -226,11 +230,19 @@ MUST_CHECK bool ctl_status(struct ctl *c, const struct ctl_member *members, stru
 MUST_CHECK bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
                          struct str body, struct str content_type, struct ctl_response *response);
 
+/* Resolves the server for ctl_http(). If *server is empty, sets it to the first --url or else to
+ * `fallback`. If that is NULL, fails with the usage error `missing`. */
+MUST_CHECK bool ctl_default_server(struct ctl *c, struct str *server, const char *fallback,
+                                   const char *missing);
+
+/* Sets c->err to `message`, adds a hint on how to name the server, and returns false. */
+bool ctl_no_server(struct ctl *c, const char *message);
+
 /* Returns the base URL that ctl_http() uses for `server`. The scheme defaults to http, and trailing
  * slashes are removed. */
 struct str ctl_server_url(struct ctl *c, struct str server);
 
-/* Creates the client from --alertmanager.url and --http.config.file, selects the first server that
+/* Creates the client from --url and --http.config.file, selects the first server that
  * responds, and checks its version. Does nothing if the client exists. An unreachable server is not
  * an error here. */
 MUST_CHECK bool ctl_connect(struct ctl *c);
@@ -241,7 +253,7 @@ void ctl_client_reset_deadline(struct ctl *c);
 /* Limits the deadline of subsequent requests to `ms` milliseconds from now. */
 void ctl_client_limit_deadline(struct ctl *c, int64_t ms);
 
-/* Returns the number of servers given with --alertmanager.url. The client must be connected. */
+/* Returns the number of servers given with --url. The client must be connected. */
 size_t ctl_servers_count(const struct ctl *c);
 
 /* Directs subsequent API requests to server i. Returns its URL without credentials. */
@@ -250,7 +262,7 @@ struct str ctl_use_server(struct ctl *c, size_t i);
 /* Frees the client, if there is one. */
 void ctl_client_free(struct ctl *c);
 
-/* Requests a JSON array from every --alertmanager.url and merges the arrays (replicas.c). The
+/* Requests a JSON array from every --url and merges the arrays (replicas.c). The
  * member `key` identifies an item. Prints a warning for each replica that fails, and for items that
  * are missing or have a different state on some replica. Fails if no replica responds or a response
  * is malformed. With one URL, it is equivalent to a GET with ctl_api_ok(). */
@@ -323,6 +335,7 @@ MUST_CHECK bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char
 int ctl_alert_query(struct ctl *c);
 int ctl_alert_add(struct ctl *c);
 int ctl_alert_watch(struct ctl *c);
+int ctl_alert_history(struct ctl *c);
 int ctl_alert_why(struct ctl *c);
 int ctl_alert_ack(struct ctl *c);
 int ctl_silence_query(struct ctl *c);
@@ -354,7 +367,7 @@ int ctl_query_series(struct ctl *c);
 int ctl_query_labels(struct ctl *c);
 int ctl_test_promql(struct ctl *c);
 
-/* The command tables. promtool uses only its own table; amtool and tocsinctl use both. */
+/* The command tables. tocsinctl uses both. amtool uses the first without its extensions. */
 extern const struct command amtool_program;   /* commands.c */
 extern const struct command promtool_program; /* promtool_commands.c */
 

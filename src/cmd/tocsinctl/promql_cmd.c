@@ -78,20 +78,45 @@ bool promtool_flag_time(struct ctl *c, struct str s, const char *what, wall_ms *
            err_wrap(&c->err, "error parsing %s time", what);
 }
 
-/* Reads the arguments <server> <expr>, or only <expr> if a data directory is given. `second` is the
- * name of the latter argument in error messages. */
-static bool read_arguments(struct ctl *c, const char *second, struct promtool_range *q)
+static bool ends_with_port(struct str s)
 {
-    const struct str_list *args = &c->f.queries;
-    size_t want = c->f.tsdb_path.n ? 1 : 2;
-    c->usage_error = args->n != want;
-    if (args->n < want)
-        return err_set(&c->err, ERR_INVALID, "required argument '%s' not provided",
-                       args->n + 1 == want ? second : "server");
-    if (args->n > want)
-        return err_set(&c->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args->v[want]));
-    q->server = want == 2 ? args->v[0] : STR_EMPTY;
-    q->expr = args->v[want - 1];
+    size_t n = s.n;
+    while (n && ascii_is_digit(s.p[n - 1]))
+        n--;
+    return n && n < s.n && s.p[n - 1] == ':';
+}
+
+/* Reads the arguments [<server>] <operand>. `operand` is the name of the last argument in error
+ * messages, or NULL if the command has none. The server may be omitted if --url names it, and must
+ * be if a data directory is given. */
+static bool read_arguments(struct ctl *c, const char *operand, struct promtool_range *q)
+{
+    struct str_list args = c->f.queries;
+    const size_t operands = operand != NULL;
+
+    /* With --url, the first of several words is more likely part of an unquoted expression, unless
+     * it has the form of a server. Without --url, promtool takes even a single word as the server. */
+    if (!c->f.tsdb_path.n) {
+        struct str first = args.n ? args.v[0] : STR_EMPTY;
+        bool is_url = str_starts(first, STR("http://")) || str_starts(first, STR("https://"));
+        bool is_server = args.n > operands ? !c->f.urls.n || is_url || ends_with_port(first)
+                                           : is_url || (c->persona == CTL_PROMTOOL && !c->f.urls.n);
+        if (args.n && is_server) {
+            q->server = args.v[0];
+            args = (struct str_list){ args.v + 1, args.n - 1 };
+        }
+        if (!ctl_default_server(c, &q->server, NULL, "required argument 'server' not provided"))
+            return false;
+    }
+
+    c->usage_error = args.n != operands;
+    if (args.n < operands)
+        return err_set(&c->err, ERR_INVALID, "required argument '%s' not provided", operand);
+    if (args.n > operands) {
+        c->hint = operand ? STR("Put an argument that contains spaces in quotes.") : STR_EMPTY;
+        return err_set(&c->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args.v[operands]));
+    }
+    q->expr = operand ? args.v[0] : STR_EMPTY;
     return true;
 }
 
@@ -478,10 +503,9 @@ static int list_result(struct ctl *c, struct promtool_range q, const char *metho
 
 int ctl_query_series(struct ctl *c)
 {
-    const struct promtool_range q = { .server = c->f.queries.n ? c->f.queries.v[0] : STR_EMPTY };
-    c->usage_error = c->f.tsdb_path.n == 0 && c->f.queries.n == 0;
-    if (c->usage_error)
-        return ctl_failf(c, "required argument 'server' not provided");
+    struct promtool_range q = { 0 };
+    if (!read_arguments(c, NULL, &q))
+        return ctl_fail(c);
     return list_result(c, q, "POST", STR("/api/v1/series"), list_series);
 }
 

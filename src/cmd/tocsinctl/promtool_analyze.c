@@ -327,6 +327,8 @@ int promtool_query_analyze(struct ctl *c)
     struct analysis x = { .ctl = c };
     wall_ms end = clock_wall_ms();
 
+    if (!ctl_default_server(c, &c->f.p.server, NULL, "required flag(s) '--server' not provided"))
+        return ctl_fail(c);
     if (!str_eq(c->f.p.metric_type, STR("histogram")))
         return ctl_failf(c, "analyze type is %.*s, must be 'histogram'",
                          STR_ARG(c->f.p.metric_type));

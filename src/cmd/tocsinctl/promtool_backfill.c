@@ -201,7 +201,8 @@ static bool read_span(struct backfill *b)
 int promtool_create_rule_blocks(struct ctl *c)
 {
     struct backfill b = { .ctl = c };
-    bool ok = read_span(&b) && load_rules(&b) && backfill_range(&b);
+    bool ok = ctl_default_server(c, &c->f.p.server, PROMTOOL_DEFAULT_URL, NULL) && read_span(&b) &&
+              load_rules(&b) && backfill_range(&b);
     for (size_t i = 0; i < b.files_count; i++)
         rule_file_deinit(&b.files[i]);
     return ok ? 0 : ctl_fail(c);

@@ -259,12 +259,11 @@ int promtool_check_web_config(struct ctl *c)
 static int check_server(struct ctl *c, const char *path)
 {
     struct ctl_response response;
-    bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) &&
-                     !command_line_given(c->line, STR("url"));
-    struct str server = as_amtool ? c->f.urls.v[0] : c->f.p.server;
+    struct str server = STR_EMPTY;
     c->f.timeout_ns = INT64_C(10000000000);
 
-    if (!ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &response))
+    if (!ctl_default_server(c, &server, PROMTOOL_DEFAULT_URL, NULL) ||
+        !ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &response))
         return ctl_fail(c);
     if (response.status != 200)
         return ctl_failf(c, "check failed: URL=%.*s, status=%d", STR_ARG(ctl_server_url(c, server)),

@@ -6,7 +6,9 @@
 #include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/promtool_int.h"
 
-#define TIME_SYNTAX "as an RFC 3339 timestamp or in Unix seconds"
+#define SERVER_ARG   "Base URL of the server, unless --url gives it."
+#define LOCAL_SERVER "Without --url, the server is " PROMTOOL_DEFAULT_URL "."
+#define TIME_SYNTAX  "as an RFC 3339 timestamp or in Unix seconds"
 
 #define IGNORE_UNKNOWN                                                                             \
     F(BOOL, p.ignore_unknown, "ignore-unknown-fields", 0, "false",                                 \
@@ -14,8 +16,6 @@
 #define HEADER                                                                                     \
     F(STRS, headers, "header", 0, NULL, "HTTP header to add to each request. Repeatable.",         \
       .placeholder = "NAME=VALUE")
-#define SERVER_URL(help_)                                                                          \
-    F(STR, p.server, "url", 0, "http://localhost:9090", help_, .placeholder = "URL")
 #define MATCH(...)                                                                                 \
     F(STRS, matchers, "match", 0, NULL,                                                            \
       "Include the series that this selector matches. Repeatable.", .placeholder = "SELECTOR",     \
@@ -58,10 +58,7 @@ static const struct command_arg check_web_config_args[] = {
     ARG(files, "web-config-files", true, "Files for --web.config.file.", .required = true,
         .existing = true),
 };
-static const struct flag check_server_flags[] = {
-    SERVER_URL("Base URL of the server."),
-    HTTP_CONFIG,
-};
+static const struct flag check_server_flags[] = { HTTP_CONFIG };
 static const struct flag check_rules_flags[] = { LINT("duplicate-rules"), IGNORE_UNKNOWN };
 static const struct command_arg check_rules_args[] = {
     ARG(files, "rule-files", true, "Files of rule groups. Without one, standard input is checked.",
@@ -102,14 +99,14 @@ static const struct command check_commands[] = {
         .name = "healthy",
         .run = promtool_check_healthy,
         FLAGS(check_server_flags),
-        .help = "Exit with 0 if /-/healthy reports success.",
+        .help = "Exit with 0 if /-/healthy reports success.\n\n" LOCAL_SERVER,
         .examples = "% check healthy --url=http://localhost:9093",
     },
     {
         .name = "ready",
         .run = promtool_check_ready,
         FLAGS(check_server_flags),
-        .help = "Exit with 0 if /-/ready reports success.",
+        .help = "Exit with 0 if /-/ready reports success.\n\n" LOCAL_SERVER,
         .examples = "% check ready --url=http://localhost:9093",
     },
     {
@@ -136,8 +133,7 @@ static const struct command check_commands[] = {
 
 #define QUERY_PATH                                                                                 \
     F(STR, tsdb_path, "storage.tsdb.path", 0, NULL,                                                \
-      "Read this TSDB directory instead of querying a server. Omit the server argument.",          \
-      .placeholder = "DIR")
+      "Read this TSDB directory instead of querying a server.", .placeholder = "DIR")
 #define QUERY_SPAN                                                                                 \
     F(STR, query_start, "start", 0, NULL, "Beginning of the time range, " TIME_SYNTAX ".",         \
       .placeholder = "TIME"),                                                                      \
@@ -150,8 +146,6 @@ static const struct flag query_flags[] = {
     HTTP_CONFIG,
 };
 static const struct flag query_analyze_flags[] = {
-    F(STR, p.server, "server", 0, NULL, "Base URL of the server.", .required = true,
-      .placeholder = "URL"),
     F(STR, p.metric_type, "type", 0, NULL,
       "Kind of metric to analyze. Only histograms are supported.", .required = true,
       .placeholder = "histogram"),
@@ -177,13 +171,15 @@ static const struct flag query_range_flags[] = {
 static const struct flag query_series_flags[] = { MATCH(.required = true), QUERY_SPAN, QUERY_PATH };
 static const struct flag query_labels_flags[] = { MATCH(), QUERY_SPAN, QUERY_PATH };
 static const struct command_arg query_args[] = {
-    ARG(queries, "server expr", true, "Base URL of the server, then the PromQL expression."),
+    ARG(queries, "expr", true,
+        "The PromQL expression. The URL of the server may precede it, in place of --url."),
 };
 static const struct command_arg query_series_args[] = {
-    ARG(queries, "server", true, "Base URL of the server."),
+    ARG(queries, "server", true, SERVER_ARG),
 };
 static const struct command_arg query_labels_args[] = {
-    ARG(queries, "server name", true, "Base URL of the server, then the label name."),
+    ARG(queries, "name", true,
+        "The label name. The URL of the server may precede it, in place of --url."),
 };
 
 static const struct command query_commands[] = {
@@ -192,7 +188,7 @@ static const struct command query_commands[] = {
         .run = promtool_query_analyze,
         FLAGS(query_analyze_flags),
         .help = "Report how many buckets histograms really use.",
-        .examples = "% query analyze --server=http://localhost:9090 --type=histogram "
+        .examples = "% query analyze --url=http://localhost:9090 --type=histogram "
                     "--match=tocsin_loop_lag_seconds_bucket",
     },
     {
@@ -201,7 +197,7 @@ static const struct command query_commands[] = {
         FLAGS(query_instant_flags),
         ARGS(query_args),
         .help = "Evaluate an expression at one moment.",
-        .examples = "% query instant http://localhost:9090 'up == 0'\n"
+        .examples = "% query instant --url=http://localhost:9090 'up == 0'\n"
                     "% query instant --storage.tsdb.path=data 'count(up)'",
     },
     {
@@ -211,7 +207,7 @@ static const struct command query_commands[] = {
         ARGS(query_args),
         .help = "Evaluate an expression over a time range.\n\n"
                 "By default the range ends now and is five minutes long.",
-        .examples = "% query range --step=1m http://localhost:9090 'sum(up)'",
+        .examples = "% query range --step=1m --url=http://localhost:9090 'sum(up)'",
     },
     {
         .name = "series",
@@ -219,7 +215,7 @@ static const struct command query_commands[] = {
         FLAGS(query_series_flags),
         ARGS(query_series_args),
         .help = "List the series that match selectors.",
-        .examples = "% query series --match='up{job=\"db\"}' http://localhost:9090",
+        .examples = "% query series --match='up{job=\"db\"}' --url=http://localhost:9090",
     },
     {
         .name = "labels",
@@ -227,14 +223,14 @@ static const struct command query_commands[] = {
         FLAGS(query_labels_flags),
         ARGS(query_labels_args),
         .help = "List the values of a label.",
-        .examples = "% query labels http://localhost:9090 instance",
+        .examples = "% query labels --url=http://localhost:9090 instance",
     },
 };
 
 /* ---- debug ---- */
 
 static const struct command_arg debug_args[] = {
-    ARG(p.server, "server", false, "Base URL of the server.", .required = true),
+    ARG(p.server, "server", false, SERVER_ARG),
 };
 static const struct command debug_commands[] = {
     {
@@ -243,21 +239,21 @@ static const struct command debug_commands[] = {
         ARGS(debug_args),
         .help = "Save the Go profiles of a Prometheus server.\n\n"
                 "This takes about a minute. A tocsin server has no such profiles.",
-        .examples = "% debug pprof http://localhost:9090",
+        .examples = "% debug pprof --url=http://localhost:9090",
     },
     {
         .name = "metrics",
         .run = promtool_debug_metrics,
         ARGS(debug_args),
         .help = "Save the server's /metrics response.",
-        .examples = "% debug metrics http://localhost:9090",
+        .examples = "% debug metrics --url=http://localhost:9090",
     },
     {
         .name = "all",
         .run = promtool_debug_all,
         ARGS(debug_args),
         .help = "Save the metrics and any profiles.",
-        .examples = "% debug all http://localhost:9090",
+        .examples = "% debug all --url=http://localhost:9090",
     },
 };
 
@@ -276,7 +272,7 @@ static const struct flag push_flags[] = {
     HTTP_CONFIG,
 };
 static const struct command_arg push_args[] = {
-    ARG(p.server, "remote-write-url", false, "URL of the receiver.", .required = true),
+    ARG(p.server, "remote-write-url", false, "URL of the receiver, unless --url gives it."),
     ARG(files, "metric-files", true,
         "Files in the text exposition format. Without one, standard input is sent.",
         .existing = true),
@@ -289,7 +285,7 @@ static const struct command push_commands[] = {
         ARGS(push_args),
         .help = "Send samples from files by remote write.\n\n"
                 "Use it to check that a receiver accepts writes.",
-        .examples = "% push metrics --label=job=trial http://localhost:9090 exposition.txt",
+        .examples = "% push metrics --label=job=trial --url=http://localhost:9090 exposition.txt",
     },
 };
 
@@ -457,7 +453,6 @@ static const struct flag rule_blocks_flags[] = {
       "Time between samples for groups that have no interval field."),
     F(STR, output_dir, "output-dir", 0, "data/", "Where to write the blocks.",
       .placeholder = "DIR"),
-    SERVER_URL("Base URL of the server that evaluates the expressions."),
     HTTP_CONFIG,
 };
 static const struct command_arg rule_blocks_args[] = {
@@ -479,7 +474,8 @@ static const struct command backfill_commands[] = {
         .run = promtool_create_rule_blocks,
         FLAGS(rule_blocks_flags),
         ARGS(rule_blocks_args),
-        .help = "Compute past results of recording rules.",
+        .help = "Compute past results of recording rules.\n\nA server evaluates the "
+                "expressions. " LOCAL_SERVER,
         .examples = "% tsdb create-blocks-from rules --start=2025-06-01T00:00:00Z rules.yml",
     },
     {
@@ -548,6 +544,7 @@ static const struct command tsdb_commands[] = {
 /* ---- top level ---- */
 
 static const struct flag promtool_flags[] = {
+    SERVER_URL("server", "Base URL of the server, for every command that contacts one."),
     F(BOOL, p.experimental, "experimental", 0, "false", "Allow the promql commands."),
     F(STRS, enable_features, "enable-feature", 0, NULL,
       "Optional PromQL features to turn on, separated by commas, such as "
@@ -568,19 +565,19 @@ static const struct command promtool_commands[] = {
         FLAGS(query_flags),
         COMMANDS(query_commands),
         .help = "Query a server or a TSDB directory.",
-        .examples = "% query -o json instant http://localhost:9090 up",
+        .examples = "% query -o json instant --url=http://localhost:9090 up",
     },
     {
         .name = "debug",
         COMMANDS(debug_commands),
         .help = "Save a server's diagnostics in debug.tar.gz.",
-        .examples = "% debug all http://localhost:9090",
+        .examples = "% debug all --url=http://localhost:9090",
     },
     {
         .name = "push",
         COMMANDS(push_commands),
         .help = "Send samples to a remote write receiver.",
-        .examples = "% push metrics http://localhost:9090 exposition.txt",
+        .examples = "% push metrics --url=http://localhost:9090 exposition.txt",
     },
     {
         .name = "test",

@@ -88,6 +88,9 @@ static bool collect(struct ctl *c, const struct endpoint *e, struct buf *tar)
 static int write_archive(struct ctl *c, int groups)
 {
     struct buf tar = { 0 }, compressed = { 0 };
+    if (!ctl_default_server(c, &c->f.p.server, NULL, "required argument 'server' not provided"))
+        return ctl_fail(c);
+
     bool ok = true;
     c->f.timeout_ns = TIMEOUT_NS;
     for (size_t i = 0; ok && i < ARRAY_LEN(endpoints); i++)

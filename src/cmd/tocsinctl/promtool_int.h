@@ -10,6 +10,8 @@
 
 #define PROMTOOL_LINT_CODE 3 /* The exit code when only lint checks failed. */
 
+#define PROMTOOL_DEFAULT_URL "http://localhost:9090" /* For the commands that have a default. */
+
 /* The subcommands. Each returns the exit code. */
 int promtool_check_config(struct ctl *c);
 int promtool_check_rules(struct ctl *c);

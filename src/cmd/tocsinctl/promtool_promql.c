@@ -45,7 +45,7 @@ static bool change_selector(void *arg, const struct promql_node *n)
 /* Parses the query argument, applies the change unless it is NULL, and prints the result. */
 static int print_expression(struct ctl *c, struct change *change)
 {
-    if (c->program == &promtool_program && !c->f.p.experimental) {
+    if (c->persona == CTL_PROMTOOL && !c->f.p.experimental) {
         promtool_eprintf(
             c, "This command is experimental and requires the --experimental flag to be set.\n");
         return 1;

@@ -11,6 +11,7 @@
 #include "base/wire/varint.h"
 #include "cmd/tocsinctl/promtool_exposition_int.h"
 #include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
 #include "longterm/remote/remote_config.h"
 
 #include <math.h>
@@ -210,9 +211,29 @@ static void add_header(struct ctl *c, const char *text)
     c->f.headers = (struct str_list){ v, c->f.headers.n + 1 };
 }
 
+/* Resolves the receiver. If --url names it, the first argument may be a file instead of a URL. */
+static bool read_receiver(struct ctl *c)
+{
+    struct str first = c->f.p.server;
+    if (c->f.urls.n && first.n && !str_contains(first, STR("://")) &&
+        fs_exists(fs_posix(), first)) {
+        struct str *v = arena_alloc_array(c->arena, c->f.files.n + 1, sizeof *v);
+        v[0] = first;
+        for (size_t i = 0; i < c->f.files.n; i++)
+            v[i + 1] = c->f.files.v[i];
+        c->f.files = (struct str_list){ v, c->f.files.n + 1 };
+        c->f.p.server = STR_EMPTY;
+    }
+    return ctl_default_server(c, &c->f.p.server, NULL,
+                              "required argument 'remote-write-url' not provided");
+}
+
 int promtool_push_metrics(struct ctl *c)
 {
     static const struct str standard_input = STR_INIT("-");
+    if (!read_receiver(c))
+        return ctl_fail(c);
+
     struct push p = { .ctl = c,
                       .v2 = str_eq(c->f.p.message, STR(REMOTE_WRITE_V2)),
                       .now = clock_wall_ms() };

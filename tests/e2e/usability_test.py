@@ -1,0 +1,155 @@
+"""Tests what a new user sees after a mistake: hints, the ways to name a server, and log messages."""
+
+import json
+import os
+import socket
+
+import pytest
+
+from harness import (
+    TOCSIN,
+    TOCSINCTL,
+    Server,
+    alert,
+    free_port,
+    get_json,
+    post_alerts,
+    run,
+    wait_for,
+)
+
+# Nothing listens on port 1, so every notification fails immediately.
+CONFIG = """
+route: {receiver: hook, group_wait: 0s, group_by: [alertname]}
+receivers: [{name: hook, webhook_configs: [{url: "http://127.0.0.1:1/"}]}]
+scrape_configs: []
+"""
+
+
+@pytest.fixture
+def ctl(tmp_path):
+    """Runs tocsinctl, or a link to it with another name, without any defaults file."""
+
+    def invoke(*argv, name="tocsinctl", url=""):
+        link = tmp_path / name
+        if not link.exists():
+            link.symlink_to(os.path.abspath(TOCSINCTL))
+        return run([str(link), *argv], env={"HOME": str(tmp_path), "TOCSIN_URL": url}, cwd=tmp_path)
+
+    return invoke
+
+
+def test_every_command_takes_the_server_from_url_or_environment(ctl, tmp_path):
+    server = Server(CONFIG, extra=["--web.enable-remote-write-receiver", "--memory.limit=4Gi"])
+    url = f"http://127.0.0.1:{server.port}"
+    (tmp_path / "samples.txt").write_text("pushed 7\n")
+    for command in (
+        ["silence", "list"],
+        ["check", "ready"],
+        ["push", "metrics", "samples.txt"],
+        ["query", "instant", "pushed"],
+        ["query", "series", "--match=pushed"],
+        ["query", "labels", "job"],
+        ["query", "analyze", "--type=histogram", "--match=none"],
+        ["debug", "metrics"],
+    ):
+        assert ctl(*command, url=url)[0] == 0, command
+        assert ctl(*command, "--url", url, url="127.0.0.1:1")[0] == 0, command
+    assert "=> 7 " in ctl("query", "instant", url, "pushed", url="127.0.0.1:1")[1]
+
+    for command in (["alert"], ["query", "instant", "up"], ["config", "routes"], ["debug", "all"]):
+        code, _, errors = ctl(*command)
+        assert code == 1 and "set TOCSIN_URL" in errors, errors
+
+
+def test_history_lists_failures_and_amtool_ignores_extensions(ctl):
+    server = Server(CONFIG)
+    url = f"--alertmanager.url=http://127.0.0.1:{server.port}"
+    post_alerts(server.port, alert("history"), alert("DiskFull"))
+    wait_for("a failure", lambda: "refused" in ctl(url, "alert", "history", "DiskFull")[1])
+
+    lines = ctl(url, "alert", "history", "DiskFull")[1].splitlines()
+    assert lines[0].split() == ["Time", "Replica", "Event"]
+    assert 'firing {alertname="DiskFull"}' in lines[1] and "history" not in "".join(lines)
+    failed = json.loads(ctl(url, "alert", "history", "--failed", "-o", "json")[1])
+    assert failed and not any(event["ok"] for event in failed)
+    assert "much longer than usual" not in server.output()
+    assert 'msg="Starting tocsin"' in server.output()
+
+    # amtool has no such commands, so it reads the words as alert names.
+    listed = json.loads(ctl(url, "alert", "history", "-o", "json", name="amtool")[1])
+    assert [a["labels"]["alertname"] for a in listed] == ["history"]
+    for word in ("list", "histroy"):
+        assert ctl(url, "alert", word, "-o", "json", name="amtool")[:2] == (0, "[]\n")
+    assert ctl(url, "alert", "histroy")[0] == 1
+    assert ctl("alert", name="amtool", url=f"127.0.0.1:{server.port}")[0] == 1
+
+
+def test_typos_get_a_suggestion(ctl, tmp_path):
+    (tmp_path / "tocsin.yml").write_text("route: {receiver: r, group_wiat: 1s}\n")
+    (tmp_path / "rules.yml").write_text("groups: [{name: g, rules: [{alert: A, exp: up}]}]\n")
+    assert 'Did you mean "silence"?' in ctl("silense")[2]
+    assert "did you mean expr?" in ctl("check", "rules", "rules.yml")[2]
+    assert "Did you mean" not in ctl("silense", name="amtool")[2]
+    assert "Did you mean" not in ctl("chek", name="promtool")[2]
+
+    for argv, hint in (
+        (["--config.fiel=x"], "Did you mean --config.file?"),
+        (["compcat"], 'Did you mean "tocsin compact"?'),
+        (["silence"], 'Did you mean "tocsinctl silence"?'),
+        (["store", "--data-dri=x"], "Did you mean --data-dir?"),
+    ):
+        assert hint in run([TOCSIN, *argv])[2]
+
+    (line,) = run([TOCSIN, "--config.file=tocsin.yml"], cwd=tmp_path)[2].splitlines()
+    assert "level=ERROR" in line and "did you mean group_wait?" in line
+
+
+def test_common_errors_get_a_hint(ctl):
+    server = Server(CONFIG.replace("scrape_configs: []", ""))
+    url = f"127.0.0.1:{server.port}"
+    for command, hint in (
+        ("silence add A", "with --comment"),
+        ("silence add -c x", "Add an alert name"),
+        ("silence add A -c two words", "in quotes"),
+        ("silence add A -c x -d 2", "needs a unit"),
+        ("silence add A -c x --end=tomorrow", "RFC 3339"),
+        ("silence expire", "silence list"),
+        ("silence expire 123", "silence list"),
+        ("silence expire 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38", "No silence has this ID"),
+        (f"alert --url={url}/api/v2", "without /api/v2"),
+        (f"alert --url={url}/prefix", "Alertmanager component"),
+        ("alert --url=127.0.0.1:1", "server is running"),
+        ("query instant up", "Prometheus component"),
+        ("query instant --time=noon up", "Unix seconds"),
+        ("query instant sum (up)", "in quotes"),
+    ):
+        code, _, errors = ctl("--verbose", *command.split(), url=url)
+        assert code == 1 and hint in errors.splitlines()[-1], (command, errors)
+
+
+def test_invalid_rule_file_fails_even_if_no_test_runs(ctl, tmp_path):
+    (tmp_path / "rules.yml").write_text("groups: [{name: g, rules: [{alert: A, expr: 'a +'}]}]\n")
+    (tmp_path / "test.yml").write_text("rule_files: [rules.yml]\ntests: [{name: skipped}]\n")
+    code, out, errors = ctl("test", "rules", "--run=other", "test.yml")
+    assert code == 1 and "SUCCESS" not in out and "could not parse expression" in errors
+
+
+def test_peers_are_named_by_host(ctl):
+    first, second = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    fast = "--cluster.settle-timeout=0s"
+    a = Server(CONFIG, cluster=first, extra=[f"--cluster.peer={second}", fast])
+    b = Server(CONFIG, cluster=second, extra=[f"--cluster.peer={first}", fast])
+    host_a, host_b = (f"{socket.gethostname()} ({address})" for address in (first, second))
+    wait_for("the join", lambda: f"Peer {host_b} has joined the cluster" in a.output())
+    assert "rejoined" not in a.output()
+
+    post_alerts(a.port, alert("DiskFull"))
+    url = f"127.0.0.1:{b.port}"
+    wait_for("the peer's event", lambda: host_a in ctl("alert", "history", "--failed", url=url)[1])
+    why = ctl("alert", "why", "DiskFull", url=url)[1]
+    assert host_a in why or host_b in why, why
+
+    b.stop()
+    events = "/api/v2/tocsin/events?kind=cluster"
+    wait_for("the event", lambda: f"left {host_b}" in json.dumps(get_json(a.port, events)))
