@@ -1,5 +1,6 @@
 # Alerts on the health of tocsin itself. Load them into a server that scrapes every replica with
 # job="tocsin". A cluster that is completely down cannot report that, so also evaluate them elsewhere.
+# Every alert has a runbook in docs/guides/runbooks.md.
 groups:
 - name: tocsin-availability
   rules:
@@ -106,6 +107,14 @@ groups:
     annotations:
       summary: The {{ $labels.loop }} thread of {{ $labels.instance }} delays events by more than 100 ms.
       description: Timers and gossip probes run late. Check for CPU throttling and swapping.
+
+  - alert: TocsinLoadShedding
+    expr: tocsin_load_shedding_level{job="tocsin"} > 0
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.instance }} is rejecting work because it is short of memory."
+      description: Queries fail, and rules may miss new series. Find what uses the memory, or raise --memory.limit.
 
 - name: tocsin-object-storage
   rules:

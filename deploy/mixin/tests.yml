@@ -236,3 +236,18 @@ tests:
     exp_samples:
     - labels: 'job_integration:alertmanager_notifications:rate5m{integration="webhook", job="tocsin"}'
       value: 3
+
+- name: a moment of load shedding is ignored, a longer period fires
+  interval: 1m
+  input_series:
+  - series: 'tocsin_load_shedding_level{job="tocsin", instance="a"}'
+    values: '0 1 0x3 2x5'
+  alert_rule_test:
+  - {eval_time: 1m, alertname: TocsinLoadShedding}
+  - eval_time: 8m
+    alertname: TocsinLoadShedding
+    exp_alerts:
+    - exp_labels: {severity: critical, job: tocsin, instance: a}
+      exp_annotations:
+        summary: a is rejecting work because it is short of memory.
+        description: Queries fail, and rules may miss new series. Find what uses the memory, or raise --memory.limit.
