@@ -29,6 +29,8 @@ nav:
 - README.md
 - Tutorials:
   - tutorials/first-alert.md
+  - tutorials/three-hosts.md
+  - tutorials/kubernetes.md
 - Installation:
   - install/README.md
   - install/debian.md
@@ -37,24 +39,50 @@ nav:
   - install/helm.md
   - install/kustomize.md
   - install/kube-prometheus-stack.md
-- Guides:
-  - guides/operate.md
-  - guides/combined-mode.md
+- Migration:
+  - guides/migrate-from-alertmanager.md
+  - guides/migrate-from-prometheus.md
+  - guides/migrate-from-thanos.md
+- Working with alerts:
+  - guides/web-ui.md
   - guides/tocsinctl.md
   - guides/acknowledge.md
-  - guides/migrate-from-alertmanager.md
+- Operation:
+  - guides/operate.md
+  - guides/combined-mode.md
+  - guides/secure.md
+  - guides/upgrade.md
+  - guides/backup.md
+  - guides/capacity.md
+  - guides/monitor.md
+  - guides/grafana.md
   - guides/remote-write.md
   - guides/long-term-storage.md
+  - guides/troubleshooting.md
+  - guides/runbooks.md
 - Concepts:
+  - concepts/high-availability.md
+  - concepts/guarantees.md
   - concepts/overload.md
   - concepts/security.md
 - Reference:
   - reference/configuration.md
+  - reference/flags.md
+  - reference/thanos-flags.md
+  - reference/tocsinctl.md
   - reference/api.md
+  - reference/metrics.md
+  - reference/limits.md
   - reference/failure-modes.md
   - reference/performance.md
 - Compatibility:
   - compatibility/README.md
+  - compatibility/server.md
+  - compatibility/alertmanager.md
+  - compatibility/prometheus.md
+  - compatibility/promql.md
+  - compatibility/thanos.md
+  - compatibility/tools.md
 - File and wire formats:
   - formats/README.md
   - formats/snapshots.md
@@ -69,4 +97,5 @@ nav:
 - Internals:
   - internals/gossip.md
   - internals/testing.md
+  - internals/security-tests.md
 - credits.md

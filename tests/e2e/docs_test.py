@@ -1,12 +1,12 @@
-"""Runs every command in README.md and docs/*.md.
+"""Runs every command in README.md and the manual.
 
 The `sh` blocks of a page form one bash script that stops at the first error. It runs in its own
 network namespace, so that the documented ports are free, and in a directory that looks like the
 repository after `./dev build`. The programs are reachable only in the way that the page describes.
 `console` blocks contain commands that a test cannot run; NOT_RUN lists each of them with a reason.
 
-Other tests check that generated pages are current, that links resolve, and that every documented
-flag exists.
+Other tests check that links resolve and that every documented flag, metric and path exists.
+reference_test.py checks the generated pages.
 """
 
 import glob
@@ -113,8 +113,8 @@ def run_page(path, then=""):
         != 0
     ):
         pytest.skip("network namespaces need root")
-    for program in ("prometheus-alertmanager", "prometheus-node-exporter", "kubectl"):
-        if program in "".join(blocks(path, "sh")) and not shutil.which(program):
+    for program in ("prometheus", "prometheus-alertmanager", "kubectl", "htpasswd"):
+        if re.search(rf"\b{program} ", "".join(blocks(path, "sh"))) and not shutil.which(program):
             skip_missing(program)
     script = (
         "set -euo pipefail\nset -m\n"
@@ -170,31 +170,31 @@ def test_commands_not_run_are_listed_with_a_reason():
                     f"{path}: {line!r} is neither run nor listed"
                 )
         for kind, _ in FENCE.findall(text_of(path)):
-            assert kind in ("sh", "console", "yaml", "json", "text", "c", "promql"), (
+            assert kind in ("sh", "console", "yaml", "json", "text", "c", "promql", "mermaid"), (
                 f"{path}: a block marked {kind!r}"
             )
 
 
-def test_configuration_page_is_up_to_date():
-    code, page, errors = run([os.path.join(BIN, "gen_docs")])
-    assert code == 0, errors
-    assert page == text_of(os.path.join(ROOT, "docs", "reference", "configuration.md")), (
-        "docs/reference/configuration.md differs: gen_docs > docs/reference/configuration.md"
-    )
-
-
 def test_ignored_settings_are_documented_as_differences():
-    page = text_of(os.path.join(ROOT, "docs", "compatibility", "README.md"))
-    inactive = page[page.index("## Accepted, not active") : page.index("## Differs on purpose")]
+    page = text_of(os.path.join(ROOT, "docs", "compatibility", "server.md"))
+    inactive = page[page.index("## Settings without effect") : page.index("## Unavailable")]
     patterns = [
         re.escape(name).replace(r"\*", ".*")
         for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)
     ]
     names = flags_marked("inactive", os.path.join(ROOT, "src", "server", "options", "flags.c"))
-    roles = page[page.index("## Thanos's roles") :]
+    roles = text_of(os.path.join(ROOT, "docs", "compatibility", "thanos.md")) + "".join(
+        re.findall(
+            r"^### Accepted for compatibility.*?^#",
+            text_of(os.path.join(ROOT, "docs", "reference", "thanos-flags.md")),
+            re.M | re.S,
+        )
+    )
     for path in glob.glob(os.path.join(ROOT, "src", "server", "thanos", "*_role.c")):
         for name in flags_marked("inactive", path):
-            assert f"`--{name}`" in roles, f"{path}: {name} has no effect and is not listed"
+            assert re.search(rf"`--(\[no-\])?{re.escape(name)}[=`]", roles), (
+                f"{path}: {name} has no effect and is not listed"
+            )
     keys = re.findall(
         r"^\| `(\w+)` .*\*not active\* \|$",
         text_of(os.path.join(ROOT, "docs", "reference", "configuration.md")),
@@ -304,7 +304,7 @@ def test_api_page_lists_present_and_missing_paths_correctly():
     assert not missing, f"said to be there: {missing}"
     rows = re.findall(
         r"^\| (`/(?:api/v1|debug).*?) \|",
-        text_of(os.path.join(ROOT, "docs", "compatibility", "README.md")),
+        text_of(os.path.join(ROOT, "docs", "compatibility", "server.md")),
         re.M,
     )
     absent = list(named(rows))
@@ -328,6 +328,7 @@ def test_documented_metrics_are_exposed():
     named = {
         m
         for path in pages()
+        if not path.endswith("reference/metrics.md")  # It also covers the other components.
         for m in re.findall(r"`((?:alertmanager|tocsin)_\w+)(?:\{.*?\})?`", text_of(path))
     }
     assert len(named) > 10 and named <= exposed, named - exposed

@@ -1,0 +1,414 @@
+openapi: 3.1.0
+info:
+  title: tocsin API
+  version: 0.1.0
+  description: >-
+    The endpoints that tocsin adds to Alertmanager's API v2. They may change before version 1.0.
+    A GET response that has an ETag can be revalidated with If-None-Match, which results in status 304.
+servers:
+- url: /api/v2/tocsin
+
+paths:
+  /why:
+    get:
+      summary: Explain whether an alert was notified.
+      description: Explains up to three matching alerts. If none is known, it explains how these labels would be routed.
+      parameters:
+      - $ref: "#/components/parameters/requiredFilter"
+      - $ref: "#/components/parameters/fingerprint"
+      responses:
+        "200":
+          description: One explanation for each alert.
+          content:
+            application/json:
+              schema: {type: array, items: {$ref: "#/components/schemas/Explanation"}}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /events:
+    get:
+      summary: Search the alert history, newest event first.
+      description: >-
+        A filter matches an alert's events and the notifications that included the alert. If a notification's
+        alerts are not all known, its group labels are used. A filter never matches a silence.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/fingerprint"
+      - $ref: "#/components/parameters/limit"
+      - {name: group, in: query, description: A group ID., schema: {$ref: "#/components/schemas/ID"}}
+      - {name: receiver, in: query, description: A receiver name., schema: {type: string}}
+      - {name: kind, in: query, schema: {$ref: "#/components/schemas/EventKind"}}
+      - {name: from, in: query, description: The earliest time., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: to, in: query, description: The latest time., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: latest, in: query, description: Return only the last event of each group and integration., schema: {type: boolean, default: false}}
+      - {name: failed, in: query, description: Return only failed notifications., schema: {type: boolean, default: false}}
+      - {name: alertNames, in: query, description: Add the names of each notification's first 128 alerts., schema: {type: boolean, default: false}}
+      responses:
+        "200":
+          description: The matching events of all replicas.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [events]
+                properties:
+                  events: {type: array, items: {$ref: "#/components/schemas/Event"}}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /acks:
+    post:
+      summary: Acknowledge firing alerts.
+      description: Fingerprints that are not firing are ignored. DELETE /api/v2/silence/{id} removes the acknowledgement.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [fingerprints]
+              properties:
+                fingerprints: {type: array, minItems: 1, maxItems: 5000, items: {$ref: "#/components/schemas/ID"}}
+                createdBy: {type: string, description: Required unless an authenticating proxy names the user.}
+                comment: {type: string}
+      responses:
+        "200":
+          description: The acknowledgement is on disk.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, alerts, expiresAt]
+                properties:
+                  id: {type: string}
+                  alerts: {type: integer, description: The number of alerts covered.}
+                  expiresAt: {$ref: "#/components/schemas/Time"}
+        "400": {$ref: "#/components/responses/Error"}
+        "409":
+          description: None of the alerts is firing.
+          content:
+            application/json:
+              schema: {type: string}
+
+  /cluster:
+    get:
+      summary: Compare the replicas.
+      responses:
+        "200":
+          description: The cluster as this replica sees it.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, replicas, consistent]
+                properties:
+                  status: {type: string, enum: [ready, settling, disabled]}
+                  replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}
+                  consistent: {type: boolean, description: True if no replica has a problem.}
+
+  /groups:
+    get:
+      summary: Summarize the alert groups.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/fingerprint"
+      - $ref: "#/components/parameters/search"
+      - $ref: "#/components/parameters/by"
+      - $ref: "#/components/parameters/receiver"
+      - $ref: "#/components/parameters/active"
+      - $ref: "#/components/parameters/acknowledged"
+      - $ref: "#/components/parameters/silenced"
+      - $ref: "#/components/parameters/inhibited"
+      - $ref: "#/components/parameters/muted"
+      responses:
+        "200":
+          description: One summary for each group.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [groups, totals]
+                properties:
+                  groups: {type: array, items: {$ref: "#/components/schemas/Group"}}
+                  totals: {$ref: "#/components/schemas/States"}
+                  receivers: {$ref: "#/components/schemas/Strings"}
+                  acks: {$ref: "#/components/schemas/Acks"}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /alerts:
+    get:
+      summary: List the alerts of one group.
+      description: Pass the same selection parameters as to /groups.
+      parameters:
+      - {name: group, in: query, required: true, description: A group ID from /groups., schema: {$ref: "#/components/schemas/ID"}}
+      - $ref: "#/components/parameters/limit"
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/fingerprint"
+      - $ref: "#/components/parameters/search"
+      - $ref: "#/components/parameters/by"
+      - $ref: "#/components/parameters/receiver"
+      - $ref: "#/components/parameters/active"
+      - $ref: "#/components/parameters/acknowledged"
+      - $ref: "#/components/parameters/silenced"
+      - $ref: "#/components/parameters/inhibited"
+      - $ref: "#/components/parameters/muted"
+      responses:
+        "200":
+          description: The group's alerts.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [alerts, total]
+                properties:
+                  alerts: {type: array, items: {$ref: "#/components/schemas/Alert"}}
+                  total: {type: integer, description: The number of alerts before the limit is applied.}
+                  acknowledgedBy: {type: object, description: Acknowledgement IDs by fingerprint., additionalProperties: {type: string}}
+                  acks: {$ref: "#/components/schemas/Acks"}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /match:
+    get:
+      summary: Count the alerts that a silence with these matchers would mute.
+      parameters:
+      - $ref: "#/components/parameters/requiredFilter"
+      responses:
+        "200":
+          description: The counts.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [count, states, alreadySilenced, groups]
+                properties:
+                  count: {type: integer, description: The matching alerts that are not silenced yet.}
+                  alreadySilenced: {type: integer}
+                  states: {$ref: "#/components/schemas/States"}
+                  groups:
+                    type: array
+                    description: The matching alerts by name.
+                    items: {type: object, properties: {name: {type: string}, count: {type: integer}}}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /routes:
+    get:
+      summary: List the routing tree in preorder, and test labels against it.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      responses:
+        "200":
+          description: The routes.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [routes]
+                properties:
+                  routes: {type: array, items: {$ref: "#/components/schemas/Route"}}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /mutes:
+    get:
+      summary: Count the alerts that each silence mutes and each alert inhibits.
+      responses:
+        "200":
+          description: Counts by silence ID or by the fingerprint of the inhibiting alert.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Counts"}
+
+  /activity:
+    get:
+      summary: Count the alerts that fired in each of the last 24 hours.
+      parameters:
+      - {name: ids, in: query, description: Up to 250 comma-separated group IDs or fingerprints., schema: {type: string}}
+      responses:
+        "200":
+          description: For each ID, 24 counts with the oldest first.
+          content:
+            application/json:
+              schema: {type: object, additionalProperties: {type: array, items: {type: integer}}}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /session:
+    get:
+      summary: Report the running components and the current user.
+      responses:
+        "200":
+          description: The session.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [alerts, metrics, version, user]
+                properties:
+                  alerts: {type: boolean, description: The Alertmanager component runs.}
+                  metrics: {type: boolean, description: The Prometheus component runs.}
+                  version: {type: string}
+                  user: {type: [string, "null"]}
+
+  /flags:
+    get:
+      summary: List the flags, with secret values hidden.
+      responses:
+        "200":
+          description: The flags.
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required: [name, value, default]
+                  properties: {name: {type: string}, value: {type: string}, default: {type: string}}
+
+components:
+  parameters:
+    filter:
+      name: filter
+      in: query
+      description: Matchers such as severity="critical", all of which must match.
+      schema: {$ref: "#/components/schemas/Strings"}
+    requiredFilter:
+      name: filter
+      in: query
+      required: true
+      description: Matchers such as severity="critical", all of which must match.
+      schema: {$ref: "#/components/schemas/Strings"}
+    fingerprint: {name: fingerprint, in: query, description: Select one alert., schema: {$ref: "#/components/schemas/ID"}}
+    limit: {name: limit, in: query, description: The maximum number of results., schema: {type: integer, minimum: 1, maximum: 5000}}
+    search: {name: search, in: query, description: Words that must occur in labels or annotations., schema: {type: string}}
+    by: {name: by, in: query, description: Comma-separated label names that replace the routes' grouping., schema: {type: string}}
+    receiver: {name: receiver, in: query, description: A regular expression for the receiver name., schema: {type: string}}
+    active: {name: active, in: query, description: Include active alerts., schema: {type: boolean, default: true}}
+    acknowledged: {name: acknowledged, in: query, description: Include acknowledged alerts., schema: {type: boolean, default: true}}
+    silenced: {name: silenced, in: query, description: Include silenced alerts., schema: {type: boolean, default: true}}
+    inhibited: {name: inhibited, in: query, description: Include inhibited alerts., schema: {type: boolean, default: true}}
+    muted: {name: muted, in: query, description: Include alerts that a time interval mutes., schema: {type: boolean, default: true}}
+
+  responses:
+    Error:
+      description: The request is invalid. The message names the parameter or field.
+      content:
+        application/json:
+          schema: {type: string}
+
+  schemas:
+    ID: {type: string, pattern: "^[0-9a-f]{16}$"}
+    Time: {type: string, format: date-time}
+    Strings: {type: array, items: {type: string}}
+    Labels: {type: object, additionalProperties: {type: string}}
+    Counts: {type: object, additionalProperties: {type: integer}}
+    EventKind: {type: string, enum: [alert, group, notification, silence, cluster]}
+    Alert: {type: object, description: An alert as GET /api/v2/alerts returns it., additionalProperties: true}
+
+    States:
+      type: object
+      description: The number of alerts in each state.
+      properties:
+        active: {type: integer}
+        acknowledged: {type: integer}
+        silenced: {type: integer}
+        inhibited: {type: integer}
+        muted: {type: integer}
+
+    Acks:
+      type: object
+      description: Acknowledgements by ID.
+      additionalProperties:
+        type: object
+        properties:
+          createdBy: {type: string}
+          comment: {type: string}
+          expiresAt: {$ref: "#/components/schemas/Time"}
+          alerts: {type: integer, description: The number of alerts covered.}
+
+    Group:
+      type: object
+      required: [id, labels, count, states]
+      properties:
+        id: {$ref: "#/components/schemas/ID"}
+        receiver: {type: string}
+        labels: {$ref: "#/components/schemas/Labels", description: The grouping labels.}
+        common: {$ref: "#/components/schemas/Labels", description: The other labels that all alerts share.}
+        varying: {$ref: "#/components/schemas/Counts", description: The number of values of each remaining label.}
+        annotations: {$ref: "#/components/schemas/Labels", description: The annotations that all alerts share.}
+        count: {type: integer}
+        states: {$ref: "#/components/schemas/States"}
+        severities: {$ref: "#/components/schemas/Strings"}
+        ackCounts: {$ref: "#/components/schemas/Counts", description: The group's acknowledged alerts by acknowledgement ID.}
+        since: {$ref: "#/components/schemas/Time"}
+        examples: {type: array, maxItems: 3, items: {$ref: "#/components/schemas/Alert"}}
+        alertNames:
+          type: array
+          description: Present if the group has more than one alert name.
+          maxItems: 100
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              count: {type: integer}
+              active: {type: integer}
+              severities: {$ref: "#/components/schemas/Strings"}
+              exampleLabels: {type: array, maxItems: 3, items: {$ref: "#/components/schemas/Labels"}}
+
+    Event:
+      type: object
+      required: [at, kind, text, ok, labels]
+      properties:
+        at: {$ref: "#/components/schemas/Time"}
+        kind: {$ref: "#/components/schemas/EventKind"}
+        text: {type: string}
+        ok: {type: boolean, description: False for a failed notification.}
+        error: {type: string}
+        receiver: {type: string}
+        group: {type: string, description: The group key or the silence ID.}
+        groupId: {$ref: "#/components/schemas/ID"}
+        alertNames: {$ref: "#/components/schemas/Strings"}
+        node: {type: string, description: The name of the replica on which the event occurred.}
+        host: {type: string, description: A readable name for that replica.}
+        labels: {$ref: "#/components/schemas/Labels"}
+
+    Explanation:
+      type: object
+      required: [summary, labels, steps]
+      properties:
+        summary: {type: string}
+        labels: {$ref: "#/components/schemas/Labels"}
+        steps:
+          type: array
+          items:
+            type: object
+            required: [step, ok, text]
+            properties:
+              step: {type: string}
+              ok: {type: [boolean, "null"], description: False if this step stopped the notification.}
+              text: {type: string}
+              route: {type: integer, description: An index into the response of /routes.}
+
+    Route:
+      type: object
+      required: [matchers, receiver, alerts, subtreeAlerts]
+      properties:
+        parent: {type: integer, description: The index of the parent route. The root has none.}
+        matchers: {type: string}
+        receiver: {type: string}
+        continue: {type: boolean}
+        alerts: {type: integer, description: The alerts that end at this route.}
+        subtreeAlerts: {type: integer, description: The alerts that end at this route or below it.}
+        matched: {type: boolean, description: The labels of the filter select this route.}
+
+    Replica:
+      type: object
+      description: An Alertmanager peer has only the required properties.
+      required: [name, address, self, up, problems]
+      properties:
+        name: {type: string}
+        address: {type: string}
+        self: {type: boolean}
+        up: {type: boolean}
+        version: {type: string}
+        configuration: {type: string, description: The hash of the alerting configuration.}
+        silences: {type: integer}
+        alerts: {type: integer}
+        clockOffsetSeconds: {type: number}
+        lastSeenAgeSeconds: {type: number}
+        problems: {$ref: "#/components/schemas/Strings"}
