@@ -1,0 +1,115 @@
+/* Reads the memory limit from the cgroup file system, and divides it into shares.
+ *
+ * Each line of /proc/self/cgroup has the form "ID:CONTROLLERS:PATH" (see cgroups(7)). The line of
+ * cgroup v2 has no controllers, and the relevant line of v1 lists "memory". A limit on any ancestor
+ * also applies to the process, so the search visits every directory from PATH up to the mount
+ * point. That also covers a container without a cgroup namespace. There, PATH does not exist, and
+ * the mount point is the container's own cgroup. */
+#include "server/memory_budget.h"
+
+#include "base/num.h"
+
+#include <unistd.h>
+
+#define CGROUP_LIST_BYTES_MAX       65536
+#define LIMIT_FILE_BYTES_MAX        4096 /* The size that some kernels report for these files. */
+#define COMBINED_ALERTING_BYTES_MAX (UINT64_C(2) << 30)
+
+struct hierarchy {
+    struct str controller; /* Empty for cgroup v2. */
+    const char *mount_point, *limit_file;
+};
+
+static const struct hierarchy hierarchies[] = {
+    { STR_INIT(""), "/sys/fs/cgroup", "memory.max" },
+    { STR_INIT("memory"), "/sys/fs/cgroup/memory", "memory.limit_in_bytes" },
+};
+
+static bool has_controller(struct str controllers, struct str wanted)
+{
+    if (wanted.n == 0)
+        return controllers.n == 0;
+
+    for (struct str name; str_split(&controllers, ',', &name);) {
+        if (str_eq(name, wanted))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the path of the process's cgroup in a hierarchy, without a trailing slash. It is empty
+ * for the root, and if the list does not mention the hierarchy. */
+static struct str cgroup_path(struct str list, const struct hierarchy *h)
+{
+    for (struct str line, id, controllers; str_split(&list, '\n', &line);) {
+        if (str_split(&line, ':', &id) && str_split(&line, ':', &controllers) &&
+            has_controller(controllers, h->controller))
+            return str_starts(line, STR("/")) && line.n > 1 ? line : STR_EMPTY;
+    }
+    return STR_EMPTY;
+}
+
+/* Returns the limit that one cgroup sets, or UINT64_MAX if it sets none. */
+static uint64_t read_limit(struct fs *fs, const struct hierarchy *h, struct str cgroup)
+{
+    struct buf path = { 0 }, text = { 0 };
+    struct err ignored;
+    uint64_t bytes;
+
+    buf_printf(&path, "%s%.*s/%s", h->mount_point, STR_ARG(cgroup), h->limit_file);
+    if (!fs_read_file(fs, buf_view(&path), LIMIT_FILE_BYTES_MAX, &text, &ignored) ||
+        !num_parse_u64(str_trim(buf_view(&text)), 10, &bytes) || bytes == 0)
+        bytes = UINT64_MAX;
+
+    buf_deinit(&path);
+    buf_deinit(&text);
+    return bytes;
+}
+
+struct memory_limit memory_limit_find(struct fs *fs, int64_t flag_bytes, uint64_t physical_bytes)
+{
+    if (flag_bytes > 0)
+        return (struct memory_limit){ (uint64_t)flag_bytes, "--memory.limit" };
+
+    /* If the list is unreadable, it stays empty and only the mount points are searched. */
+    struct buf list = { 0 };
+    struct err ignored;
+    (void)!fs_read_file(fs, STR("/proc/self/cgroup"), CGROUP_LIST_BYTES_MAX, &list, &ignored);
+
+    struct memory_limit limit = { physical_bytes, "physical memory" };
+    for (size_t i = 0; i < ARRAY_LEN(hierarchies); i++) {
+        struct str cgroup = cgroup_path(buf_view(&list), &hierarchies[i]);
+        for (;; cgroup.n = str_rfind_byte(cgroup, '/')) {
+            uint64_t bytes = read_limit(fs, &hierarchies[i], cgroup);
+            if (bytes < limit.bytes)
+                limit = (struct memory_limit){ bytes, "cgroup" };
+            if (cgroup.n == 0)
+                break;
+        }
+    }
+
+    buf_deinit(&list);
+    return limit;
+}
+
+uint64_t memory_physical_bytes(void)
+{
+    return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+struct memory_budget memory_budget_divide(uint64_t limit_bytes, enum memory_mode mode)
+{
+    struct memory_budget b = { .limit_bytes = limit_bytes,
+                               .stop_bytes = limit_bytes - limit_bytes / 10 };
+
+    if (mode == MEMORY_ALERTING_ONLY)
+        b.alerting_bytes = b.stop_bytes;
+    else if (mode == MEMORY_COMBINED)
+        b.alerting_bytes = limit_bytes / 4 < COMBINED_ALERTING_BYTES_MAX
+                               ? limit_bytes / 4
+                               : COMBINED_ALERTING_BYTES_MAX;
+
+    b.alert_store_bytes = b.alerting_bytes / 2;
+    b.metrics_bytes = b.stop_bytes - b.alerting_bytes;
+    return b;
+}
