@@ -284,7 +284,8 @@ struct source_head {
     size_t order;          /* The position in the caller's list. */
     int64_t apart_ms;
 
-    /* Receives the error of an optional source. If NULL, an error fails the set. */
+    /* Receives the error of an optional source. If NULL, an error fails the set. A
+     * cancellation always does. */
     struct str *warning;
 };
 
@@ -327,7 +328,7 @@ static bool head_advance(struct merged_set *m, struct source_head *h, bool *more
 {
     const bool ok = series_set_next(h->set, &h->series, err);
     *more = ok && h->series;
-    if (ok || !h->warning)
+    if (ok || !h->warning || err->code == ERR_CANCELLED)
         return ok;
     if (h->warning->n == 0)
         *h->warning = arena_str(m->arena, err_text(err));

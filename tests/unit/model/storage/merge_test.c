@@ -263,6 +263,39 @@ static void optional_source_that_is_cancelled_fails_the_select(void **state)
     assert_int_equal(err.code, ERR_CANCELLED);
 }
 
+static bool cancel_next(struct series_set *set, struct series **s, struct err *err)
+{
+    (void)set, (void)s;
+    return err_set(err, ERR_CANCELLED, "the process ends");
+}
+
+static bool select_cancelled_set(struct querier *q, const struct matchers *ms,
+                                 const struct select_hints *h, struct series_set **set,
+                                 struct err *err)
+{
+    static const struct series_set_ops ops = { .next = cancel_next };
+    (void)ms, (void)h, (void)err;
+    *set = ARENA_NEW(q->arena, struct series_set);
+    (*set)->ops = &ops;
+    return true;
+}
+
+static void optional_source_that_is_cancelled_fails_the_set(void **state)
+{
+    static const struct querier_ops ops = { .select = select_cancelled_set, .close = nothing };
+    struct fixture *f = *state;
+    struct err err = { 0 };
+    struct series_set *set;
+    struct series *s;
+    struct querier source = { .ops = &ops, .arena = &f->arena };
+    struct querier *q = merge_querier(
+        &f->arena, &(struct merge_source){ .querier = &source, .optional = true }, 1, 0, 10);
+
+    assert_true(querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
+    assert_false(series_set_next(set, &s, &err));
+    assert_int_equal(err.code, ERR_CANCELLED);
+}
+
 /* ---- the store in memory and the iterator ---- */
 
 static void memory_store_rejects_like_tsdb(void **state)
@@ -710,6 +743,7 @@ int main(void)
         T(optional_source_that_fails_becomes_a_warning),
         T(required_source_failure_fails_select),
         T(optional_source_that_is_cancelled_fails_the_select),
+        T(optional_source_that_is_cancelled_fails_the_set),
         T(memory_store_rejects_like_tsdb),
         T(random_sources_merge_like_model),
         T(sets_and_series_are_merged_without_a_querier),
