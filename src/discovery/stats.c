@@ -58,6 +58,8 @@ static const struct metric_desc descs[] = {
                "Response time of Consul, including the wait of blocking queries.", "call,endpoint"),
     METRIC(COUNTER, S, kubernetes_failures, "prometheus_sd_kubernetes_failures_total",
            "Attempts to list or watch Kubernetes objects that ended in an error."),
+    METRIC(COUNTER, S, kubernetes_objects_dropped, "tocsin_sd_kubernetes_objects_dropped_total",
+           "Kubernetes objects that discovery ignored because their watch held too many."),
     METRIC_VEC(COUNTER, S, kubernetes_events, "prometheus_sd_kubernetes_events_total",
                "Additions, updates and deletions of Kubernetes objects that discovery processed.",
                "event,role"),

@@ -20,7 +20,7 @@ struct discovery_stats {
     struct counter http_failures, azure_failures, linode_failures, nomad_failures;
     struct counter consul_rpc_failures;
     struct metric_vec *consul_rpc_duration; /* call, endpoint */
-    struct counter kubernetes_failures;
+    struct counter kubernetes_failures, kubernetes_objects_dropped;
     struct metric_vec *kubernetes_events;   /* event, role */
     struct metric_vec *kubernetes_requests; /* status_code */
     struct counter kuma_fetch_failures, kuma_fetch_skipped;

@@ -145,11 +145,18 @@ static void retry(struct k8s_watch *w)
 /* ---- Objects ---- */
 
 /* Stores an object, takes ownership of it and reports the change. New objects beyond
- * K8S_OBJECTS_MAX are discarded. */
+ * K8S_OBJECTS_MAX are discarded and counted, and a warning is logged once per list. */
 static void store(struct k8s_watch *w, struct k8s_object *now)
 {
     struct k8s_object *before = map_remove(&w->objects, now->key);
     if (!before && w->objects.count == K8S_OBJECTS_MAX) {
+        counter_add_shared(&w->m->env->stats->kubernetes_objects_dropped, 1);
+        if (w->overflowed_list != w->list)
+            log_warn("Too many Kubernetes objects, ignoring further ones",
+                     LOG_CSTR("resource", resources[w->resource].name),
+                     LOG_INT("limit", K8S_OBJECTS_MAX), LOG_CSTR("discovery", "kubernetes"),
+                     LOG_STR("config", w->m->consumer));
+        w->overflowed_list = w->list;
         k8s_object_free(now);
         return;
     }

@@ -43,13 +43,14 @@ struct k8s_watch {
     struct sd_request *request;
     struct json_split split;
     struct buf version, next_page;
-    uint64_t list;         /* Number of the current or most recent list. */
-    bool bypass_cache;     /* The next list must not be served from the API server's cache. */
-    bool broken;           /* The watch delivered an error or unparsable data. */
-    bool gone;             /* The server reported that the resource version has expired. */
-    size_t events;         /* Number of events in the current request. */
-    mono_ms since;         /* When the current request was sent. */
-    mono_ms last_received; /* When data last arrived. */
+    uint64_t list;            /* Number of the current or most recent list. */
+    uint64_t overflowed_list; /* The last list during or after which objects were dropped. */
+    bool bypass_cache;        /* The next list must not be served from the API server's cache. */
+    bool broken;              /* The watch delivered an error or unparsable data. */
+    bool gone;                /* The server reported that the resource version has expired. */
+    size_t events;            /* Number of events in the current request. */
+    mono_ms since;            /* When the current request was sent. */
+    mono_ms last_received;    /* When data last arrived. */
 
     /* When to check for an idle connection. MONO_NEVER until a bookmark arrives. */
     mono_ms idle_check;

@@ -1,6 +1,7 @@
 /* Tests the list and watch protocol against simulated API server responses. The conformance tests
  * cover the labels. */
 #include "base/log.h"
+#include "discovery/kubernetes/watch.h"
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
@@ -49,6 +50,25 @@ static void paginated_list_is_published_when_complete(void **state)
     list(&h, "/api/v1/services?limit=500&continue=c%2Fd", LIST("6", "", SERVICE("b", "2")));
     assert_string_equal(sd_fixture_targets(&h), TARGET("a") TARGET("b"));
     sd_fixture_pop_request(&h, "watch=true&resourceVersion=6")->next = NULL;
+    sd_fixture_end(&h);
+}
+
+static void objects_over_the_limit_are_counted(void **state)
+{
+    struct sd_fixture h;
+    (void)state;
+    begin(&h);
+    list(&h, "limit", LIST("5", "", SERVICE("a", "1")));
+    struct sd_request *a = sd_fixture_pop_request(&h, "resourceVersion=5");
+    struct k8s_watch *w = a->user_data;
+
+    /* A million real objects would take too long, so the test only raises the count. */
+    w->objects.count = K8S_OBJECTS_MAX;
+    assert_true(stream(&h, a, "{\"type\":\"ADDED\",\"object\":" SERVICE("b", "7") "}\n"));
+    w->objects.count = 1;
+
+    assert_string_equal(sd_fixture_targets(&h), TARGET("a"));
+    assert_int_equal(counter_get(&h.m->env->stats->kubernetes_objects_dropped), 1);
     sd_fixture_end(&h);
 }
 
@@ -232,6 +252,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(paginated_list_is_published_when_complete),
+        cmocka_unit_test(objects_over_the_limit_are_counted),
         cmocka_unit_test(watch_resumes_from_last_version),
         cmocka_unit_test(idle_watch_is_restarted),
         cmocka_unit_test(expired_version_relists_and_drops_deleted_objects),
