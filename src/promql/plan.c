@@ -236,7 +236,8 @@ static bool mark_invariant(struct promql_node *n)
     for (size_t i = 0; promql_child(n, i); i++) {
         bool child = mark_invariant(promql_child(n, i));
 
-        /* An aggregation's parameter is ignored. */
+        /* An aggregation's parameter is ignored, as in Prometheus: over an invariant operand, the
+         * parameter's value at the first step applies to all steps. */
         invariant = child && (invariant || n->kind == NODE_AGGREGATE);
     }
 
