@@ -245,15 +245,41 @@ static bool visit_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int
            head_visit_chunk(&c, deleted, visit, arg, err);
 }
 
+/* Visits the visible part of the full chunks in the rare case that their last samples are hidden
+ * from the reader. The samples are decoded and encoded again. */
+static bool visit_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint,
+                              int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+{
+    struct raw_samples all = { 0 };
+    bool ok = true;
+    for (size_t i = 0; ok && i < v->full_count; i++) {
+        struct encoded_chunk c = { 0 };
+        ok = mapper_read(&q->h->mapper, v->full[i].ref, &q->bytes, &c.encoding, &c.bytes, err) &&
+             raw_decode(&c, INT64_MIN, INT64_MAX, NULL, &q->scratch, &all, err);
+    }
+
+    const size_t visible = all.n > v->hidden ? all.n - v->hidden : 0;
+    all.n = 0;
+    for (size_t i = 0; i < visible; i++) {
+        const int64_t t = all.v[i].t;
+        if (t >= mint && t <= maxt && !intervals_contain(&v->deleted, t, t))
+            all.v[all.n++] = all.v[i];
+    }
+
+    ok = ok && raw_encode(&all, RAW_MERGE_LIMITS, visit, arg, err);
+    raw_samples_deinit(&all);
+    return ok;
+}
+
 static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                         void *arg, struct err *err)
 {
     struct head_view *v = container_of(base, struct head_view, base);
     clamp_range(&v->q->base, &mint, &maxt);
     const struct series_view view = load_view(v, mint, maxt);
-    bool ok = true;
+    bool ok = view.hidden == 0 || visit_full_hidden(v->q, &view, mint, maxt, visit, arg, err);
 
-    for (size_t i = 0; ok && i < view.full_count; i++) {
+    for (size_t i = 0; ok && view.hidden == 0 && i < view.full_count; i++) {
         const struct head_chunk *c = &view.full[i];
         ok = visit_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &view.deleted, visit,
                           arg, err);
