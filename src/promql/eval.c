@@ -25,7 +25,21 @@ bool eval_fail(struct eval *ev, const char *fmt, ...)
 
 static bool out_of_memory(struct eval *ev)
 {
-    return err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory", ev->memory_max);
+    err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory", ev->memory_max);
+    return promql_budget_reject(ev->run->budget, ev->err);
+}
+
+bool promql_budget_reject(struct promql_budget *b, struct err *err)
+{
+    if (!b)
+        return false;
+
+    atomic_fetch_add_explicit(&b->rejections, 1, memory_order_relaxed);
+    if (b->setting) {
+        const struct err cause = *err;
+        err_set(err, cause.code, "%s (limited by %s)", cause.text, b->setting);
+    }
+    return false;
 }
 
 bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t needed,
@@ -35,12 +49,17 @@ bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t nee
     if (needed <= *reserved)
         return true;
 
-    size_t missing = needed + AHEAD - *reserved;
+    const size_t ahead = b->max_bytes / 16 < AHEAD ? b->max_bytes / 16 : AHEAD;
+    size_t missing = needed + ahead - *reserved;
     size_t before = atomic_fetch_add_explicit(&b->used_bytes, missing, memory_order_relaxed);
     *reserved += missing;
-    return *reserved <= PROMQL_BUDGET_SMALL || before + missing <= b->max_bytes ||
-           err_set(err, ERR_LIMIT, "all queries together need more than %zu bytes of memory",
-                   b->max_bytes);
+    if (needed <= (b->small_bytes ? b->small_bytes : PROMQL_BUDGET_SMALL) ||
+        before + missing <= b->max_bytes)
+        return true;
+
+    err_set(err, ERR_LIMIT, "all queries together need more than %zu bytes of memory",
+            b->max_bytes);
+    return promql_budget_reject(b, err);
 }
 
 void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept)

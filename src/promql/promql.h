@@ -103,14 +103,23 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n);
 enum promql_stop { PROMQL_CONTINUE, PROMQL_CANCELLED, PROMQL_TIMED_OUT };
 
 /* A memory limit shared by concurrent queries and by results that have not been freed. It is
- * thread-safe. A query that reserves at most PROMQL_BUDGET_SMALL bytes is never rejected. */
+ * thread-safe. A small query is never rejected, so that large ones cannot lock it out. */
 struct promql_budget {
     size_t max_bytes;
+    size_t small_bytes;  /* The most that a small query needs. 0 selects PROMQL_BUDGET_SMALL. */
+    const char *setting; /* What determines the limit, for error messages. May be NULL. */
     _Atomic size_t used_bytes;
-};
-#define PROMQL_BUDGET_SMALL ((size_t)16 << 20)
 
-/* Raises the caller's reservation *reserved to at least `needed` bytes, with 1 MiB to spare. Fails
+    /* The number of queries that exceeded this budget or their own memory limit. */
+    _Atomic uint64_t rejections;
+};
+#define PROMQL_BUDGET_SMALL ((size_t)15 << 20)
+
+/* Counts a rejection, adds the budget's setting to the message in err, and returns false. With a
+ * NULL budget, it only returns false. */
+bool promql_budget_reject(struct promql_budget *b, struct err *err);
+
+/* Raises the caller's reservation *reserved to at least `needed` bytes, with up to 1 MiB to spare. Fails
  * with ERR_LIMIT if the budget is exceeded. The reservation is raised even then, and the caller
  * must release it. */
 MUST_CHECK bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t needed,

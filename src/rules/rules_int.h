@@ -176,8 +176,8 @@ struct labels rule_labels(struct rule_eval *e, const struct labels *parts, size_
 struct rule_writer {
     struct rule_eval *eval;
     struct appender *appender;
-    size_t late, old, duplicate; /* The number of rejected samples, by reason. */
-    struct err rejection;        /* The most recent rejection. */
+    size_t late, old, duplicate, capped; /* The number of rejected samples, by reason. */
+    struct err rejection;                /* The most recent rejection. */
 };
 
 /* Opens an appender for the rule. No sample is stored unless writer_end() commits. */

@@ -113,7 +113,7 @@ static bool fill_entry(struct rule_select_cache *r, struct shared_querier *q,
     while (ok && (ok = series_set_next(set, &s, &ignored)) && s) {
         columns_reset(&c);
         ok = series_read(s, range.mint, range.maxt, &c, &ignored) && c.hn == 0 && !c.st &&
-             r->arena.used_bytes + c.n * (sizeof *c.t + sizeof *c.v) < SELECT_CACHE_BYTES_MAX;
+             r->arena.used_bytes + c.n * (sizeof *c.t + sizeof *c.v) < r->bytes_max;
         if (!ok || c.n == 0)
             continue;
 
@@ -173,7 +173,7 @@ static bool shared_select(struct querier *base, const struct matchers *ms,
     }
 
     /* Cache a selection only if the previous evaluation requested it more than once. */
-    if (count_of(&r->before, key) < 2 || r->arena.used_bytes >= SELECT_CACHE_BYTES_MAX)
+    if (count_of(&r->before, key) < 2 || r->arena.used_bytes >= r->bytes_max)
         return querier_select(q->inner, ms, hints, out, err);
     struct rule_select_entry *read = ARENA_NEW(&r->arena, struct rule_select_entry);
     if (!fill_entry(r, q, ms, hints, read))
@@ -244,7 +244,8 @@ static const struct storage_ops storage_ops = { .querier = shared_querier,
 
 void rule_select_cache_init(struct rule_select_cache *r)
 {
-    *r = (struct rule_select_cache){ .storage = { &storage_ops } };
+    *r = (struct rule_select_cache){ .storage = { &storage_ops },
+                                     .bytes_max = SELECT_CACHE_BYTES_MAX };
     arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
 }
 

@@ -9,7 +9,7 @@
  * that later rules see the new samples. Commits by other writers are not seen. Each entry is thus a
  * separate snapshot, and only queries with a single selector should use the cache.
  *
- * Only the evaluating thread may use the cache. It holds at most SELECT_CACHE_BYTES_MAX of samples,
+ * Only the evaluating thread may use the cache. It holds at most bytes_max of samples,
  * and selections that do not fit go to the underlying storage. */
 #ifndef TOCSIN_RULES_SELECT_CACHE_H
 #define TOCSIN_RULES_SELECT_CACHE_H
@@ -26,6 +26,7 @@ struct rule_select_cache {
     struct storage storage; /* The interface through which the rules query. */
     struct storage *inner;
     int64_t at_ms;
+    size_t bytes_max; /* Initially SELECT_CACHE_BYTES_MAX. The owner may lower it. */
 
     /* Request counts by selection key, for the previous and the current evaluation. */
     struct map64 before, now;

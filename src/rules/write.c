@@ -2,7 +2,8 @@
  * from the result get a staleness marker in the same transaction.
  *
  * If the storage rejects a sample, the other samples are still committed and the rule becomes
- * unhealthy. Out-of-order, too old and duplicate samples are counted and reported once per reason.
+ * unhealthy. Out-of-order, too old and duplicate samples, and new series beyond the memory budget,
+ * are counted and reported once per reason.
  * Rules never write out of order, even if the storage has an out-of-order window. */
 #include "rules/rules_int.h"
 
@@ -15,7 +16,11 @@ bool writer_begin(struct rule_writer *w, struct rule_eval *e, struct err *err)
 {
     *w = (struct rule_writer){ .eval = e };
     series_cache_begin(&e->rule->written);
-    return storage_appender(e->env->storage, &in_order, &w->appender, err);
+
+    /* The hash survives a reload, so a rule that creates too many series stays known as such. */
+    struct append_options options = in_order;
+    options.source = str_hash(e->rule->spec.name, str_hash(promql_text(e->rule->expr), 0));
+    return storage_appender(e->env->storage, &options, &w->appender, err);
 }
 
 bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct float_histogram *h)
@@ -38,7 +43,9 @@ bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct 
     w->late += status == APPEND_OUT_OF_ORDER;
     w->old += status == APPEND_TOO_OLD;
     w->duplicate += status == APPEND_DUPLICATE;
-    if (status != APPEND_OUT_OF_ORDER && status != APPEND_TOO_OLD && status != APPEND_DUPLICATE)
+    w->capped += status == APPEND_SERIES_CAPPED;
+    if (status != APPEND_OUT_OF_ORDER && status != APPEND_TOO_OLD && status != APPEND_DUPLICATE &&
+        status != APPEND_SERIES_CAPPED)
         rule_report(e, "Rule evaluation result discarded", &w->rejection, NULL);
 
     /* Without a staleness marker, queries would keep returning the previous value. */
@@ -49,6 +56,9 @@ bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct 
 
 static void report_rejected(const struct rule_writer *w)
 {
+    if (w->capped)
+        rule_report(w->eval, "Dropped new series of a rule because of the memory budget",
+                    &w->rejection, NULL);
     if (w->late)
         rule_report(w->eval, "Error on ingesting out-of-order result from rule evaluation",
                     &w->rejection, NULL);

@@ -7,7 +7,10 @@
  * - I2: The sample and bucket limits also fail the scrape, but only after the whole response was
  *   read, so that the counts are complete.
  * - I3: A job without limits of its own gets DEFAULT_SAMPLE_LIMIT. Series remain in storage even if
- *   their scrape fails, so a text response with more lines than that is rejected before parsing. */
+ *   their scrape fails, so a text response with more lines than that is rejected before parsing.
+ * - I4: A series for which storage has no room is counted and skipped, and the next scrape tries it
+ *   again. The other samples are stored, because alerts may depend on them. The caller reports the
+ *   target as down. */
 #include "scrape/append_int.h"
 
 #include "base/mem.h"
@@ -17,6 +20,11 @@
 
 /* This is more than the largest allowed body holds of typical exporter lines. */
 #define DEFAULT_SAMPLE_LIMIT 4000000
+
+/* The memory of a sample in an open storage appender, and of a cache entry in the index and the
+ * copy that are built when a response differs from the previous one. */
+#define PENDING_SAMPLE_BYTES 64
+#define REORDERED_LINE_BYTES 52
 
 void scrape_append_init(struct scrape_appender *in, uint64_t seed)
 {
@@ -220,8 +228,10 @@ static bool count_rejection(struct scrape_appender *in, enum append_status statu
 {
     struct scrape_stats *st = in->input.stats;
     switch (status) {
-    case APPEND_SERIES_CAPPED: /* Storage counts these, and the next scrape tries again. */
     case APPEND_OK:
+        return true;
+    case APPEND_SERIES_CAPPED: /* I4 */
+        in->counts.capped++;
         return true;
     case APPEND_OUT_OF_ORDER:
         in->counts.out_of_order++;
@@ -501,6 +511,15 @@ enum scrape_append_state scrape_append_step(struct scrape_appender *in, size_t l
             return SCRAPE_APPEND_FAILED;
     }
     return SCRAPE_APPEND_MORE;
+}
+
+size_t scrape_append_bytes(const struct scrape_appender *in)
+{
+    const size_t pending = (size_t)(in->appended - in->counts.capped) * PENDING_SAMPLE_BYTES;
+    if (!in->walk.differs)
+        return pending;
+    return pending + in->input.cache->n * REORDERED_LINE_BYTES +
+           in->walk.order_n * sizeof *in->walk.order;
 }
 
 void scrape_append_mark_all_stale(struct scrape_appender *in,

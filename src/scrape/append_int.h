@@ -47,6 +47,7 @@ struct scrape_append_counts {
 
     /* Samples of new series that were dropped because of series_limit. */
     uint64_t series_limit_dropped;
+    uint64_t capped; /* Samples that storage rejected with APPEND_SERIES_CAPPED. */
     uint64_t out_of_order, duplicates, out_of_bounds, exemplars_out_of_order;
 };
 
@@ -82,6 +83,10 @@ void scrape_append_begin(struct scrape_appender *in, const struct scrape_append_
  * the caller must roll back and call scrape_append_mark_all_stale(). */
 enum scrape_append_state scrape_append_step(struct scrape_appender *in, size_t lines,
                                             struct err *err);
+
+/* Estimates the temporary memory that the steps so far hold until the commit, in the scrape
+ * appender and in the storage appender. It excludes the body and the cache. */
+size_t scrape_append_bytes(const struct scrape_appender *in);
 
 /* Records a failed or empty scrape by writing staleness markers for the series of the previous one.
  */

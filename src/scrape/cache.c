@@ -12,37 +12,61 @@
 /* In a response with repeated lines, how far to search ahead for the current position. */
 #define LOOK_AHEAD 16
 
+/* The memory of a family without its text: the struct, its map entry and allocator overhead. */
+#define FAMILY_BYTES 128
+
 void cache_init(struct scrape_cache *c)
 {
     *c = (struct scrape_cache){ .round = 2 };
     mutex_init(&c->families_lock);
 }
 
-static void family_free(struct family *f)
+static void family_free(struct scrape_cache *c, struct family *f)
 {
+    c->families_text_bytes -= f->name.n + f->help.n + f->unit.n;
     mem_free((void *)(uintptr_t)f->name.p);
     mem_free((void *)(uintptr_t)f->help.p);
     mem_free((void *)(uintptr_t)f->unit.p);
     *f = (struct family){ 0 };
 }
 
-void cache_deinit(struct scrape_cache *c)
+void cache_clear(struct scrape_cache *c)
 {
+    mutex_lock(&c->families_lock);
     for (size_t i = 0; i < c->families_count; i++)
-        family_free(&c->families[i]);
+        family_free(c, &c->families[i]);
     mem_free(c->families);
     map_deinit(&c->families_by_name);
+    c->families = NULL;
+    c->families_count = c->families_capacity = c->families_first_free = 0;
+    mutex_unlock(&c->families_lock);
+
     mem_free(c->v);
     mem_free(c->order);
+    c->v = NULL;
+    c->order = NULL;
+    c->n = c->capacity = c->order_n = c->series = c->good_count = 0;
+}
+
+void cache_deinit(struct scrape_cache *c)
+{
+    cache_clear(c);
     mutex_deinit(&c->families_lock);
+}
+
+size_t cache_bytes(const struct scrape_cache *c)
+{
+    return (c->n - c->series) * sizeof *c->v + (c->order ? c->order_n * sizeof *c->order : 0) +
+           c->families_by_name.count * FAMILY_BYTES + c->families_text_bytes;
 }
 
 /* ---- Metadata ---- */
 
-static void set_text(struct str *to, struct str s)
+static void set_text(struct scrape_cache *c, struct str *to, struct str s)
 {
     if (str_eq(*to, s))
         return;
+    c->families_text_bytes = c->families_text_bytes - to->n + s.n;
     mem_free((void *)(uintptr_t)to->p);
     *to = str_of(mem_dup(s.p, s.n), s.n);
 }
@@ -65,6 +89,7 @@ static size_t family_slot(struct scrape_cache *c, struct str name)
     }
 
     c->families_first_free = i + 1;
+    c->families_text_bytes += name.n;
     c->families[i] = (struct family){ .name = { mem_dup(name.p, name.n), name.n } };
     map_put(&c->families_by_name, c->families[i].name, (void *)(uintptr_t)(i + 1));
     return i;
@@ -80,9 +105,9 @@ size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry,
     if (entry == EXPFMT_TYPE)
         f->type = p->type;
     if (entry == EXPFMT_HELP)
-        set_text(&f->help, p->meta);
+        set_text(c, &f->help, p->meta);
     if (entry == EXPFMT_UNIT)
-        set_text(&f->unit, p->meta);
+        set_text(c, &f->unit, p->meta);
     f->seen = c->round;
     mutex_unlock(&c->families_lock);
 
@@ -128,7 +153,7 @@ static void families_expire(struct scrape_cache *c)
             continue;
         if (c->round - f->seen > FAMILY_ROUNDS) {
             map_remove(&c->families_by_name, f->name);
-            family_free(f);
+            family_free(c, f);
             c->families_first_free = i < c->families_first_free ? i : c->families_first_free;
         } else {
             c->families_expiring = true;

@@ -68,9 +68,17 @@ struct scrape_cache {
     size_t families_first_free;  /* No slot before this index is free. */
     struct map families_by_name; /* Maps a name to 1 + its index, stored as a pointer. */
     bool families_expiring;      /* Some families were missing from the last response. */
+    size_t families_text_bytes;  /* The length of all names, help texts and units. */
 };
 void cache_init(struct scrape_cache *c);
 void cache_deinit(struct scrape_cache *c);
+
+/* Forgets all lines and metadata and frees their memory. No series becomes stale through this. */
+void cache_clear(struct scrape_cache *c);
+
+/* Estimates the memory of the cache without the entries of stored series, which the storage counts.
+ */
+size_t cache_bytes(const struct scrape_cache *c);
 
 /* Calls visit for the family named only, or for all if only is empty. May be called on any thread.
  */

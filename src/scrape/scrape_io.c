@@ -16,7 +16,9 @@
  *   targets.
  * - L6: When file descriptors are scarce, a target whose last scrape got a response may use the
  *   largest share of the limit, and a failed target the smallest. The share grows with every denied
- *   attempt, so that hanging targets cannot exclude others indefinitely. */
+ *   attempt, so that hanging targets cannot exclude others indefinitely.
+ * - L7: A target's reservation in the memory budget is updated after each piece of the response and
+ *   each slice. A scrape that exceeds it fails, and the target's cache is cleared. */
 #include "scrape/scrape_io.h"
 
 #include "base/log.h"
@@ -49,12 +51,12 @@
 
 /* Bytes decompressed per slice. */
 #define UNPACK_BYTES ((size_t)1 << 20)
-/* Applies to jobs without body_size_limit. */
+/* The limit for a job without body_size_limit, if the memory budget allows that much. It bounds the
+ * time that one response can take to decompress. */
 #define BODY_BYTES_MAX ((size_t)256 << 20)
-/* The total per thread, compressed and decompressed. */
-#define ALL_BODIES_MAX ((size_t)1 << 30)
 /* The largest body buffer that is kept for reuse. */
 #define KEEP_BODY_BYTES  ((size_t)1 << 20)
+#define KEEP_LINES       65536 /* Scratch space for more lines is not kept. */
 #define SPARES_MAX       16
 #define TRIM_INTERVAL_MS 10000
 
@@ -126,7 +128,8 @@ struct scrape {
     mono_ms due, started_at;
     struct response_state *reading; /* NULL until body bytes arrive. */
     size_t body_max;
-    bool too_long;
+    bool too_long, over_budget;
+    struct scrape_reservation reservation; /* L7 */
     struct appender *appender;
     struct err err; /* The reason if the scrape failed. */
     int64_t body_bytes;
@@ -147,7 +150,6 @@ struct shard {
     /* spare_idle counts the spares that were unused since the last trim. */
     size_t spare_count, spare_idle;
     struct loop_timer tidy;
-    size_t bodies_bytes;
     struct arena memory; /* Scratch memory, valid within one callback. */
     struct buf scratch;  /* A scratch buffer, valid within one callback. */
     struct loop_call end;
@@ -205,15 +207,14 @@ static void trim_spares(void *arg)
 
 static void response_state_release(struct shard *sh, struct response_state *r)
 {
-    ASSERT(sh->bodies_bytes >= r->body.n + r->plain.n);
-    sh->bodies_bytes -= r->body.n + r->plain.n;
     buf_reset(&r->body);
     buf_reset(&r->plain);
     if (r->body.capacity > KEEP_BODY_BYTES)
         buf_deinit(&r->body);
 
     /* The zstd window may be equally large, so free the decompressor too. */
-    if (sh->spare_count == SPARES_MAX || r->plain.capacity > 4 * KEEP_BODY_BYTES) {
+    if (sh->spare_count == SPARES_MAX || r->plain.capacity > 4 * KEEP_BODY_BYTES ||
+        r->scrape_appender.walk.order_capacity > KEEP_LINES) {
         response_state_free(r);
         return;
     }
@@ -224,13 +225,38 @@ static void response_state_release(struct shard *sh, struct response_state *r)
         loop_timer_in(sh->loop, &sh->tidy, TRIM_INTERVAL_MS);
 }
 
+/* ---- Memory budget (L7) ---- */
+
+/* Reserves the target's cache and response buffers plus more_bytes. Returns false if the budget has
+ * no room for them. */
+static bool reserve_memory(struct scrape *s, size_t more_bytes)
+{
+    size_t bytes = cache_bytes(&s->cache) + more_bytes;
+    if (s->reading)
+        bytes += s->reading->body.n + s->reading->plain.n;
+    if (!scrape_budget_reserve(s->shard->scraper->o.budget, &s->reservation, bytes))
+        s->over_budget = true;
+    return !s->over_budget;
+}
+
+static bool fail_budget(struct scrape *s)
+{
+    struct scrape_budget *budget = s->shard->scraper->o.budget;
+    atomic_fetch_add(&budget->rejections, 1);
+    return err_set(&s->err, ERR_LIMIT,
+                   "memory budget exceeded: the response needs at least %zu bytes, and all scrapes "
+                   "share %zu bytes (limited by --memory.limit)",
+                   s->reservation.bytes, budget->max_bytes);
+}
+
 /* ---- Storage ---- */
 
 static struct appender *open_batch(struct scrape *s)
 {
     struct err err = { 0 };
     struct appender *a = NULL;
-    if (!storage_appender(s->shard->scraper->o.storage, NULL, &a, &err)) {
+    const struct append_options options = { .source = s->target->hash };
+    if (!storage_appender(s->shard->scraper->o.storage, &options, &a, &err)) {
         log_warn("Failed to open a storage appender for the scrape",
                  LOG_STR("target", s->target->url), LOG_ERR(&err));
         return NULL;
@@ -249,8 +275,10 @@ static void append_report(struct scrape *s, enum report which, wall_ms t, double
         arena_reset(&sh->memory);
         ls = series_of_report(s->target->visible, report_names[which], &sh->memory);
 
-        /* Report series come last in the batch, so the option affects no other samples. */
+        /* Report series come last in the batch, so the options affect no other samples. As a
+         * source of their own, they are accepted even if the target's series are not. */
         s->appender->options.is_essential = true;
+        s->appender->options.source = ~s->target->hash;
 
         /* Storage rejects the sample if the target has returned and written newer ones. */
         append_sample(s->appender, &s->reports[which], &ls, t, v);
@@ -376,6 +404,7 @@ static void log_rejected_samples(const struct scrape *s, const struct scrape_app
         { n->out_of_bounds,
           "Error on ingesting samples that are too old or are too far into the future" },
         { n->exemplars_out_of_order, "Error on ingesting out-of-order exemplars" },
+        { n->capped, "Dropped new series because of the memory budget" },
         { n->series_limit_dropped,
           "Dropped new series because the target has reached series_limit" },
     };
@@ -415,6 +444,9 @@ static void finish_scrape(struct scrape *s, const struct scrape_append_counts *n
     if (s->reading)
         response_state_release(sh, s->reading);
     s->reading = NULL;
+    if (s->over_budget)
+        cache_clear(&s->cache);
+    (void)reserve_memory(s, 0);
     schedule_next_scrape(s);
 }
 
@@ -434,12 +466,23 @@ static void parse_next_slice(void *arg)
 
     /* L3: no other scrape shares this appender. */
     ASSERT(s->stage == READING && in->input.appender == s->appender);
-    switch (scrape_append_step(in, LINES_PER_SLICE, &s->err)) {
+    enum scrape_append_state state = scrape_append_step(in, LINES_PER_SLICE, &s->err);
+    if (state == SCRAPE_APPEND_MORE && !reserve_memory(s, scrape_append_bytes(in))) {
+        fail_budget(s);
+        state = SCRAPE_APPEND_FAILED;
+    }
+
+    switch (state) {
     case SCRAPE_APPEND_MORE:
         s->timer.fire = parse_next_slice;
         loop_timer_in(s->shard->loop, &s->timer, 0);
         return;
     case SCRAPE_APPEND_DONE:
+        if (in->counts.capped)
+            err_set(&s->err, ERR_LIMIT,
+                    "memory budget exceeded: %llu series were rejected because the target creates "
+                    "too many (limited by --memory.limit); its other series are stored",
+                    (unsigned long long)in->counts.capped);
         finish_scrape(s, &in->counts);
         return;
     case SCRAPE_APPEND_FAILED: {
@@ -496,6 +539,8 @@ static bool check_response(struct scrape *s, const struct fetch_result *o)
                        STR_ARG(o->status_text));
     if (s->too_long)
         return fail_body_size_limit(s);
+    if (s->over_budget)
+        return fail_budget(s);
     return !o->err->code || err_set(&s->err, o->err->code, "%.*s", STR_ARG(o->cause));
 }
 
@@ -547,13 +592,14 @@ static void decompress_next_slice(void *arg)
     struct shard *sh = s->shard;
     struct response_state *r = s->reading;
     struct err err = { 0 };
-    sh->bodies_bytes -= r->plain.n;
     enum unpack_state state = unpacker_step(r->unpacker, UNPACK_BYTES, &r->plain, &err);
-    sh->bodies_bytes += r->plain.n;
 
-    if (state == UNPACK_DONE) {
+    if (!reserve_memory(s, 0)) {
+        fail_budget(s);
+        fail_fetch(s);
+    } else if (state == UNPACK_DONE) {
         begin_reading(s, buf_view(&r->plain), buf_view(&r->content_type));
-    } else if (state == UNPACK_MORE && sh->bodies_bytes <= ALL_BODIES_MAX) {
+    } else if (state == UNPACK_MORE) {
         s->timer.fire = decompress_next_slice;
         loop_timer_in(sh->loop, &s->timer, 0);
     } else {
@@ -620,15 +666,11 @@ static bool on_body_chunk(void *arg, struct str bytes)
     if (!s->reading)
         s->reading = response_state_acquire(sh);
 
-    /* Only large responses fail when the thread's total is exceeded. */
-    if (s->reading->body.n + bytes.n > s->body_max ||
-        (sh->bodies_bytes + bytes.n > ALL_BODIES_MAX && s->reading->body.n > KEEP_BODY_BYTES)) {
-        s->too_long = true;
+    s->too_long = s->reading->body.n + bytes.n > s->body_max;
+    if (s->too_long || !reserve_memory(s, bytes.n))
         return false;
-    }
 
     buf_str(&s->reading->body, bytes);
-    sh->bodies_bytes += bytes.n;
     return true;
 }
 
@@ -757,7 +799,7 @@ static void begin_scrape(void *arg)
     s->began = now;
     s->watch = stopwatch_start();
     s->err.code = ERR_NONE;
-    s->too_long = false;
+    s->too_long = s->over_budget = false;
     s->body_bytes = 0;
 
     if (forced_error(s)) {
@@ -832,6 +874,7 @@ static void set_job(struct scrape *s, struct scrape_job *job)
 
     /* A compressed body can be slightly larger than the uncompressed one. */
     s->body_max = limit ? limit + limit / 64 + 1024 : BODY_BYTES_MAX;
+    s->reservation.may_overdraw = limit > 0;
 }
 
 static void set_metadata_source(struct target *t, struct scrape_cache *c, bool shown)
@@ -898,6 +941,7 @@ static void scrape_free(struct scrape *s)
 
     set_metadata_source(s->target, &s->cache, false);
     cache_deinit(&s->cache);
+    (void)scrape_budget_reserve(sh->scraper->o.budget, &s->reservation, 0);
     scrape_job_release(s->job);
     scrape_job_release(s->next_job);
     target_release(s->target);
@@ -1018,7 +1062,6 @@ static void shard_main(void *arg)
     loop_timer_stop(sh->loop, &sh->tidy);
     while (sh->spare)
         response_state_free(response_state_acquire(sh));
-    ASSERT(sh->bodies_bytes == 0);
     map64_deinit(&sh->running);
     buf_deinit(&sh->scratch);
 }

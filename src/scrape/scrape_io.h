@@ -1,8 +1,8 @@
 /* The scraper threads. Each has an event loop, HTTP clients and a share of the targets. It scrapes
  * them when they are due, parses the responses and stores the samples.
  *
- * A response is limited to BODY_BYTES_MAX unless the job sets body_size_limit. All responses that
- * one thread holds together are limited to ALL_BODIES_MAX.
+ * The size of a response is limited by the memory budget (budget.h) and by the job's
+ * body_size_limit.
  *
  * A single thread starts and stops the scraper. */
 #ifndef TOCSIN_SCRAPE_SCRAPE_IO_H
@@ -11,12 +11,14 @@
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 #include "model/storage/storage.h"
+#include "scrape/budget.h"
 #include "scrape/scrape.h"
 
 struct scraper;
 struct scraper_options {
     struct storage *storage;
     struct scrape_stats *stats;
+    struct scrape_budget *budget;
     unsigned threads; /* 0 means one per CPU core. At most four are used. */
     struct str user_agent;
 

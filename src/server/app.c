@@ -33,6 +33,7 @@
 #include "server/lifecycle/auto_reload.h"
 #include "server/lifecycle/process.h"
 #include "server/lifecycle/reload.h"
+#include "server/memory_budget.h"
 #include "server/options/features.h"
 #include "server/options/flag_list.h"
 #include "server/prometheus/prometheus.h"
@@ -78,7 +79,7 @@ struct app {
     struct alertmanager *alerts;
     struct prometheus *prometheus;
 
-    atomic_bool serving, wants_memory;
+    atomic_bool serving;
     atomic_bool failed; /* The process will exit with code 1. */
     bool quitting;      /* A termination signal was received. */
 };
@@ -265,7 +266,15 @@ static bool start_alertmanager(struct app *a, struct err *err)
 
 static bool start_prometheus(struct app *a, const struct config *c, struct err *err)
 {
+    const struct memory_limit limit =
+        memory_limit_find(a->process.fs, a->o->memory_limit_bytes, memory_physical_bytes());
+    const struct memory_budget budget = memory_budget_divide(
+        limit.bytes, c->has_alertmanager ? MEMORY_COMBINED : MEMORY_METRICS_ONLY);
+    log_info("Memory budget for metrics", LOG_INT("bytes", budget.metrics_bytes),
+             LOG_INT("limit_bytes", limit.bytes), LOG_CSTR("source", limit.source));
+
     const struct prometheus_options options = { .process = &a->process,
+                                                .memory_bytes = budget.metrics_bytes,
                                                 .config = c,
                                                 .route_prefix = a->web.prefix,
                                                 .started = a->api.backend.started,
@@ -678,7 +687,6 @@ int app_run(const struct options *options, const char *commit)
                                    .fs = fs_posix(),
                                    .registry = metric_registry_new(),
                                    .loop = loop_new("main") };
-    a->process.wants_memory = &a->wants_memory;
     a->process.hostname = gethostname(host, sizeof host - 1) == 0
                               ? arena_str(&a->arena, str_c(host))
                               : STR("localhost");

@@ -7,6 +7,8 @@
  *   blocks.
  * - D3: Blocks that a loaded block names as its parents are deleted. This makes the replacement of
  *   blocks after a compaction safe against a crash at any point.
+ * - D4: A reload that finds a corrupt block fails even if it quarantines the block. Head compaction
+ *   therefore never drops samples whose new block turned out to be corrupt.
  *
  * The number of blocks is limited only by the disk. */
 #include "tsdb/db_int.h"
@@ -17,6 +19,8 @@
 
 #define MAX_BLOCK_MS  (31 * 24 * 3600 * INT64_C(1000))
 #define STALLED_BYTES (256u << 20)
+
+#define SUFFIX_QUARANTINED ".quarantined"
 
 /* ---- blocks ---- */
 
@@ -56,7 +60,7 @@ struct scan { /* The blocks that a scan of the data directory found. */
         struct ulid ulid;
         struct err err;
     } *corrupt;
-    size_t corrupt_n;
+    size_t corrupt_n, quarantined_n;
 };
 
 static struct block *already_open(struct tsdb *db, const struct ulid *u)
@@ -104,6 +108,7 @@ static bool scan_dir(struct tsdb *db, struct scan *s, struct err *err)
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (ulid_parse(name, &u))
             scan_block(db, name, &u, s);
+        s->quarantined_n += str_ends(name, STR(SUFFIX_QUARANTINED));
     }
     buf_deinit(&names);
     mem_sort(s->v, s->n, sizeof(struct block *), block_cmp);
@@ -184,14 +189,53 @@ static void delete_block(struct tsdb *db, const struct block *b)
         log_info("Deleting obsolete block", LOG_CSTR("block", b->meta.ulid.text));
 }
 
-bool tsdb_reload(struct tsdb *db, struct err *err)
+/* Renames a corrupt block, so that neither tocsin nor Prometheus loads or deletes it. Returns false
+ * if it stays in place. */
+static bool quarantine_block(struct tsdb *db, const struct corrupt_block *b)
+{
+    /* Other errors, such as a shortage of file descriptors, say nothing about the block. */
+    const enum err_code why = b->err.code;
+    if (why != ERR_CORRUPT && why != ERR_INVALID && why != ERR_NOT_FOUND)
+        return false;
+
+    /* An operator may have restored a copy of a block that was quarantined before. */
+    struct str from = PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), b->ulid.text);
+    struct path to = { 0 };
+    unsigned n = 1;
+    do
+        path_set(&to, "%.*s.%u" SUFFIX_QUARANTINED, STR_ARG(from), n++);
+    while (fs_exists(db->fs, buf_view(&to.text)));
+
+    struct err err = { 0 };
+    const bool ok = db->fs->rename(db->fs, from, buf_view(&to.text), &err);
+    if (ok)
+        log_error("Quarantined a corrupt block; its samples cannot be queried",
+                  LOG_STR("dir", buf_view(&to.text)), LOG_ERR(&b->err));
+    else
+        log_error("Failed to quarantine a corrupt block", LOG_STR("dir", from), LOG_ERR(&err));
+    path_deinit(&to);
+    return ok;
+}
+
+/* Like tsdb_reload(). Sets *quarantined if a block was moved aside. */
+static bool reload_blocks(struct tsdb *db, bool *quarantined, struct err *err)
 {
     struct scan s = { 0 };
     bool ok = scan_dir(db, &s, err);
     bool *to_delete = mem_alloc_array(s.n, sizeof *to_delete);
     if (ok)
         mark_for_deletion(db, &s, to_delete);
-    if (ok && s.corrupt_n) {
+
+    for (size_t i = 0; ok && db->o.quarantine_blocks && i < s.corrupt_n; i++) {
+        if (quarantine_block(db, &s.corrupt[i])) {
+            s.quarantined_n++;
+            *quarantined = true;
+        }
+    }
+    if (ok)
+        gauge_set(&db->stats.blocks_quarantined, (double)s.quarantined_n);
+
+    if (ok && s.corrupt_n) { /* D4 */
         *err = s.corrupt[0].err;
         ok = err_wrap(err, "corrupted block %s", s.corrupt[0].ulid.text);
     }
@@ -233,7 +277,22 @@ bool tsdb_reload(struct tsdb *db, struct err *err)
     return true;
 }
 
+bool tsdb_reload(struct tsdb *db, struct err *err)
+{
+    bool quarantined;
+    return reload_blocks(db, &quarantined, err);
+}
+
 /* ---- opening ---- */
+
+static bool open_blocks(struct tsdb *db, struct err *err)
+{
+    bool quarantined = false;
+    struct err first = { 0 };
+    if (reload_blocks(db, &quarantined, &first))
+        return true;
+    return quarantined ? tsdb_reload(db, err) : err_copy(err, &first);
+}
 
 /* Returns whether the name is that of a temporary block, checkpoint or chunk snapshot. */
 static bool is_temporary(struct str name)
@@ -421,6 +480,7 @@ static void sync_dirs(struct tsdb *db)
 
 bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **out, struct err *err)
 {
+    ASSERT(!options->read_only || !options->quarantine_blocks);
     struct tsdb *db = tsdb_new(options);
     db->last_ms = now - 1;
     gauge_set(&db->stats.clean_start, -1);
@@ -430,7 +490,7 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
         ok = (db->o.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
              remove_temporary(db, "/" NAME_WAL, err);
 
-    ok = ok && tsdb_reload(db, err) && head_replay(&db->head, min_valid_time(db), err);
+    ok = ok && open_blocks(db, err) && tsdb_load_head(db, min_valid_time(db), now, err);
     if (!ok) {
         tsdb_free(db);
         return false;
@@ -494,15 +554,13 @@ struct storage *tsdb_storage(struct tsdb *db)
     return &db->base;
 }
 
-void tsdb_cap_series(struct tsdb *db, bool capped)
+struct tsdb_health tsdb_get_health(struct tsdb *db)
 {
-    atomic_store(&db->head.series_capped, capped);
-}
-
-uint64_t tsdb_vacant_bytes(struct tsdb *db)
-{
-    /* A series takes its struct and about as much again in pools and tables. */
-    return (uint64_t)head_vacant_slots(&db->head) * 2 * sizeof(struct head_series);
+    return (struct tsdb_health){
+        .series_bytes = head_series_bytes(&db->head),
+        .series_rejected = counter_get(&db->head.stats.over_budget),
+        .blocks_quarantined = (uint64_t)gauge_get(&db->stats.blocks_quarantined),
+    };
 }
 
 void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms,

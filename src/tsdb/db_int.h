@@ -18,7 +18,7 @@ struct tsdb_stats {
         head_maxt_s, lowest_s;
     struct gauge wal_segment, wal_bytes, exemplars, exemplars_max, head_chunks_bytes,
         retention_bytes, retention_s, symbol_bytes;
-    struct gauge appenders, ooo_window, clean_start;
+    struct gauge appenders, ooo_window, clean_start, blocks_quarantined;
     struct histogram compaction_seconds, tombstone_seconds;
     struct counter wal_records, wal_writes_failed, wal_truncations, wal_truncations_failed,
         wal_syncs;
@@ -78,9 +78,17 @@ extern const struct storage_admin_ops tsdb_admin_ops;
 void block_list_release(struct block_list *l);
 
 /* Rescans the data directory. Opens new blocks, and deletes blocks that were replaced, are marked
- * deletable or exceed the retention. If a block is corrupt, it fails and keeps the old list. The
- * caller holds the work lock. */
+ * deletable or exceed the retention. If a block is corrupt, it fails and keeps the old list. If it
+ * has quarantined that block, the next call can succeed. The caller holds the work lock. */
 MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
+
+/* Replays the WAL into the empty head within the memory budget, and opens the WAL for writing.
+ * min_valid is the end of the newest in-order block, or INT64_MIN. Called only by tsdb_open(). */
+MUST_CHECK bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err);
+
+/* Writes all samples of the head to blocks that do not count as in-order, and does not truncate the
+ * head or reload the blocks. No appender may be open. */
+MUST_CHECK bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct err *err);
 
 /* Returns a block ULID that sorts after all earlier ones of this process. The caller holds the work
  * lock. */

@@ -262,6 +262,27 @@ static void finish_ooo(struct head *h)
     h->ooo_drop_counts = NULL;
 }
 
+bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct err *err)
+{
+    struct head *h = &db->head;
+    const int64_t maxt = time_load(&h->maxt);
+    bool ok = true, written, any_ooo = false;
+
+    for (int64_t t = time_load(&h->mint), end; ok && t <= maxt && t < INT64_MAX; t = end) {
+        if (__builtin_add_overflow(floor_range(t, h->o.block_ms), h->o.block_ms, &end))
+            end = INT64_MAX;
+        struct block_meta meta =
+            block_meta_first(tsdb_new_ulid(db, now), t, end <= maxt ? end : maxt + 1);
+        meta.from_selected_series = true;
+        ok = head_write_block(h, tsdb_dir(db), &meta, &written, err);
+        block_meta_deinit(&meta);
+    }
+
+    mem_free(map_all_ooo(h, head_slots(h), &any_ooo));
+    return ok && (!any_ooo ||
+                  write_ooo_blocks(db, now, time_load(&h->ooo_mint), time_load(&h->ooo_maxt), err));
+}
+
 /* ---- blocks ---- */
 
 enum mark {
@@ -392,6 +413,10 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     wal_retention_sweep(db);
     finish_ooo(h);
     head_collect(h);
+
+    rwlock_write_lock(&h->index_lock);
+    series_budget_age(&h->budget, now);
+    rwlock_write_unlock(&h->index_lock);
 
     while (!stopped(stop) && head_is_compactable(h) && compact_head(db, now, &truncated_to))
         ;

@@ -76,7 +76,7 @@ static const struct metric_desc head_metric_descs[] = {
            "WAL entries skipped during replay because they referred to an unknown series."),
     METRIC(COUNTER, struct head_stats, rejected, "tocsin_tsdb_rejected_samples_total",
            "Samples rejected because of a resource limit: a full disk with a full buffer, a new "
-           "series near --memory.limit, or too many chunks in a series."),
+           "series beyond the memory budget, or too many chunks in a series."),
 };
 
 static const struct metric_desc db_metric_descs[] = {
@@ -156,6 +156,8 @@ static const struct metric_desc db_metric_descs[] = {
            "Exemplars held in the exemplar buffer."),
     METRIC(GAUGE, struct tsdb_stats, exemplars_max, "prometheus_tsdb_exemplar_max_exemplars",
            "Capacity of the exemplar buffer. When it is full, new exemplars replace the oldest."),
+    METRIC(GAUGE, struct tsdb_stats, blocks_quarantined, "tocsin_tsdb_blocks_quarantined",
+           "Corrupt blocks that were moved aside and are still in the TSDB directory."),
     METRIC(GAUGE, struct tsdb_stats, stalled, "tocsin_tsdb_stalled",
            "1 while disk writes fail and samples are buffered in memory."),
     METRIC(GAUGE, struct tsdb_stats, ooo_window, "tocsin_tsdb_out_of_order_window_seconds",

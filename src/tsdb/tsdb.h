@@ -15,8 +15,8 @@
  * (deletion, snapshots, tombstone cleaning) may be called on any thread and wait for maintenance to
  * finish.
  *
- * Timestamps are Unix milliseconds. The `now` arguments are used only to name blocks and snapshots;
- * they never affect how a sample is treated. */
+ * Timestamps are Unix milliseconds. The `now` arguments name blocks and snapshots and pace the
+ * memory budget; they are never compared with the timestamp of a sample. */
 #ifndef TOCSIN_TSDB_TSDB_H
 #define TOCSIN_TSDB_TSDB_H
 
@@ -60,6 +60,14 @@ struct tsdb_options {
     /* How much the WAL and the head chunks may each buffer in memory while the disk is full; 0
      * means 256 MiB. */
     uint64_t stalled_max_bytes;
+
+    /* The memory budget for the series in the head; 0 means no limit. When it runs low, the head
+     * rejects new series (head/series_budget_int.h). If the WAL holds more series than fit,
+     * tsdb_open() writes them to blocks instead of loading them (head_load.c). */
+    uint64_t series_max_bytes;
+
+    /* Rename a corrupt block to <ULID>.<n>.quarantined and continue without it. */
+    bool quarantine_blocks;
     unsigned replay_threads;        /* Worker threads for WAL replay; may be 0. */
     struct storage_opening *replay; /* Receives the progress of WAL replay; may be NULL. */
     uint64_t seed;                  /* Seeds the random part of block ULIDs. */
@@ -75,7 +83,7 @@ int64_t tsdb_block_max_ms(int64_t retention_ms);
 
 /* Opens the TSDB, creating it if necessary. Removes temporary files, opens the blocks, and replays
  * and repairs the WAL. Fails if the directory is locked, on an I/O error, or on corruption that
- * cannot be repaired. The caller releases *db with tsdb_close(). */
+ * cannot be repaired or quarantined. The caller releases *db with tsdb_close(). */
 MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb **db,
                           struct err *err);
 
@@ -96,13 +104,14 @@ struct tsdb_gap {
  * least least_ms that follows a block. May be called on any thread. */
 struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n);
 
-/* Estimates the memory that removed series have left in the head and that new series will reuse.
- * May be called on any thread. */
-uint64_t tsdb_vacant_bytes(struct tsdb *db);
+struct tsdb_health {
+    uint64_t series_bytes;       /* The estimated memory of the series in the head. */
+    uint64_t series_rejected;    /* Samples that were rejected because of series_max_bytes. */
+    uint64_t blocks_quarantined; /* Quarantined blocks that are still in the directory. */
+};
 
-/* While capped, the head accepts a new series only if it can reuse such memory, and otherwise
- * returns APPEND_SERIES_CAPPED. May be called on any thread. */
-void tsdb_cap_series(struct tsdb *db, bool capped);
+/* Returns the current values. May be called on any thread. */
+struct tsdb_health tsdb_get_health(struct tsdb *db);
 
 /* Applies the options that a configuration reload can change. Does not wait for maintenance. Only
  * one thread at a time may call it. */

@@ -1,4 +1,4 @@
-"""Tests how a server protects itself and its host: --memory.limit, safe mode, --sandbox and core
+"""Tests how a server protects itself and its host: safe mode, --sandbox and core
 dumps. It also tests which outgoing requests other parties can cause.
 """
 
@@ -161,90 +161,6 @@ class Reading:
     def mount(self):
         own_mounts()
         bind(self.file.name, self.path)
-
-
-# ---- memory ----
-
-
-def test_load_shedding_drops_queries_then_series_never_alerts():
-    memory, site = Reading("/proc/self/statm", "0 0 0"), Site(lambda _: (200, {}, "scraped 1\n"))
-    s = Both(f"--memory.limit={100_000 * resource.getpagesize()}B").start(preexec=memory.mount)
-
-    def use(percent, level):
-        memory.set_body(f"0 {500 + percent}000 500000")  # mapped files do not count
-        wait_for(
-            f"level {level}", lambda: s.metric("tocsin_load_shedding_level") == level, PATIENCE, 0.1
-        )
-
-    use(85, 1)
-    assert s.query()[0] == 503 and b"--memory.limit" in s.query()[2]
-    assert s.write(trouble=0) == 204 and get_json(s.port, "/api/v1/status/tsdb")
-    use(95, 2)
-    assert s.write(new=1, trouble=1) == 400
-    s.pages("Trouble")
-    s.configure(scrape_configs=[site.job("j")])
-    s.reload()
-    wait_for("a scrape", lambda: s.metric("tocsin_tsdb_rejected_samples_total") > 1, PATIENCE)
-
-    def names():
-        return {
-            m["name"]
-            for m in get_json(s.port, "/api/v1/status/tsdb?limit=99")["data"][
-                "seriesCountByMetricName"
-            ]
-        }
-
-    wait_for("the series of alerting", lambda: {"up", "ALERTS"} <= names(), PATIENCE)
-    assert not {"new", "scraped"} & names()
-    use(10, 0)
-    assert s.write(new=1) == 204
-    wait_for("what was left out", lambda: b"scraped" in s.query("scraped")[2], PATIENCE)
-    assert s.process.output().count("limit_bytes=") == 4 and s.process.stop() == 0
-
-
-def test_memory_usage_is_measured_for_the_process():
-    s = Both("--memory.limit=100KB").start()
-    wait_for("shedding", lambda: s.metric("tocsin_load_shedding_level") == 2, PATIENCE)
-
-
-def test_resolved_alerts_are_freed_under_memory_pressure():
-    s = Both("--memory.limit=100KB").start()
-    post_alerts(
-        s.port, alert("Firing"), alert("Over", starts=time.time() - 3600, ends=time.time() - 600)
-    )
-
-    def kept():
-        call(
-            s.port, "POST", "/api/v2/silences", silence({"a": "b"})
-        )  # This triggers the next periodic run early.
-        return get_json(s.port, "/api/v2/tocsin/cluster")["replicas"][0]["alerts"]
-
-    wait_for("one alert less", lambda: kept() == 1, 20, 0.2)
-    s.pages("Firing")
-    assert s.process.stop() == 0
-
-
-@pytest.mark.long  # It waits for the periodic maintenance of the TSDB.
-def test_series_flood_is_stopped_and_server_recovers():
-    s = Both("--memory.limit=100MB", "--storage.tsdb.min-block-duration=10s").start()
-    assert any(
-        s.write(trouble=0, **{f"one_of_a_flood_of_series_{batch}_{i}": 1 for i in range(5000)})
-        == 400
-        for batch in range(200)
-    )
-    assert s.query()[0] == 503 and s.write(trouble=1) == 204
-    print(f"     {s.metric('prometheus_tsdb_head_series'):.0f} series taken")
-    s.pages("Trouble")
-    wait_for("queries", lambda: s.write(trouble=1) and s.query()[0] == 200, 300, 1)
-    assert s.write(new=1) == 204
-    print(
-        "    ",
-        *[
-            line
-            for line in Path(f"/proc/{s.process.pid}/status").read_text().splitlines()
-            if line.startswith(("VmHWM", "RssAnon"))
-        ],
-    )
 
 
 # Crashes

@@ -172,7 +172,9 @@ def test_hostile_targets_do_not_affect_others():
     jobs += job(
         "many", [f"127.0.0.1:{exporter.port}"], "metrics_path: /many\n  sample_limit: 1000\n  "
     )
-    server = Server(CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch()])
+    server = Server(
+        CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=16GB"]
+    )
     wait_for(
         "all were asked",
         lambda: {n for _, n in exporter.requested} >= {"good", "many", *HOSTILE},

@@ -39,6 +39,10 @@ struct receiver_options {
     struct storage *storage;
     struct metric_registry *registry; /* May be NULL. */
     uint64_t seed;
+
+    /* Lowers the limits on the expanded size of a request and on the failover buffer to this many
+     * bytes each. 0 keeps the built-in limits. */
+    size_t memory_max_bytes;
     bool type_and_unit; /* Version 2.0: adds the type and unit as labels. */
 
     /* Version 2.0 and OTLP: inserts a zero sample at the start timestamp of a counter, if that is

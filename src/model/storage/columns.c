@@ -83,7 +83,7 @@ struct str append_status_text(enum append_status s)
             STR_INIT("label length for exemplar exceeds maximum of 128 UTF-8 characters"),
         [APPEND_STORAGE_FULL] = STR_INIT(
             "storage takes no samples: the disk is full and the bound on memory is reached"),
-        [APPEND_SERIES_CAPPED] = STR_INIT("no new series close to --memory.limit"),
+        [APPEND_SERIES_CAPPED] = STR_INIT("no room for a new series within --memory.limit"),
     };
     ASSERT((size_t)s < ARRAY_LEN(texts));
     return texts[s];

@@ -287,8 +287,8 @@ enum append_status {
     APPEND_EXEMPLAR_TOO_LONG,
     /* The store rejects all samples, because the disk is full and its memory limit is reached. */
     APPEND_STORAGE_FULL,
-    /* The series is new and memory is low, or it has too many chunks. Other series are still
-     * accepted. */
+    /* The series is new and the memory budget has no room for it, or it has too many chunks. Other
+     * series are still accepted. */
     APPEND_SERIES_CAPPED,
 };
 
@@ -298,8 +298,13 @@ struct append_options {
     bool discard_out_of_order;
     bool may_be_rejected; /* Rejections are expected and are not counted in metrics. */
 
-    /* Alerts depend on the sample (rules, `up`), so APPEND_SERIES_CAPPED does not apply. */
+    /* Alerts depend on the sample (rules, `up`). It may use the last part of the memory budget, and
+     * the limit on chunks does not apply. */
     bool is_essential;
+
+    /* Identifies the target or rule that writes, so that the store can reject the new series of one
+     * that creates too many. With 0, the store uses the job and instance labels of each series. */
+    uint64_t source;
 };
 
 struct appender {

@@ -129,11 +129,6 @@ static void status_tick(void *arg)
     periodic_update_clock(t);
     broadcast_status(t, false);
     schedule_silence_transition(t);
-    if (atomic_exchange(t->process->wants_memory, false)) {
-        alert_engine_dispatch_event(t->engine, alert_thread_now(t),
-                                    &(struct dispatch_event){ .kind = DISPATCH_LOW_MEMORY });
-        alert_thread_perform(t);
-    }
 }
 
 static void rebroadcast_source(struct alert_thread *t, enum alert_repeat which)

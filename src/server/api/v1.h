@@ -81,6 +81,10 @@ struct api_v1 {
     bool receive_enabled; /* --web.enable-remote-write-receiver */
     bool admin_enabled;   /* --web.enable-admin-api */
     struct receiver *receiver;
+
+    /* The memory for the remote write and OTLP requests that are being processed. It is unlimited
+     * if max_bytes is 0. */
+    struct promql_budget write_budget;
     bool otlp_enabled; /* --web.enable-otlp-receiver */
     bool otlp_delta;   /* otlp-native-delta-ingestion */
 

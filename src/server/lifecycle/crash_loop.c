@@ -1,4 +1,4 @@
-/* Memory monitoring and crash loop detection.
+/* Crash loop detection.
  *
  * The file tocsin.life has 13 bytes, in big-endian order: the stage (1 byte), the number of
  * consecutive crashes (4) and the host's count of OOM kills (8). It is locked so that a second
@@ -14,39 +14,27 @@
 #include "io/os/process_metrics.h"
 #include "server/lifecycle/load_shedding.h"
 
-#include <malloc.h>
-
-#define CHECK_INTERVAL_MS 100
-#define TRIM_EVERY_MS     5000
-
 enum { AT_STAGE = 0, AT_CRASHES = 1, AT_OOM_KILLS = 5, STATE_BYTES = 13 };
 
 struct load_control_stats {
-    struct gauge shedding, safe_mode;
+    struct gauge safe_mode;
 };
 
 struct load_control {
     const struct process *process;
-    struct tsdb *const *db;
 
     /* Other threads also read their decisions from these gauges. */
     struct load_control_stats stats;
     atomic_bool rules_paused;
 
-    struct shedding shedding;
-    mono_ms trimmed_at;
-
     struct buf path;
     struct fs_file *file; /* NULL if crashes are not counted. */
     struct server_run_state state;
     struct startup_policy policy;
-    struct loop_timer memory_timer, resume_rules_timer, safe_mode_timer, reset_timer;
+    struct loop_timer resume_rules_timer, safe_mode_timer, reset_timer;
 };
 
 static const struct metric_desc metrics[] = {
-    METRIC(GAUGE, struct load_control_stats, shedding, "tocsin_load_shedding_level",
-           "Load shedding level under --memory.limit: 0 is normal, 1 rejects queries, 2 also "
-           "rejects new series."),
     METRIC(GAUGE, struct load_control_stats, safe_mode, "tocsin_safe_mode",
            "1 while the server runs in safe mode after consecutive crashes."),
 };
@@ -56,45 +44,12 @@ const char *load_control_query_error(const struct load_control *p)
     if (p && gauge_get(&p->stats.safe_mode) > 0)
         return "safe mode: the server crashed repeatedly and rejects queries for several minutes "
                "or until a reload";
-    return p && gauge_get(&p->stats.shedding) > 0
-               ? "the server is close to its --memory.limit and rejects queries"
-               : NULL;
+    return NULL;
 }
 
 bool load_control_rules_paused(const struct load_control *p)
 {
     return p && atomic_load(&p->rules_paused);
-}
-
-/* ---- memory ---- */
-
-/* Measures memory use and applies a changed load shedding level. */
-static void check_memory(void *arg)
-{
-    static const char *const messages[] = {
-        [SHED_NOTHING] = "Memory usage is back to normal, load shedding has stopped",
-        [SHED_QUERIES] = "Memory usage is high, rejecting queries; rules and alerts continue",
-        [SHED_SERIES] =
-            "Memory usage is high, rejecting queries and new series; rules and alerts continue",
-    };
-
-    struct load_control *p = arg;
-    mono_ms now = clock_mono();
-    if (p->shedding.level != SHED_NOTHING && now.ms - p->trimmed_at.ms >= TRIM_EVERY_MS) {
-        malloc_trim(0); /* Freed memory counts as used until it is returned to the kernel. */
-        p->trimmed_at = now;
-        atomic_store(p->process->wants_memory, true);
-    }
-
-    uint64_t used = process_own_memory_bytes();
-    if (!shedding_step(&p->shedding, now, used, tsdb_vacant_bytes(*p->db)))
-        return;
-
-    enum shed_level level = p->shedding.level;
-    log_warn(messages[level], LOG_INT("used_bytes", used),
-             LOG_INT("limit_bytes", p->shedding.limit_bytes));
-    tsdb_cap_series(*p->db, level == SHED_SERIES);
-    gauge_set(&p->stats.shedding, level);
 }
 
 /* ---- crashes ---- */
@@ -182,21 +137,15 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
         p->state.stage = RUN_STAGE_RUNNING;
         save(p);
         loop_timer_in(p->process->loop, &p->reset_timer, SAFE_MODE_RESET_MS);
-        if (p->shedding.limit_bytes)
-            loop_timer_every(p->process->loop, &p->memory_timer, CHECK_INTERVAL_MS);
     }
     reload_committed(rc);
 }
 
-struct load_control *load_control_new(const struct process *process, uint64_t limit_bytes,
-                                      struct tsdb *const *db)
+struct load_control *load_control_new(const struct process *process)
 {
     struct load_control *p = MEM_NEW(struct load_control);
     p->process = process;
-    p->db = db;
-    p->shedding.limit_bytes = limit_bytes;
 
-    p->memory_timer = (struct loop_timer){ .fire = check_memory, .arg = p };
     p->resume_rules_timer = (struct loop_timer){ .fire = resume_rules, .arg = p };
     p->safe_mode_timer = (struct loop_timer){ .fire = end_safe_mode, .arg = p };
     p->reset_timer = (struct loop_timer){ .fire = reset_crash_count, .arg = p };
@@ -228,8 +177,7 @@ void load_control_free(struct load_control *p)
     if (!p)
         return;
     crash_unwatch();
-    struct loop_timer *timers[] = { &p->memory_timer, &p->resume_rules_timer, &p->safe_mode_timer,
-                                    &p->reset_timer };
+    struct loop_timer *timers[] = { &p->resume_rules_timer, &p->safe_mode_timer, &p->reset_timer };
     for (size_t i = 0; i < ARRAY_LEN(timers); i++)
         loop_timer_stop(p->process->loop, timers[i]);
 

@@ -1,4 +1,4 @@
-/* Enforces --memory.limit and safe mode. The module measures memory use, counts consecutive crashes
+/* Enforces safe mode. The module counts consecutive crashes
  * in <storage.tsdb.path>/tocsin.life, and logs and exports the decisions of load_shedding.h. The
  * query and rule engines consult it before they start work.
  *
@@ -8,16 +8,13 @@
 #define TOCSIN_SERVER_LIFECYCLE_CRASH_LOOP_H
 
 #include "server/lifecycle/process.h"
-#include "tsdb/tsdb.h"
 
 struct load_control;
 
 /* Reads the previous run's state and enters safe mode if necessary. Must be called before the TSDB
- * opens. *db must be open by the time the first configuration is applied, which ends startup. A
- * later reload ends safe mode. If the state file cannot be opened, crashes are not counted. A
- * limit_bytes of 0 disables load shedding. */
-struct load_control *load_control_new(const struct process *process, uint64_t limit_bytes,
-                                      struct tsdb *const *db);
+ * opens. The first configuration ends startup. A
+ * later reload ends safe mode. If the state file cannot be opened, crashes are not counted. */
+struct load_control *load_control_new(const struct process *process);
 
 /* Records a clean shutdown and frees the instance. p may be NULL. */
 void load_control_free(struct load_control *p);

@@ -1,4 +1,4 @@
-/* Decides which work the server gives up when memory is low (load shedding) or after repeated
+/* Decides which work the server gives up after repeated
  * crashes (safe mode). Alerts, silences and notifications are never affected.
  *
  * The functions do no I/O and have no shared state. crash_loop.h supplies the measurements and
@@ -10,28 +10,6 @@
 
 #include <stdbool.h>
 #include <stdint.h>
-
-/* ---- memory ---- */
-
-/* Each level also sheds the work of the lower levels. */
-enum shed_level { SHED_NOTHING, SHED_QUERIES, SHED_SERIES };
-#define SHED_CALM_MS 5000
-
-struct shedding {
-    uint64_t limit_bytes;
-    enum shed_level level;
-    mono_ms needed_at; /* The last time at which memory use justified the current level. */
-};
-
-/* Updates the level from one measurement and returns whether it changed.
- *
- * Queries are shed at 80% of the limit and new series at 90%. The level rises by one step per call,
- * so the milder measure is tried first. It falls by one step after usage has stayed 5 percentage
- * points below the threshold for SHED_CALM_MS.
- *
- * vacant_bytes is the part of used_bytes that is reserved for future series. Up to a fifth of the
- * limit, it counts as free. Otherwise shedding would never end after a burst of series. */
-bool shedding_step(struct shedding *s, mono_ms now, uint64_t used_bytes, uint64_t vacant_bytes);
 
 /* ---- crashes ---- */
 

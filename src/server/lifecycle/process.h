@@ -28,10 +28,6 @@ struct process {
     const struct web_access *web; /* The web server's access control. NULL in a ruler. */
     struct metric_registry *registry;
 
-    /* Set repeatedly while memory is low. The Alertmanager component clears it and frees what it
-     * can. */
-    atomic_bool *wants_memory;
-
     /* The interface of the Alertmanager component for the Prometheus component. It is zeroed if
      * that component does not run. */
     struct {

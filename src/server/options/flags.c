@@ -222,6 +222,10 @@ static const struct flag flags[] = {
     F(I64, query_max_samples, "query.max-samples", "50000000",
       "Fail a query when the samples that it selects and returns exceed this number. 0 disables "
       "the limit."),
+    F(BYTES, query_max_memory_bytes, "query.max-memory", NULL,
+      "Memory that all API queries together may use. A query that needs more fails. The default "
+      "is a share of --memory.limit, and at most 2GB. Rules have a separate budget.",
+      .placeholder = "SIZE"),
     F(PROM_DURATION, query_lookback_delta_ms, "query.lookback-delta", "5m",
       "How far back an instant selector or /federate searches for the latest sample of a series."),
     F(STRS, query_replica_labels, "query.replica-label", NULL,
@@ -340,8 +344,9 @@ static const struct flag flags[] = {
 
     FLAGS_HEADING("Process and logging"),
     F(BYTES, memory_limit_bytes, "memory.limit", NULL,
-      "Memory budget of the process. Queries are rejected above 80% of it, and new series above "
-      "90%. Rules and notifications continue.",
+      "Memory that the server may use in total. It is divided into budgets, and a target, rule or "
+      "request that exceeds its budget fails. The default is the limit of the process's cgroup, "
+      "or else the physical memory.",
       .placeholder = "SIZE"),
     F(BOOL, sandbox, "sandbox", "false",
       "Forbid the process to start programs and to write outside its data directories and log "

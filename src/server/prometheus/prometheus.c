@@ -4,7 +4,6 @@
 #include "server/prometheus/prometheus.h"
 
 #include "base/mem.h"
-#include "base/num.h"
 #include "base/url/url.h"
 #include "base/version.h"
 #include "discovery/stats.h"
@@ -28,6 +27,7 @@
 #include "server/ruler/rules_thread.h"
 #include "tsdb/tsdb.h"
 
+#include <malloc.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -37,9 +37,11 @@
 #define AGENT_KEEP_MS        (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
 #define EXEMPLARS_DEFAULT    100000
+#define STALLED_BYTES_MAX    ((size_t)256 << 20)
 
 struct prometheus_stats {
-    struct gauge build_info, reload_ok, reload_time, retention_percentage;
+    struct gauge build_info, reload_ok, reload_time, retention_percentage, rule_files_skipped;
+    struct metric_vec *share_limit, *share_used, *share_rejections, *shedding;
 };
 
 struct prometheus {
@@ -50,6 +52,9 @@ struct prometheus {
     struct prometheus_stats stats;
     struct api_v1 api;
     struct api_queries queries;
+    struct promql_budget rules_budget;
+    struct scrape_budget scrape_budget;
+    struct shedding_tracker shedding;
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
     struct api_rules *api_rules; /* NULL without --ruler.path. */
@@ -84,6 +89,20 @@ static const struct metric_desc metrics[] = {
         GAUGE, struct prometheus_stats, retention_percentage,
         "prometheus_tsdb_retention_limit_percentage",
         "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
+    METRIC(GAUGE, struct prometheus_stats, rule_files_skipped, "tocsin_rule_files_skipped",
+           "Invalid rule files that were skipped at startup; 0 after a successful reload."),
+    METRIC_VEC(GAUGE, struct prometheus_stats, share_limit, "tocsin_memory_share_limit_bytes",
+               "Size of a share of the memory budget.", "share"),
+    METRIC_VEC(GAUGE, struct prometheus_stats, share_used, "tocsin_memory_share_used_bytes",
+               "Estimated use of a share of the memory budget.", "share"),
+    METRIC_VEC(COUNTER, struct prometheus_stats, share_rejections,
+               "tocsin_memory_share_rejections_total",
+               "Samples of new series, scrapes, rule evaluations or requests that were rejected "
+               "because their share of the memory budget had no room.",
+               "share"),
+    METRIC_VEC(GAUGE, struct prometheus_stats, shedding, "tocsin_load_shedding",
+               "1 if a share of the memory budget rejected something in the last five minutes.",
+               "share"),
 };
 
 /* ---- settings: the configuration file overrides the flags ---- */
@@ -143,10 +162,92 @@ static void publish_retention(struct prometheus *p, const struct settings *s)
     gauge_set(&p->stats.retention_percentage, s->percentage);
 }
 
-static uint64_t memory_limit(const struct options *o)
+/* ---- memory and health ---- */
+
+static size_t share_bytes(const struct prometheus *p, enum memory_share share)
 {
-    return o->memory_limit_bytes > 0 ? (uint64_t)o->memory_limit_bytes : 0;
+    return (size_t)memory_share_bytes(p->o.memory_bytes, share);
 }
+
+static void init_budget(struct promql_budget *b, size_t max_bytes, const char *setting)
+{
+    /* Even if all query threads run small queries, they overdraw the budget by little. */
+    const size_t small_bytes = max_bytes / 32 + 1;
+    b->max_bytes = max_bytes;
+    b->small_bytes = small_bytes < PROMQL_BUDGET_SMALL ? small_bytes : PROMQL_BUDGET_SMALL;
+    b->setting = setting;
+}
+
+static void init_budgets(struct prometheus *p)
+{
+    const int64_t flag_bytes = p->process->options->query_max_memory_bytes;
+    size_t query_bytes = share_bytes(p, SHARE_QUERIES);
+    if (flag_bytes > 0)
+        query_bytes = (size_t)flag_bytes;
+    else if (query_bytes > PROMQL_MEMORY_MAX)
+        query_bytes = PROMQL_MEMORY_MAX;
+
+    p->api.memory_max_bytes = query_bytes;
+    init_budget(&p->api.budget, query_bytes, "--query.max-memory");
+    init_budget(&p->rules_budget, share_bytes(p, SHARE_RULES), "--memory.limit");
+    init_budget(&p->api.write_budget, share_bytes(p, SHARE_WRITES), "--memory.limit");
+    p->scrape_budget.max_bytes = share_bytes(p, SHARE_SCRAPES);
+    shedding_tracker_init(&p->shedding);
+}
+
+static struct memory_share_state state_of(struct promql_budget *b)
+{
+    return (struct memory_share_state){ .limit_bytes = b->max_bytes,
+                                        .used_bytes = atomic_load(&b->used_bytes),
+                                        .rejections = atomic_load(&b->rejections) };
+}
+
+struct prometheus_health prometheus_get_health(struct prometheus *p)
+{
+    const struct tsdb_health tsdb = tsdb_get_health(p->db);
+    struct prometheus_health health = {
+        .shares[SHARE_SERIES] = { .limit_bytes = share_bytes(p, SHARE_SERIES),
+                                  .used_bytes = tsdb.series_bytes,
+                                  .rejections = tsdb.series_rejected },
+        .shares[SHARE_SCRAPES] = { .limit_bytes = p->scrape_budget.max_bytes,
+                                   .used_bytes = atomic_load(&p->scrape_budget.used_bytes),
+                                   .rejections = atomic_load(&p->scrape_budget.rejections) },
+        .shares[SHARE_RULES] = state_of(&p->rules_budget),
+        .shares[SHARE_QUERIES] = state_of(&p->api.budget),
+        .shares[SHARE_WRITES] = state_of(&p->api.write_budget),
+        .blocks_quarantined = tsdb.blocks_quarantined,
+        .rule_files_skipped = (uint64_t)gauge_get(&p->stats.rule_files_skipped),
+    };
+
+    shedding_tracker_update(&p->shedding, clock_mono(), health.shares);
+    return health;
+}
+
+static void collect_metrics(void *stats, void *arg)
+{
+    struct prometheus_stats *s = stats;
+    const struct prometheus_health health = prometheus_get_health(arg);
+
+    for (enum memory_share i = 0; i < SHARES; i++) {
+        const struct memory_share_state *state = &health.shares[i];
+        const struct str name = str_c(memory_share_name(i));
+        struct counter *rejections = metric_vec_counter(s->share_rejections, &name);
+        counter_add(rejections, state->rejections - counter_get(rejections));
+        gauge_set(metric_vec_gauge(s->share_limit, &name), (double)state->limit_bytes);
+        gauge_set(metric_vec_gauge(s->share_used, &name), (double)state->used_bytes);
+        gauge_set(metric_vec_gauge(s->shedding, &name), state->is_shedding);
+    }
+}
+
+/* Returns whether a corrupt block or an invalid rule file is worked around at startup. Next to the
+ * Alertmanager component, the server can report the fault itself. Alone, it fails as Prometheus
+ * does. */
+static bool tolerates_bad_files(const struct prometheus *p)
+{
+    return p->o.config->has_alertmanager;
+}
+
+/* ---- storage ---- */
 
 static bool open_store(struct prometheus *p, struct err *err)
 {
@@ -154,9 +255,10 @@ static bool open_store(struct prometheus *p, struct err *err)
     if (!fs_mkdir_all(p->process->fs, o->tsdb_path, err))
         return false;
 
-    p->queries.load_control = load_control_new(p->process, memory_limit(o), &p->db);
+    p->queries.load_control = load_control_new(p->process);
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    const size_t stalled_bytes = share_bytes(p, SHARE_SERIES) / 8;
     const struct tsdb_options t = {
         .fs = p->process->fs,
         .dir = o->tsdb_path,
@@ -176,6 +278,9 @@ static bool open_store(struct prometheus *p, struct err *err)
                                                                            : TSDB_SNAPPY,
         .wal_segment_bytes = (uint64_t)o->tsdb_wal_segment_bytes,
         .wal_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0,
+        .series_max_bytes = share_bytes(p, SHARE_SERIES),
+        .stalled_max_bytes = stalled_bytes < STALLED_BYTES_MAX ? stalled_bytes : STALLED_BYTES_MAX,
+        .quarantine_blocks = tolerates_bad_files(p),
         .seed = p->process->seed,
         .replay = p->o.replay,
         .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
@@ -184,7 +289,10 @@ static bool open_store(struct prometheus *p, struct err *err)
     };
 
     publish_retention(p, &s);
-    return tsdb_open(&t, clock_wall_ms(), &p->db, err);
+    const bool ok = tsdb_open(&t, clock_wall_ms(), &p->db, err);
+    malloc_trim(
+        0); /* The temporary memory of replay counts against the limit until it is returned. */
+    return ok;
 }
 
 /* ---- reload ---- */
@@ -230,6 +338,7 @@ static void ended(void *arg, bool ok, wall_ms at)
 static void maintain(void *arg)
 {
     struct prometheus *p = arg;
+    (void)prometheus_get_health(p); /* Dates recent rejections even if nothing reads the state. */
     tsdb_maintain(p->db, clock_wall_ms(), &p->stopping);
 }
 
@@ -256,23 +365,6 @@ unsigned prometheus_promql_features(const struct features *f)
     on |= feature_on(f, FEATURE_USE_START_TIMESTAMPS) ? PROMQL_START_TIMES : 0;
     on |= feature_on(f, FEATURE_TYPE_AND_UNIT_LABELS) ? PROMQL_TYPE_AND_UNIT : 0;
     return on;
-}
-
-/* Returns the memory budget of API queries: half of the available memory, and at most
- * PROMQL_MEMORY_MAX. The remainder keeps rules, scrapes and the Alertmanager component running
- * under any query load. */
-static size_t queries_memory(struct fs *fs, uint64_t limit)
-{
-    struct buf text = { 0 };
-    struct err ignored;
-    uint64_t most, machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    if (fs_read_file(fs, STR("/sys/fs/cgroup/memory.max"), 64, &text, &ignored) &&
-        num_parse_u64(str_trim(buf_view(&text)), 10, &most) && most < machine)
-        machine = most;
-    buf_deinit(&text);
-    if (limit && limit < machine)
-        machine = limit;
-    return machine / 2 < PROMQL_MEMORY_MAX ? (size_t)(machine / 2) : PROMQL_MEMORY_MAX;
 }
 
 static bool start_replica_storage(struct prometheus *p, struct err *err)
@@ -322,7 +414,6 @@ static bool start_queries(struct prometheus *p, struct err *err)
     p->api.features_json = feature_list_json(&p->arena, o, &p->process->features, p->api.features);
     p->api.lookback_ms = o->query_lookback_delta_ms;
     p->api.timeout_ms = o->query_timeout_ms;
-    p->api.budget.max_bytes = queries_memory(p->process->fs, memory_limit(o));
     p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
     atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
 
@@ -376,6 +467,8 @@ static bool start_rules(struct prometheus *p, struct err *err)
         .features = p->api.features,
         .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
         .storage = remote_reader_storage(p->reader),
+        .budget = &p->rules_budget,
+        .skipped_files = tolerates_bad_files(p) ? &p->stats.rule_files_skipped : NULL,
         .queries = &p->queries,
         .sink = alert_delivery_sink(p->delivery),
         .api = p->api_rules,
@@ -408,7 +501,8 @@ static void describe_external_url(struct prometheus *p)
 
 static bool start_scraping(struct prometheus *p, struct err *err)
 {
-    if (!scrape_manager_start(p->process, tsdb_storage(p->db), p->discovery, &p->scraping, err))
+    if (!scrape_manager_start(p->process, tsdb_storage(p->db), &p->scrape_budget, p->discovery,
+                              &p->scraping, err))
         return false;
     remote_write_set_scrape_pools(p->sending, scrape_manager_pools(p->scraping));
     describe_external_url(p);
@@ -426,6 +520,7 @@ static bool start_receiving(struct prometheus *p, struct err *err)
         .storage = p->api.local,
         .registry = p->process->registry,
         .seed = p->process->seed,
+        .memory_max_bytes = 2 * share_bytes(p, SHARE_WRITES),
         .is_on_disk = is_on_disk,
         .disk_arg = p->db,
         .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
@@ -538,7 +633,8 @@ static bool start(struct prometheus *p, struct err *err)
         return err_wrap(err, "opening storage failed");
 
     tsdb_register_metrics(p->db, p->process->registry);
-    metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
+    metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats,
+                        collect_metrics, p);
     gauge_set(&p->stats.build_info, 1);
 
     if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) ||
@@ -560,6 +656,9 @@ bool prometheus_start(const struct prometheus_options *options, struct prometheu
     p->o = *options;
     p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
+    ASSERT(options->memory_bytes > 0);
+    init_budgets(p);
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &p->stats);
     describe_server(p);
     p->loop = loop_new_timed("tsdb");
     p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
@@ -613,6 +712,8 @@ void prometheus_stop(struct prometheus *p)
     shipper_service_free(p->shipping);
     loop_free(p->loop);
     regex_release(p->api.cors_origin);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &p->stats);
+    shedding_tracker_deinit(&p->shedding);
     arena_deinit(&p->arena);
     mem_free(p);
 }

@@ -14,6 +14,7 @@
 #include "server/lifecycle/reload.h"
 #include "server/options/features.h"
 #include "server/options/options.h"
+#include "server/prometheus/memory_shares.h"
 
 /* Converts the enabled features to a set of enum promql_features flags. */
 unsigned prometheus_promql_features(const struct features *f);
@@ -28,6 +29,7 @@ struct prometheus_options {
     struct str route_prefix;     /* For example "/a", or empty. */
     struct wire_time started;
     struct storage_opening *replay; /* Receives the progress of opening the TSDB. */
+    uint64_t memory_bytes;          /* The component's part of the memory limit. */
 };
 
 /* Opens the TSDB, including WAL replay and repair, and starts the threads. The flags must have been
@@ -36,6 +38,15 @@ struct prometheus_options {
 MUST_CHECK bool prometheus_start(const struct prometheus_options *options, struct prometheus **out,
                                  struct err *err);
 struct api_v1 *prometheus_api(struct prometheus *p);
+
+/* The faults that the component works around, and that an operator should be notified of. */
+struct prometheus_health {
+    struct memory_share_state shares[SHARES];
+    uint64_t blocks_quarantined, rule_files_skipped;
+};
+
+/* Returns the current state of a component that has started. May be called on any thread. */
+struct prometheus_health prometheus_get_health(struct prometheus *p);
 
 /* The gossip keys under which this component exchanges messages with its peers. */
 extern const struct str_list prometheus_gossip_keys;

@@ -94,6 +94,8 @@ bool store_api_start(struct store_api *s, struct err *err)
     struct store_server_options server = server_options_of(s->process->options, s->process->fs);
     if (server.address.n == 0)
         return true;
+    if (s->api->memory_max_bytes < server.memory_max)
+        server.memory_max = s->api->memory_max_bytes;
     server.source = (struct store_source){ .open = open_parts,
                                            .info = describe_store,
                                            .api_get = get_from_api,

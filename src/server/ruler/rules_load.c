@@ -76,9 +76,20 @@ static bool load_file(struct rules_loaded *l, struct str path, const struct rule
     bool read = fs_read_file(o->fs, path, FILE_BYTES_MAX, &text, &err);
     if (!read)
         report_error(l, o, path, err_text(&err));
+
+    const size_t groups_before = l->n;
     bool ok = read && load_text(l, path, buf_view(&text), false, o);
     buf_deinit(&text);
-    return ok;
+    if (ok || !o->skip_invalid)
+        return ok;
+
+    while (l->n > groups_before)
+        rule_group_release(l->groups[--l->n]);
+    l->skipped_files++;
+    log_error("Skipping an invalid rule file; its rules are not evaluated until it is fixed and "
+              "the configuration is reloaded",
+              LOG_STR("file", path));
+    return true;
 }
 
 struct rules_loaded *rules_load(const struct config *c, const struct rules_load_options *options,

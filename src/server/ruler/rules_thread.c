@@ -237,6 +237,12 @@ static void reject(struct query_job *job, const char *why)
 
 static void evaluation_done(void *arg);
 
+/* Returns the memory limit of one rule. It leaves a third of the budget to the other rules. */
+static size_t rule_memory_max(const struct promql_budget *b)
+{
+    return b && b->max_bytes / 3 * 2 < PROMQL_MEMORY_MAX ? b->max_bytes / 3 * 2 : PROMQL_MEMORY_MAX;
+}
+
 static void submit(struct rules_thread *r, const struct rule_work *work)
 {
     const struct options *o = r->o.process->options;
@@ -264,6 +270,8 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
         .query = { .lookback_ms = o->query_lookback_delta_ms,
                    .subquery_step_ms = global->evaluation_interval_ms,
                    .samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0,
+                   .memory_max_bytes = rule_memory_max(r->o.budget),
+                   .budget = r->o.budget,
                    .features = r->o.features,
                    .stop = &t->stop },
         .arg = t,
@@ -338,6 +346,7 @@ static bool prepare(void *arg, const struct config *c, void **prepared, struct e
                                                 .features = r->o.features,
                                                 .seed = r->o.process->seed,
                                                 .restores = !r->loaded,
+                                                .skip_invalid = !r->loaded && r->o.skipped_files,
                                                 .of_ruler = r->o.query != NULL };
     *prepared = rules_load(c, &options, err);
     return *prepared != NULL;
@@ -417,6 +426,8 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     struct rules_thread *r = arg;
     r->loaded = true;
     r->next = prepared;
+    if (r->o.skipped_files)
+        gauge_set(r->o.skipped_files, (double)r->next->skipped_files);
     r->next_commit = rc;
     loop_post(r->loop, &r->apply_call);
 }

@@ -21,6 +21,13 @@ struct rules_thread_options {
     bool concurrent;   /* The feature concurrent-rule-eval is enabled. */
     struct storage *storage;
 
+    /* The memory that all evaluations share. If NULL, only PROMQL_MEMORY_MAX applies. */
+    struct promql_budget *budget;
+
+    /* If not NULL, invalid rule files in the first configuration are skipped and counted here. A
+     * reload still fails for them, and a successful one resets the count. */
+    struct gauge *skipped_files;
+
     /* Runs the queries of a Thanos ruler, whose rule files specify how partial responses are
      * handled. If NULL, `storage` is queried. */
     bool (*query)(void *query_arg, struct arena *a, const struct rule_remote_query *q,

@@ -307,7 +307,6 @@ static struct head_series *resolve_series(struct head_appender *a, series_ref *r
                                           enum append_status *status)
 {
     struct head *h = a->h;
-    bool created = false;
     *status = APPEND_OK;
     struct head_series *s = series_by_ref(h, *ref, slot);
     if (!s) {
@@ -320,13 +319,10 @@ static struct head_series *resolve_series(struct head_appender *a, series_ref *r
             return NULL;
         }
 
-        bool make = a->base.options.is_essential ||
-                    !atomic_load_explicit(&h->series_capped, memory_order_relaxed) ||
-                    head_vacant_slots(h) > 0;
         do { /* Retry if the series that was found is dead; it is about to leave the index. */
-            s = head_series_get(h, *ls, 0, make, &created, slot);
+            s = head_series_admit(h, *ls, &a->base.options, slot, status);
             if (!s) {
-                *status = reject(a, make ? APPEND_STORAGE_FULL : APPEND_SERIES_CAPPED);
+                reject(a, *status);
                 return NULL;
             }
             *ref = head_handle(*slot, s->ref);
@@ -562,6 +558,9 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
                              &ooo);
     bool repeated = status == APPEND_OK && same_time;
     bool conflicts = repeated && !series_last_equals(s, 0, h, fh);
+
+    /* Charge now and not at commit, so that the next new series of this batch sees the cost. */
+    series_charge_histogram(a->h, s, h, fh);
     mutex_unlock(lock);
 
     if (conflicts)
@@ -927,7 +926,7 @@ static void apply_metadata_and_exemplars(struct head_appender *a)
     for (size_t i = 0; i < a->metadata_count; i++) {
         struct mutex *lock = &head_stripe(a->h, a->metadata[i].series)->lock;
         mutex_lock(lock);
-        series_set_metadata(a->metadata[i].series, &a->metadata[i].m);
+        series_set_metadata(a->h, a->metadata[i].series, &a->metadata[i].m);
         mutex_unlock(lock);
     }
     for (size_t i = 0; i < a->exemplars_count; i++) {

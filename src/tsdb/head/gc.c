@@ -246,7 +246,9 @@ static void collect_series(struct head *h)
                             g);
 
     rwlock_write_lock(&h->index_lock);
+    const uint64_t index_bytes = h->index.bytes;
     memindex_sweep(&h->index);
+    atomic_fetch_sub(&h->series_bytes, index_bytes - h->index.bytes);
     ASSERT(h->series_count == h->index.table_count); /* H2 */
     gauge_set(&h->stats.series, (double)h->series_count);
     rwlock_write_unlock(&h->index_lock);
@@ -265,7 +267,10 @@ static void free_series(struct head *h, uint32_t slot)
     /* No reader can find the series any more (G2). */
     ASSERT(memindex_slot(&h->index, s->id) == 0);
 
+    const uint64_t index_bytes = h->index.bytes;
     memindex_release_symbols(&h->index, s->labels, s->labels_count);
+    atomic_fetch_sub(&h->series_bytes, series_charged_bytes(s) + index_bytes - h->index.bytes);
+
     pool_free(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
     series_drop_chunks(h, s);
     recent_drop(h, slot);
@@ -275,6 +280,7 @@ static void free_series(struct head *h, uint32_t slot)
     s->labels = NULL;
     s->labels_count = 0;
     s->extra = NULL;
+    s->extra_units = 0;
     s->commit[0] = s->commit[1] = 0;
     s->total = 0;
 

@@ -8,11 +8,19 @@
  * - H3: mint and maxt cover all in-order samples in memory. min_valid is the start of the in-order
  *   data that is not in a block. In an empty head, mint is INT64_MAX and maxt is INT64_MIN. In
  *   agent mode, samples may be older than mint until the next truncation.
+ * - H4: series_bytes is the sum of series_charged_bytes() over all series and the bytes of the index.
+ *   It is an estimate that depends only on the series and not on the state of their chunks, so that
+ *   appending a float needs no accounting and replay arrives at the same sum.
  *
  * The head holds at most SERIES_SEGMENTS * SERIES_PER_SEGMENT series at a time. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
+
+/* A series needs its struct, a full open chunk, the list of its chunks, and entries in the lookup
+ * tables and in the cache of its writer. A label needs two symbol numbers and a posting. */
+#define SERIES_BYTES 512
+#define LABEL_BYTES  14
 
 void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
 {
@@ -30,6 +38,7 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     atomic_init(&h->ooo_window, o->out_of_order_ms);
     h->truncate_pending = INT64_MIN;
     h->next_ref = 1;
+    h->budget.max_bytes = o->series_max_bytes;
 
     isolation_init(&h->isolation);
     rwlock_init(&h->index_lock);
@@ -120,6 +129,7 @@ void head_deinit(struct head *h)
     mem_free(h->pending_deletion);
     mem_free(h->ooo_drop_counts);
     map64_deinit(&h->kept_refs);
+    series_budget_deinit(&h->budget);
     select_cache_deinit(&h->select_cache);
     recents_deinit(&h->recents);
     memindex_deinit(&h->index);
@@ -194,6 +204,32 @@ struct series_extra *series_extra(struct head_series *s)
     return s->extra;
 }
 
+uint64_t series_charged_bytes(const struct head_series *s)
+{
+    return SERIES_BYTES + (uint64_t)s->labels_count * LABEL_BYTES +
+           (uint64_t)s->extra_units * EXTRA_UNIT_BYTES;
+}
+
+void series_charge_extra(struct head *h, struct head_series *s, size_t bytes)
+{
+    size_t units = (sizeof(struct series_extra) + bytes + EXTRA_UNIT_BYTES - 1) / EXTRA_UNIT_BYTES;
+    units = units < UINT8_MAX ? units : UINT8_MAX;
+    if (LIKELY(units <= s->extra_units))
+        return;
+
+    atomic_fetch_add(&h->series_bytes, (units - s->extra_units) * EXTRA_UNIT_BYTES);
+    s->extra_units = (uint8_t)units;
+}
+
+void series_charge_histogram(struct head *h, struct head_series *s, const struct int_histogram *ih,
+                             const struct float_histogram *fh)
+{
+    /* The encoder keeps a value and a delta for each bucket, besides the encoded samples. */
+    const size_t buckets = ih ? ih->positive.deltas_count + ih->negative.deltas_count
+                              : fh->positive.buckets_count + fh->negative.buckets_count;
+    series_charge_extra(h, s, HISTOGRAM_CHUNK_BYTES + 32 * buckets);
+}
+
 static bool same_labels(const struct head *h, const struct head_series *s, struct labels ls)
 {
     if (s->labels_count != ls.n)
@@ -253,6 +289,7 @@ static struct head_series *create_series(struct head *h, struct labels ls, uint3
     if (own_ref >= h->next_ref)
         h->next_ref = own_ref + 1;
 
+    const uint64_t index_bytes = h->index.bytes;
     struct sym_pair *pairs = pool_alloc(&h->pool, ls.n * sizeof *pairs, &got);
     memindex_intern(&h->index, ls, pairs);
     s->labels = pairs;
@@ -264,6 +301,7 @@ static struct head_series *create_series(struct head *h, struct labels ls, uint3
     __atomic_store_n(&s->ref, own_ref, __ATOMIC_RELEASE);
     atomic_store_explicit(&s->state, SERIES_LIVE, memory_order_release);
 
+    atomic_fetch_add(&h->series_bytes, series_charged_bytes(s) + h->index.bytes - index_bytes);
     h->series_count++;
     gauge_set(&h->stats.series, (double)h->series_count);
     counter_add_shared(&h->stats.series_created, 1);
@@ -291,6 +329,52 @@ struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t r
         s = create_series(h, ls, hash, ref, slot);
         *created = s != NULL;
     }
+    rwlock_write_unlock(&h->index_lock);
+    return s;
+}
+
+static struct series_origin origin_of(const struct append_options *o, struct labels ls)
+{
+    if (o->source)
+        return (struct series_origin){ o->source,
+                                       o->is_essential ? SERIES_ESSENTIAL : SERIES_SCRAPED };
+
+    uint64_t source = 0;
+    for (size_t i = 0; i < ls.n; i++) {
+        if (str_eq(ls.v[i].name, STR("job")) || str_eq(ls.v[i].name, STR("instance")))
+            source = str_hash(ls.v[i].value, source);
+    }
+    return (struct series_origin){ source, o->is_essential ? SERIES_ESSENTIAL : SERIES_RECEIVED };
+}
+
+struct head_series *head_series_admit(struct head *h, struct labels ls,
+                                      const struct append_options *options, uint32_t *slot,
+                                      enum append_status *status)
+{
+    const uint32_t hash = labels_hash32(ls);
+    rwlock_read_lock(&h->index_lock);
+    struct head_series *s = find_series(h, ls, hash, slot);
+    rwlock_read_unlock(&h->index_lock);
+    if (s)
+        return s;
+
+    const struct series_origin origin = origin_of(options, ls);
+    rwlock_write_lock(&h->index_lock);
+    const uint64_t used_bytes = head_series_bytes(h), index_bytes = h->index.bytes;
+    s = find_series(h, ls, hash, slot); /* Another thread may have created it. */
+
+    if (!s && !series_budget_admit(&h->budget, origin, used_bytes)) {
+        counter_add_shared(&h->stats.over_budget, 1);
+        *status = APPEND_SERIES_CAPPED;
+    } else if (!s) {
+        s = create_series(h, ls, hash, 0, slot);
+        if (s)
+            series_budget_charge(&h->budget, origin.source,
+                                 series_charged_bytes(s) + h->index.bytes - index_bytes);
+        else
+            *status = APPEND_STORAGE_FULL;
+    }
+
     rwlock_write_unlock(&h->index_lock);
     return s;
 }

@@ -36,6 +36,7 @@
 #include "tsdb/head/memindex_int.h"
 #include "tsdb/head/recent_int.h"
 #include "tsdb/head/select_cache_int.h"
+#include "tsdb/head/series_budget_int.h"
 #include "tsdb/tsdb.h"
 #include "tsdb/wal/checkpoint_int.h"
 #include "tsdb/wal/record_int.h"
@@ -64,6 +65,8 @@
 #define UNLOGGED_UNASSIGNED 0xffff
 #define TIME_NONE_MIN       INT64_MAX
 #define TIME_NONE_MAX       INT64_MIN
+
+#define EXTRA_UNIT_BYTES 512
 
 /* A full chunk in chunks_head. */
 struct head_chunk {
@@ -103,7 +106,8 @@ struct head_series {
     uint32_t total; /* The number of in-order samples appended; wraps around. */
     uint16_t full_count, full_capacity;
     uint16_t labels_count;
-    uint8_t open; /* enum open_kind */
+    uint8_t open;        /* enum open_kind */
+    uint8_t extra_units; /* The memory charged for `extra`, in EXTRA_UNIT_BYTES. */
 
     uint64_t ref;
 
@@ -144,7 +148,7 @@ struct head_stats {
     struct counter checkpoint_deletions, checkpoint_deletions_failed, unknown_refs;
     struct counter appended_floats, appended_histograms, out_of_order, out_of_bounds, too_old,
         ooo_appended, duplicates;
-    struct counter exemplars_appended, exemplars_out_of_order, rejected;
+    struct counter exemplars_appended, exemplars_out_of_order, rejected, over_budget;
     struct gauge series, chunks, replay_seconds;
     struct histogram gc_seconds, wal_truncate_seconds;
 };
@@ -168,7 +172,6 @@ struct head {
     _Atomic int64_t mint, maxt, min_valid;
     _Atomic int64_t ooo_mint, ooo_maxt;
     _Atomic int64_t ooo_window;
-    atomic_bool series_capped; /* See tsdb_cap_series(). */
     struct isolation isolation;
     struct rwlock index_lock;
     struct memindex index;
@@ -180,6 +183,12 @@ struct head {
     size_t free_count, free_capacity;
     size_t series_count;
     uint64_t next_ref;
+
+    /* The estimated memory of all series. It is changed atomically, mostly under the index lock,
+     * which also protects the budget. */
+    _Atomic uint64_t series_bytes;
+    struct series_budget budget;
+
     struct stripe stripes[STRIPES];
     struct pool pool;
     struct mapper mapper;
@@ -217,6 +226,7 @@ struct head {
 
     /* Set during replay, when garbage collection must not change the time range or remove files. */
     bool opening;
+    bool replay_overflowed; /* Replay failed because it exceeded the memory budget. */
 
     /* For each slot, the number of out-of-order chunks that have been written to blocks and are
      * waiting to be dropped. NULL if none are waiting. */
@@ -244,14 +254,6 @@ static inline struct head_series *head_at(const struct head *h, uint32_t slot)
 static inline uint32_t head_slots(struct head *h)
 {
     return atomic_load_explicit(&h->slots_count, memory_order_acquire);
-}
-
-/* Returns the number of slots that removed series have left unused. It takes no lock, so series
- * that are being created can make it inexact. */
-static inline uint32_t head_vacant_slots(struct head *h)
-{
-    uint32_t slots = head_slots(h), series = (uint32_t)gauge_get(&h->stats.series);
-    return slots > series ? slots - series : 0;
 }
 
 /* Reads the ref of a series without the index lock. Returns 0 if the slot is unused. */
@@ -311,6 +313,28 @@ void head_observe_ooo_times(struct head *h, int64_t mint, int64_t maxt);
  * reached. Acquires the index lock. */
 struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make,
                                     bool *created, uint32_t *slot);
+
+/* Like head_series_get() with `make`, but creates the series only if the memory budget admits it
+ * for an appender with these options. Returns NULL with the reason in *status. */
+struct head_series *head_series_admit(struct head *h, struct labels ls,
+                                      const struct append_options *options, uint32_t *slot,
+                                      enum append_status *status);
+
+static inline uint64_t head_series_bytes(struct head *h)
+{
+    return atomic_load_explicit(&h->series_bytes, memory_order_relaxed);
+}
+
+/* Returns the memory that is charged for a series, apart from its part of the index. */
+uint64_t series_charged_bytes(const struct head_series *s);
+
+/* Raises the memory that is charged for the histogram chunk, out-of-order samples or metadata of a
+ * series to at least `bytes`. The caller holds the stripe lock. */
+void series_charge_extra(struct head *h, struct head_series *s, size_t bytes);
+
+/* Calls series_charge_extra() for a chunk of histograms like ih or fh. */
+void series_charge_histogram(struct head *h, struct head_series *s, const struct int_histogram *ih,
+                             const struct float_histogram *fh);
 
 /* Returns s->extra, allocating it if necessary. The caller holds the stripe lock. */
 struct series_extra *series_extra(struct head_series *s);
@@ -438,7 +462,7 @@ bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_s
 void series_map_ooo(struct head *h, struct head_series *s, struct buf *markers);
 
 /* Replaces the metadata of the series with a copy of m. */
-void series_set_metadata(struct head_series *s, const struct series_metadata *m);
+void series_set_metadata(struct head *h, struct head_series *s, const struct series_metadata *m);
 
 /* A copy of the part of a series that a reader may see. It is made under the stripe lock and
  * decoded without it. The arrays are allocated in the caller's arena. */
@@ -541,10 +565,34 @@ bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, u
 
 /* ---- replay.c ---- */
 
+#define REFS_PER_GROUP 64
+
+/* The series that have samples which are not in a block. */
+struct replay_survey {
+    struct map64 live;       /* Maps ref / REFS_PER_GROUP to a bit for each ref of that group. */
+    struct wal_bounds times; /* The time range of their in-order samples. */
+};
+
+/* Selects the surveyed series in the groups [first_group, end_group). */
+struct replay_filter {
+    const struct replay_survey *survey;
+    uint64_t first_group, end_group;
+};
+
+/* Reads the files of an empty, read-only head like head_replay(), but loads no series. The caller
+ * frees survey->live, even after a failure. */
+MUST_CHECK bool head_survey(struct head *h, int64_t min_valid, struct replay_survey *survey,
+                            struct err *err);
+
+/* Returns whether replay has exceeded the memory budget, and then sets h->replay_overflowed. */
+bool head_replay_overflows(struct head *h);
+
 /* Loads an empty head from chunks_head, the checkpoint, the WAL and the WBL, repairs corruption
  * where possible, and opens the WAL and WBL for writing. min_valid is the end of the newest
- * in-order block, or INT64_MIN if there is none. */
-MUST_CHECK bool head_replay(struct head *h, int64_t min_valid, struct err *err);
+ * in-order block, or INT64_MIN if there is none. A NULL filter loads all series. If they exceed the
+ * memory budget, it fails and sets h->replay_overflowed. After a failure, the head is unusable. */
+MUST_CHECK bool head_replay(struct head *h, int64_t min_valid, const struct replay_filter *filter,
+                            struct err *err);
 
 /* ---- gc.c: garbage collection and WAL truncation, on the maintenance thread ---- */
 

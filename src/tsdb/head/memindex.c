@@ -18,6 +18,11 @@
 
 #define PAGE_IDS 4096
 
+/* The memory of a symbol without its text, and of the entry of a label pair without its postings.
+ * Both include the allocator's overhead and the unused capacity of tables. */
+#define SYMBOL_BYTES 64
+#define ENTRY_BYTES  96
+
 /* ---- lists ---- */
 
 static void id_list_push(struct id_list *l, uint32_t id)
@@ -249,13 +254,33 @@ static bool intern_recent(struct memindex *ix, size_t position, const struct lab
     return true;
 }
 
+/* Returns the memory of a symbol if it has a single reference, and otherwise 0. */
+static uint64_t unshared_bytes(const struct memindex *ix, sym s)
+{
+    const struct symtab_entry *e = &symtab_entries(ix->symbols)[s];
+    return s != 0 && e->count == 1 ? SYMBOL_BYTES + (uint64_t)e->n : 0;
+}
+
+static sym intern_symbol(struct memindex *ix, struct str text)
+{
+    const sym s = symtab_intern(ix->symbols, text);
+    ix->bytes += unshared_bytes(ix, s);
+    return s;
+}
+
+static void release_symbol(struct memindex *ix, sym s)
+{
+    ix->bytes -= unshared_bytes(ix, s);
+    symtab_release(ix->symbols, s);
+}
+
 void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pairs)
 {
     for (size_t i = 0; i < ls.n; i++) {
         if (intern_recent(ix, i, &ls.v[i], &pairs[i]))
             continue;
-        pairs[i].name = symtab_intern(ix->symbols, ls.v[i].name);
-        pairs[i].value = symtab_intern(ix->symbols, ls.v[i].value);
+        pairs[i].name = intern_symbol(ix, ls.v[i].name);
+        pairs[i].value = intern_symbol(ix, ls.v[i].value);
         if (i < RECENT_PAIRS)
             ix->recent[i] = (struct recent_pair){ .pair = pairs[i], .known = true };
     }
@@ -265,8 +290,8 @@ void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs,
 {
     clear_recent(ix);
     for (size_t i = 0; i < n; i++) {
-        symtab_release(ix->symbols, pairs[i].name);
-        symtab_release(ix->symbols, pairs[i].value);
+        release_symbol(ix, pairs[i].name);
+        release_symbol(ix, pairs[i].value);
     }
 }
 
@@ -288,6 +313,7 @@ static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
         map64_put(&ix->names, name, n);
     }
 
+    ix->bytes += ENTRY_BYTES;
     e = MEM_NEW(struct index_entry);
     e->name = name;
     e->value = value;
@@ -364,6 +390,7 @@ static void sweep_name(struct memindex *ix, struct name_entry *n)
             map64_remove(&ix->entries, pair_key(e->name, e->value));
             id_list_deinit(&e->ids);
             mem_free(e);
+            ix->bytes -= ENTRY_BYTES;
         }
     }
 

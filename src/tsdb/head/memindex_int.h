@@ -74,6 +74,7 @@ struct memindex {
     struct map64 names;   /* name -> struct name_entry */
     struct mutex values_lock;
     size_t dirty_count;
+    uint64_t bytes; /* The estimated memory of the symbols and the entries of label pairs. */
 };
 void memindex_init(struct memindex *ix);
 void memindex_deinit(struct memindex *ix);

@@ -95,12 +95,19 @@ bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int
     return true;
 }
 
+/* Returns the limit of the cache, which follows a small memory budget. */
+static uint64_t bytes_max(const struct head *h)
+{
+    const uint64_t share = h->o.series_max_bytes / 16;
+    return share && share < RECENT_BYTES_MAX ? share : RECENT_BYTES_MAX;
+}
+
 void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v,
                  size_t n)
 {
     size_t got, capacity = n + n / 4 + 2;
     if (n == 0 || n > RECENT_SAMPLES_MAX ||
-        atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) > RECENT_BYTES_MAX)
+        atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) > bytes_max(h))
         return;
 
     recent_drop(h, slot);

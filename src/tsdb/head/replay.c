@@ -12,6 +12,9 @@
  *   startup fail.
  * - R4: A corrupt file in chunks_head is removed together with all later ones. Their samples are
  *   restored from the WAL as far as it reaches back.
+ * - R5: Replay stops when the series, or the chunks whose series have not been read, exceed the
+ *   memory budget. head_load.c then repeats it with a filter. Checkpoints keep the records of the
+ *   series that a filter skips, as they do for removed series.
  *
  * In addition to the head, replay needs a map from refs to series, the chunks whose series have not
  * been read yet, and up to an eighth of the head's size for staged samples. */
@@ -35,6 +38,9 @@ struct found_chunks {
     size_t n, capacity;
 };
 
+/* The memory of a struct found_chunks, its map entry and the unused capacity of its array. */
+#define FOUND_SERIES_BYTES 192
+
 /* Refs are looked up in an array as long as it needs at most this many elements per series. */
 #define DENSE_PER_SERIES 16
 
@@ -42,7 +48,10 @@ struct replay {
     struct head *h;
     struct stage *stage; /* Exists only while the WAL is read. */
     int64_t min_valid;
-    struct map64 found; /* ref -> struct found_chunks */
+    const struct replay_filter *filter; /* NULL loads all series. */
+    struct replay_survey *survey;       /* If set, it is filled in and nothing is loaded. */
+    struct map64 found;                 /* ref -> struct found_chunks */
+    uint64_t found_bytes;               /* The estimated memory of `found` at its largest. */
     bool out_of_sequence;
     uint32_t *by_ref; /* Maps a ref below dense_n to slot + 1. */
     uint64_t dense_n, series_n;
@@ -58,7 +67,7 @@ struct replay {
     struct raw_samples marked_samples;
     bool lost_chunks;    /* A marker referred to a chunk that does not exist. */
     bool removed_chunks; /* Corrupt chunk files were removed. */
-    uint64_t *old_refs;  /* Refs that were superseded by a later ref for the same labels. */
+    uint64_t *old_refs;  /* Refs that were skipped, or superseded by a later ref. */
     size_t old_refs_n, old_refs_capacity;
     uint64_t highest_ref; /* The highest ref that was read; new series get higher ones (R2). */
     struct wal_bounds seen, seen_ooo;
@@ -96,6 +105,77 @@ static uint32_t ref_slot(const struct replay *r, uint64_t ref)
     return r->sparse.count ? (uint32_t)(uintptr_t)map64_get(&r->sparse, ref) : 0;
 }
 
+static void keep_old_ref(struct replay *r, uint64_t ref)
+{
+    MEM_RESERVE(r->old_refs, r->old_refs_capacity, r->old_refs_n + 1);
+    r->old_refs[r->old_refs_n++] = ref;
+}
+
+/* ---- the memory budget (R5) ---- */
+
+static bool exceeds_budget(struct head *h, uint64_t bytes)
+{
+    /* A running head can be slightly over its budget, because existing series can become larger. */
+    const uint64_t budget = h->o.series_max_bytes;
+    if (budget && bytes > budget + budget / 16)
+        h->replay_overflowed = true;
+    return h->replay_overflowed;
+}
+
+bool head_replay_overflows(struct head *h)
+{
+    /* A read-only head keeps the chunks that it cuts in memory. */
+    return exceeds_budget(h, head_series_bytes(h) +
+                                 (h->o.read_only ? mapper_pending_bytes(&h->mapper) : 0));
+}
+
+static bool check_budget(struct head *h, struct err *err)
+{
+    return !head_replay_overflows(h) ||
+           err_set(err, ERR_LIMIT, "the series in the WAL exceed the memory budget");
+}
+
+static uintptr_t bit_of(uint64_t ref)
+{
+    return (uintptr_t)1 << (ref % REFS_PER_GROUP);
+}
+
+static bool is_selected(const struct replay *r, uint64_t ref)
+{
+    const struct replay_filter *f = r->filter;
+    const uint64_t group = ref / REFS_PER_GROUP;
+    return !f || (group >= f->first_group && group < f->end_group &&
+                  (uintptr_t)map64_get(&f->survey->live, group) & bit_of(ref));
+}
+
+static void survey_mark(struct replay_survey *survey, uint64_t ref)
+{
+    const uintptr_t bits = (uintptr_t)map64_get(&survey->live, ref / REFS_PER_GROUP);
+    if (!(bits & bit_of(ref)))
+        map64_put(&survey->live, ref / REFS_PER_GROUP, (void *)(bits | bit_of(ref)));
+}
+
+static void survey_sample(struct replay *r, uint64_t ref, int64_t t)
+{
+    if (!r->wbl && t < r->min_valid)
+        return;
+    survey_mark(r->survey, ref);
+    if (!r->wbl)
+        wal_bounds_add(&r->survey->times, t);
+}
+
+static void survey_record(struct replay *r)
+{
+    const struct record *rec = &r->record;
+    if (rec->type == RECORD_SAMPLES) {
+        for (size_t i = 0; i < rec->n; i++)
+            survey_sample(r, rec->samples[i].ref, rec->samples[i].t);
+    } else if (rec->type == RECORD_HISTOGRAMS || rec->type == RECORD_FLOAT_HISTOGRAMS) {
+        for (size_t i = 0; i < rec->n; i++)
+            survey_sample(r, rec->histograms[i].ref, rec->histograms[i].t);
+    }
+}
+
 /* ---- chunks_head ---- */
 
 static void found_free(struct replay *r)
@@ -106,6 +186,7 @@ static void found_free(struct replay *r)
         mem_free(f);
     }
     map64_deinit(&r->found);
+    r->found_bytes = 0;
 }
 
 /* Remembers a chunk from chunks_head, unless it is invalid or already in a block, and checks that
@@ -120,7 +201,13 @@ static void remember_chunk(void *arg, const struct mapped_chunk *c)
         (c->maxt < r->min_valid || (uint64_t)c->maxt - (uint64_t)c->mint > UINT32_MAX))
         return;
 
+    if (r->survey)
+        survey_mark(r->survey, c->series_ref);
+    if (r->survey || !is_selected(r, c->series_ref) || exceeds_budget(r->h, r->found_bytes))
+        return;
+
     struct found_chunks *f = map64_get(&r->found, c->series_ref);
+    r->found_bytes += sizeof *c + (f ? 0 : FOUND_SERIES_BYTES);
     if (!f) {
         f = MEM_NEW(struct found_chunks);
         map64_put(&r->found, c->series_ref, f);
@@ -250,15 +337,21 @@ static void switch_ref(struct replay *r, struct head_series *s, uint64_t ref,
     else if (first != INT64_MAX)
         series_cut(r->h, s);
 
-    MEM_RESERVE(r->old_refs, r->old_refs_capacity, r->old_refs_n + 1);
-    r->old_refs[r->old_refs_n++] = s->ref;
+    keep_old_ref(r, s->ref);
     s->ref = ref;
 }
 
 static void replay_series(struct replay *r)
 {
-    for (size_t i = 0; i < r->record.n; i++) {
+    for (size_t i = 0; i < r->record.n && !head_replay_overflows(r->h); i++) {
         const struct record_series *rec = &r->record.series[i];
+        if (!is_selected(r, rec->ref)) {
+            track_ref(r, rec->ref);
+            if (!r->h->o.read_only)
+                keep_old_ref(r, rec->ref);
+            continue;
+        }
+
         bool created;
         uint32_t slot;
         struct head_series *s = head_series_get(r->h, rec->labels, rec->ref, true, &created, &slot);
@@ -381,7 +474,7 @@ static void replay_metadata(struct replay *r)
             continue;
         }
         stage_flush_series(r->stage, slot);
-        series_set_metadata(s, &v->m);
+        series_set_metadata(r->h, s, &v->m);
     }
 }
 
@@ -571,10 +664,13 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
 
         if (ok && got)
             wal_times_add(times, reader.segment, reader.record_at, record_bounds(&r->record));
-        if (ok && got && r->wbl)
+        if (ok && got && r->survey)
+            survey_record(r);
+        else if (ok && got && r->wbl)
             replay_wbl_record(r);
         else if (ok && got)
             replay_wal_record(r);
+        ok = ok && check_budget(r->h, &cause);
     }
 
     if (!ok && cause.code == ERR_CORRUPT) {
@@ -713,7 +809,7 @@ static void report_unknown(const struct replay *r)
     struct head_stats *st = &r->h->stats;
     uint64_t all = r->unknown_samples + r->unknown_histograms + r->unknown_exemplars +
                    r->unknown_tombstones + r->unknown_metadata + r->unknown_markers;
-    if (all == 0)
+    if (all == 0 || r->filter) /* The series that a filter skips are unknown by design. */
         return;
     counter_add(&st->unknown_refs, all);
     log_warn("Unknown series references", LOG_INT("samples", r->unknown_samples),
@@ -729,6 +825,11 @@ static void finish_replay(struct replay *r)
     struct head *h = r->h;
     if (r->highest_ref >= h->next_ref)
         h->next_ref = r->highest_ref + 1;
+
+    /* The head spans the time of the skipped samples, so that their series records are kept for as
+     * long as the WAL has those samples. */
+    if (r->filter)
+        wal_bounds_join(&r->seen, r->filter->survey->times);
 
     /* The head begins where the blocks end, even if it is empty. */
     if (r->min_valid != INT64_MIN) {
@@ -748,12 +849,16 @@ static void finish_replay(struct replay *r)
         head_keep_ref(h, r->old_refs[i]);
 }
 
-bool head_replay(struct head *h, int64_t min_valid, struct err *err)
+static bool replay_files(struct head *h, int64_t min_valid, const struct replay_filter *filter,
+                         struct replay_survey *survey, struct err *err)
 {
     ASSERT(h->series_count == 0 && head_is_empty(h));
-    struct replay r = {
-        .h = h, .min_valid = min_valid, .seen = WAL_BOUNDS_NONE, .seen_ooo = WAL_BOUNDS_NONE
-    };
+    struct replay r = { .h = h,
+                        .min_valid = min_valid,
+                        .filter = filter,
+                        .survey = survey,
+                        .seen = WAL_BOUNDS_NONE,
+                        .seen_ooo = WAL_BOUNDS_NONE };
     struct stopwatch w = stopwatch_start();
     struct snapshot_position from = { 0 };
     bool loaded = false;
@@ -764,11 +869,11 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
         h->mapper.fs = NULL;
     h->opening = true;
 
-    ok = ok && load_chunks(&r, err);
+    ok = ok && load_chunks(&r, err) && check_budget(h, err);
 
     /* The samples of removed chunk files are in the WAL before the snapshot's position, so the
-     * snapshot cannot be used. */
-    if (ok && !r.removed_chunks)
+     * snapshot cannot be used. A snapshot also cannot be loaded in part. */
+    if (ok && !r.removed_chunks && !filter && !survey)
         ok = head_snapshot_load(h, &r, &loaded, &from, err);
     ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) &&
          open_logs(&r, err);
@@ -797,4 +902,17 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     raw_samples_deinit(&r.marked_samples);
     gauge_set(&h->stats.replay_seconds, stopwatch_seconds(w));
     return ok;
+}
+
+bool head_replay(struct head *h, int64_t min_valid, const struct replay_filter *filter,
+                 struct err *err)
+{
+    return replay_files(h, min_valid, filter, NULL, err);
+}
+
+bool head_survey(struct head *h, int64_t min_valid, struct replay_survey *survey, struct err *err)
+{
+    ASSERT(h->o.read_only);
+    *survey = (struct replay_survey){ .times = WAL_BOUNDS_NONE };
+    return replay_files(h, min_valid, NULL, survey, err);
 }

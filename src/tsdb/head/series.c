@@ -303,6 +303,7 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
     struct histogram_sample sample = { .t = t, .h = ih, .fh = fh };
     struct series_extra *x = series_extra(s);
     enum reset_flag flag = FLAG_UNKNOWN;
+    series_charge_histogram(h, s, ih, fh);
 
     if (series_reaches(s, t) || series_at_chunk_limit(s))
         return false;
@@ -418,6 +419,7 @@ bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_s
     ASSERT(!sample->h || !sample->fh);
     struct series_extra *x = series_extra(s);
     size_t limit = h->o.out_of_order_chunk ? h->o.out_of_order_chunk : OOO_CHUNK_SAMPLES;
+    series_charge_extra(h, s, limit * sizeof *sample);
 
     /* During replay, the markers in the WBL determine which samples are in chunks. */
     if (x->ooo.n >= limit && !h->opening)
@@ -436,8 +438,9 @@ bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_s
     return true;
 }
 
-void series_set_metadata(struct head_series *s, const struct series_metadata *m)
+void series_set_metadata(struct head *h, struct head_series *s, const struct series_metadata *m)
 {
+    series_charge_extra(h, s, sizeof *m + m->help.n + m->unit.n);
     struct series_extra *x = series_extra(s);
     mem_free(x->metadata);
     x->metadata = record_metadata_dup(m);

@@ -375,7 +375,7 @@ static bool load_series(struct loader *l, struct cursor *c)
         return !s.has_chunk || chunk_is_valid(&s);
 
     struct head_series *series = head_series_get(l->h, s.labels, s.ref, true, &created, &slot);
-    if (!series)
+    if (!series || head_replay_overflows(l->h))
         return false;
     if (created && s.has_chunk)
         load_chunk(l->h, series, &s, &l->arena);

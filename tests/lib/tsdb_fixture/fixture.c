@@ -127,6 +127,8 @@ static void take_options(struct tsdb_options *o)
     o->wal_segment_bytes = (uint64_t)scenario_number("segment", (int64_t)o->wal_segment_bytes);
     o->wal_max_bytes = (uint64_t)scenario_number("log-max", (int64_t)o->wal_max_bytes);
     o->stalled_max_bytes = (uint64_t)scenario_number("stalled-max", (int64_t)o->stalled_max_bytes);
+    o->series_max_bytes = (uint64_t)scenario_number("memory", (int64_t)o->series_max_bytes);
+    o->quarantine_blocks |= scenario_has("quarantine");
     o->snapshot_on_shutdown |= scenario_has("snapshot");
     o->no_overlap_compaction |= scenario_has("leave-overlaps");
     o->no_lock &= !scenario_has("lock");
@@ -399,8 +401,6 @@ static void head(void)
     if (h->ooo_maxt != TIME_NONE_MAX)
         buf_printf(&out, ", late ones from %s to %s", store_time(h->ooo_mint),
                    store_time(h->ooo_maxt));
-    if (tsdb_vacant_bytes(store.db))
-        buf_printf(&out, ", %llu bytes vacant", (unsigned long long)tsdb_vacant_bytes(store.db));
     if (h->free_count)
         buf_printf(&out, ", %zu slots free", h->free_count);
     buf_c(&out, tsdb_wants_maintenance(store.db) ? ", wants maintenance" : "");

@@ -23,17 +23,19 @@ static series_ref *ref_of(struct str series)
     return &writers.refs[i];
 }
 
-/* Opens an appender with the options [--in-order --uncounted --vital]. On failure, prints the error
+/* Opens an appender with the options [--in-order --uncounted --vital --source=N]. On failure, prints the error
  * and returns NULL. */
 static struct appender *new_appender(void)
 {
     const struct append_options o = { scenario_has("in-order"), scenario_has("uncounted"),
-                                      scenario_has("vital") };
+                                      scenario_has("vital"),
+                                      (uint64_t)scenario_number("source", 0) };
     struct appender *a = NULL;
     struct err err = { 0 };
-    if (!storage_appender(tsdb_storage(store.db),
-                          o.discard_out_of_order || o.may_be_rejected || o.is_essential ? &o : NULL,
-                          &a, &err))
+    if (!storage_appender(
+            tsdb_storage(store.db),
+            o.discard_out_of_order || o.may_be_rejected || o.is_essential || o.source ? &o : NULL,
+            &a, &err))
         scenario_print_err(&err);
     else
         assert_int_equal(a->detail.code, ERR_NONE);
@@ -193,10 +195,10 @@ static void roll_back(void)
     append_rollback(writers.open[store_user(scenario_word(1))]);
 }
 
-/* cap on|off */
-static void cap(void)
+/* memory: prints the estimated memory of the series. */
+static void memory(void)
 {
-    tsdb_cap_series(store.db, str_eq(scenario_word(1), STR("on")));
+    scenario_print("%llu bytes", (unsigned long long)tsdb_get_health(store.db).series_bytes);
 }
 
 /* backlog BYTES: simulates this many bytes of chunks waiting to be written. */
@@ -225,7 +227,7 @@ const struct scenario_command store_write_verbs[] = {
     { "begin", begin_batch },
     { "commit", commit_batch },
     { "rollback", roll_back },
-    { "cap", cap },
+    { "memory", memory },
     { "listen", listen_to_commits },
     { "backlog", backlog },
     { 0 },

@@ -131,8 +131,7 @@ static void small_query_is_accepted_when_budget_is_full(void **state)
     for (size_t over = 0; over < 2; over++) {
         struct promql_budget b = { .max_bytes = 1, .used_bytes = 1 };
         assert_int_equal(
-            promql_budget_reserve(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL - (1 << 20) + over, &err),
-            !over);
+            promql_budget_reserve(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL + over, &err), !over);
     }
 }
 

@@ -9,6 +9,7 @@ int main(void)
     static const char *const paths[] = {
         "tests/unit/tsdb/replay.scn",
         "tests/unit/tsdb/snapshot.scn",
+        "tests/unit/tsdb/memory.scn",
         "tests/unit/tsdb/wal_watch.scn",
         NULL,
     };

@@ -18,12 +18,19 @@ static bool is_on_disk(const struct receiver_options *o, struct err *err)
     return !o->is_on_disk || o->is_on_disk(o->disk_arg, err);
 }
 
+static size_t expanded_bytes_max(const struct receiver_options *o)
+{
+    return o->memory_max_bytes && o->memory_max_bytes < REMOTE_EXPANDED_BYTES_MAX
+               ? o->memory_max_bytes
+               : REMOTE_EXPANDED_BYTES_MAX;
+}
+
 bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now,
                     bool partial, struct arena *a, struct write_response *out)
 {
     struct err err = { 0 };
     *in = (struct in_batch){
-        .o = o, .latest = now + FUTURE_MS, .partial = partial, .room = REMOTE_EXPANDED_BYTES_MAX
+        .o = o, .latest = now + FUTURE_MS, .partial = partial, .room = expanded_bytes_max(o)
     };
     *out = (struct write_response){ 0 };
 
@@ -108,7 +115,7 @@ bool in_batch_too_large(struct in_batch *in)
     buf_reset(&in->problems);
     buf_printf(&in->problems,
                "request too large: its series, labels and samples expand to more than %zu MiB",
-               REMOTE_EXPANDED_BYTES_MAX >> 20);
+               expanded_bytes_max(in->o) >> 20);
     return false;
 }
 

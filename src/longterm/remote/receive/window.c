@@ -6,7 +6,7 @@
 
 void failover_window_init(struct failover_window *w, int64_t keep_ms)
 {
-    *w = (struct failover_window){ .keep_ms = keep_ms };
+    *w = (struct failover_window){ .keep_ms = keep_ms, .bytes_max = WINDOW_BYTES_MAX };
     mutex_init(&w->lock);
 }
 
@@ -37,7 +37,7 @@ static void push(struct failover_window *w, struct buffered_request *k)
 
 static void drop_old(struct failover_window *w, wall_ms now)
 {
-    while (w->first && (now - w->first->at > w->keep_ms || w->bytes > WINDOW_BYTES_MAX))
+    while (w->first && (now - w->first->at > w->keep_ms || w->bytes > w->bytes_max))
         drop_first(w);
 }
 

@@ -1,7 +1,7 @@
 /* Buffers the requests of non-elected replicas for the duration of a failover. When such a replica
  * is elected, its requests fill the gap since the previous replica stopped sending.
  *
- * Requests are stored compressed. Above WINDOW_BYTES_MAX, the oldest are evicted. The buffer is
+ * Requests are stored compressed. Above bytes_max, the oldest are evicted. The buffer is
  * thread-safe. */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_WINDOW_INT_H
 #define TOCSIN_LONGTERM_REMOTE_RECEIVE_WINDOW_INT_H
@@ -25,7 +25,7 @@ struct failover_window {
     struct mutex lock;
     struct buffered_request *first, *last; /* The list in order of arrival. */
     struct map64 newest;                   /* The newest request of each sender. */
-    size_t bytes;
+    size_t bytes, bytes_max; /* bytes_max is initially WINDOW_BYTES_MAX, and may be lowered. */
     int64_t keep_ms;
 };
 void failover_window_init(struct failover_window *w, int64_t keep_ms);

@@ -964,6 +964,8 @@ struct receiver *receiver_new(const struct receiver_options *o)
     mutex_init(&r->filling);
     receive_cache_init(&r->known);
     failover_window_init(&r->failover, o->failover_buffer_ms);
+    if (o->memory_max_bytes && o->memory_max_bytes < WINDOW_BYTES_MAX)
+        r->failover.bytes_max = o->memory_max_bytes;
     if (o->registry)
         metric_registry_add(o->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
     return r;

@@ -16,7 +16,7 @@ static bool decode_body(struct api_call *c, struct buf *plain, struct buf *messa
 {
     *out = c->req->body;
     if (http_request_header(c->req, STR("Content-Encoding")).n) {
-        if (!gzip_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, plain, err))
+        if (!gzip_decode(c->req->body, v1_write_bytes_max(c), plain, err))
             return false;
         *out = buf_view(plain);
     }
@@ -40,11 +40,13 @@ static void handle_otlp(struct api_call *c)
                                      .type_and_unit = c->v1->features & PROMQL_TYPE_AND_UNIT,
                                      .delta = c->v1->otlp_delta };
 
-    if (decode_body(c, &plain, &message, &bytes, &err))
+    size_t reserved = 0;
+    if (!decode_body(c, &plain, &message, &bytes, &err))
+        result.text = err_text(&err);
+    else if (v1_write_reserve(c, bytes.n, &reserved, &result))
         receiver_write_otlp(c->v1->receiver, &s, c->req->arena, bytes, wire_time_to_ms(c->now),
                             &result);
-    else
-        result.text = err_text(&err);
+    promql_budget_shrink(&c->v1->write_budget, &reserved, 0);
     buf_deinit(&plain);
     buf_deinit(&message);
 

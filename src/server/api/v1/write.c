@@ -1,6 +1,7 @@
 /* The remote write receiver. A request of a few megabytes can decompress to many times that size,
  * and a disk write can block, so requests run in a dedicated thread pool. */
 #include "base/wire/snappy.h"
+#include "base/wire/varint.h"
 #include "io/http/header.h"
 #include "server/api/v1/v1_int.h"
 
@@ -75,19 +76,65 @@ static void set_written_headers(struct api_call *c, const struct write_response 
             arena_printf(c->req->arena, "%llu", (unsigned long long)result->written[i]));
 }
 
+/* A request needs its decompressed size, and about as much again until its samples are committed. */
+#define MEMORY_PER_BYTE 2
+
+size_t v1_write_bytes_max(const struct api_call *c)
+{
+    /* A quarter of the budget is left for other requests and for rounding up the reservation. */
+    const size_t fits = c->v1->write_budget.max_bytes / 4 * 3 / MEMORY_PER_BYTE;
+    return fits && fits < REMOTE_WRITE_BYTES_MAX ? fits : REMOTE_WRITE_BYTES_MAX;
+}
+
+bool v1_write_reserve(struct api_call *c, uint64_t message_bytes, size_t *reserved,
+                      struct write_response *result)
+{
+    struct promql_budget *budget = &c->v1->write_budget;
+    struct err ignored;
+
+    /* The decoder rejects a request above the protocol's limit without allocating. */
+    if (budget->max_bytes == 0 || message_bytes > REMOTE_WRITE_BYTES_MAX)
+        return true;
+
+    if (message_bytes > v1_write_bytes_max(c)) {
+        atomic_fetch_add(&budget->rejections, 1);
+        result->status = 413;
+        result->text = arena_printf(
+            c->req->arena,
+            "memory budget exceeded: the request has more than %zu bytes after decompression "
+            "(limited by --memory.limit)",
+            v1_write_bytes_max(c));
+        return false;
+    }
+
+    if (promql_budget_reserve(budget, reserved, (size_t)message_bytes * MEMORY_PER_BYTE, &ignored))
+        return true;
+    result->status = 503;
+    result->text = STR("memory budget exceeded: too many large write requests are in progress "
+                       "(limited by --memory.limit)");
+    return false;
+}
+
 static void handle_write(struct api_call *c, enum write_version version)
 {
     struct buf message = receiver_acquire_buffer(c->v1->receiver);
     struct err err = { 0 };
     struct write_response result = { .status = 400 };
 
-    bool decoded = snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
+    /* A snappy block starts with its decompressed length. */
+    uint64_t length = 0;
+    size_t reserved = 0;
+    struct str body = c->req->body;
+    bool fits = !uvarint_take(&body, &length) || v1_write_reserve(c, length, &reserved, &result);
+
+    bool decoded = fits && snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
     if (decoded)
         receiver_write(c->v1->receiver, version, c->req->arena, buf_view(&message),
                        wire_time_to_ms(c->now), &result);
-    else
+    else if (fits)
         result.text = err_text(&err);
     receiver_release_buffer(c->v1->receiver, &message);
+    promql_budget_shrink(&c->v1->write_budget, &reserved, 0);
 
     if (decoded && version == WRITE_V2)
         set_written_headers(c, &result);

@@ -1,4 +1,4 @@
-/* Table-driven tests of the load shedding and safe mode policies. */
+/* Table-driven tests of the safe mode policy. */
 #include "server/lifecycle/load_shedding.h"
 
 #include "base/compiler.h"
@@ -9,39 +9,6 @@
 #include <stdint.h>
 
 #include <cmocka.h>
-
-static void queries_are_shed_first_and_restored_last(void **state)
-{
-    static const struct {
-        int64_t ms;
-        uint64_t used;
-        enum shed_level then;
-    } story[] = {
-        { 0, 0, SHED_NOTHING },       { 9000, 799, SHED_NOTHING },   { 9100, 800, SHED_QUERIES },
-        { 9200, 899, SHED_QUERIES },  { 9300, 900, SHED_SERIES },    { 9400, 5000, SHED_SERIES },
-        { 20000, 850, SHED_SERIES },  { 24999, 849, SHED_SERIES },   { 25000, 849, SHED_QUERIES },
-        { 29999, 0, SHED_QUERIES },   { 30000, 750, SHED_QUERIES },  { 34999, 0, SHED_QUERIES },
-        { 35000, 749, SHED_NOTHING }, { 35100, 5000, SHED_QUERIES }, { 35200, 5000, SHED_SERIES },
-    };
-    struct shedding s = { .limit_bytes = 1000 };
-    (void)state;
-    for (size_t i = 0; i < ARRAY_LEN(story); i++) {
-        bool changes = s.level != story[i].then;
-        assert_int_equal(shedding_step(&s, (mono_ms){ story[i].ms }, story[i].used, 0), changes);
-        assert_int_equal(s.level, story[i].then);
-    }
-}
-
-static void vacant_series_memory_counts_as_free_up_to_limit(void **state)
-{
-    struct shedding s = { .limit_bytes = 1000, .level = SHED_QUERIES };
-    (void)state;
-    assert_false(shedding_step(&s, (mono_ms){ 10000 }, 850, 100));
-    assert_true(shedding_step(&s, (mono_ms){ 20000 }, 850, 101));
-    assert_false(shedding_step(&s, (mono_ms){ 30000 }, 0, 900));
-    assert_false(shedding_step(&s, (mono_ms){ 40000 }, 999, 900));
-    assert_true(shedding_step(&s, (mono_ms){ 50000 }, 1000, 900));
-}
 
 static void only_crashes_trigger_safe_mode(void **state)
 {
@@ -77,8 +44,6 @@ static void only_crashes_trigger_safe_mode(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(queries_are_shed_first_and_restored_last),
-        cmocka_unit_test(vacant_series_memory_counts_as_free_up_to_limit),
         cmocka_unit_test(only_crashes_trigger_safe_mode),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,140 @@
+/* Loads the head at startup without exceeding its memory budget.
+ *
+ * The WAL can hold more series than the budget allows. It still has the records of series that left
+ * the head hours ago, and it may have been written under a larger limit. Running out of memory in
+ * replay would repeat at every start, and dropping series would lose confirmed samples. The load
+ * therefore has up to three attempts, and each starts with an empty head:
+ *
+ * 1. Replay everything. This nearly always succeeds.
+ * 2. Find the series that have samples outside of the blocks, and replay only those. The head held
+ *    all of them before the restart, so they fit unless the limit was lowered or this attempt has
+ *    failed before.
+ * 3. Replay those series in parts that fit, and write each part to blocks. Then start without any
+ *    series. An agent has no blocks and only skips the series, which remote write still finds in
+ *    the WAL.
+ *
+ * The blocks of step 3 are marked as holding selected series, so they do not move the time at which
+ * replay begins, and the WAL is left as it is. A crash at any point therefore loses nothing. The
+ * price is that another start before the next WAL truncations writes the same samples again.
+ * Queries ignore such duplicates, and compaction removes them. */
+#include "tsdb/db_int.h"
+
+#include "base/log.h"
+#include "base/mem.h"
+
+/* Replaces the head by an empty one with the given options. The counts of repairs are kept. */
+static void reset_head(struct tsdb *db, const struct tsdb_options *o)
+{
+    const uint64_t mmap_corruptions = counter_get(&db->head.stats.mmap_corruptions),
+                   wal_corruptions = counter_get(&db->head.stats.wal_corruptions);
+    head_deinit(&db->head);
+    head_init(&db->head, o, tsdb_dir(db));
+    counter_add(&db->head.stats.mmap_corruptions, mmap_corruptions);
+    counter_add(&db->head.stats.wal_corruptions, wal_corruptions);
+}
+
+/* Returns the options for a replay that changes no file and reports no progress. */
+static struct tsdb_options read_only_options(const struct tsdb *db)
+{
+    struct tsdb_options o = db->o;
+    o.read_only = true;
+    o.replay = NULL;
+    o.exemplars_max = 0;
+    return o;
+}
+
+static int compare_groups(const void *left, const void *right)
+{
+    const uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+    return (a > b) - (a < b);
+}
+
+/* Returns the numbers of the survey's groups in ascending order. The caller frees the array. */
+static uint64_t *sorted_groups(const struct replay_survey *survey)
+{
+    uint64_t *groups = mem_alloc_array(survey->live.count, sizeof *groups);
+    size_t n = 0;
+    for (size_t i = 0; map64_next(&survey->live, &i) != NULL;)
+        groups[n++] = map64_key_at(&survey->live, i);
+    mem_sort(groups, n, sizeof *groups, compare_groups);
+    return groups;
+}
+
+/* Writes all surveyed series to blocks. A part that does not fit is halved. */
+static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, int64_t min_valid,
+                           wall_ms now, struct err *err)
+{
+    const size_t n = survey->live.count;
+    uint64_t *groups = sorted_groups(survey);
+    bool ok = true;
+
+    for (size_t done = 0, part = (n + 1) / 2; ok && done < n;) {
+        part = part < n - done ? part : n - done;
+
+        /* A single group cannot be divided, so it is loaded whatever its size. */
+        struct tsdb_options o = read_only_options(db);
+        if (part == 1)
+            o.series_max_bytes = 0;
+        reset_head(db, &o);
+
+        const struct replay_filter filter = { survey, groups[done], groups[done + part - 1] + 1 };
+        if (head_replay(&db->head, min_valid, &filter, err)) {
+            ok = tsdb_copy_head_to_blocks(db, now, err);
+            done += part;
+        } else {
+            ok = db->head.replay_overflowed;
+            part = (part + 1) / 2;
+        }
+    }
+
+    mem_free(groups);
+    return ok;
+}
+
+/* Carries out attempts 2 and 3. */
+static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, int64_t min_valid,
+                          wall_ms now, struct err *err)
+{
+    reset_head(db, &db->o);
+    if (head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, UINT64_MAX }, err))
+        return true;
+    if (!db->head.replay_overflowed)
+        return false;
+
+    log_warn("The series in the WAL exceed the memory budget, starting with an empty head",
+             LOG_INT("budget_bytes", db->o.series_max_bytes),
+             LOG_BOOL("writing_blocks", !db->o.agent_mode));
+
+    /* Without scraping and rules no alert would fire, so a full disk must not prevent the start.
+     * The samples stay in the WAL, and the next start tries again. */
+    struct err cause = { 0 };
+    if (!db->o.agent_mode && !write_in_parts(db, survey, min_valid, now, &cause))
+        log_error("Failed to write the WAL to blocks; its samples cannot be queried, and are lost "
+                  "unless the server is restarted before the WAL is truncated",
+                  LOG_ERR(&cause));
+
+    reset_head(db, &db->o);
+    return tsdb_reload(db, err) &&
+           head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, 0 }, err);
+}
+
+bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err)
+{
+    if (head_replay(&db->head, min_valid, NULL, err))
+        return true;
+    if (!db->head.replay_overflowed || db->o.read_only)
+        return false;
+
+    log_info("WAL replay reached the memory budget, retrying without the series that have ended",
+             LOG_INT("budget_bytes", db->o.series_max_bytes));
+    const struct tsdb_options read_only = read_only_options(db);
+    struct replay_survey survey;
+    reset_head(db, &read_only);
+
+    const bool ok = head_survey(&db->head, min_valid, &survey, err) &&
+                    load_surveyed(db, &survey, min_valid, now, err);
+    map64_deinit(&survey.live);
+    if (ok)
+        *err = (struct err){ 0 };
+    return ok;
+}

@@ -1,0 +1,216 @@
+"""Tests that an overload or a bad file fails only its cause: the target, rule, query or request that
+exceeds its memory budget, a corrupt block, or an invalid rule file.
+"""
+
+import gzip
+import itertools
+from pathlib import Path
+
+from harness import *
+from tsdb_lib import write_request
+
+PATIENCE = 60
+EXPENSIVE = "quantile_over_time(0.99,vector(time())[1y:1s])"
+
+
+class Targets:
+    """Serves pages[name]() at /name, and provides one scrape job for each."""
+
+    def __init__(self, **pages):
+        self.pages = pages
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                body = pages[self.path[1:]]()
+                self.send_response_only(200)
+                self.send_header("Content-Type", "text/plain; version=0.0.4")
+                self.send_header("Content-Length", len(body))
+                if body.startswith(b"\x1f\x8b"):
+                    self.send_header("Content-Encoding", "gzip")
+                self.end_headers()
+                self.wfile.write(body)
+
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        server.handle_error = lambda *_: None  # The scraper hangs up on oversized responses.
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.jobs = [
+            {
+                "job_name": name,
+                "metrics_path": "/" + name,
+                "static_configs": [{"targets": [f"127.0.0.1:{server.server_port}"]}],
+            }
+            for name in pages
+        ]
+
+
+class Node:
+    """A server with a rule that alerts on the metric `trouble`."""
+
+    def __init__(self, jobs=(), alerting=True):
+        self.home, self.sink = Path(scratch()), Sink()
+        config = {
+            "global": {"evaluation_interval": "1s", "scrape_interval": "2s"},
+            "rule_files": ["*.rules"],
+            "scrape_configs": list(jobs),
+        }
+        if alerting:
+            config["route"] = {"receiver": "r", "group_wait": "0s", "group_by": ["..."]}
+            config["receivers"] = [{"name": "r", "webhook_configs": [{"url": self.sink.url}]}]
+        (self.home / "config.yml").write_text(json.dumps(config))
+        self.add_rules("good", {"alert": "Trouble", "expr": "trouble > 0"})
+
+    def add_rules(self, name, *rules):
+        groups = [{"name": f"{name}{i}", "rules": [rule]} for i, rule in enumerate(rules)]
+        (self.home / f"{name}.rules").write_text(json.dumps({"groups": groups}))
+
+    def launch(self, *flags):
+        self.port = free_port()
+        self.process = Process(
+            [
+                os.path.abspath(TOCSIN),
+                "--config.file=config.yml",
+                "--storage.path=alerts",
+                "--storage.tsdb.path=tsdb",
+                f"--web.listen-address=127.0.0.1:{self.port}",
+                "--cluster.listen-address=",
+                "--web.enable-remote-write-receiver",
+                "--web.enable-lifecycle",
+                "--scrape.discovery-reload-interval=100ms",
+                *flags,
+            ],
+            cwd=self.home,
+        )
+
+    def start(self, *flags):
+        self.launch(*flags)
+        wait_for("the query API", lambda: self.query("1")[0] == 200, PATIENCE)
+
+    def query(self, text):
+        return call(self.port, "GET", "/api/v1/query?query=" + text)
+
+    def values(self, text):
+        return [float(s["value"][1]) for s in json.loads(self.query(text)[2])["data"]["result"]]
+
+    def write(self, **labels):
+        body = write_request([(labels, [(int(time.time() * 1000), 1)])])
+        return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"})
+
+    def target_errors(self):
+        targets = get_json(self.port, "/api/v1/targets")["data"]["activeTargets"]
+        return {t["scrapePool"]: t["lastError"] for t in targets}
+
+    def rule_errors(self):
+        groups = get_json(self.port, "/api/v1/rules")["data"]["groups"]
+        return {r["name"]: r.get("lastError", "") for g in groups for r in g["rules"]}
+
+    def wait_for_notification(self):
+        wait_for(
+            "the notification",
+            lambda: any(b["groupLabels"]["alertname"] == "Trouble" for b in self.sink.bodies()),
+            PATIENCE,
+        )
+
+
+def test_overload_fails_only_its_cause():
+    scrapes = itertools.count()
+    series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 1000) for i in range(2500))
+    bomb = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 20 * 1024, 1)
+    help_texts = b"".join(b"# HELP m%d x\n" % i for i in range(50000))
+    targets = Targets(
+        healthy=lambda: b"",
+        exploding=lambda: b"stable 1\n" + series.replace(b"@", b"%d" % next(scrapes)),
+        bomb=lambda: b"",
+        metadata=lambda: b"",
+    )
+    node = Node(targets.jobs)
+    node.add_rules(
+        "bad",
+        {"record": "expensive", "expr": EXPENSIVE},
+        {
+            "record": "growing",
+            "expr": 'count_values by (url) ("t", last_over_time(m{url=~"/0/1.*"}[1h]) * time())',
+        },
+    )
+    node.start("--memory.limit=56MB")
+
+    # The exploding target is reported as down, but keeps its existing series.
+    wait_for(
+        "rejected series",
+        lambda: "series were rejected" in node.target_errors().get("exploding", ""),
+        PATIENCE,
+    )
+    wait_for("up == 0", lambda: node.values("up{job='exploding'}") == [0], PATIENCE)
+    assert node.values("stable") == [1]
+
+    targets.pages.update(bomb=lambda: bomb, metadata=lambda: help_texts)
+    for job in "bomb", "metadata":
+        wait_for(job, lambda: "the response needs" in node.target_errors()[job], PATIENCE)
+    wait_for("a failed rule", lambda: "--memory.limit" in node.rule_errors()["expensive"], PATIENCE)
+    wait_for(
+        "a growing rule",
+        lambda: "no room for a new series" in node.rule_errors()["growing"],
+        PATIENCE,
+    )
+
+    status, _, body = node.query(EXPENSIVE)
+    assert status == 422 and b"--query.max-memory" in body, body
+    status, _, body = node.write(__name__="large", text="x" * 900_000)
+    assert status == 413 and b"--memory.limit" in body, body
+
+    # New series of other sources are still accepted, and their alert is notified.
+    assert node.write(__name__="small")[0] == 204
+    targets.pages["healthy"] = lambda: b"trouble 1\n"
+    node.wait_for_notification()
+    assert node.target_errors()["healthy"] == node.rule_errors()["Trouble"] == ""
+
+    metrics = samples(node.port)
+    for share in "series", "scrapes", "rules", "queries", "writes":
+        assert metrics[f'tocsin_load_shedding{{share="{share}"}}'] == 1, share
+        assert metrics[f'tocsin_memory_share_rejections_total{{share="{share}"}}'] > 0, share
+
+    # A target recovers as soon as its response fits again.
+    targets.pages["metadata"] = lambda: b"# HELP m x\nm 1\n"
+    wait_for("recovery", lambda: node.values("up{job='metadata'}") == [1], PATIENCE)
+    assert node.process.stop() == 0
+
+
+def add_corrupt_block(node):
+    ulid = "01HZZZZZZZZZZZZZZZZZZZZZZZ"
+    block = node.home / "tsdb" / ulid
+    (block / "chunks").mkdir(parents=True)
+    (block / "index").write_bytes(bytes(4096))
+    meta = {"version": 1, "ulid": ulid, "minTime": 0, "maxTime": 1, "compaction": {"level": 1}}
+    (block / "meta.json").write_text(json.dumps(meta))
+    return block
+
+
+def add_invalid_rule_file(node):
+    node.add_rules("bad", {"record": "valid", "expr": "1"}, {"record": "typo", "expr": "sum(up"})
+
+
+def test_combined_mode_starts_despite_bad_files():
+    node = Node()
+    block = add_corrupt_block(node)
+    add_invalid_rule_file(node)
+    node.start()
+
+    assert node.write(__name__="trouble")[0] == 204
+    node.wait_for_notification()
+    assert list(node.rule_errors()) == ["Trouble"]
+    assert not block.exists() and (Path(f"{block}.1.quarantined") / "index").exists()
+    metrics = samples(node.port)
+    assert metrics["tocsin_tsdb_blocks_quarantined"] == metrics["tocsin_rule_files_skipped"] == 1
+
+    assert call(node.port, "POST", "/-/reload")[0] == 500
+    node.add_rules("bad", {"record": "typo", "expr": "sum(up)"})
+    assert call(node.port, "POST", "/-/reload")[0] == 200
+    assert samples(node.port)["tocsin_rule_files_skipped"] == 0
+    assert node.process.stop() == 0
+
+
+def test_prometheus_mode_rejects_bad_files():
+    for damage, message in (add_corrupt_block, "corrupted block"), (add_invalid_rule_file, "typo"):
+        node = Node(alerting=False)
+        damage(node)
+        node.launch()
+        assert node.process.p.wait(PATIENCE) == 1 and message in node.process.output()
