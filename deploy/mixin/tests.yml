@@ -240,14 +240,16 @@ tests:
 - name: a moment of load shedding is ignored, a longer period fires
   interval: 1m
   input_series:
-  - series: 'tocsin_load_shedding_level{job="tocsin", instance="a"}'
-    values: '0 1 0x3 2x5'
+  - series: 'tocsin_load_shedding{job="tocsin", instance="a", share="series"}'
+    values: '0 1x4 0 1x12'
+  - series: 'tocsin_load_shedding{job="tocsin", instance="a", share="queries"}'
+    values: '1x19'
   alert_rule_test:
-  - {eval_time: 1m, alertname: TocsinLoadShedding}
-  - eval_time: 8m
+  - {eval_time: 5m, alertname: TocsinLoadShedding}
+  - eval_time: 18m
     alertname: TocsinLoadShedding
     exp_alerts:
-    - exp_labels: {severity: critical, job: tocsin, instance: a}
+    - exp_labels: {severity: critical, job: tocsin, instance: a, share: series}
       exp_annotations:
-        summary: a is rejecting work because it is short of memory.
-        description: Queries fail, and rules may miss new series. Find what uses the memory, or raise --memory.limit.
+        summary: a is rejecting series because it is short of memory.
+        description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise --memory.limit.
