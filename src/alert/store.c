@@ -42,6 +42,9 @@ struct tombstone {
     struct wire_time at, until;
 };
 
+/* The peak cost of a tombstone and of a marker of a resolved notification, with their tables. */
+static const size_t TOMBSTONE_BYTES = 112, MARKER_BYTES = 64;
+
 struct end_hook {
     void (*end)(void *arg, struct alert_slot *s);
     void *arg;
@@ -61,6 +64,7 @@ struct alert_store {
     struct alert_schema_table schemas;
     struct label_index labels;
     struct limit limit;
+    struct alert_budget *budget;
     struct notified_set notified;
     struct map64 tombstones; /* Tombstones by fingerprint. */
     struct alert_source_updates source_updates;
@@ -72,7 +76,23 @@ struct alert_store {
     struct alert_stats stats;
 };
 
+#define BUDGET_METRICS                                                                             \
+    METRIC(COUNTER, struct alert_stats, over_budget, "tocsin_alerts_rejected_total",               \
+           "New alerts from clients, rules, peers or the disk that did not fit into the memory "   \
+           "budget for alerts."),                                                                  \
+        METRIC(COUNTER, struct alert_stats, updates_truncated,                                     \
+               "tocsin_alert_updates_truncated_total",                                             \
+               "Alert updates that were applied without their annotations, because those did not " \
+               "fit "                                                                              \
+               "into the memory budget."),                                                         \
+        METRIC(GAUGE, struct alert_stats, budget_bytes, "tocsin_alerts_memory_budget_bytes",       \
+               "Memory budget for alerts, their groups and the notification log."),                \
+        METRIC(                                                                                    \
+            GAUGE, struct alert_stats, used_bytes, "tocsin_alerts_memory_used_bytes",              \
+            "Estimated peak memory of the stored alerts, their groups and the notification log.")
+
 const struct metric_desc alert_metrics[] = {
+    BUDGET_METRICS,
     METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit",
            "Value of --alerts.per-alertname-limit; 0 means unlimited."),
     METRIC(COUNTER, struct alert_stats, limited, "alertmanager_alerts_limited_total",
@@ -80,6 +100,7 @@ const struct metric_desc alert_metrics[] = {
 };
 const size_t alert_metrics_count = ARRAY_LEN(alert_metrics);
 const struct metric_desc alert_metrics_named[] = {
+    BUDGET_METRICS,
     METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit",
            "Value of --alerts.per-alertname-limit; 0 means unlimited."),
     METRIC_VEC(COUNTER, struct alert_stats, limited_named, "alertmanager_alerts_limited_total",
@@ -132,6 +153,7 @@ static void slot_free(struct alert_store *st, struct alert_slot *s)
             st->hooks[i].end(st->hooks[i].arg, s);
 
     fp_index_remove(&st->by_fp, s->fp, s->index);
+    alert_budget_release(st->budget, &s->charge);
     alert_release(s->value);
     MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
     st->free[st->free_count++] = s->index;
@@ -237,6 +259,8 @@ struct alert_store *alert_store_new(const struct alert_store_options *options)
     st->names_in_metrics = options->names_in_metrics;
     metric_stats_init(alert_metrics_named, alert_metrics_named_count, &st->stats);
     gauge_set(&st->stats.limit, (double)st->limit.max);
+    st->budget = alert_budget_new(options->bytes_max);
+    gauge_set(&st->stats.budget_bytes, (double)options->bytes_max);
     return st;
 }
 
@@ -299,6 +323,7 @@ void alert_store_free(struct alert_store *st)
     alert_label_index_deinit(&st->labels);
     alert_schema_table_deinit(&st->schemas);
     alert_limit_deinit(&st->limit);
+    alert_budget_free(st->budget);
     notified_set_deinit(&st->notified);
     expire_tombstones(st, NULL);
     mem_free(st->source_updates.v);
@@ -309,6 +334,19 @@ void alert_store_free(struct alert_store *st)
 struct alert_stats *alert_store_stats(struct alert_store *st)
 {
     return &st->stats;
+}
+
+const struct alert_budget *alert_store_budget(const struct alert_store *st)
+{
+    return st->budget;
+}
+
+void alert_store_set_overhead(struct alert_store *st, size_t bytes)
+{
+    size_t markers = st->notified.young.count + st->notified.old.count;
+    alert_budget_set_overhead(st->budget, bytes + st->tombstones.count * TOMBSTONE_BYTES +
+                                              markers * MARKER_BYTES);
+    gauge_set(&st->stats.used_bytes, (double)alert_budget_used_bytes(st->budget));
 }
 
 uint64_t alert_store_stamp(struct alert_store *st)
@@ -339,20 +377,50 @@ static bool admit(struct alert_store *st, struct wire_time now, const struct ale
     return room;
 }
 
+/* Gives an existing slot the content of spec. If the budget has no room for that, the slot gets the
+ * times of spec and keeps its annotations and generator URL. */
+static void slot_update_value(struct alert_store *st, struct alert_slot *s,
+                              const struct alert_spec *spec)
+{
+    if (alert_budget_charge(st->budget, spec, &s->charge)) {
+        slot_set_value(st, s, spec);
+        return;
+    }
+
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct alert_spec truncated = *spec;
+    truncated.annotations = alert_annotations(s->value, &arena);
+    truncated.generator_url = s->value->schema->generator_url;
+    slot_set_value(st, s, &truncated);
+    arena_deinit(&arena);
+    counter_add(&st->stats.updates_truncated, 1);
+}
+
 /* Stores an alert that is not listed. s is its slot if that is still referenced, or NULL. */
 static enum alert_change put_new(struct alert_store *st, struct wire_time now,
                                  const struct alert_spec *spec, fingerprint fp,
                                  struct alert_slot *s, struct alert_slot **out)
 {
+    struct alert_charge charge = { 0 };
+    *out = NULL;
+    if (!s && !alert_budget_charge(st->budget, spec, &charge)) {
+        counter_add(&st->stats.over_budget, 1);
+        return ALERT_OVER_BUDGET;
+    }
     if (!admit(st, now, spec, fp)) {
-        *out = NULL;
+        alert_budget_release(st->budget, &charge);
         return ALERT_REJECTED;
     }
 
     ASSERT(!s || s->refs > 0); /* S2 */
-    if (!s)
+    if (s) {
+        slot_update_value(st, s, spec);
+    } else {
         s = slot_new(st, fp);
-    slot_set_value(st, s, spec);
+        s->charge = charge;
+        slot_set_value(st, s, spec);
+    }
     slot_list(st, s);
     ASSERT(!s->unconfirmed && !s->sources); /* A reused slot keeps no earlier state. */
     st->version++;
@@ -407,7 +475,7 @@ static enum alert_change put_known(struct alert_store *st, struct wire_time now,
         slot_set_times(s, spec);
         return slot_changed(st, now, s, was_resolved, ALERT_RESENT);
     }
-    slot_set_value(st, s, spec);
+    slot_update_value(st, s, spec);
     return slot_changed(st, now, s, was_resolved, ALERT_CHANGED);
 }
 

@@ -11,12 +11,13 @@
  *
  * Times are wall-clock times with nanosecond resolution. The store must be used on the alert
  * thread; other threads get views (dispatch/dispatch.h). It holds at most ALERT_SLOTS_MAX alerts,
- * with an optional limit per alertname. It corresponds to Alertmanager's provider/mem, store and
+ * within a memory budget (budget.h) and an optional limit per alertname. It corresponds to Alertmanager's provider/mem, store and
  * limit packages. */
 #ifndef TOCSIN_ALERT_STORE_H
 #define TOCSIN_ALERT_STORE_H
 
 #include "alert/alert.h"
+#include "alert/budget.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/metric.h"
@@ -44,6 +45,7 @@ struct alert_slot {
     struct alert_sources *sources;
     struct wire_time ends_at, updated_at;
     fingerprint fp;
+    struct alert_charge charge;
     uint32_t index; /* The dense slot number, which is reused after the slot is freed. */
     uint32_t refs;  /* References held by groups and the inhibitor. */
     bool timeout;   /* ends_at was derived from resolve_timeout. */
@@ -63,6 +65,8 @@ struct alert_stats {
     struct counter limited;           /* alertmanager_alerts_limited_total */
     struct metric_vec *limited_named; /* The same count by alertname. */
     struct gauge limit;
+    struct counter over_budget, updates_truncated;
+    struct gauge budget_bytes, used_bytes;
 };
 extern const struct metric_desc alert_metrics[];
 extern const size_t alert_metrics_count;
@@ -74,6 +78,7 @@ extern const size_t alert_metrics_named_count;
 struct alert_store_options {
     int64_t per_alertname_limit; /* There is no limit if this is 0 or less. */
     bool names_in_metrics;       /* The feature flag alert-names-in-metrics. */
+    size_t bytes_max;            /* The memory budget, or 0 for none. */
 };
 struct alert_store;
 struct alert_store *alert_store_new(const struct alert_store_options *options);
@@ -81,6 +86,12 @@ struct alert_store *alert_store_new(const struct alert_store_options *options);
 /* Frees the store. All slot references must have been released. */
 void alert_store_free(struct alert_store *st);
 struct alert_stats *alert_store_stats(struct alert_store *st);
+
+/* Returns the memory budget, which the store owns. */
+const struct alert_budget *alert_store_budget(const struct alert_store *st);
+
+/* Sets the bytes that other modules hold because of alerts. See alert_budget_set_overhead(). */
+void alert_store_set_overhead(struct alert_store *st, size_t bytes);
 
 /* Returns a unique non-zero number, with which a module can tell generations of its cache entries
  * apart. */
@@ -94,17 +105,19 @@ void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
 /* ---- Updates ---- */
 
 enum alert_change {
-    ALERT_RESENT,   /* The alert was known, and only its times changed. */
-    ALERT_CHANGED,  /* The alert was known, and its value or its firing state changed. */
-    ALERT_NEW,      /* The alert was not listed before. */
-    ALERT_OLDER,    /* The update was ignored because it is not newer or is only pending. */
-    ALERT_REJECTED, /* A limit was reached. The caller logs "error on set alert". */
-    ALERT_UNKNOWN,  /* A time update refers to an alert that is not listed. */
+    ALERT_RESENT,      /* The alert was known, and only its times changed. */
+    ALERT_CHANGED,     /* The alert was known, and its value or its firing state changed. */
+    ALERT_NEW,         /* The alert was not listed before. */
+    ALERT_OLDER,       /* The update was ignored because it is not newer or is only pending. */
+    ALERT_REJECTED,    /* A limit was reached. The caller logs "error on set alert". */
+    ALERT_OVER_BUDGET, /* The alert is new, and the memory budget has no room for it. */
+    ALERT_UNKNOWN,     /* A time update refers to an alert that is not listed. */
 };
 
 /* Stores an alert from a sender and merges it with alert_spec_merge(). spec->updated_at must be the
  * time of receipt, and spec->ends_at must be set. *slot receives the slot, without a reference, or
- * NULL. */
+ * NULL. An update of a stored alert never fails for lack of memory: if larger annotations do not
+ * fit, the alert gets the new times and keeps its text. */
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot);
 

@@ -15,6 +15,12 @@
 static const size_t BROADCAST_BYTES_MAX = 256 * 1024;
 static const size_t GC_SLOTS = 2000;
 
+/* The interval of early garbage collection while the memory budget for alerts is tight. */
+static const int64_t TIGHT_GC_INTERVAL_MS = 5000;
+
+/* The most bytes of an alertname that an error message shows. */
+static const size_t NAME_SHOWN_BYTES = 100;
+
 const struct metric_desc alert_engine_metrics[] = {
     METRIC(GAUGE, struct alert_engine_stats, stalled_seconds, "tocsin_journal_stalled_seconds",
            "How long the journal write in progress has been waiting for the disk."),
@@ -191,11 +197,26 @@ static void journal_alerts(struct alert_engine *engine, struct wire_time now,
     buf_deinit(&updates);
 }
 
+/* Describes the alerts of a request that did not fit, of which `first` is the first. */
+static void report_over_budget(const struct alert_engine *engine, struct engine_request *request,
+                               const struct alert_spec *first)
+{
+    struct str name = str_sub(labels_get(first->labels, STR("alertname")), 0, NAME_SHOWN_BYTES);
+    err_set(request->err, ERR_LIMIT,
+            "%zu of %zu alerts were rejected, starting with alertname \"%.*s\": the memory budget "
+            "for alerts (%zu MiB) has no room for more like them; send fewer or raise the memory "
+            "limit",
+            request->over_budget, request->specs_count, STR_ARG(name),
+            engine->o.alerts.bytes_max >> 20);
+}
+
 /* Stores posted alerts in slices and responds once their records are written. */
 static void put_alerts(struct alert_engine *engine, struct engine_time now,
                        struct engine_request *request)
 {
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
+    const struct alert_spec *first_rejected = NULL;
+    request->over_budget = 0;
     for (size_t at = 0; at < request->specs_count;) {
         size_t n = request->specs_count - at < ARRAY_LEN(slice) ? request->specs_count - at
                                                                 : ARRAY_LEN(slice);
@@ -206,8 +227,13 @@ static void put_alerts(struct alert_engine *engine, struct engine_time now,
                                                               .alerts = slice,
                                                               .alerts_count = n });
         journal_alerts(engine, now.wall, slice, n, true);
+        for (size_t i = 0; i < n; i++)
+            if (slice[i].change == ALERT_OVER_BUDGET && request->over_budget++ == 0)
+                first_rejected = slice[i].spec;
         at += n;
     }
+    if (first_rejected)
+        report_over_budget(engine, request, first_rejected);
 
     if (engine->failing || engine->timed_out || engine->lossy)
         /* The alerts stay in memory until a snapshot persists them. The failure is already logged.
@@ -348,6 +374,29 @@ static bool is_due(mono_ms deadline, struct engine_time now)
     return !mono_before(now.mono, deadline);
 }
 
+/* Returns when relieve_budget() is due, or MONO_NEVER while the budget has enough room. */
+static mono_ms budget_deadline(const struct alert_engine *engine)
+{
+    return alert_budget_is_tight(alert_store_budget(engine->alerts)) ? engine->tight_gc_at
+                                                                     : MONO_NEVER;
+}
+
+/* Frees resolved alerts ahead of the regular garbage collection, so that a flood that has ended
+ * does not keep new alerts out. It also logs the rejections since the last call. */
+static void relieve_budget(struct alert_engine *engine, struct engine_time now)
+{
+    engine->tight_gc_at = mono_add(now.mono, TIGHT_GC_INTERVAL_MS);
+    alert_engine_dispatch_event(engine, now,
+                                &(struct dispatch_event){ .kind = DISPATCH_LOW_MEMORY });
+
+    uint64_t rejected = counter_get(&alert_store_stats(engine->alerts)->over_budget);
+    if (rejected > engine->over_budget_logged)
+        ENGINE_LOG(engine, LOG_WARN, "Memory budget for alerts is exhausted, rejecting new alerts",
+                   LOG_INT("rejected", rejected - engine->over_budget_logged),
+                   LOG_INT("budget_bytes", engine->o.alerts.bytes_max));
+    engine->over_budget_logged = rejected;
+}
+
 /* Starts garbage collection of alerts when it is due, and performs one slice of it. */
 static void collect_alerts(struct alert_engine *engine, struct engine_time now)
 {
@@ -377,6 +426,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
         alert_engine_dispatch_event(engine, now, NULL);
     engine_merge_step(engine, now);
     engine_disk_step(engine, now);
+    if (is_due(budget_deadline(engine), now))
+        relieve_budget(engine, now);
     collect_alerts(engine, now);
     if (is_due(engine->maintenance_at, now)) {
         engine->maintenance_at = mono_add(now.mono, engine->o.maintenance_ms);
@@ -390,6 +441,7 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
     if (engine->merge_queue || engine->gc_under_way)
         return (mono_ms){ 0 };
     mono_ms own = mono_min(mono_min(engine->maintenance_at, engine->gc_at), engine->begin_at);
+    own = mono_min(own, budget_deadline(engine));
     return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
@@ -419,7 +471,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     engine->maintenance_at = mono_add(now, options->maintenance_ms);
     engine->gc_at = mono_add(now, options->alerts_gc_ms);
     engine->sync_at = engine->stall_check_at = engine->begin_at = MONO_NEVER;
-    engine->written_at = engine->saved_at = now;
+    engine->written_at = engine->saved_at = engine->tight_gc_at = now;
     return engine;
 }
 

@@ -80,6 +80,10 @@ struct engine_request {
     char *id_out;
     bool ok;
 
+    /* The number of posted alerts that did not fit into the memory budget. The others were stored
+     * and ok is set, but err describes the rejection as ERR_LIMIT. */
+    size_t over_budget;
+
     /* On failure, ERR_IO if the record could not be written, ERR_UNAVAILABLE during shutdown, or an
      * error of silence_store_set(). */
     struct err *err;

@@ -112,7 +112,9 @@ struct alert_engine {
     bool snapshot_again; /* Another snapshot must start when the current one ends. */
     uint32_t gc_cursor;
     bool gc_under_way, gc_early;
-    struct arena arena; /* Holds the file paths. */
+    mono_ms tight_gc_at;         /* The next early collection while the memory budget is tight. */
+    uint64_t over_budget_logged; /* The number of rejected alerts that have been logged. */
+    struct arena arena;          /* Holds the file paths. */
 };
 
 /* ---- engine.c ---- */

@@ -8,18 +8,30 @@
  *   are stored in `alerts`. A file that does not match may be corrupt, but it may also come from
  *   Alertmanager or from a backup. It is therefore loaded, and each record is marked unverified, so
  *   that a differing copy from a peer replaces it. An identical copy verifies nothing, because a
- *   replica that lists itself as a peer receives its own state. */
+ *   replica that lists itself as a peer receives its own state.
+ * - R3: Restored alerts pass the same memory budget as new ones, and the files that hold them are
+ *   mapped, not copied. The journal also holds alerts that the previous process had freed, so the
+ *   replay frees them too when the budget is tight. It judges expiry by the time of the records,
+ *   because a later record may extend an alert that looks expired now. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
 #include "base/wire/crc.h"
 #include "base/wire/varint.h"
+#include "cluster/alert_sync.h"
 
 static const size_t SNAPSHOT_BYTES_MAX = (size_t)4 << 30, OWNER_BYTES_MAX = 256;
+
+/* An alert is not restored if it had ended this long before the previous process stopped. */
+static const int64_t LONG_EXPIRED_MS = 60 * 60 * 1000;
+
+/* The least time between two collections during the replay, by the time of the records. */
+static const int64_t REPLAY_GC_INTERVAL_MS = 5000;
 
 struct restoring {
     struct alert_engine *k;
     struct wire_time alive, now;
+    wall_ms next_gc_at; /* The time of the records from which the replay may collect again. */
     struct arena arena;
     bool has_sums;
     struct alert_sums sums;
@@ -27,12 +39,39 @@ struct restoring {
 
 /* ---- Records ---- */
 
+static void drop_alerts_ended_by(struct restoring *r, struct wire_time t)
+{
+    (void)alert_store_gc(r->k->alerts, ALERT_GC_UNUSED, t, &(uint32_t){ 0 }, SIZE_MAX);
+}
+
+/* Frees the alerts that had ended when a journal record was written, if room is needed (R3). */
+static void make_room(struct restoring *r, struct wire_time written)
+{
+    wall_ms written_ms = wire_time_to_ms(written);
+    if (written_ms < r->next_gc_at || wire_time_cmp(written, r->now) > 0 ||
+        !alert_budget_is_tight(alert_store_budget(r->k->alerts)))
+        return;
+    r->next_gc_at = written_ms + REPLAY_GC_INTERVAL_MS;
+    drop_alerts_ended_by(r, wire_time_add_ms(written, -ALERT_SYNC_RECENT_MS));
+}
+
+/* Frees the alerts for which no resolved notification can be expected any more: those that ended
+ * long before the previous process stopped, and those that the notification log has forgotten. */
+static void drop_long_expired(struct restoring *r)
+{
+    drop_alerts_ended_by(r, wire_time_add_ms(r->now, -r->k->o.retention_ms - LONG_EXPIRED_MS));
+    if (!wire_time_is_zero(r->alive) && wire_time_cmp(r->alive, r->now) <= 0)
+        drop_alerts_ended_by(r, wire_time_add_ms(r->alive, -LONG_EXPIRED_MS));
+}
+
 static void restore_alert_record(struct restoring *r, const struct alert_record *rec)
 {
     struct alert_store *alerts = r->k->alerts;
     struct alert_slot *slot;
     switch (rec->kind) {
     case ALERT_RECORD_WHOLE:
+        make_room(r, rec->alert.updated_at);
+        dispatch_update_budget(r->k->dispatch);
         (void)alert_store_merge(alerts, r->now, &rec->alert, &slot);
         return;
     case ALERT_RECORD_TIMES:
@@ -132,8 +171,32 @@ static void restore_alerts_file(struct restoring *r, struct str file)
                    LOG_ERR(&err));
         return;
     }
-    while (alert_snapshot_next(&records, &record))
-        restore_alert(r, record);
+
+    /* The timers go first, because they tell the budget how many groups the alerts will form. */
+    for (int pass = 0; pass < 2; pass++)
+        for (struct str rest = records; alert_snapshot_next(&rest, &record);)
+            if ((record.n && record.p[0] == ALERT_RECORD_TIMER) == (pass == 0))
+                restore_alert(r, record);
+}
+
+static bool read_alerts_file(struct restoring *r, struct err *err)
+{
+    struct fs *fs = r->k->fs;
+    struct str path = r->k->jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].path;
+    struct fs_file *file;
+    struct fs_map map;
+    if (!fs_exists(fs, path))
+        return true;
+    if (!fs->open(fs, path, FS_READ, &file, err))
+        return false;
+
+    bool ok = fs->map(fs, file, &map, err);
+    if (ok && map.n)
+        restore_alerts_file(r, str_of((const char *)map.p, map.n));
+    if (ok)
+        fs->unmap(fs, &map);
+    fs->close(fs, file);
+    return ok;
 }
 
 static bool load_nflog(struct alert_engine *engine, struct str bytes, struct err *err)
@@ -208,24 +271,17 @@ static bool checksum_mismatch(const struct restoring *r, const char *name, uint3
 static bool read_snapshots(struct restoring *r, struct err *err)
 {
     struct alert_engine *engine = r->k;
-    struct buf file = { 0 };
     struct alert_sums read = { 0 };
     bool ok =
         restore_file(engine, ENGINE_FILE_NFLOG, "notification log", load_nflog, &read.nflog, err) &&
         restore_file(engine, ENGINE_FILE_SILENCES, "silences", load_silences, &read.silences,
                      err) &&
-        read_optional(engine->fs, engine->jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].path,
-                      &file, err);
-
-    if (ok && file.n)
-        restore_alerts_file(r, buf_view(&file));
+        read_alerts_file(r, err);
 
     if (ok && checksum_mismatch(r, "notification log", r->sums.nflog, read.nflog))
         nflog_mark_unverified(engine->nflog);
     if (ok && checksum_mismatch(r, "silences", r->sums.silences, read.silences))
         silence_store_mark_unverified(engine->silences);
-
-    buf_deinit(&file);
     return ok;
 }
 
@@ -352,6 +408,7 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
     if (!ok)
         return false;
 
+    drop_long_expired(&r);
     log_restored(engine, &stats, alert_store_restored(engine->alerts, r.alive, now.wall));
     return begin_journal(engine, now, dir, err);
 }

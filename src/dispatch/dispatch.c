@@ -80,6 +80,7 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     d->options = *options;
     d->alerts = alerts;
     d->silences = silences;
+    d->log = log;
     d->silencer = silencer_new(silences, alerts);
     struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics,
                                  options->events };
@@ -126,10 +127,28 @@ static void free_config_state(struct dispatch *d)
     notify_receivers_release(d->config.receivers);
 }
 
+/* Returns the estimated peak bytes of the groups. The charge of an alert covers one rendering. */
+static size_t groups_cost(const struct dispatch *d)
+{
+    size_t bytes = d->groups_bytes, alerts = alert_store_count(d->alerts);
+    if (d->renderings > alerts)
+        bytes += (d->renderings - alerts) * alert_budget_copy_bytes(alert_store_budget(d->alerts));
+    return d->phase != PHASE_RUNNING && d->previous_groups_bytes > bytes ? d->previous_groups_bytes
+                                                                         : bytes;
+}
+
+void dispatch_update_budget(struct dispatch *d)
+{
+    alert_store_set_overhead(d->alerts, groups_cost(d) + nflog_peak_bytes(d->log));
+}
+
 /* Moves all groups from the timers and the due queue to `retired`, to be freed incrementally. Their
  * flushes are abandoned immediately. */
 static void retire_groups(struct dispatch *d, struct notify_out *out)
 {
+    d->previous_groups_bytes = groups_cost(d);
+    d->groups_bytes = d->renderings = 0;
+
     d->retired =
         mem_realloc_array(d->retired, d->retired_count + d->groups_count, sizeof(struct group *));
     for (size_t i = 0; i < d->groups_count; i++) {
@@ -258,6 +277,7 @@ static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bo
 {
     struct stopwatch watch = stopwatch_start();
     for (size_t i = 0; i < n; i++) {
+        dispatch_update_budget(d);
         v[i].change = store_alert(d, &v[i], from_peer);
         if (v[i].change == ALERT_REJECTED)
             notify_out_add(out, NOTIFY_NOTICE)->notice =
@@ -528,6 +548,7 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
     notifier_step(d->notifier, now, wall, SLICE, out);
     collect_finished_flushes(d);
     silencer_step(d->silencer, SLICE);
+    dispatch_update_budget(d);
 
     mono_ms next = dispatch_deadline(d);
     d->expected = mono_before(next, now) ? now : next;
@@ -583,13 +604,14 @@ void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
     uint64_t id = dispatch_group_id(timer->route_id, timer->labels);
     if (wire_time_is_zero(timer->due)) {
         mem_free(map64_remove(&d->timers_restored, id));
-        return;
+    } else {
+        struct restored_timer *t = MEM_NEW(struct restored_timer);
+        *t = (struct restored_timer){ .due = timer->due,
+                                      .flushed = timer->flushed,
+                                      .config = timer->config };
+        mem_free(map64_put(&d->timers_restored, id, t));
     }
-    struct restored_timer *t = MEM_NEW(struct restored_timer);
-    *t = (struct restored_timer){ .due = timer->due,
-                                  .flushed = timer->flushed,
-                                  .config = timer->config };
-    mem_free(map64_put(&d->timers_restored, id, t));
+    d->previous_groups_bytes = d->timers_restored.count * ALERT_GROUP_BYTES;
 }
 
 bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall,

@@ -94,6 +94,10 @@ struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *d);
  */
 void dispatch_collect(struct dispatch *d, struct wire_time now);
 
+/* Reports the memory of the groups and the notification log to the budget of the alert store. The
+ * dispatcher does this itself for the alerts that pass through it. */
+void dispatch_update_budget(struct dispatch *d);
+
 /* An alert received from a client or a peer, and the result of applying it. */
 struct dispatch_alert {
     /* May be NULL for a peer's update, which then only changes the `times` of a known alert. */

@@ -72,6 +72,7 @@ struct dispatch {
     struct alert_store *alerts;
     struct silence_store *silences;
     struct silencer *silencer;
+    struct nflog *log;
     struct history *history; /* May be NULL. */
     struct notifier *notifier;
 
@@ -94,6 +95,13 @@ struct dispatch {
     uint32_t load_cursor;
     struct group **groups;
     size_t groups_count, groups_capacity;
+
+    /* The estimated peak bytes of the groups, and the number of pairs of a group member and an
+     * integration, each of which renders the alert. */
+    size_t groups_bytes, renderings;
+
+    /* The cost of the groups before a reload or restart, which counts until they are rebuilt. */
+    size_t previous_groups_bytes;
     struct group **retired; /* Groups of previous configurations, freed incrementally. */
     size_t retired_count;
     struct timer_heap timers;

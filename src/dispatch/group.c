@@ -180,6 +180,19 @@ void dispatch_group_identity_release(struct group_identity *h)
         mem_free(h);
 }
 
+static size_t integrations_count(const struct dispatch *d, const struct group *g)
+{
+    return d->config.receivers->v[g->route->receiver_index].n;
+}
+
+/* Returns the estimated peak bytes of a group without its members. The key contains the labels, and
+ * both are copied into the flush and into each delivery and notification. */
+static size_t group_cost(const struct dispatch *d, const struct group *g)
+{
+    size_t integrations = integrations_count(d, g);
+    return (1 + integrations) * (ALERT_GROUP_BYTES / 2 + 4 * g->identity->key.n);
+}
+
 static struct group *group_new(struct dispatch *d, const struct route *r, fingerprint fp,
                                struct labels labels, const struct alert_slot *first)
 {
@@ -191,6 +204,7 @@ static struct group *group_new(struct dispatch *d, const struct route *r, finger
     buf_reset(&d->text);
     route_group_key_write(&d->text, r, labels);
     g->identity = identity_new(labels, buf_view(&d->text));
+    d->groups_bytes += group_cost(d, g);
 
     MEM_RESERVE(d->groups, d->groups_capacity, d->groups_count + 1);
     g->at = d->groups_count;
@@ -228,6 +242,7 @@ static void group_end(struct dispatch *d, struct group *g)
     struct group *last = d->groups[--d->groups_count];
     d->groups[g->at] = last;
     last->at = g->at;
+    d->groups_bytes -= group_cost(d, g);
     group_free(g);
 }
 
@@ -293,6 +308,7 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
         ASSERT(g->route == r && g->fp == fp); /* G1 */
 
         group_members_add(&g->members, s);
+        d->renderings += integrations_count(d, g);
         g->gained |= !g->flushed || d->phase == PHASE_RUNNING;
         alert_slot_retain(s);
         groups[i] = g;
@@ -318,6 +334,7 @@ static void remove_member(struct dispatch *d, struct group *g, struct alert_slot
 
     bool was_in = group_members_remove(&g->members, s);
     ASSERT(was_in); /* G2 */
+    d->renderings -= integrations_count(d, g);
     d->version++;
 
     const struct event_group event_group = event_group_of(g);

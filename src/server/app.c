@@ -80,8 +80,9 @@ struct app {
     struct prometheus *prometheus;
 
     atomic_bool serving;
-    atomic_bool failed; /* The process will exit with code 1. */
-    bool quitting;      /* A termination signal was received. */
+    size_t bodies_bytes_max; /* The limit for all request bodies, or 0 for the default. */
+    atomic_bool failed;      /* The process will exit with code 1. */
+    bool quitting;           /* A termination signal was received. */
 };
 
 /* ---- versions ---- */
@@ -352,6 +353,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .listeners = listeners,
         .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
+                    .bodies_bytes_max = a->bodies_bytes_max,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
                                            ? (unsigned)a->o->web_max_connections
                                            : 0 },
@@ -605,6 +607,23 @@ static void restore_default_signals(void)
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
 
+/* Derives the limits of the Alertmanager component from the memory limit. */
+static void set_alerts_budget(struct app *a)
+{
+    /* The process cannot run within a lower limit anyway, and must still accept alerts. */
+    const uint64_t limit_bytes_min = 16 << 20, bodies_bytes_default = 256 << 20;
+    struct memory_limit limit =
+        memory_limit_find(fs_posix(), a->o->memory_limit_bytes, memory_physical_bytes());
+    if (limit.bytes < limit_bytes_min)
+        limit.bytes = limit_bytes_min;
+    struct memory_budget budget = memory_budget_divide(
+        limit.bytes, a->has_prometheus ? MEMORY_COMBINED : MEMORY_ALERTING_ONLY);
+
+    a->api.alerts_bytes_max = a->process.alerts_bytes_max = budget.alert_store_bytes;
+    if (limit.bytes / 4 < bodies_bytes_default)
+        a->bodies_bytes_max = limit.bytes / 4;
+}
+
 /* Performs all startup work that precedes applying the first configuration. */
 static bool prepare(struct app *a, const struct config *c, struct err *err)
 {
@@ -627,11 +646,10 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
                                                        : "prometheus"));
     data_dirs_log(a->o, c);
     config_lint(c, fs_posix(), warn_of_finding, NULL);
+    if (a->has_alerts)
+        set_alerts_budget(a);
     if (a->o->sandbox)
         server_sandbox_start(a->o, c, load_config, a);
-    if (!a->has_prometheus && a->o->memory_limit_bytes)
-        log_warn("--memory.limit has no effect without the Prometheus component, because alerts "
-                 "are never shed");
 
     /* Alerts move between threads, so with separate heaps a burst would grow each of them. */
     if (!a->has_prometheus)

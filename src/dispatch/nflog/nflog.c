@@ -35,6 +35,7 @@ struct nflog {
     size_t slots_count, slots_capacity;
     size_t *free;
     size_t free_count, free_capacity;
+    size_t text_bytes; /* The total size of the keys and records. */
     struct buf scratch;
     void (*merged)(void *arg, struct str key);
     void *merged_arg;
@@ -368,7 +369,16 @@ static void remove_entry(struct nflog *l, struct stored_entry *p)
     l->slots[p->at] = NULL;
     MEM_RESERVE(l->free, l->free_capacity, l->free_count + 1);
     l->free[l->free_count++] = p->at;
+    l->text_bytes -= p->key.n + p->record.n;
     mem_free(p);
+}
+
+size_t nflog_peak_bytes(const struct nflog *l)
+{
+    /* An entry has a header and three table slots. A snapshot or a state exchange copies its text,
+     * and the exchange also holds the peer's copy. */
+    const size_t entry_bytes = 192, text_copies = 3;
+    return l->by_key.count * entry_bytes + l->text_bytes * text_copies;
 }
 
 /* Stores a copy of record under key, replacing any existing entry. */
@@ -395,6 +405,8 @@ static void store_record(struct nflog *l, struct str key, struct str record,
     l->slots[p->at] = p;
     ASSERT(l->by_key.count + l->free_count == l->slots_count); /* N2 */
     map64_put(&l->by_lease_key, lease_key(p->key), p);
+    l->text_bytes += key.n + record.n;
+    l->text_bytes -= before ? before->key.n + before->record.n : 0;
     mem_free(before);
 }
 

@@ -99,6 +99,9 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
 void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
                   struct buf *record);
 
+/* Returns an estimate of the memory that the log needs while it is written or exchanged, in bytes. */
+size_t nflog_peak_bytes(const struct nflog *l);
+
 /* Removes expired entries, examining at most count_max slots from *cursor, which starts at 0.
  * Returns true if slots remain. */
 bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max);

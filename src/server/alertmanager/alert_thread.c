@@ -629,7 +629,18 @@ bool alert_thread_is_ready(struct alert_thread *t, struct buf *why)
     return alert_thread_call(t, probe, NULL) && ready;
 }
 
+uint64_t alert_thread_alerts_rejected(struct alert_thread *t)
+{
+    return counter_get(&alert_store_stats(alert_engine_alerts(t->engine))->over_budget);
+}
+
 /* ---- start ---- */
+
+size_t alert_queue_bytes_max(const struct process *p)
+{
+    const size_t most = 8 << 20;
+    return p->alerts_bytes_max / 8 < most ? p->alerts_bytes_max / 8 : most;
+}
 
 static struct alert_engine *create_engine(struct alert_thread *t)
 {
@@ -638,6 +649,7 @@ static struct alert_engine *create_engine(struct alert_thread *t)
     const int64_t ms = 1000000;
     struct alert_engine_options k = {
         .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit,
+                    .bytes_max = t->process->alerts_bytes_max,
                     .names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS) },
         .silences = { .retention_ms = flags->data_retention_ns / ms,
                       .silences_max = flags->silences_max,
@@ -651,6 +663,7 @@ static struct alert_engine *create_engine(struct alert_thread *t)
                       .events = t->recorder ? &t->events : NULL },
         .maintenance_ms = flags->data_maintenance_interval_ns / ms,
         .alerts_gc_ms = flags->alerts_gc_interval_ns / ms,
+        .failure_buffer_bytes_max = alert_queue_bytes_max(t->process),
         .clustered = t->gossip != NULL,
     };
     rng_seed(&k.dispatch.rng, t->process->seed);
@@ -736,7 +749,8 @@ static bool start(struct alert_thread *t, struct err *err)
                                 alert_thread_now(t), err) &&
               (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL &&
               (t->history = history_log_start(t->loop, p->fs, p->options->storage_path,
-                                              p->options->history_retention_ms, err)) != NULL;
+                                              p->options->history_retention_ms,
+                                              p->alerts_bytes_max / 4, err)) != NULL;
     buf_deinit(&owner);
     if (!ok)
         return false;

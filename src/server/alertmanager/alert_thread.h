@@ -65,6 +65,9 @@ MUST_CHECK bool alert_thread_call(struct alert_thread *t,
  * idle node, it also triggers a test write. */
 bool alert_thread_is_ready(struct alert_thread *t, struct buf *why);
 
+/* Returns the number of alerts that the memory budget has rejected. */
+uint64_t alert_thread_alerts_rejected(struct alert_thread *t);
+
 /* Stops new flushes. Attempts in flight may still finish and are recorded. */
 void alert_thread_quiesce(struct alert_thread *t);
 

@@ -102,6 +102,9 @@ void periodic_stop(struct alert_thread *t);
 /* Fills the request's list of nodes. */
 void periodic_list_nodes(struct alert_thread *t, struct api_op *q);
 
+/* Returns the limit for each queue of alert records, in bytes. It may be called on any thread. */
+size_t alert_queue_bytes_max(const struct process *p);
+
 /* The API backend (api_backend.c). */
 void alert_thread_respond_unavailable(struct api_op *q);
 void alert_thread_handle_request(struct alert_thread *t, struct api_op *q);

@@ -184,6 +184,11 @@ bool alertmanager_is_ready(struct alertmanager *am, struct buf *why)
     return alert_thread_is_ready(am->alerts, why);
 }
 
+uint64_t alertmanager_alerts_rejected(struct alertmanager *am)
+{
+    return alert_thread_alerts_rejected(am->alerts);
+}
+
 uint64_t alertmanager_source(const struct alertmanager *am)
 {
     return alert_source_of_node(am->gossip ? gossip_thread_name(am->gossip) : STR_EMPTY);

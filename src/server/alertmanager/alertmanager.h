@@ -26,6 +26,10 @@ void alertmanager_submit(void *alertmanager, struct api_op *q);
  * the reason to why. It may be called on any thread. */
 bool alertmanager_is_ready(struct alertmanager *am, struct buf *why);
 
+/* Returns the number of alerts that the memory budget has rejected since the start. It may be called
+ * on any thread. */
+uint64_t alertmanager_alerts_rejected(struct alertmanager *am);
+
 /* Returns the alert source ID of this node's rules (see alert/store.h). */
 uint64_t alertmanager_source(const struct alertmanager *am);
 /* Provides the route labels that the API reports for a group; see api.h. */

@@ -54,7 +54,7 @@ static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_r
 
 void alert_thread_respond_write(struct engine_request *request)
 {
-    respond(request->user, request->ok);
+    respond(request->user, request->ok && request->over_budget == 0);
 }
 
 /* ---- reads ---- */

@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/url/ip.h"
+#include "base/metric_global.h"
 #include "base/wire/pb.h"
 #include "base/wire/varint.h"
 #include "cluster/alert_sync.h"
@@ -38,6 +39,10 @@
 /* The time allowed for an alert sync with few differences, which takes a few round trips. */
 #define ALERT_SYNC_WAIT_MS 500
 
+static struct counter messages_dropped;
+METRIC_GLOBAL(COUNTER, messages_dropped, "tocsin_alert_sync_dropped_total",
+              "Alert messages from peers that were dropped because too many were waiting.");
+
 struct gossip_thread {
     const struct process *process;
     struct gossip_thread_options o;
@@ -47,6 +52,7 @@ struct gossip_thread {
     struct alert_thread *alerts;
     struct alert_sync_stats sync_stats;
     atomic_bool started;
+    atomic_size_t queued_bytes; /* The size of the alert messages that wait for the alert side. */
 
     /* The fields from here to leave_timer belong to the gossip side. closed is true if peers must
      * authenticate; it is fixed at startup. */
@@ -284,6 +290,7 @@ static void on_own_message(struct alert_thread *t, void *arg)
                                              .bytes = buf_view(&r->bytes) };
         sync_step(r->m, &ev);
     }
+    atomic_fetch_sub(&r->m->queued_bytes, r->bytes.n);
     request_free(r);
 }
 
@@ -449,9 +456,16 @@ static void deliver(void *arg, struct str key, struct str bytes, bool full)
         return;
     }
 
+    /* Peers can send faster than the alert thread merges. The alert sync repairs what is dropped. */
+    if (atomic_load(&m->queued_bytes) > alert_queue_bytes_max(m->process)) {
+        counter_add_shared(&messages_dropped, 1);
+        return;
+    }
+
     struct request *r = request_new(m);
     buf_str(&r->key, key);
     buf_str(&r->bytes, bytes);
+    atomic_fetch_add(&m->queued_bytes, bytes.n);
     on_alert_side(r, on_own_message);
 }
 

@@ -433,11 +433,11 @@ static void stop_loop(void *arg)
 }
 
 struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
-                                      int64_t retention_ms, struct err *err)
+                                      int64_t retention_ms, size_t bytes_max, struct err *err)
 {
     struct history_log *l = MEM_NEW(struct history_log);
     l->retention_ms = retention_ms;
-    l->history = history_new(0);
+    l->history = history_new(bytes_max < HISTORY_BYTES_MAX ? bytes_max : HISTORY_BYTES_MAX);
     l->owner = owner;
     l->fs = fs;
     l->timer = (struct loop_timer){ .fire = flush_events, .arg = l };

@@ -233,6 +233,13 @@ static bool decode_alerts(struct decoder *r, struct str body, struct api_rejecti
             check_schema(r, &p, index, &first);
         if (!first.status)
             add_alert(r, &p);
+        if (r->rules->bytes_max && r->arena->used_bytes + r->errors.n > r->rules->bytes_max)
+            return api_reject(
+                rejection, 413, 413,
+                arena_printf(r->arena,
+                             "the request has too many alerts for the memory limit of the server; "
+                             "send fewer than %zu at a time",
+                             index + 1));
     }
 
     if (!jr_finish_first(j, &err))

@@ -32,6 +32,9 @@ struct alerts_decode_options {
     struct wire_time now;
     int64_t resolve_timeout_ms;
     bool classic_names; /* Set by the classic-mode feature flag. */
+
+    /* A body is rejected with status 413 once its decoded form exceeds this size, unless it is 0. */
+    size_t bytes_max;
 };
 
 /* Decodes body into *out. On a schema error, returns false and sets *rejection, whose message is in

@@ -80,7 +80,8 @@ struct api {
 
     /* Reported as versionInfo: the compatible upstream version and tocsin's revision. */
     struct str version, revision;
-    int64_t ack_max_age_ms; /* the lifetime of a new acknowledgement */
+    int64_t ack_max_age_ms;  /* the lifetime of a new acknowledgement */
+    size_t alerts_bytes_max; /* The memory budget for alerts, or 0 for none. */
 
     /* Renders the route labels of a group from its current alerts, allocating in a. If the callback
      * is NULL, responses have no route labels. */

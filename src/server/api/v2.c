@@ -110,7 +110,9 @@ static void on_alerts_stored(struct api_op *q)
 {
     struct api_call *c = q->user;
     const struct decoded_alerts *in = c->op.state;
-    if (!q->ok)
+    if (!q->ok && q->err.code == ERR_LIMIT)
+        api_respond_failure(c, 429, "Rejected alerts", err_text(&q->err));
+    else if (!q->ok)
         api_respond_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
                             "Failed to create alerts", err_text(&q->err));
     else if (in->errors.n)
@@ -127,6 +129,7 @@ static void post_alerts(struct api_call *c)
         .now = c->cluster_now,
         .resolve_timeout_ms = c->config ? c->config->global.resolve_timeout_ms : 5 * 60 * 1000,
         .classic_names = c->api->mode == MATCHER_CLASSIC,
+        .bytes_max = c->api->alerts_bytes_max / 3,
     };
 
     if (!alerts_decode(c->req->arena, c->req->body, &rules, in, &rejection)) {

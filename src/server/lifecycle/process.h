@@ -28,6 +28,9 @@ struct process {
     const struct web_access *web; /* The web server's access control. NULL in a ruler. */
     struct metric_registry *registry;
 
+    /* The memory budget for alerts, from which the limits of their queues are derived too. */
+    size_t alerts_bytes_max;
+
     /* The interface of the Alertmanager component for the Prometheus component. It is zeroed if
      * that component does not run. */
     struct {
