@@ -11,14 +11,17 @@
  *   groups, in that order.
  * - D3: Besides its event, whose size the caller bounds, a step does one slice of about SLICE
  *   alerts for each of these tasks: freeing the state of old configurations, loading or starting
- *   flushes, running the pipeline, and matching new silences. If work remains, the deadline is
- *   already due.
+ *   flushes, running the pipeline, and matching new silences. Expensive matchers count as several
+ *   alerts. If work remains, the deadline is already due.
  * - D4: Each configuration has a stamp. A route cache entry with another stamp is stale and is
- *   replaced when it is next used. */
+ *   replaced when it is next used.
+ * - D5: Nothing is flushed while loading, so loading must be short. A reload therefore first matches
+ *   the stored alerts against the new routes, while the previous configuration keeps notifying. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
+#include "model/matcher_effort.h"
 #include "silence/ack.h"
 
 /* Number of alerts per step and task. Loading uses a smaller slice because it creates groups, cache
@@ -26,6 +29,17 @@
  * the 5 ms allowed per event. */
 static const size_t SLICE = 1000, LOAD_SLICE = 200;
 static const size_t GROUP_COST = 4; /* Fixed cost of a group, measured in alerts. */
+static const uint64_t SLICE_STEPS = 1000 * MATCHER_STEPS_PER_ALERT; /* The matching of one slice. */
+static const uint64_t VISIT_STEPS = MATCHER_STEPS_PER_ALERT / 8;    /* Reading an alert's labels. */
+
+/* The alerts of one event are routed at once up to this cost, so that a group is not flushed with
+ * only some of them. */
+static const uint64_t EVENT_STEPS = 16 * 1000 * MATCHER_STEPS_PER_ALERT;
+
+/* No flush starts while the pipeline has this much work queued. Due groups then wait in the queues
+ * of their routes, where their timeout does not run and other routes can pass them. */
+static const size_t BACKLOG_MAX = 256;
+
 static const size_t LARGE_BLOCK_BYTES = 8192;
 
 /* A step that is this late indicates that the process was suspended. */
@@ -116,6 +130,7 @@ static void free_config_state(struct dispatch *d)
     for (size_t i = 0; i < route_tree_count(d->config.routes); i++)
         map64_deinit(&d->by_route[i]);
     mem_free(d->by_route);
+    mem_free(d->due_queues);
     router_release(d->router);
 
     /* After many reloads in quick succession, one inhibitor has to be freed at once. */
@@ -127,10 +142,23 @@ static void free_config_state(struct dispatch *d)
     notify_receivers_release(d->config.receivers);
 }
 
+/* Discards the configuration that is being prepared, if any, and the routes matched in advance. */
+static void free_next_config(struct dispatch *d)
+{
+    if (d->next.router) {
+        router_release(d->next.router);
+        route_tree_release(d->next.config.routes);
+        notify_receivers_release(d->next.config.receivers);
+    }
+    mem_free(d->next.matched);
+    d->next = (struct next_config){ 0 };
+}
+
 /* Returns the estimated peak bytes of the groups. The charge of an alert covers one rendering. */
 static size_t groups_cost(const struct dispatch *d)
 {
-    size_t bytes = d->groups_bytes, alerts = alert_store_count(d->alerts);
+    size_t bytes = d->groups_bytes + d->unrouted_count * ALERT_GROUP_BYTES;
+    size_t alerts = alert_store_count(d->alerts);
     if (d->renderings > alerts)
         bytes += (d->renderings - alerts) * alert_budget_copy_bytes(alert_store_budget(d->alerts));
     return d->phase != PHASE_RUNNING && d->previous_groups_bytes > bytes ? d->previous_groups_bytes
@@ -139,7 +167,8 @@ static size_t groups_cost(const struct dispatch *d)
 
 void dispatch_update_budget(struct dispatch *d)
 {
-    alert_store_set_overhead(d->alerts, groups_cost(d) + nflog_peak_bytes(d->log));
+    alert_store_set_overhead(d->alerts, groups_cost(d) + nflog_peak_bytes(d->log) +
+                                            (d->inhibitor ? inhibitor_bytes(d->inhibitor) : 0));
 }
 
 /* Moves all groups from the timers and the due queue to `retired`, to be freed incrementally. Their
@@ -193,6 +222,7 @@ void dispatch_free(struct dispatch *d)
     notify_out_deinit(&out);
 
     notifier_free(d->notifier);
+    free_next_config(d);
     free_config_state(d);
     while (d->old_inhibitors_count)
         inhibitor_free(d->old_inhibitors[--d->old_inhibitors_count]);
@@ -231,23 +261,39 @@ struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *d)
 
 /* ---- Events ---- */
 
-static void on_config(struct dispatch *d, const struct dispatch_config *config,
-                      struct notify_out *out)
+static void on_config(struct dispatch *d, const struct dispatch_config *config)
+{
+    free_next_config(d);
+    d->next.config = *config;
+    route_tree_retain(config->routes);
+    notify_receivers_retain(config->receivers);
+    d->next.router = router_new(config->routes);
+
+    /* Matching in advance helps only if groups are flushed meanwhile. */
+    d->next.matched_count = d->phase == PHASE_RUNNING ? alert_store_slots(d->alerts) : 0;
+    d->next.matched = mem_alloc_array(d->next.matched_count, sizeof *d->next.matched);
+}
+
+/* Replaces the active configuration with the next one, whose references it takes over. */
+static void activate_config(struct dispatch *d, struct notify_out *out)
 {
     retire_groups(d, out);
     free_config_state(d);
 
-    d->config = *config;
-    route_tree_retain(config->routes);
-    notify_receivers_retain(config->receivers);
-    d->inhibitor = inhibitor_new(config->rules, config->rules_count, d->alerts);
-    gauge_set(&d->inhibit_stats.rules, (double)config->rules_count);
-    d->router = router_new(config->routes);
-    d->by_route = mem_alloc_array(route_tree_count(config->routes), sizeof *d->by_route);
+    d->config = d->next.config;
+    d->router = d->next.router;
+    d->next.router = NULL;
+
+    size_t routes_count = route_tree_count(d->config.routes);
+    d->inhibitor = inhibitor_new(d->config.rules, d->config.rules_count, d->alerts);
+    gauge_set(&d->inhibit_stats.rules, (double)d->config.rules_count);
+    d->by_route = mem_alloc_array(routes_count, sizeof *d->by_route);
+    d->due_queues = mem_alloc_array(2 * routes_count, sizeof *d->due_queues);
 
     d->phase = PHASE_LOADING;
     d->load_cursor = 0;
-    notifier_configure(d->notifier, config->receivers);
+    d->unrouted_count = 0;
+    notifier_configure(d->notifier, d->config.receivers);
 }
 
 /* Applies an incoming alert to the store and sets a->slot. */
@@ -272,10 +318,25 @@ static void route_alert(struct dispatch *d, struct alert_slot *s)
     dispatch_group_route(d, s);
 }
 
+/* Returns the cost of routing and inhibition so far under the active configuration. */
+static uint64_t routing_steps(const struct dispatch *d)
+{
+    return d->phase == PHASE_IDLE ? 0 : router_steps(d->router) + inhibitor_steps(d->inhibitor);
+}
+
+/* Passes a stored alert to the inhibitor, and leaves its groups to unrouted_slice(). */
+static void defer_routing(struct dispatch *d, struct alert_slot *s)
+{
+    inhibitor_put(d->inhibitor, s);
+    if (d->unrouted_count++ == 0 || s->index < d->unrouted_cursor)
+        d->unrouted_cursor = s->index;
+}
+
 static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bool from_peer,
                       struct notify_out *out)
 {
     struct stopwatch watch = stopwatch_start();
+    uint64_t steps_end = routing_steps(d) + (d->unrouted_count ? SLICE_STEPS : EVENT_STEPS);
     for (size_t i = 0; i < n; i++) {
         dispatch_update_budget(d);
         v[i].change = store_alert(d, &v[i], from_peer);
@@ -286,9 +347,14 @@ static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bo
 
         if (v[i].change == ALERT_NEW)
             events_alert_created(d->options.events, d->wall, v[i].slot->value, v[i].slot->ends_at);
-        if (v[i].slot && v[i].change != ALERT_OLDER && d->phase != PHASE_IDLE &&
-            d->phase != PHASE_STOPPED)
+        if (!v[i].slot || v[i].change == ALERT_OLDER || d->phase == PHASE_IDLE ||
+            d->phase == PHASE_STOPPED)
+            continue;
+
+        if (routing_steps(d) < steps_end || dispatch_route_cache_get(d, v[i].slot))
             route_alert(d, v[i].slot);
+        else
+            defer_routing(d, v[i].slot);
     }
 
     if (n == 0 || d->phase == PHASE_IDLE)
@@ -317,6 +383,8 @@ static void on_stop(struct dispatch *d, struct notify_out *out)
             dispatch_group_make_due(d, g, d->now);
     }
 
+    free_next_config(d);
+    d->unrouted_count = 0;
     if (d->phase != PHASE_IDLE)
         d->phase = PHASE_STOPPED;
 }
@@ -384,7 +452,7 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
         break;
     case DISPATCH_CONFIG:
         if (d->phase != PHASE_STOPPED)
-            on_config(d, ev->config, out);
+            on_config(d, ev->config);
         break;
     case DISPATCH_ALERTS:
     case DISPATCH_PEER_ALERTS:
@@ -442,15 +510,57 @@ static bool retire_slice(struct dispatch *d)
     return true;
 }
 
+/* Matches a slice of the stored alerts against the next configuration (D5). Returns true if more
+ * remain. */
+static bool prepare_slice(struct dispatch *d)
+{
+    struct next_config *next = &d->next;
+    uint64_t steps_end = router_steps(next->router) + SLICE_STEPS;
+    for (uint64_t visits = 0; next->cursor < next->matched_count; next->cursor++, visits++) {
+        if (router_steps(next->router) + visits * VISIT_STEPS >= steps_end)
+            return true;
+        const struct alert_slot *s = alert_store_at(d->alerts, next->cursor);
+        if (!s)
+            continue;
+
+        arena_reset(&d->scratch);
+        next->matched[next->cursor] =
+            (struct matched_routes){ s->fp, router_match(next->router,
+                                                         alert_labels(s->value, &d->scratch)) };
+    }
+    return false;
+}
+
+/* Routes a slice of the alerts that defer_routing() has left. */
+static void unrouted_slice(struct dispatch *d)
+{
+    uint64_t steps_end = routing_steps(d) + SLICE_STEPS;
+    for (uint64_t visits = 0; routing_steps(d) + visits * VISIT_STEPS < steps_end; visits++) {
+        struct alert_slot *s = alert_store_next(d->alerts, &d->unrouted_cursor);
+        if (!s) {
+            d->unrouted_count = 0;
+            return;
+        }
+        if (dispatch_route_cache_get(d, s))
+            continue;
+
+        dispatch_group_route(d, s);
+        if (--d->unrouted_count == 0)
+            return;
+    }
+}
+
 /* Routes a slice of the stored alerts, and enters PHASE_RUNNING after the last one. */
 static void load_slice(struct dispatch *d)
 {
     /* Retired groups must have saved their timers for the groups that are created here. */
     ASSERT(d->retired_count == 0);
-    for (size_t i = 0; i < LOAD_SLICE; i++) {
+    uint64_t steps_end = routing_steps(d) + SLICE_STEPS;
+    for (size_t i = 0; i < LOAD_SLICE && routing_steps(d) < steps_end; i++) {
         struct alert_slot *s = alert_store_next(d->alerts, &d->load_cursor);
         if (!s) {
             d->phase = PHASE_RUNNING;
+            free_next_config(d);
 
             /* During the grace period, alerts that arrive late still need the restored timers. */
             if (d->grace_over)
@@ -467,24 +577,18 @@ static bool can_flush(const struct dispatch *d)
            !mono_before(d->now, d->start_at);
 }
 
-/* Returns the next group to flush, or NULL. Groups that are already queued precede those whose
- * timer has just fired. */
-static struct group *next_due(struct dispatch *d)
-{
-    struct group *g;
-    struct timer_entry *t;
-    while ((g = dispatch_group_pop_due(d)) == NULL && (t = timer_pop(&d->timers, d->now)) != NULL)
-        /* timer_pop() preserves the deadline, which is the scheduled flush time. */
-        dispatch_group_make_due(d, container_of(t, struct group, timer), t->deadline);
-    return g;
-}
-
 static void flush_slice(struct dispatch *d)
 {
     ASSERT(d->retired_count == 0 && d->old_inhibitors_count == 0); /* D1 */
-    size_t work = 0;
+
+    /* timer_pop() preserves the deadline, which is the scheduled flush time. */
+    struct timer_entry *t;
+    for (size_t i = 0; i < SLICE && (t = timer_pop(&d->timers, d->now)) != NULL; i++)
+        dispatch_group_make_due(d, container_of(t, struct group, timer), t->deadline);
+
     struct group *g;
-    while (work < SLICE && (g = next_due(d)) != NULL) {
+    for (size_t work = 0; work < SLICE && notifier_backlog(d->notifier) < BACKLOG_MAX &&
+                          (g = dispatch_group_pop_due(d)) != NULL;) {
         work += GROUP_COST + g->members.count;
         dispatch_group_start_flush(d, g);
     }
@@ -539,8 +643,12 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
     if (ev)
         on_event(d, ev, out);
 
+    if (d->next.router && !prepare_slice(d))
+        activate_config(d, out);
     if (!retire_slice(d) && d->phase == PHASE_LOADING)
         load_slice(d);
+    else if (d->phase == PHASE_RUNNING && d->unrouted_count)
+        unrouted_slice(d);
     housekeeping(d);
     if (can_flush(d))
         flush_slice(d);
@@ -564,7 +672,8 @@ mono_ms dispatch_next_dedup_time(const struct dispatch *d)
 mono_ms dispatch_deadline(const struct dispatch *d)
 {
     bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->sync_id;
-    if (d->phase == PHASE_LOADING || silencer_pending(d->silencer) || (d->due_first && may_flush))
+    if (d->phase == PHASE_LOADING || d->next.router || d->unrouted_count ||
+        silencer_pending(d->silencer) || (d->due_first && may_flush))
         return (mono_ms){ 0 };
 
     mono_ms at =
@@ -579,7 +688,20 @@ mono_ms dispatch_deadline(const struct dispatch *d)
 
 bool dispatch_loaded(const struct dispatch *d)
 {
-    return d->phase == PHASE_RUNNING;
+    return d->phase == PHASE_RUNNING && !d->next.router;
+}
+
+bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *cursor)
+{
+    uint64_t steps_end = silencer_steps(d->silencer) + SLICE_STEPS;
+    struct alert_slot *s;
+    while (silencer_steps(d->silencer) < steps_end) {
+        if ((s = alert_store_next(d->alerts, cursor)) == NULL)
+            return false;
+        if (!silencer_has_cached(s))
+            silencer_query(d->silencer, now, s, NULL, 0);
+    }
+    return true;
 }
 
 bool dispatch_is_syncing(const struct dispatch *d)

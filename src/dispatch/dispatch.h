@@ -16,7 +16,11 @@
  * and notifications. If a step is late or the wall clock has jumped, the dispatcher therefore
  * synchronizes with its peers, for at most DISPATCH_SYNC_MS, before it flushes or decides anything.
  *
- * A reload rebuilds the groups from the stored alerts. Attempts in flight continue; their success
+ * Work is measured by its cost, so an alert that needs thousands of matchers counts as many alerts.
+ * Routes take turns in starting flushes, and flushes take turns in the pipeline.
+ *
+ * A reload matches the stored alerts against the new routes, while the old ones remain active, and
+ * then rebuilds the groups. Attempts in flight continue; their success
  * is logged, and no other attempt starts for the same key until they end.
  *
  * All functions must be called on the alert thread. Views may be read and released on any thread.
@@ -226,6 +230,10 @@ struct dispatch_view {
     struct arena arena;
     uint64_t version;
 };
+
+/* Does one slice of the matching that the next dispatch_view() would do all at once. *cursor starts
+ * at 0. Returns true if more remains. */
+bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *cursor);
 
 /* Returns a view of the current state, including groups if requested, or NULL before the first
  * configuration. The previous view is reused if nothing has changed. The caller must release it. */

@@ -58,6 +58,27 @@ struct route_cache_entry {
 };
 #define ROUTE_CACHE_CHUNK 1024
 
+/* The due groups of one route, either those before their first flush or the others. Queues that are
+ * not empty take turns, so a route with thousands of due groups does not delay another route. */
+struct due_queue {
+    struct group *first, *last;
+    struct due_queue *next;
+};
+
+/* The routes of one slot, matched in advance. They apply while the slot has this fingerprint. */
+struct matched_routes {
+    fingerprint fp;
+    const struct route_set *set; /* NULL if the slot was not in use. */
+};
+
+/* A configuration whose routes are being matched while the previous one is still active. */
+struct next_config {
+    struct dispatch_config config;
+    struct router *router;          /* NULL if there is no such configuration. */
+    struct matched_routes *matched; /* Indexed by slot. It is kept until the groups are rebuilt. */
+    uint32_t matched_count, cursor;
+};
+
 enum phase {
     PHASE_IDLE,    /* There is no configuration yet. */
     PHASE_LOADING, /* Stored alerts are being routed incrementally; nothing is flushed. */
@@ -92,7 +113,12 @@ struct dispatch {
     size_t old_inhibitors_count;
 
     enum phase phase;
+    struct next_config next;
     uint32_t load_cursor;
+
+    /* At most this many alerts, none of them below unrouted_cursor, still have to be routed. */
+    size_t unrouted_count;
+    uint32_t unrouted_cursor;
     struct group **groups;
     size_t groups_count, groups_capacity;
 
@@ -105,7 +131,8 @@ struct dispatch {
     struct group **retired; /* Groups of previous configurations, freed incrementally. */
     size_t retired_count;
     struct timer_heap timers;
-    struct group *due_first, *due_last;
+    struct due_queue *due_queues; /* Two per route. */
+    struct due_queue *due_first, *due_last;
     bool settled, grace_begun, grace_over;
     bool has_peers;
     uint64_t sync_id; /* ID of the synchronization in progress, or 0. */

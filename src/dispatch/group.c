@@ -73,7 +73,11 @@ static struct route_cache_entry *cache_entry_new(struct dispatch *d, struct aler
     struct route_cache_entry *m = cache_entry_storage(d, s);
     ASSERT(!m->set); /* The previous owner of this slot index has cleared it. */
     m->stamp = d->stamp;
-    m->set = router_match(d->router, alert_labels(s->value, &d->scratch));
+    if (!d->next.router && s->index < d->next.matched_count &&
+        d->next.matched[s->index].fp == s->fp)
+        m->set = d->next.matched[s->index].set;
+    if (!m->set)
+        m->set = router_match(d->router, alert_labels(s->value, &d->scratch));
     m->is_many = m->set->n > 1;
     if (m->is_many)
         m->u.many = mem_alloc_array(m->set->n, sizeof(struct group *));
@@ -345,6 +349,15 @@ static void remove_member(struct dispatch *d, struct group *g, struct alert_slot
 
 /* ---- Flushes ---- */
 
+/* Makes q the last queue in the round-robin order. */
+static void due_queue_schedule(struct dispatch *d, struct due_queue *q)
+{
+    ASSERT(!d->due_first == !d->due_last);
+    q->next = NULL;
+    *(d->due_last ? &d->due_last->next : &d->due_first) = q;
+    d->due_last = q;
+}
+
 void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick)
 {
     ASSERT(!g->due && !g->queued);
@@ -353,23 +366,29 @@ void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick)
     if (g->flush)
         return; /* G3 */
 
-    ASSERT(!d->due_first == !d->due_last);
+    struct due_queue *q = &d->due_queues[2 * g->route->index + g->flushed];
+    if (!q->first)
+        due_queue_schedule(d, q);
     g->queued = true;
     g->next_due = NULL;
-    *(d->due_last ? &d->due_last->next_due : &d->due_first) = g;
-    d->due_last = g;
+    *(q->first ? &q->last->next_due : &q->first) = g;
+    q->last = g;
 }
 
 struct group *dispatch_group_pop_due(struct dispatch *d)
 {
-    struct group *g = d->due_first;
-    if (!g)
+    struct due_queue *q = d->due_first;
+    if (!q)
         return NULL;
-    ASSERT(g->due && g->queued);
-
-    d->due_first = g->next_due;
+    d->due_first = q->next;
     if (!d->due_first)
         d->due_last = NULL;
+
+    struct group *g = q->first;
+    ASSERT(g->due && g->queued);
+    q->first = g->next_due;
+    if (q->first)
+        due_queue_schedule(d, q);
     g->queued = false;
     return g;
 }

@@ -10,8 +10,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "dispatch/route_config.h"
-
-#include <stdlib.h>
+#include "model/matcher_effort.h"
 
 static const int64_t GROUP_WAIT_MS = 30 * 1000, GROUP_INTERVAL_MS = 5 * 60 * 1000,
                      REPEAT_INTERVAL_MS = 4 * 3600 * 1000;
@@ -21,7 +20,6 @@ struct compiler {
     struct route_tree *tree;
     const struct route_env *env;
     size_t next;
-    struct map regexes; /* Regex text to its number plus 1, cast to a pointer. */
     struct map windows, receivers;
     struct buf text;
     struct err *err;
@@ -112,31 +110,15 @@ static bool set_receiver(struct compiler *c, struct route *r)
     return true;
 }
 
-/* Copies the matchers and numbers their regexes, so that equal regexes share a cache in the router.
- */
 static void set_matchers(struct compiler *c, struct route_node *node, const struct matchers *ms)
 {
     struct arena *a = &c->tree->arena;
     struct matcher *v = arena_alloc_array(a, ms->n, sizeof *v);
-    uint32_t *regexes = arena_alloc_array(a, ms->n, sizeof *regexes);
-
-    for (size_t i = 0; i < ms->n; i++) {
+    for (size_t i = 0; i < ms->n; i++)
         v[i] = (struct matcher){ ms->v[i].op, arena_str(a, ms->v[i].name),
-                                 arena_str(a, ms->v[i].value), NULL };
-        regexes[i] = NO_REGEX;
-        if (!ms->v[i].re)
-            continue;
-
-        v[i].re = regex_retain(ms->v[i].re);
-        uintptr_t number = (uintptr_t)map_get(&c->regexes, v[i].value);
-        if (!number) {
-            number = ++c->tree->regexes_count;
-            map_put(&c->regexes, v[i].value, (void *)number);
-        }
-        regexes[i] = (uint32_t)(number - 1);
-    }
+                                 arena_str(a, ms->v[i].value),
+                                 ms->v[i].re ? regex_retain(ms->v[i].re) : NULL };
     node->route.matchers = (struct matchers){ v, ms->n };
-    node->regexes = regexes;
 }
 
 /* Sets the key and ID of r. `sibling` is its position among its parent's children. */
@@ -186,12 +168,34 @@ uint64_t route_child_hash(struct str name, struct str value)
     return str_hash(value, str_hash(name, 0));
 }
 
-static const struct matcher *exact_matcher(const struct route *r)
+/* Returns the hash of key i of a matcher. The prefix is key 0 of a matcher without values. */
+static uint64_t key_hash(const struct matcher *m, const struct matcher_keys *keys, size_t i)
 {
-    for (size_t i = 0; i < r->matchers.n; i++)
-        if (r->matchers.v[i].op == MATCH_EQ && r->matchers.v[i].value.n)
-            return &r->matchers.v[i];
-    return NULL;
+    return route_child_hash(m->name, keys->values_count ? keys->values[i] : keys->prefix);
+}
+
+static size_t keys_count(const struct matcher_keys *keys)
+{
+    return keys->values_count ? keys->values_count : keys->prefix.n > 0;
+}
+
+/* Returns the matcher of r whose keys the fewest siblings use so far, or NULL if none has keys.
+ * `uses` maps the hash of a key to that number, cast to a pointer. */
+static const struct matcher *best_matcher(const struct route *r, const struct map64 *uses)
+{
+    const struct matcher *best = NULL;
+    size_t best_uses = SIZE_MAX;
+    for (const struct matcher *m = r->matchers.v; m < r->matchers.v + r->matchers.n; m++) {
+        const struct matcher_keys keys = matcher_keys_of(m);
+        size_t total = 0;
+        for (size_t i = 0; i < keys_count(&keys); i++)
+            total += 1 + (uintptr_t)map64_get(uses, key_hash(m, &keys, i));
+        if (total && total < best_uses) {
+            best_uses = total;
+            best = m;
+        }
+    }
+    return best;
 }
 
 static int compare_refs(const void *a, const void *b)
@@ -214,26 +218,42 @@ static void index_children(struct compiler *c, struct route_node *node)
         return;
     }
 
-    struct child_ref *refs = arena_alloc_array(a, n, sizeof *refs);
+    struct child_ref *refs = NULL;
+    size_t refs_capacity = 0;
     uint32_t *plain = arena_alloc_array(a, n, sizeof *plain);
-    struct str *names = arena_alloc_array(a, n, sizeof *names);
-    struct map seen = { 0 };
+    struct child_name *names = arena_alloc_array(a, n, sizeof *names);
+    struct map by_name = { 0 };
+    struct map64 uses = { 0 };
 
     for (size_t i = 0; i < n; i++) {
         uint32_t child = node->route.children[i];
-        const struct matcher *m = exact_matcher(&c->tree->v[child].route);
+        const struct matcher *m = best_matcher(&c->tree->v[child].route, &uses);
         if (!m) {
             plain[x->plain_count++] = child;
             continue;
         }
-        refs[x->refs_count++] = (struct child_ref){ route_child_hash(m->name, m->value), child };
-        if (!map_put(&seen, m->name, node))
-            names[x->names_count++] = m->name;
-    }
-    ASSERT(x->refs_count + x->plain_count == n); /* Every child is in one of the lists. */
 
-    map_deinit(&seen);
-    qsort(refs, x->refs_count, sizeof *refs, compare_refs);
+        const struct matcher_keys keys = matcher_keys_of(m);
+        for (size_t k = 0; k < keys_count(&keys); k++) {
+            uint64_t hash = key_hash(m, &keys, k);
+            ARENA_RESERVE(a, refs, refs_capacity, x->refs_count + 1);
+            refs[x->refs_count++] = (struct child_ref){ hash, child };
+            map64_put(&uses, hash, (void *)((uintptr_t)map64_get(&uses, hash) + 1));
+        }
+
+        struct child_name *name = map_get(&by_name, m->name);
+        if (!name) {
+            name = &names[x->names_count++];
+            *name = (struct child_name){ .name = m->name };
+            map_put(&by_name, m->name, name);
+        }
+        if (keys.prefix.n)
+            name->prefix_lengths |= UINT64_C(1) << keys.prefix.n;
+    }
+
+    map_deinit(&by_name);
+    map64_deinit(&uses);
+    mem_sort(refs, x->refs_count, sizeof *refs, compare_refs);
     x->refs = refs;
     x->plain = plain;
     x->names = names;
@@ -304,7 +324,6 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
     bool ok = compile(&c, root, NULL, 0, &index);
     ASSERT(!ok || c.next == n);
 
-    map_deinit(&c.regexes);
     map_deinit(&c.windows);
     map_deinit(&c.receivers);
     buf_deinit(&c.text);

@@ -1,9 +1,9 @@
 /* The compiled routing tree, equivalent to Alertmanager's dispatch.Route.
  *
  * Compilation resolves inherited settings, computes keys and IDs, and indexes children, so that a
- * thousand siblings that differ in one equality matcher cost one hash lookup. The tree is immutable
- * and reference counted, and any thread may match against it. A router adds a cache of regex
- * results and belongs to one thread. */
+ * thousand siblings that differ in one value or one literal prefix of a regex cost a few lookups. The tree is immutable
+ * and reference counted, and any thread may match against it. A router shares equal sets of
+ * routes, measures the cost of matching, and belongs to one thread. */
 #ifndef TOCSIN_DISPATCH_ROUTE_H
 #define TOCSIN_DISPATCH_ROUTE_H
 
@@ -89,5 +89,8 @@ void router_release(struct router *r);
 
 /* Returns the routes that match ls. Only the thread that owns r may call this. */
 const struct route_set *router_match(struct router *r, struct labels ls);
+
+/* Returns the total cost of router_match() so far, in the steps of model/matcher_effort.h. */
+uint64_t router_steps(const struct router *r);
 
 #endif

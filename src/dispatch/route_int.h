@@ -5,18 +5,23 @@
 
 #include "dispatch/route.h"
 
-/* Index entry for a child, keyed by one of its equality matchers. */
+/* Index entry for a child, keyed by a value or a prefix that one of its matchers requires. */
 struct child_ref {
-    uint64_t hash;  /* Hash of the label name and value. */
+    uint64_t hash;  /* Hash of the label name and the value or prefix. */
     uint32_t child; /* Index of the child route. */
 };
 
-/* Locates the children of a route that can match. A child with an equality matcher on a non-empty
- * value appears once in `refs`, which is sorted by (hash, child). The others are in `plain`, in
+struct child_name {
+    struct str name;
+    uint64_t prefix_lengths; /* Bit n is set if a prefix of n bytes is indexed for the name. */
+};
+
+/* Locates the children of a route that can match. A child appears in `refs` once for each index key
+ * of one of its matchers (matcher_keys_of()), and `refs` is sorted by (hash, child). The others are in `plain`, in
  * order. `names` lists the label names that occur in refs. If there are few children, all are in
  * `plain`. */
 struct child_index {
-    const struct str *names;
+    const struct child_name *names;
     size_t names_count;
     const struct child_ref *refs;
     size_t refs_count;
@@ -26,16 +31,13 @@ struct child_index {
 struct route_node {
     struct route route; /* Must be the first member. */
     struct child_index index;
-    const uint32_t *regexes; /* Per matcher, the number of its regex or NO_REGEX. */
 };
-#define NO_REGEX UINT32_MAX
 
 struct route_tree {
     atomic_uint refs;
     struct arena arena;
     struct route_node *v;
     size_t n;
-    size_t regexes_count; /* Number of distinct regexes. */
 };
 
 uint64_t route_child_hash(struct str name, struct str value);

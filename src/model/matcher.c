@@ -233,17 +233,47 @@ bool matchers_match(const struct matchers *ms, struct labels ls)
     return true;
 }
 
-bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t shares)
+bool matchers_match_counted(const struct matchers *ms, struct labels ls, size_t shares,
+                            uint64_t *steps)
 {
-    uint64_t steps = 0;
+    const uint64_t lookup_steps = 32;
+    uint64_t regex_total = 0;
     for (size_t i = 0; i < ms->n; i++) {
         const struct matcher *m = &ms->v[i];
         struct str value = labels_get(ls, m->name);
-        steps += regex_steps(m->re, value.n);
-        if (steps * shares > REGEX_STEPS_MAX || !matcher_matches_value(m, value))
+        uint64_t regex = regex_steps(m->re, value.n);
+        regex_total += regex;
+        *steps += lookup_steps;
+        if (regex_total * shares > REGEX_STEPS_MAX)
+            return false;
+
+        *steps += regex;
+        if (!matcher_matches_value(m, value))
             return false;
     }
     return true;
+}
+
+bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t shares)
+{
+    return matchers_match_counted(ms, ls, shares, &(uint64_t){ 0 });
+}
+
+struct matcher_keys matcher_keys_of(const struct matcher *m)
+{
+    const size_t literals_max = 256;
+    struct matcher_keys keys = { .prefix = STR_EMPTY };
+    if (m->op == MATCH_EQ && m->value.n)
+        return (struct matcher_keys){ &m->value, 1, STR_EMPTY };
+    if (m->op != MATCH_RE || !m->re || regex_matches_empty(m->re))
+        return keys;
+
+    size_t n = regex_literals(m->re, &keys.values);
+    if (n > 0 && n <= literals_max)
+        keys.values_count = n;
+    else
+        keys.prefix = str_sub(regex_prefix(m->re), 0, MATCHER_PREFIX_BYTES_MAX);
+    return keys;
 }
 
 bool matcher_eq(const struct matcher *a, const struct matcher *b)

@@ -1,14 +1,39 @@
 /* Matching with a cost limit, for cases in which untrusted clients supply both the matchers
- * (silences and filters) and the labels. Upstream has no such limit. The function may be called on
- * any thread. */
+ * (silences and filters) and the labels. Upstream has no such limit. The same estimate of the cost
+ * lets callers divide long work into slices, and index keys let them skip most matchers. The
+ * functions may be called on any thread. */
 #ifndef TOCSIN_MODEL_MATCHER_EFFORT_H
 #define TOCSIN_MODEL_MATCHER_EFFORT_H
 
 #include "model/matcher.h"
 
+#include <stdint.h>
+
+/* The steps that take about a microsecond. Slices count this much matching as one alert. */
+#define MATCHER_STEPS_PER_ALERT 1024
+
 /* Like matchers_match(), but returns false for any operator if the regexes together could need more
  * than REGEX_STEPS_MAX / shares steps. `shares` is the number of lists that share the budget, at
  * least 1. The result depends only on the arguments, so all replicas agree. */
 bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t shares);
+
+/* Like matchers_match_bounded(), and adds the estimated cost to *steps. If shares is 0, the matchers
+ * are trusted and have no limit. */
+bool matchers_match_counted(const struct matchers *ms, struct labels ls, size_t shares,
+                            uint64_t *steps);
+
+/* Index keys are truncated to this length if they are prefixes. */
+#define MATCHER_PREFIX_BYTES_MAX 63
+
+/* A condition that every value which satisfies a matcher meets, in a form that can be indexed. */
+struct matcher_keys {
+    const struct str *values; /* The value is one of these, if values_count is not 0. */
+    size_t values_count;
+    struct str prefix; /* Otherwise it starts with this. An empty prefix is no condition. */
+};
+
+/* Returns the index keys of m, which they borrow from. A matcher that accepts a missing label has
+ * none. */
+struct matcher_keys matcher_keys_of(const struct matcher *m);
 
 #endif

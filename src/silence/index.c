@@ -1,7 +1,7 @@
 /* The index from labels to silences. The code maintains these invariants:
  *
  * - X1: Each matcher set of an indexed entry is filed under the value of one exact matcher, under
- *   each literal of one finite regular expression, or in `rest`. Among several candidates, the
+ *   each literal of one finite regular expression, under the literal prefix of another one, or in `rest`. Among several candidates, the
  *   matcher with the shortest lists is used.
  * - X2: Lists are keyed by a hash of name and value, so a lookup must verify each set that it
  *   finds.
@@ -11,26 +11,17 @@
 #include "silence/store_int.h"
 
 #include "base/mem.h"
-#include "model/matcher_effort.h"
-
-/* A regular expression with more literals is not indexed. */
-static const size_t LITERALS_MAX = 256;
 
 static uint64_t key_of(struct str name, struct str value)
 {
     return str_hash(value, str_hash(name, 0));
 }
 
-size_t silence_matcher_values(const struct matcher *m, const struct str **values)
+/* Sets *texts to the values or the prefix in keys, and returns their number. */
+static size_t key_texts(const struct matcher_keys *keys, const struct str **texts)
 {
-    if (m->op == MATCH_EQ && m->value.n) {
-        *values = &m->value;
-        return 1;
-    }
-    if (m->op != MATCH_RE || !m->re || regex_matches_empty(m->re))
-        return 0;
-    size_t n = regex_literals(m->re, values);
-    return n <= LITERALS_MAX ? n : 0;
+    *texts = keys->values_count ? keys->values : &keys->prefix;
+    return keys->values_count ? keys->values_count : keys->prefix.n > 0;
 }
 
 void silence_index_deinit(struct index *x)
@@ -65,8 +56,9 @@ static const struct matcher *best_matcher(const struct index *x, const struct ma
     const struct matcher *best = NULL;
     size_t best_size = SIZE_MAX;
     for (size_t i = 0; i < set->n; i++) {
+        const struct matcher_keys keys = matcher_keys_of(&set->v[i]);
         const struct str *values;
-        size_t count = silence_matcher_values(&set->v[i], &values), size = 0;
+        size_t count = key_texts(&keys, &values), size = 0;
         for (size_t k = 0; k < count; k++) {
             const struct index_list *l = map64_get(&x->lists, key_of(set->v[i].name, values[k]));
             size += 1 + (l ? l->n : 0);
@@ -79,7 +71,8 @@ static const struct matcher *best_matcher(const struct index *x, const struct ma
     return best;
 }
 
-static struct index_list *list_get(struct index *x, uint64_t key)
+/* Returns the list for a key, creating it if necessary. prefix_bytes is 0 for an exact value. */
+static struct index_list *list_get(struct index *x, uint64_t key, size_t prefix_bytes)
 {
     struct index_list *l = map64_get(&x->lists, key);
     if (!l) {
@@ -87,7 +80,22 @@ static struct index_list *list_get(struct index *x, uint64_t key)
         l->key = key;
         map64_put(&x->lists, key, l);
     }
+
+    if (prefix_bytes && !l->prefix_bytes) {
+        l->prefix_bytes = prefix_bytes;
+        x->prefix_lists[prefix_bytes]++;
+        x->prefix_lengths |= UINT64_C(1) << prefix_bytes;
+    }
     return l;
+}
+
+static void list_free(struct index *x, struct index_list *l)
+{
+    if (l->prefix_bytes && --x->prefix_lists[l->prefix_bytes] == 0)
+        x->prefix_lengths &= ~(UINT64_C(1) << l->prefix_bytes);
+    map64_remove(&x->lists, l->key);
+    mem_free(l->v);
+    mem_free(l);
 }
 
 void silence_index_add(struct index *x, struct entry *e)
@@ -97,12 +105,13 @@ void silence_index_add(struct index *x, struct entry *e)
 
     for (size_t set = 0; set < e->value->sets_count; set++) {
         const struct matcher *m = best_matcher(x, &e->value->sets[set]);
-        const struct str *values;
-        size_t n = m ? silence_matcher_values(m, &values) : 1;
+        const struct matcher_keys keys = m ? matcher_keys_of(m) : (struct matcher_keys){ 0 };
+        const struct str *values = NULL;
+        size_t n = m ? key_texts(&keys, &values) : 1;
         e->positions =
             mem_realloc_array(e->positions, e->positions_count + n, sizeof *e->positions);
         for (size_t i = 0; i < n; i++)
-            list_add(m ? list_get(x, key_of(m->name, values[i])) : &x->rest, e, set,
+            list_add(m ? list_get(x, key_of(m->name, values[i]), keys.prefix.n) : &x->rest, e, set,
                      e->positions_count++);
     }
     ASSERT(e->positions_count >= e->value->sets_count && e->positions_count > 0); /* X1 */
@@ -114,11 +123,8 @@ void silence_index_remove(struct index *x, struct entry *e)
         struct index_list *l = e->positions[i].list;
         ASSERT(l->v[e->positions[i].at].entry == e); /* X4 */
         list_remove(l, e->positions[i].at);
-        if (l->n == 0 && l != &x->rest) {
-            map64_remove(&x->lists, l->key);
-            mem_free(l->v);
-            mem_free(l);
-        }
+        if (l->n == 0 && l != &x->rest)
+            list_free(x, l);
     }
 
     mem_free(e->positions);
@@ -126,25 +132,35 @@ void silence_index_remove(struct index *x, struct entry *e)
     e->positions_count = 0;
 }
 
-static size_t match_list(const struct index_list *l, struct labels ls,
+/* Visits the matching sets of a list, which may be NULL, and returns its length. */
+static size_t match_list(const struct index_list *l, struct labels ls, uint64_t *steps,
                          void (*visit)(void *arg, struct entry *e), void *arg)
 {
-    for (size_t i = 0; i < l->n; i++) {
+    for (size_t i = 0; l && i < l->n; i++) {
         const struct silence *s = l->v[i].entry->value;
-        if (matchers_match_bounded(&s->sets[l->v[i].set], ls, s->sets_count))
+        if (matchers_match_counted(&s->sets[l->v[i].set], ls, s->sets_count, steps))
             visit(arg, l->v[i].entry);
     }
-    return l->n;
+    return l ? l->n : 0;
 }
 
-size_t silence_index_match(const struct index *x, struct labels ls,
+size_t silence_index_match(const struct index *x, struct labels ls, uint64_t *steps,
                            void (*visit)(void *arg, struct entry *e), void *arg)
 {
-    size_t examined = match_list(&x->rest, ls, visit, arg);
+    size_t examined = match_list(&x->rest, ls, steps, visit, arg);
     for (size_t i = 0; x->lists.count && i < ls.n; i++) {
-        const struct index_list *l = map64_get(&x->lists, key_of(ls.v[i].name, ls.v[i].value));
-        if (l)
-            examined += match_list(l, ls, visit, arg);
+        struct str name = ls.v[i].name, value = ls.v[i].value;
+        examined += match_list(map64_get(&x->lists, key_of(name, value)), ls, steps, visit, arg);
+
+        /* A prefix that equals the whole value has the key of that value. */
+        for (uint64_t lengths = x->prefix_lengths; lengths; lengths &= lengths - 1) {
+            size_t n = (size_t)__builtin_ctzll(lengths);
+            if (n >= value.n)
+                break;
+            const struct index_list *l = map64_get(&x->lists, key_of(name, str_sub(value, 0, n)));
+            if (l && l->prefix_bytes)
+                examined += match_list(l, ls, steps, visit, arg);
+        }
     }
     return examined;
 }

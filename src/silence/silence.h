@@ -2,7 +2,7 @@
  *
  * The store keeps each silence as an immutable, reference-counted value that other threads may
  * hold, together with the encoded record for peers and the snapshot. Unknown fields in a peer's
- * record are preserved. An index maps the name and value of exact matchers to silences.
+ * record are preserved. An index maps the name and value of exact matchers, and the literal prefix of regular expressions, to silences.
  *
  * Each alert caches the silences that match its labels, whatever their state, and the state is
  * checked at query time. silencer_step() matches a new silence once, in slices, against the
@@ -223,7 +223,8 @@ void silencer_free(struct silencer *sl);
 /* Returns true if silencer_step() has work to do. */
 bool silencer_pending(const struct silencer *sl);
 
-/* Matches new silences against about slots_max alerts. Returns true if work remains. */
+/* Matches new silences against about slots_max alerts, or fewer if their matchers are expensive.
+ * Returns true if work remains. */
 bool silencer_step(struct silencer *sl, size_t slots_max);
 
 /* silencer_query() returns the number of active silences that mute the alert, and writes up to
@@ -232,6 +233,12 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
 #define SILENCER_IDS_MAX 256
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max);
+
+/* Returns true if an earlier query has found the silences of the alert, so that the next is cheap. */
+bool silencer_has_cached(const struct alert_slot *s);
+
+/* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
+uint64_t silencer_steps(const struct silencer *sl);
 
 /* Calls silence_store_get() on the silencer's store. */
 const struct silence *silencer_get(const struct silencer *sl, struct str id);

@@ -137,8 +137,18 @@ static struct labels labels_of(struct silencer *sl, const struct alert_slot *s)
 
 static void add_if_matches(struct silencer *sl, struct alert_slot *s, struct entry *e)
 {
-    if (cache_of(s) && !cache_of(s)->partial && silence_matches(e->value, labels_of(sl, s)))
-        cache_add(s, e);
+    if (!cache_of(s) || cache_of(s)->partial || e->value->inert)
+        return;
+
+    const struct silence *silence = e->value;
+    struct labels ls = labels_of(sl, s);
+    for (size_t i = 0; i < silence->sets_count; i++) {
+        if (matchers_match_counted(&silence->sets[i], ls, silence->sets_count,
+                                   &sl->silences->steps)) {
+            cache_add(s, e);
+            return;
+        }
+    }
 }
 
 /* Sets *best to the set's most selective exact matcher and returns its number of candidates.
@@ -148,11 +158,11 @@ static size_t candidates_count(const struct silencer *sl, const struct matchers 
 {
     size_t least = SIZE_MAX;
     for (size_t i = 0; i < set->n; i++) {
-        const struct str *values;
-        size_t n = silence_matcher_values(&set->v[i], &values), count = 0;
+        const struct matcher_keys keys = matcher_keys_of(&set->v[i]);
+        size_t n = keys.values_count, count = 0;
         for (size_t k = 0; k < n; k++) {
             const uint32_t *indexes;
-            count += alert_store_candidates(sl->alerts, set->v[i].name, values[k], &indexes);
+            count += alert_store_candidates(sl->alerts, set->v[i].name, keys.values[k], &indexes);
         }
         if (n && count < least) {
             least = count;
@@ -164,12 +174,12 @@ static size_t candidates_count(const struct silencer *sl, const struct matchers 
 
 static void match_candidates(struct silencer *sl, struct entry *e, const struct matcher *m)
 {
-    const struct str *values;
-    size_t n = silence_matcher_values(m, &values);
+    const struct matcher_keys keys = matcher_keys_of(m);
+    size_t n = keys.values_count;
     ASSERT(n > 0); /* Without an exact matcher, all slots are scanned instead (M3). */
     for (size_t k = 0; k < n; k++) {
         const uint32_t *indexes;
-        size_t count = alert_store_candidates(sl->alerts, m->name, values[k], &indexes);
+        size_t count = alert_store_candidates(sl->alerts, m->name, keys.values[k], &indexes);
         for (size_t i = 0; i < count; i++) {
             struct alert_slot *s = alert_store_at(sl->alerts, indexes[i]);
             if (s)
@@ -192,11 +202,13 @@ static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
         total += count;
     }
 
+    uint64_t steps_before = sl->silences->steps;
     for (size_t i = 0; i < e->value->sets_count; i++) {
         candidates_count(sl, &e->value->sets[i], &best);
         match_candidates(sl, e, best);
     }
-    *work += 1 + total * SLOTS_PER_CANDIDATE;
+    *work += 1 + total * SLOTS_PER_CANDIDATE +
+             (sl->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
     return true;
 }
 
@@ -207,7 +219,10 @@ static bool match_by_scan(struct silencer *sl, struct entry *e, size_t slots_max
         struct alert_slot *s = alert_store_next(sl->alerts, &sl->cursor);
         if (!s)
             return true;
+
+        uint64_t steps_before = sl->silences->steps;
         add_if_matches(sl, s, e);
+        *work += (sl->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
     }
     return false;
 }
@@ -316,6 +331,16 @@ size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_sl
     else
         s->cache[ALERT_CACHE_SILENCE] = NULL;
     return active;
+}
+
+bool silencer_has_cached(const struct alert_slot *s)
+{
+    return s->cache[ALERT_CACHE_SILENCE] != NULL;
+}
+
+uint64_t silencer_steps(const struct silencer *sl)
+{
+    return sl->silences->steps;
 }
 
 const struct silence *silencer_get(const struct silencer *sl, struct str id)

@@ -778,7 +778,7 @@ void silence_store_visit(struct silence_store *st, struct wire_time now, struct 
     struct match_walk w = { .st = st, .now = now, .visit = visit, .arg = arg };
     struct stopwatch watch = stopwatch_start();
     st->queries++;
-    size_t examined = silence_index_match(&st->index, ls, match_visit, &w);
+    size_t examined = silence_index_match(&st->index, ls, &st->steps, match_visit, &w);
     if (w.stale)
         silence_index_remove(&st->index, w.stale);
 

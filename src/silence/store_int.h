@@ -4,6 +4,7 @@
 #define TOCSIN_SILENCE_STORE_INT_H
 
 #include "base/map.h"
+#include "model/matcher_effort.h"
 #include "silence/record_int.h"
 #include "silence/silence.h"
 
@@ -36,12 +37,15 @@ struct index_ref {
 };
 struct index_list {
     uint64_t key;
+    size_t prefix_bytes; /* The length of the key's text if it is used as a prefix, or 0. */
     struct index_ref *v;
     size_t n, capacity;
 };
 struct index {
     struct map64 lists;
-    struct index_list rest; /* The sets that have no exact matcher. */
+    struct index_list rest; /* The sets in which no matcher has index keys. */
+    size_t prefix_lists[MATCHER_PREFIX_BYTES_MAX + 1]; /* The number of lists by prefix_bytes. */
+    uint64_t prefix_lengths; /* Bit n is set if prefix_lists[n] is not 0. */
 };
 
 /* Frees the index, from which all entries must have been removed. */
@@ -50,14 +54,9 @@ void silence_index_add(struct index *x, struct entry *e);
 void silence_index_remove(struct index *x, struct entry *e);
 
 /* Calls visit for each matcher set that matches the labels, so an entry may be visited more than
- * once. Returns the number of sets examined. */
-size_t silence_index_match(const struct index *x, struct labels ls,
+ * once. Returns the number of sets examined, and adds their cost to *steps. */
+size_t silence_index_match(const struct index *x, struct labels ls, uint64_t *steps,
                            void (*visit)(void *arg, struct entry *e), void *arg);
-
-/* Sets *values to the value of an equality matcher, or to the literals that a regular expression
- * matches, and returns their number. Returns 0 if the matcher cannot be indexed, for example
- * because it matches the empty string. */
-size_t silence_matcher_values(const struct matcher *m, const struct str **values);
 
 struct silence_store {
     struct silence_options options;
@@ -70,6 +69,7 @@ struct silence_store {
     size_t free_count, free_capacity;
     struct index index;
     uint64_t version, queries;
+    uint64_t steps;       /* See silencer_steps(). */
     size_t planned_count; /* The number of planned creations that are not applied yet. */
     bool has_silencer;
 

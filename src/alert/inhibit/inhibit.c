@@ -1,62 +1,58 @@
-/* The inhibitor. Each rule has an index entry for each combination of values of its `equal` labels,
- * which points to the current source alert. Each alert has a cache entry that lists the rules that
- * match it, each with its index entry. The labels of a slot never change, so the cache entry is
- * valid until the rules change.
+/* The inhibitor. It indexes source alerts only. A source has one link for each rule whose source
+ * matchers it satisfies, and a rule lists its links by the values of its `equal` labels.
  *
- *      slot --> cache entry --> match[rule 2: source] --> index entry --> source slot
- *                               match[rule 7: target] --> index entry --> source slot
+ *      slot --> source --> link[rule 2] <--> link of another source with the same values
+ *                          link[rule 7]
+ *
+ * Two alerts that both match both sides of a rule do not inhibit each other. Such two-sided sources
+ * have lists of their own, so that a two-sided target can skip them all at once.
  *
  * The code maintains these invariants:
  *
- * - I1: A match that is `cached` holds one reference to its slot. It corresponds to a cached source
- *   alert in Alertmanager.
- * - I2: The source of an index entry is NULL, or a slot whose match for that rule is cached.
- * - I3: An index entry lives as long as a match points to it.
- * - I4: A slot's cache pointer is NULL if the alert has not been examined, the odd value stamp << 1
- *   | 1 if no rule of the inhibitor with that stamp matches, or a cache entry in its inhibitor's
- *   list. inhibitor_free() removes all of its cache entries, and the stamp identifies stale odd
- *   values.
- *
- * Garbage collection behaves exactly as in Alertmanager. When a cached source has resolved, the
- * index entry for its values is cleared even if it points to another source. That source is indexed
- * again when it is next received. */
+ * - I1: A source holds one reference to its slot.
+ * - I2: The links of a source that has not resolved are in their lists. A query unlinks the
+ *   resolved sources that it passes, so each is passed once. The update that makes an alert fire
+ *   again restores its links.
+ * - I3: A slot's cache pointer is NULL, a source, or an odd marker for an alert that is the source
+ *   of no rule. A marker holds the inhibitor's stamp and whether any rule targets the alert. The
+ *   labels of a slot never change, so both are valid until the rules change. */
 #include "alert/inhibit/inhibit.h"
 
 #include "alert/inhibit/rule_config.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "model/matcher_effort.h"
 
-struct index_entry {
-    uint64_t key;
-    struct map64 *home; /* The rule's table, which contains this entry. */
-    struct alert_slot *source;
-    bool source_is_target; /* The source also matches the rule's target matchers. */
-    uint32_t refs;
+/* The cost of hashing one label and of one table lookup, in the steps of model/matcher_effort.h. */
+static const uint64_t LOOKUP_STEPS = 32;
+
+struct source_link {
+    struct source_link *next, *prev;
+    struct alert_slot *slot;
+    struct map64 *lists; /* The rule's table of list heads for this kind of source. */
+    uint64_t key;        /* The hash of the values of the `equal` labels. */
+    bool linked;
 };
-struct rule_match {
-    uint32_t rule;
-    bool source, target, cached;
-    struct index_entry *entry;
-};
-struct cache_entry {
-    struct cache_entry *next, *prev;
+struct source {
+    struct source *next, *prev;
     struct inhibitor *owner;
     struct alert_slot *slot;
-    size_t n;
-    struct rule_match v[];
+    size_t links_count;
+    struct source_link links[];
 };
 struct compiled_rule {
     const struct inhibit_rule *rule;
-    struct map64 index;
+    struct map64 one_sided, two_sided; /* Both map a key to the first link of its list. */
 };
 struct inhibitor {
     struct compiled_rule *rules;
     size_t rules_count;
     struct alert_store *alerts;
-    uint64_t stamp;
-    struct cache_entry *cache_entries;
-    struct rule_match *scratch; /* Has room for rules_count matches. */
-    struct arena labels;        /* Holds the labels of the alert that is being examined. */
+    uint64_t stamp, steps;
+    struct source *sources;
+    size_t links_count;
+    struct source_link *scratch; /* Has room for rules_count links. */
+    struct arena labels;         /* Holds the labels of the alert that is being examined. */
 };
 
 const struct metric_desc inhibit_metrics[] = {
@@ -65,144 +61,139 @@ const struct metric_desc inhibit_metrics[] = {
 };
 const size_t inhibit_metrics_count = ARRAY_LEN(inhibit_metrics);
 
-/* ---- Cache entries ---- */
+/* ---- Matching ---- */
 
-static bool is_no_match_marker(const void *word)
-{
-    return ((uintptr_t)word & 1) != 0;
-}
-
-static void *no_match_marker(const struct inhibitor *in)
-{
-    return (void *)(uintptr_t)(in->stamp << 1 | 1);
-}
-
-static struct index_entry *index_entry_get(struct compiled_rule *c, struct labels ls)
-{
-    uint64_t key = c->rule->equal_count;
-    for (size_t i = 0; i < c->rule->equal_count; i++)
-        key = str_hash(labels_get(ls, c->rule->equal[i]), key);
-    struct index_entry *entry = map64_get(&c->index, key);
-    if (!entry) {
-        entry = MEM_NEW(struct index_entry);
-        entry->key = key;
-        entry->home = &c->index;
-        map64_put(&c->index, key, entry);
-    }
-    entry->refs++;
-    return entry;
-}
-
-static void index_entry_release(struct index_entry *entry)
-{
-    ASSERT(entry->refs > 0); /* I3 */
-    if (--entry->refs)
-        return;
-    ASSERT(!entry->source); /* I2 */
-    map64_remove(entry->home, entry->key);
-    mem_free(entry);
-}
-
-/* Matches the alert against all rules. Returns its new cache entry, or NULL if no rule matches. */
-static struct cache_entry *cache_entry_new(struct inhibitor *in, struct alert_slot *s)
+static struct labels labels_of(struct inhibitor *in, const struct alert_slot *s)
 {
     arena_reset(&in->labels);
-    struct labels ls = alert_labels(s->value, &in->labels);
+    return alert_labels(s->value, &in->labels);
+}
+
+static bool matches(struct inhibitor *in, const struct matchers *ms, struct labels ls)
+{
+    return matchers_match_counted(ms, ls, 0, &in->steps);
+}
+
+static uint64_t equal_key(struct inhibitor *in, const struct inhibit_rule *rule, struct labels ls)
+{
+    uint64_t key = rule->equal_count;
+    for (size_t i = 0; i < rule->equal_count; i++)
+        key = str_hash(labels_get(ls, rule->equal[i]), key);
+    in->steps += LOOKUP_STEPS * (1 + rule->equal_count);
+    return key;
+}
+
+/* ---- Lists of sources ---- */
+
+static void link_remove(struct source_link *link)
+{
+    if (!link->linked)
+        return;
+    if (link->next)
+        link->next->prev = link->prev;
+    if (link->prev)
+        link->prev->next = link->next;
+    else if (link->next)
+        map64_put(link->lists, link->key, link->next);
+    else
+        map64_remove(link->lists, link->key);
+    link->linked = false;
+}
+
+/* Puts the link first in its list, or second if the first source lasts longer. The API thus names
+ * the source that lasts longest, as Alertmanager does. */
+static void link_offer(struct source_link *link)
+{
+    if (link->linked && !link->prev)
+        return;
+    link_remove(link);
+
+    struct source_link *first = map64_get(link->lists, link->key);
+    if (first && wire_time_cmp(first->slot->ends_at, link->slot->ends_at) > 0) {
+        link->prev = first;
+        link->next = first->next;
+        first->next = link;
+    } else {
+        link->prev = NULL;
+        link->next = first;
+        map64_put(link->lists, link->key, link);
+    }
+    if (link->next)
+        link->next->prev = link;
+    link->linked = true;
+}
+
+/* ---- Sources and markers ---- */
+
+static void *marker(const struct inhibitor *in, bool is_target)
+{
+    return (void *)(uintptr_t)(in->stamp << 2 | (uint64_t)is_target << 1 | 1);
+}
+
+/* Returns the source that a slot points to, which may belong to an older inhibitor, or NULL. */
+static struct source *source_of(const struct alert_slot *s)
+{
+    void *word = s->cache[ALERT_CACHE_INHIBIT];
+    return (uintptr_t)word & 1 ? NULL : word;
+}
+
+/* Creates a source from the first n links in the scratch array. */
+static struct source *source_new(struct inhibitor *in, struct alert_slot *s, size_t n)
+{
+    struct source *source = mem_alloc(sizeof *source + n * sizeof *source->links);
+    source->owner = in;
+    source->slot = s;
+    source->links_count = n;
+    memcpy(source->links, in->scratch, n * sizeof *source->links);
+    in->links_count += n;
+    alert_slot_retain(s);
+
+    source->next = in->sources;
+    if (in->sources)
+        in->sources->prev = source;
+    in->sources = source;
+    return source;
+}
+
+/* Removes a source from its inhibitor. This may free the slot. */
+static void source_free(struct source *source)
+{
+    struct inhibitor *in = source->owner;
+    ASSERT(source_of(source->slot) == source); /* I3 */
+    for (size_t i = 0; i < source->links_count; i++)
+        link_remove(&source->links[i]);
+    in->links_count -= source->links_count;
+
+    *(source->prev ? &source->prev->next : &in->sources) = source->next;
+    if (source->next)
+        source->next->prev = source->prev;
+
+    source->slot->cache[ALERT_CACHE_INHIBIT] = NULL;
+    alert_slot_release(in->alerts, source->slot);
+    mem_free(source);
+}
+
+/* Matches the alert against all rules and returns the value for its cache pointer (I3). */
+static void *examine(struct inhibitor *in, struct alert_slot *s)
+{
+    struct labels ls = labels_of(in, s);
     size_t n = 0;
-    for (size_t i = 0; i < in->rules_count; i++) {
-        const struct inhibit_rule *r = in->rules[i].rule;
-        bool source = matchers_match(&r->source, ls), target = matchers_match(&r->target, ls);
-        if (source || target)
-            in->scratch[n++] =
-                (struct rule_match){ .rule = u32_from_size(i), .source = source, .target = target };
-    }
-    if (n == 0)
-        return NULL;
-
-    struct cache_entry *m = mem_alloc(sizeof *m + n * sizeof(struct rule_match));
-    m->owner = in;
-    m->slot = s;
-    m->n = n;
-    for (size_t i = 0; i < n; i++) {
-        m->v[i] = in->scratch[i];
-        m->v[i].entry = index_entry_get(&in->rules[m->v[i].rule], ls);
-    }
-
-    m->next = in->cache_entries;
-    if (in->cache_entries)
-        in->cache_entries->prev = m;
-    in->cache_entries = m;
-    return m;
-}
-
-static void cache_entry_free(struct cache_entry *m)
-{
-    ASSERT(m->slot->cache[ALERT_CACHE_INHIBIT] == m); /* I4 */
-    for (size_t i = 0; i < m->n; i++) {
-        ASSERT(!m->v[i].cached); /* I1 */
-        index_entry_release(m->v[i].entry);
-    }
-    *(m->prev ? &m->prev->next : &m->owner->cache_entries) = m->next;
-    if (m->next)
-        m->next->prev = m->prev;
-    mem_free(m);
-}
-
-/* Removes the alert as a source from all rules. This may free the slot and, with it, the cache
- * entry. */
-static void drop_as_source(struct cache_entry *m)
-{
-    struct inhibitor *in = m->owner;
-    struct alert_slot *s = m->slot;
-    alert_slot_retain(s);
-    for (struct rule_match *p = m->v; p < m->v + m->n; p++) {
-        if (!p->cached)
+    for (struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
+        if (!matches(in, &c->rule->source, ls))
             continue;
-        ASSERT(s->refs > 1); /* I1 */
-        p->cached = false;
-        p->entry->source = NULL;
-        alert_slot_release(in->alerts, s);
+        in->scratch[n++] = (struct source_link){
+            .slot = s,
+            .lists = matches(in, &c->rule->target, ls) ? &c->two_sided : &c->one_sided,
+            .key = equal_key(in, c->rule, ls),
+        };
     }
-    alert_slot_release(in->alerts, s);
-}
+    if (n)
+        return source_new(in, s, n);
 
-/* Removes the alert's cache entry. This may free the slot. */
-static void cache_entry_remove(struct cache_entry *m)
-{
-    struct inhibitor *in = m->owner;
-    struct alert_slot *s = m->slot;
-    alert_slot_retain(s);
-    drop_as_source(m);
-    cache_entry_free(m);
-    s->cache[ALERT_CACHE_INHIBIT] = NULL;
-    alert_slot_release(in->alerts, s);
-}
-
-/* Returns the alert's cache entry and creates it if necessary. Returns NULL if no rule matches. */
-static struct cache_entry *cache_entry_get(struct inhibitor *in, struct alert_slot *s)
-{
-    void *word = s->cache[ALERT_CACHE_INHIBIT];
-    if (word == no_match_marker(in))
-        return NULL;
-    if (word && !is_no_match_marker(word)) {
-        struct cache_entry *m = word;
-        ASSERT(m->slot == s); /* I4 */
-        if (LIKELY(m->owner == in))
-            return m;
-        cache_entry_remove(m); /* The entry belongs to an inhibitor that is being retired. */
-    }
-
-    struct cache_entry *m = cache_entry_new(in, s);
-    s->cache[ALERT_CACHE_INHIBIT] = m ? (void *)m : no_match_marker(in);
-    return m;
-}
-
-static void slot_ended(void *arg, struct alert_slot *s)
-{
-    (void)arg;
-    void *word = s->cache[ALERT_CACHE_INHIBIT];
-    if (!is_no_match_marker(word))
-        cache_entry_free(word);
+    bool is_target = false;
+    for (size_t i = 0; !is_target && i < in->rules_count; i++)
+        is_target = matches(in, &in->rules[i].rule->target, ls);
+    return marker(in, is_target);
 }
 
 /* ---- Life cycle ---- */
@@ -224,20 +215,20 @@ struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_c
     arena_init(&in->labels, ARENA_NO_LIMIT);
     for (size_t i = 0; i < rules_count; i++)
         in->rules[i].rule = &rules[i];
-    alert_store_on_end(alerts, ALERT_CACHE_INHIBIT, slot_ended, NULL);
     return in;
 }
 
 bool inhibitor_retire(struct inhibitor *in, size_t alerts_max)
 {
-    for (size_t i = 0; in->cache_entries && i < alerts_max; i++)
-        cache_entry_remove(in->cache_entries);
-    if (in->cache_entries)
+    for (size_t i = 0; in->sources && i < alerts_max; i++)
+        source_free(in->sources);
+    if (in->sources)
         return true;
 
     for (size_t i = 0; i < in->rules_count; i++) {
-        ASSERT(in->rules[i].index.count == 0); /* I3 */
-        map64_deinit(&in->rules[i].index);
+        ASSERT(in->rules[i].one_sided.count == 0 && in->rules[i].two_sided.count == 0);
+        map64_deinit(&in->rules[i].one_sided);
+        map64_deinit(&in->rules[i].two_sided);
     }
     mem_free(in->rules);
     mem_free(in->scratch);
@@ -252,57 +243,91 @@ void inhibitor_free(struct inhibitor *in)
         inhibitor_retire(in, SIZE_MAX);
 }
 
-/* ---- Sources and targets ---- */
-
-static void index_entry_offer(struct index_entry *entry, const struct rule_match *p,
-                              struct alert_slot *s)
+uint64_t inhibitor_steps(const struct inhibitor *in)
 {
-    /* Keep the current source if it lasts longer. */
-    if (entry->source && wire_time_cmp(entry->source->ends_at, s->ends_at) > 0)
-        return;
-    ASSERT(p->cached); /* I2 */
-    entry->source = s;
-    entry->source_is_target = p->target;
+    return in->steps;
 }
+
+size_t inhibitor_bytes(const struct inhibitor *in)
+{
+    /* A link may have a list of its own, in a table that is about half full. */
+    return in->links_count * (sizeof(struct source_link) + 2 * sizeof(struct map64_slot));
+}
+
+/* ---- Sources and targets ---- */
 
 void inhibitor_put(struct inhibitor *in, struct alert_slot *s)
 {
-    struct cache_entry *m = cache_entry_get(in, s);
-    for (size_t i = 0; m && i < m->n; i++) {
-        struct rule_match *p = &m->v[i];
-        if (!p->source)
-            continue;
-        if (!p->cached) {
-            p->cached = true;
-            alert_slot_retain(s);
-        }
-        index_entry_offer(p->entry, p, s);
+    void **word = &s->cache[ALERT_CACHE_INHIBIT];
+    if (*word == marker(in, false) || *word == marker(in, true))
+        return;
+
+    struct source *source = source_of(s);
+    if (!source || source->owner != in) {
+        ASSERT(s->listed); /* The slot survives the release of an older source. */
+        if (source)
+            source_free(source);
+        *word = examine(in, s);
+        source = source_of(s);
     }
+    for (size_t i = 0; source && i < source->links_count; i++)
+        link_offer(&source->links[i]);
 }
 
-/* Returns the first match through which the alert is inhibited, or NULL. */
-static const struct rule_match *find_inhibiting_match(struct inhibitor *in, struct wire_time now,
-                                                      struct alert_slot *s)
+/* Returns the first source in a list that can inhibit the target at now, or NULL. */
+static const struct alert_slot *first_source(struct inhibitor *in, const struct map64 *lists,
+                                             uint64_t key, struct wire_time now,
+                                             const struct alert_slot *target)
 {
-    const struct cache_entry *m = cache_entry_get(in, s);
-    for (size_t i = 0; m && i < m->n; i++) {
-        const struct rule_match *p = &m->v[i];
-        const struct index_entry *entry = p->entry;
-        if (!p->target || !entry->source || alert_slot_state(entry->source, now) == ALERT_RESOLVED)
-            continue;
+    for (struct source_link *link = map64_get(lists, key), *next; link; link = next) {
+        next = link->next;
+        in->steps += LOOKUP_STEPS;
+        enum alert_state state = alert_slot_state(link->slot, now);
 
         /* An unconfirmed source may have resolved, so it inhibits only alerts that started before
          * it expired. */
-        if (alert_slot_state(entry->source, now) == ALERT_UNCONFIRMED &&
-            wire_time_cmp(s->value->starts_at, entry->source->ends_at) > 0)
-            continue;
+        if (state == ALERT_RESOLVED)
+            link_remove(link); /* I2 */
+        else if (state == ALERT_FIRING ||
+                 wire_time_cmp(target->value->starts_at, link->slot->ends_at) <= 0)
+            return link->slot;
+    }
+    return NULL;
+}
 
-        /* If both alerts match both sides of the rule, neither inhibits the other. */
-        if (p->source && entry->source_is_target)
-            continue;
-        ASSERT(entry->source != s);
-        ASSERT(entry->source->refs > 0); /* I1, I2 */
-        return p;
+/* Returns the source that inhibits the alert with labels ls through one rule, or NULL. */
+static const struct alert_slot *source_by_rule(struct inhibitor *in, struct compiled_rule *c,
+                                               struct wire_time now, const struct alert_slot *s,
+                                               struct labels ls)
+{
+    if (c->one_sided.count == 0 && c->two_sided.count == 0)
+        return NULL;
+    uint64_t key = equal_key(in, c->rule, ls);
+    const struct alert_slot *one = first_source(in, &c->one_sided, key, now, s),
+                            *two = first_source(in, &c->two_sided, key, now, s);
+    if ((!one && !two) || !matches(in, &c->rule->target, ls))
+        return NULL;
+
+    if (!two || (one && wire_time_cmp(one->ends_at, two->ends_at) >= 0) ||
+        matches(in, &c->rule->source, ls))
+        return one;
+    return two;
+}
+
+/* Returns the first rule that inhibits the alert and sets *by to the source, or returns NULL. */
+static const struct inhibit_rule *find_rule(struct inhibitor *in, struct wire_time now,
+                                            const struct alert_slot *s, fingerprint *by)
+{
+    if (!in->sources || s->cache[ALERT_CACHE_INHIBIT] == marker(in, false))
+        return NULL;
+
+    struct labels ls = labels_of(in, s);
+    for (struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
+        const struct alert_slot *source = source_by_rule(in, c, now, s, ls);
+        if (source) {
+            *by = source->fp;
+            return c->rule;
+        }
     }
     return NULL;
 }
@@ -310,25 +335,20 @@ static const struct rule_match *find_inhibiting_match(struct inhibitor *in, stru
 bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
                      fingerprint *by)
 {
-    const struct rule_match *p = find_inhibiting_match(in, now, s);
-    if (p)
-        *by = p->entry->source->fp;
-    return p != NULL;
+    return find_rule(in, now, s, by) != NULL;
 }
 
 const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
                                           struct alert_slot *s)
 {
-    const struct rule_match *p = find_inhibiting_match(in, now, s);
-    return p ? in->rules[p->rule].rule : NULL;
+    return find_rule(in, now, s, &(fingerprint){ 0 });
 }
 
 void inhibitor_gc(struct inhibitor *in, struct wire_time now)
 {
-    for (struct cache_entry *m = in->cache_entries, *next; m; m = next) {
-        next = m->next;
-        ASSERT(m->owner == in); /* I4 */
-        if (alert_slot_state(m->slot, now) == ALERT_RESOLVED)
-            drop_as_source(m);
+    for (struct source *source = in->sources, *next; source; source = next) {
+        next = source->next;
+        if (alert_slot_state(source->slot, now) == ALERT_RESOLVED)
+            source_free(source);
     }
 }

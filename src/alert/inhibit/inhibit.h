@@ -2,9 +2,9 @@
  * package.
  *
  * Rules are compiled once per configuration. For each combination of values of its `equal` labels,
- * a rule indexes one source alert. Each slot caches the rules for which the alert is a source or a
- * target. A repeated query thus costs one check per relevant rule, and nothing for an alert that no
- * rule matches.
+ * a rule indexes all source alerts, and any of them that fires inhibits. Alertmanager indexes only
+ * one. Targets take no memory. A query costs one lookup per rule that has sources, and nothing for
+ * an alert that is the target of no rule.
  *
  * Rules borrow from the configuration, which must outlive the inhibitor. The inhibitor retains the
  * slots of its source alerts. It must be used on the alert thread. */
@@ -63,6 +63,12 @@ bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_sl
 /* Returns the rule that inhibits the alert, or NULL. The rule belongs to the configuration. */
 const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
                                           struct alert_slot *s);
+
+/* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
+uint64_t inhibitor_steps(const struct inhibitor *in);
+
+/* Returns the estimated size of the index of source alerts, in bytes. */
+size_t inhibitor_bytes(const struct inhibitor *in);
 
 /* Drops resolved source alerts, which takes a few microseconds each. Call it every
  * INHIBIT_GC_INTERVAL_MS. */

@@ -123,6 +123,7 @@ void notify_work_push(struct work_queue *q, struct work *w)
     w->next = NULL;
     *(q->last ? &q->last->next : &q->first) = w;
     q->last = w;
+    q->count++;
 }
 
 static void work_remove(struct work_queue *q, struct work *w)
@@ -136,6 +137,7 @@ static void work_remove(struct work_queue *q, struct work *w)
     if (q->last == w)
         q->last = before;
     w->queued = false;
+    q->count--;
 }
 
 /* ---- Life cycle ---- */
@@ -922,6 +924,11 @@ void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size
     run_queue(&c, &nt->deliveries);
     run_queue(&c, &nt->flushes);
     run_queue(&c, &nt->deliveries);
+}
+
+size_t notifier_backlog(const struct notifier *nt)
+{
+    return nt->flushes.count + nt->deliveries.count;
 }
 
 mono_ms notifier_next_dedup_time(const struct notifier *nt)

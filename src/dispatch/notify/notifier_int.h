@@ -22,6 +22,7 @@ struct work {
 };
 struct work_queue {
     struct work *first, *last;
+    size_t count;
 };
 
 /* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry, and
@@ -174,7 +175,7 @@ struct notifier {
     struct notify_stats stats;
 };
 
-/* Arguments common to all stages. A stage subtracts its work, in alerts, from *budget. */
+/* Arguments common to all stages. A stage subtracts its work from *budget. The unit is the cost of one alert without expensive matchers. */
 struct stage_call {
     struct notifier *nt;
     mono_ms now;

@@ -306,6 +306,9 @@ void notifier_receive_lease(struct notifier *nt, mono_ms now, const struct lease
 void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
                    struct notify_out *out);
 
+/* Returns the number of flushes and deliveries that are ready to run and wait only for a step. */
+size_t notifier_backlog(const struct notifier *nt);
+
 /* Returns when notifier_step() must be called next. The time is in the past while work is queued.
  */
 mono_ms notifier_deadline(const struct notifier *nt);

@@ -13,6 +13,7 @@
  *   only extends an entry's expiry. */
 #include "dispatch/notify/notifier_int.h"
 
+#include "model/matcher_effort.h"
 #include "silence/ack.h"
 
 #include <stdlib.h>
@@ -30,6 +31,11 @@ enum { SILENCE_EVENTS_MAX = 16 };
 
 /* A delivery that has waited this long checks the silences again. */
 enum { SILENCES_AGE_MS = 1000 };
+
+static void spend_budget(struct stage_call *c, size_t n)
+{
+    *c->budget -= n < *c->budget ? n : *c->budget;
+}
 
 /* ---- Per flush ---- */
 
@@ -79,7 +85,9 @@ static bool is_inhibited(struct stage_call *c, struct notify_flush *f, struct al
 {
     struct event_lines *events = c->nt->options.events;
     fingerprint by;
+    uint64_t steps_before = inhibitor_steps(f->inhibitor);
     bool muted = inhibitor_query(f->inhibitor, c->wall, s, &by);
+    spend_budget(c, (inhibitor_steps(f->inhibitor) - steps_before) / MATCHER_STEPS_PER_ALERT);
     if (muted && events)
         events_inhibition_muted(events, c->wall, inhibitor_rule(f->inhibitor, c->wall, s), s->value,
                                 by);
@@ -95,7 +103,9 @@ static bool is_silenced(struct stage_call *c, struct notify_flush *f, struct ale
 {
     struct event_lines *events = c->nt->options.events;
     struct str ids[SILENCE_EVENTS_MAX];
+    uint64_t steps_before = silencer_steps(c->nt->silencer);
     size_t n = silencer_query(c->nt->silencer, c->wall, s, ids, events ? SILENCE_EVENTS_MAX : 0);
+    spend_budget(c, (silencer_steps(c->nt->silencer) - steps_before) / MATCHER_STEPS_PER_ALERT);
     (void)f;
     for (size_t i = 0; events && i < n && i < SILENCE_EVENTS_MAX; i++)
         events_silence_muted(events, c->wall, silencer_get(c->nt->silencer, ids[i]), s->value);
@@ -203,11 +213,6 @@ static enum stage_result stage_hash(struct stage_call *c, struct notify_flush *f
 }
 
 /* ---- Per integration ---- */
-
-static void spend_budget(struct stage_call *c, size_t n)
-{
-    *c->budget -= n < *c->budget ? n : *c->budget;
-}
 
 static const uint64_t *sorted_copy(struct arena *a, const uint64_t *v, size_t n)
 {

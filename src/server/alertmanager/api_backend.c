@@ -86,6 +86,41 @@ static void wait_for_groups(struct alert_thread *t, struct api_op *q)
     alert_thread_respond_groups(t, false);
 }
 
+/* A request for alerts or groups, and its progress in dispatch_prepare_view(). */
+struct view_request {
+    struct api_op *op;
+    uint32_t cursor;
+};
+
+/* Serves a struct view_request. It requeues itself after each slice, because matching all new alerts
+ * against thousands of silences would delay notifications. */
+static void get_view(struct alert_thread *t, void *arg)
+{
+    struct view_request *r = arg;
+    struct api_op *q = r->op;
+    struct dispatch *d = alert_engine_dispatch(t->engine);
+    q->now = alert_thread_now(t).wall;
+
+    if (alert_engine_is_stopping(t->engine)) {
+        alert_thread_respond_unavailable(q);
+    } else if (dispatch_prepare_view(d, q->now, &r->cursor)) {
+        if (!alert_thread_call(t, get_view, r))
+            alert_thread_respond_unavailable(q);
+    } else if (q->type == API_GROUPS) {
+        wait_for_groups(t, q);
+    } else {
+        q->view = dispatch_view(d, q->now, false);
+        respond(q, true);
+    }
+}
+
+static void start_view(struct alert_thread *t, struct api_op *q)
+{
+    struct view_request *r = ARENA_NEW(q->arena, struct view_request);
+    r->op = q;
+    get_view(t, r);
+}
+
 static void get_silence(struct alert_thread *t, struct api_op *q)
 {
     const struct silence *s = silence_store_get(alert_engine_silences(t->engine), q->id);
@@ -145,11 +180,8 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         submit_write(t, q, ENGINE_PUT_ALERTS);
         return;
     case API_ALERTS:
-        q->view = dispatch_view(alert_engine_dispatch(t->engine), q->now, false);
-        respond(q, true);
-        return;
     case API_GROUPS:
-        wait_for_groups(t, q);
+        start_view(t, q);
         return;
     case API_SILENCES:
         q->silences = silence_store_view(alert_engine_silences(t->engine));

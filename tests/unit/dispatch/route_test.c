@@ -273,21 +273,35 @@ static void child_inherits_settings_and_merges_labels(void **state)
     unload(&l);
 }
 
-static void router_cache_resets_when_full(void **state)
+/* The expected routes come from testing every child in order. */
+static void index_finds_the_same_routes_as_a_scan(void **state)
 {
     (void)state;
+    static const char *const matchers[] = {
+        "n=12",         "n=~\"1.*\"", "n=~\"12.+\"",    "n=~\"12.*\"", "n=~\"1|23|345\"",
+        "n=~\".*7\"",   "n!~\"1.*\"", "n=~\"2[0-4]+\"", "n=~\"31?\"",  "n=~\"4.*|5\"",
+        "n=~\"(6.)?\"", "m=~\"x.*\"", "n=~\"12.*\"",
+    };
+    struct buf yaml = { 0 };
     struct loaded l;
-    load(&l,
-         "route: {receiver: r, routes: [{matchers: ['n=~\".*7\"']}]}\nreceivers: [{name: r}]\n");
-    struct router *r = router_new(l.tree);
-    for (int i = 0; i < 20000; i++) {
+    buf_c(&yaml, "receivers: [{name: r}]\nroute:\n  receiver: r\n  routes:\n");
+    for (size_t i = 0; i < ARRAY_LEN(matchers); i++)
+        buf_printf(&yaml, "  - {matchers: ['%s'], continue: true}\n", matchers[i]);
+    load(&l, buf_view(&yaml).p);
+    assert_int_equal(l.tree->v[0].index.plain_count, 4);
+
+    for (int i = 0; i < 1300; i++) {
         char text[16];
-        (void)snprintf(text, sizeof text, "%d", i % 9000);
-        assert_int_equal(
-            router_match(r, (struct labels){ &(struct label){ STR("n"), str_c(text) }, 1 })->v[0],
-            i % 10 == 7);
+        uint32_t found[ARRAY_LEN(matchers)];
+        (void)snprintf(text, sizeof text, "%d", i);
+        const struct labels ls = { &(struct label){ STR("n"), str_c(text) }, 1 };
+        size_t n = route_tree_match(l.tree, ls, found, ARRAY_LEN(found)), expected = 0;
+        for (uint32_t route = 1; route <= ARRAY_LEN(matchers); route++)
+            if (matchers_match(&route_tree_at(l.tree, route)->matchers, ls))
+                assert_int_equal(found[expected++], route);
+        assert_int_equal(n, expected);
     }
-    router_release(r);
+    buf_deinit(&yaml);
     unload(&l);
 }
 
@@ -331,7 +345,7 @@ static void eight_or_more_children_are_indexed(void **state)
 {
     (void)state;
     static const struct {
-        const char *routes; /* These follow six routes that share one regex. */
+        const char *routes; /* These follow six routes that cannot be indexed. */
         size_t refs, names;
         uint32_t match;
     } cases[] = {
@@ -344,13 +358,12 @@ static void eight_or_more_children_are_indexed(void **state)
         char yaml[256];
         uint32_t match;
         (void)snprintf(yaml, sizeof yaml,
-                       "route: {receiver: r, routes: [&x {matchers: [t=~x]}, *x, *x, *x, *x, *x, "
+                       "route: {receiver: r, routes: [&x {matchers: [t!~1]}, *x, *x, *x, *x, *x, "
                        "%s]}\nreceivers: [{name: r}]\n",
                        cases[i].routes);
         load(&l, yaml);
         const struct child_index *x = &l.tree->v[0].index;
-        assert_true(x->refs_count == cases[i].refs && x->names_count == cases[i].names &&
-                    l.tree->regexes_count == 1);
+        assert_true(x->refs_count == cases[i].refs && x->names_count == cases[i].names);
         assert_int_equal(
             route_tree_match(l.tree, (struct labels){ &(struct label){ STR("t"), STR("1") }, 1 },
                              &match, 1),
@@ -439,7 +452,7 @@ int main(void)
         cmocka_unit_test(cached_match_does_not_allocate),
         cmocka_unit_test(tree_is_printed_in_amtool_format),
         cmocka_unit_test(child_inherits_settings_and_merges_labels),
-        cmocka_unit_test(router_cache_resets_when_full),
+        cmocka_unit_test(index_finds_the_same_routes_as_a_scan),
         cmocka_unit_test(route_errors_match_alertmanager),
         cmocka_unit_test(eight_or_more_children_are_indexed),
         cmocka_unit_test(tree_outlives_its_configuration_and_environment),

@@ -1002,9 +1002,9 @@ static void query_scans_only_indexed_and_unindexable_sets(void **state)
         enum match_op op;
         const char *value;
         uint64_t of_x, of_other;
-    } rows[] = { { MATCH_EQ, "x", 1, 0 },   { MATCH_RE, "y|x", 1, 0 },  { MATCH_RE, "x|", 1, 1 },
-                 { MATCH_RE, "x.*", 1, 1 }, { MATCH_NRE, "y|z", 1, 1 }, { MATCH_NE, "y", 1, 1 },
-                 { MATCH_EQ, "", 1, 1 } };
+    } rows[] = { { MATCH_EQ, "x", 1, 0 },   { MATCH_RE, "y|x", 1, 0 }, { MATCH_RE, "x|", 1, 1 },
+                 { MATCH_RE, "x.*", 1, 0 }, { MATCH_RE, ".*x", 1, 1 }, { MATCH_NRE, "y|z", 1, 1 },
+                 { MATCH_NE, "y", 1, 1 },   { MATCH_EQ, "", 1, 1 } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct fixture w;
         begin(&w);
@@ -1013,6 +1013,23 @@ static void query_scans_only_indexed_and_unindexable_sets(void **state)
         assert_int_equal(scanned(&w, 1, "other"), rows[i].of_other);
         end(&w);
     }
+}
+
+static void regex_is_indexed_by_its_literal_prefix(void **state)
+{
+    (void)state;
+    static const char *const patterns[] = { "svc1.*", "svc1-.*", "svc12-[a-z]+-.+", "svc2-?x" };
+    struct fixture w;
+    begin(&w);
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
+        set_two(&w, m(MATCH_NE, "c", "1"), m(MATCH_RE, "a", patterns[i]), 1);
+
+    assert_true(scanned(&w, 1, "svc") == 0 && scanned(&w, 1, "svc3-a") == 0);
+    assert_true(scanned(&w, 1, "svc1") == 1 && matches(&w, 1, "svc1") == 1);
+    assert_true(scanned(&w, 1, "svc1-") == 2 && matches(&w, 1, "svc1-") == 2);
+    assert_true(scanned(&w, 1, "svc12-a") == 2 && matches(&w, 1, "svc12-a") == 1);
+    assert_true(matches(&w, 1, "svc12-a-b") == 2 && matches(&w, 1, "svc2x") == 1);
+    end(&w);
 }
 
 static void silence_is_indexed_by_rarest_value_until_expired(void **state)
@@ -1259,6 +1276,7 @@ int main(void)
         cmocka_unit_test(planned_change_loses_to_newer_peer_record),
         cmocka_unit_test(every_change_moves_the_version_and_states_are_counted),
         cmocka_unit_test(query_scans_only_indexed_and_unindexable_sets),
+        cmocka_unit_test(regex_is_indexed_by_its_literal_prefix),
         cmocka_unit_test(silence_is_indexed_by_rarest_value_until_expired),
         cmocka_unit_test(states_have_upstreams_names),
         cmocka_unit_test(an_expression_of_up_to_256_literals_is_indexed),

@@ -68,7 +68,7 @@ static bool muted(struct fixture *w, struct alert_slot *s, int64_t now)
     return inhibitor_query(w->in, at(now), s, &by);
 }
 
-/* Counts references, because each rule holds one for each of its source alerts. */
+/* Counts references, because the inhibitor holds one for each source alert. */
 static size_t sources_count(const struct fixture *w)
 {
     size_t n = 0;
@@ -125,43 +125,39 @@ static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
     end(&w);
 }
 
-/* One source is indexed per value of the equal labels: the one that lasts longest. */
-static void longest_source_is_indexed_and_hides_others(void **state)
+static void two_sided_source_does_not_hide_other_sources(void **state)
 {
     (void)state;
-    struct fixture w;
-    begin(&w, false);
-    put(&w, "pure", "1", "", "", 300, 0);
-    put(&w, "both", "1", "1", "", 600, 0);
-    struct alert_slot *target = put(&w, "tgt", "1", "1", "", 300, 0);
-    assert_false(
-        muted(&w, target, 1)); /* "both" is indexed, and matches both sides as the target does */
-    end(&w);
-
-    begin(&w, false);
-    put(&w, "both", "1", "1", "", 300, 0);
-    put(&w, "pure", "1", "", "", 600, 0);
-    target = put(&w, "tgt", "1", "1", "", 300, 0);
-    assert_true(muted(&w, target, 1));
-    end(&w);
+    for (int64_t pure_end_s = 300; pure_end_s <= 900; pure_end_s += 600) {
+        struct fixture w;
+        begin(&w, false);
+        put(&w, "pure", "1", "", "", pure_end_s, 0);
+        put(&w, "both", "1", "1", "", 600, 0);
+        assert_true(muted(&w, put(&w, "tgt", "1", "1", "", 300, 0), 1));
+        end(&w);
+    }
 }
 
-static void gc_clears_index_entry_even_if_it_has_another_source(void **state)
+static void every_source_with_the_same_equal_labels_inhibits(void **state)
 {
     (void)state;
     struct fixture w;
-    begin(&w, false);
-    put(&w, "short", "1", "", "", 100, 0);
-    put(&w, "long", "1", "", "", 900, 0);
-    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
-    assert_true(muted(&w, t, 50));
+    fingerprint by;
+    begin(&w, true);
+    const struct alert_slot *other = put(&w, "other", "1", "", "a", 500, 0);
+    put(&w, "short", "1", "", "a", 100, 0);
+    put(&w, "long", "1", "", "a", 900, 0);
+    struct alert_slot *t = put(&w, "t", "", "1", "a", 900, 0);
 
-    /* Removing "short" clears the index entry that points to "long". */
-    inhibitor_gc(w.in, at(100));
+    put(&w, "long", "1", "", "a", 150, 150); /* The source that lasted longest resolves. */
+    assert_true(inhibitor_query(w.in, at(150), t, &by) && by == other->fp);
+    inhibitor_gc(w.in, at(150));
     assert_int_equal(sources_count(&w), 1);
-    assert_false(muted(&w, t, 100));
-    put(&w, "long", "1", "", "", 900, 101); /* received again: indexed again */
-    assert_true(muted(&w, t, 101));
+    assert_true(muted(&w, t, 150));
+
+    assert_false(muted(&w, t, 500));
+    put(&w, "other", "1", "", "a", 900, 501);
+    assert_true(muted(&w, t, 501));
     end(&w);
 }
 
@@ -270,7 +266,7 @@ static void ties_use_last_source_and_first_matching_rule(void **state)
     assert_ptr_equal(inhibitor_rule(w.in, at(1), here), &rules[1]);
     assert_ptr_equal(inhibitor_rule(w.in, at(1), there), &rules[2]);
     assert_null(inhibitor_rule(w.in, at(1), second));
-    assert_int_equal(sources_count(&w), 2 + 3 * 2);
+    assert_int_equal(sources_count(&w), 2 + 3);
     end(&w);
 }
 
@@ -291,30 +287,33 @@ static void old_inhibitor_retires_in_slices_beside_new_one(void **state)
     assert_false(muted(&w, t, 10));
     inhibitor_put(w.in, taken);
     assert_true(left->refs == 1 && taken->refs == 1);
-    assert_true(inhibitor_retire(old, 1));
+    assert_true(inhibitor_retire(old, 0));
     assert_false(inhibitor_retire(old, 1));
     assert_true(left->refs == 0 && muted(&w, t, 10));
     end(&w);
 }
 
-static void unmatched_alerts_allocate_no_memory(void **state)
+static void alerts_that_are_no_source_allocate_no_memory(void **state)
 {
     (void)state;
     struct fixture w;
     struct alert_slot *v[500];
-    begin(&w, false);
+    begin(&w, true);
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
         char name[16];
         (void)snprintf(name, sizeof name, "a%zu", i);
-        v[i] = put(&w, name, "", "", "", 900, 0);
+        v[i] = put(&w, name, "", i % 2 ? "1" : "", name, 900, 0);
     }
     for (int reloads = 0; reloads < 3; reloads++) {
         inhibitor_free(w.in);
         w.in = inhibitor_new(&w.rule, 1, w.alerts);
+        put(&w, "s", "1", "", "elsewhere", 900, 0);
         assert_false(muted(&w, v[0], 1));
         const uint64_t before = alloc_count();
-        for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+            inhibitor_put(w.in, v[i]);
             assert_false(muted(&w, v[i], 1));
+        }
         assert_int_equal(alloc_count(), before);
     }
     end(&w);
@@ -334,7 +333,7 @@ static void source_of_several_rules_is_released_by_all(void **state)
     struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0);
     const fingerprint fp = s->fp;
     put(&w, "s", "1", "", "", 100, 1);
-    assert_int_equal(s->refs, 2);
+    assert_int_equal(s->refs, 1);
     alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &(uint32_t){ 0 }, 100);
     inhibitor_gc(w.in, at(100));
     assert_null(alert_store_get(w.alerts, fp));
@@ -348,15 +347,15 @@ int main(void)
         cmocka_unit_test(source_mutes_target_until_it_ends),
         cmocka_unit_test(equal_labels_count_missing_as_empty),
         cmocka_unit_test(two_sided_alerts_do_not_mute_each_other_nor_themselves),
-        cmocka_unit_test(longest_source_is_indexed_and_hides_others),
-        cmocka_unit_test(gc_clears_index_entry_even_if_it_has_another_source),
+        cmocka_unit_test(two_sided_source_does_not_hide_other_sources),
+        cmocka_unit_test(every_source_with_the_same_equal_labels_inhibits),
         cmocka_unit_test(unresolved_source_mutes_after_store_gc),
         cmocka_unit_test(unconfirmed_source_counts_as_firing),
         cmocka_unit_test(new_rules_ignore_cache_of_old_rules),
         cmocka_unit_test(unconfirmed_source_does_not_mute_later_alerts),
         cmocka_unit_test(ties_use_last_source_and_first_matching_rule),
         cmocka_unit_test(old_inhibitor_retires_in_slices_beside_new_one),
-        cmocka_unit_test(unmatched_alerts_allocate_no_memory),
+        cmocka_unit_test(alerts_that_are_no_source_allocate_no_memory),
         cmocka_unit_test(source_of_several_rules_is_released_by_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
