@@ -6,7 +6,8 @@
  * The creation, update or expiry of a silence is applied, broadcast and acknowledged only after its
  * record has been synced. A rejected change leaves no trace. Alerts and notification log entries
  * apply immediately, are written before the response, and are synced within
- * ENGINE_SYNC_INTERVAL_MS. If the write fails, they stay in memory until the disk recovers.
+ * ENGINE_SYNC_INTERVAL_MS. If the write fails, they stay in memory until the disk recovers. On a
+ * full disk, silences are written to the journal's reserve for as long as that has room.
  *
  * Every request gets a response within ENGINE_REQUEST_TIMEOUT_MS, even if the disk is stalled.
  * Recovery is automatic: the engine retries a failing disk every ENGINE_SYNC_INTERVAL_MS, and then
@@ -59,6 +60,9 @@ struct alert_engine_options {
     /* The most bytes to buffer while the disk is failing, or 0 for 8 MiB. Further records are
      * persisted only by the next snapshot. */
     size_t failure_buffer_bytes_max;
+
+    /* The disk space that is set aside so that silences can be changed on a full disk, or 0. */
+    size_t reserve_bytes;
     bool clustered; /* Whether changes are broadcast to peers. */
 };
 
@@ -260,8 +264,8 @@ void alert_engine_flush(struct alert_engine *engine, struct engine_time now);
 /* Returns the time of the next alert_engine_step(). It lies in the past while work remains. */
 mono_ms alert_engine_deadline(const struct alert_engine *engine);
 
-/* Starts a test write if nothing was written recently, so that readiness probes detect a failed
- * disk on an idle node. */
+/* Starts a test write if nothing was written recently, so that a failed disk is detected on an idle
+ * node. */
 void alert_engine_probe_disk(struct alert_engine *engine, struct engine_time now);
 
 /* ---- Accessors ---- */

@@ -3,7 +3,7 @@
  *
  * - D1: A request that changed state completes after the batch with its records has been written,
  *   and for silences also synced. If the disk fails or stalls, posted alerts succeed anyway, and
- *   silence requests fail and have their records cancelled.
+ *   silence requests fail and have their records cancelled, unless those reached the journal's reserve.
  * - D2: At most one batch is outstanding. A batch that no request waits for starts at least
  *   GATHER_MS after the previous one. A batch with a silence request is synced at once, and other
  *   data every ENGINE_SYNC_INTERVAL_MS.
@@ -72,7 +72,7 @@ static size_t complete_written(struct alert_engine *engine, struct engine_time n
         if (request->kind == ENGINE_PUT_ALERTS) {
             engine_respond(engine, request, true);
         } else {
-            ASSERT(!engine->unsynced); /* D1 */
+            ASSERT(!engine->unsynced || engine->jobs[ENGINE_JOB_WRITE].batch.reserved); /* D1 */
             engine_commit_silence(engine, request);
             changed = true;
         }
@@ -311,9 +311,12 @@ void engine_disk_failed(struct alert_engine *engine, const struct err *why, size
     if (why->code == ERR_CANCELLED)
         engine->sync_at = (mono_ms){ 0 };
     else if (!was_failing)
-        ENGINE_LOG(engine, LOG_ERROR,
-                   "Writing the journal failed; alerts are kept in memory, silences are rejected",
-                   LOG_ERR(why));
+        ENGINE_LOG(
+            engine, LOG_ERROR,
+            why->code == ERR_LIMIT && engine->o.reserve_bytes
+                ? "Disk is full; alerts are kept in memory, silences use reserved space"
+                : "Writing the journal failed; alerts are kept in memory, silences are rejected",
+            LOG_ERR(why));
 }
 
 /* Records a successful write and recovers from an earlier failure. */
@@ -344,6 +347,8 @@ static void batch_done(struct alert_engine *engine, struct engine_time now, stru
     journal_done(engine->journal, &job->batch);
     if (!job->ok) {
         engine_disk_failed(engine, &job->err, bytes);
+        if (job->batch.reserved)
+            complete_written(engine, now, last);
         complete_failed(engine, now, last, &job->err);
         return;
     }

@@ -392,6 +392,8 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
                                                      [ENGINE_FILE_NFLOG] = "nflog",
                                                      [ENGINE_FILE_ALERTS] = "alerts" };
     struct restoring r = { .k = engine, .alive = WIRE_TIME_ZERO, .now = now.wall };
+    const struct journal_options options = { .reserve_bytes = engine->o.reserve_bytes,
+                                             .reserve_type = JOURNAL_SILENCE };
     struct journal_stats stats = { 0 };
     ASSERT(!engine->fs &&
            !engine->failing); /* The engine is opened once, before the first event. */
@@ -403,7 +405,7 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
 
     arena_init(&r.arena, ARENA_NO_LIMIT);
     bool ok = lock_directory(engine, dir, owner, err) && read_snapshots(&r, err) &&
-              journal_open(&engine->journal, fs, dir, NULL, replay, &r, &stats, err);
+              journal_open(&engine->journal, fs, dir, &options, replay, &r, &stats, err);
     arena_deinit(&r.arena);
     if (!ok)
         return false;

@@ -402,7 +402,7 @@ def test_data_directory_round_trips_with_alertmanager():
 
 
 def test_full_disk_is_reported_and_survived():
-    with Tmpfs("2m") as disk:
+    with Tmpfs("8m") as disk:
         sink = Sink()
         server = Server(
             GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"]
@@ -413,26 +413,32 @@ def test_full_disk_is_reported_and_survived():
         ]
         disk.fill()
 
-        def rejection():
+        # The reserve holds 1 MiB of silences, also across a restart on the full disk.
+        def post_large():
             status, _, body = call(
                 server.port,
                 "POST",
                 "/api/v2/silences",
-                silence({"n": "lost"}, comment="c" * 2000, ends=FAR_FUTURE),
+                silence({"n": "large"}, comment="c" * 100_000, ends=FAR),
             )
             if status == 200:
-                # The write fit into an allocated disk block, so it must be durable.
                 kept.append(json.loads(body)["silenceID"])
-            return status >= 500 and body
+            return status, body
 
-        body = wait_for("a silence is refused", rejection)
-        assert b"no space left on device" in body.lower(), body
-        assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), (
-            "a refused silence is in force"
+        assert post_large()[0] == 200
+        server.kill()
+        server = Server(
+            GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"]
         )
-        assert call(server.port, "DELETE", "/api/v2/silence/" + kept[0])[0] in (200, 500)
-        not_ready = call(server.port, "GET", "/-/ready")
-        assert not_ready[0] == 503 and b"no space left" in not_ready[2], not_ready
+        results = [post_large() for _ in range(10)]
+        assert [status for status, _ in results] == [200] * 9 + [500]
+        assert b"no space left on device" in results[-1][1].lower(), results[-1]
+        assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), (
+            "a rejected silence is active"
+        )
+        assert call(server.port, "DELETE", "/api/v2/silence/" + kept[0])[0] == 200
+        assert call(server.port, "GET", "/-/ready")[0] == 200
+        assert samples(server.port)["tocsin_storage_nearly_full"] == 1
         post_alerts(server.port, alert("TakenAnyway", annotations={"text": "y" * 5000}))
         wait_for("notifications go on", lambda: sink.calls)
         assert call(server.port, "GET", "/-/healthy")[0] == 200
@@ -462,7 +468,11 @@ def test_full_disk_is_reported_and_survived():
             return status == 200 and json.loads(body)["silenceID"]
 
         kept.append(wait_for("a silence is accepted again", accepted))
-        wait_for("it is ready again", lambda: call(server.port, "GET", "/-/ready")[0] == 200)
+        wait_for(
+            "the free space is reported",
+            lambda: samples(server.port)["tocsin_storage_nearly_full"] == 0,
+            30,
+        )
         server.kill()
         again = Server(GROUPED % sink.url, storage=disk.path)
         found = {s["id"] for s in get_json(again.port, "/api/v2/silences")}

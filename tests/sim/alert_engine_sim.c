@@ -623,6 +623,7 @@ static void start(struct sim *s, bool power_cut)
         .maintenance_ms = 50 + (int64_t)rng_below(&s->rng, chance(s, 2) ? 400 : 20000),
         .alerts_gc_ms = 1800000,
         .clustered = true,
+        .reserve_bytes = chance(s, 2) ? 2000 : 0,
         .failure_buffer_bytes_max = chance(s, 2) ? 500 : 0
     };
     struct err err = { 0 };

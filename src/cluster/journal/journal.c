@@ -30,12 +30,13 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/wire/crc.h"
+#include "cluster/journal/reserve_int.h"
 
-enum { FRAME_HEADER_BYTES = 9, SEGMENTS_MAX = 100000 };
+enum { FRAME_HEADER_BYTES = 9, SEGMENTS_MAX = 100000, RESERVE_BYTES_MAX = 64 << 20 };
 
 static const struct str name_prefix = STR_INIT("journal.");
 
-enum batch_outcome { BATCH_PENDING, BATCH_WRITTEN, BATCH_CANCELLED };
+enum batch_outcome { BATCH_PENDING, BATCH_WRITTEN, BATCH_RESERVED, BATCH_CANCELLED };
 
 /* The buffered records of one segment. */
 struct pending {
@@ -74,6 +75,8 @@ struct journal {
     bool sync_failed;  /* A sync of the file failed, so earlier data may be lost (J6). */
     bool dir_unsynced; /* A segment was created since the directory was last synced. */
     uint64_t dropped;  /* Segments below this number have been dropped. */
+    struct reserve reserve;
+    uint64_t reserve_until; /* The records in the reserve belong to segments below this number. */
 };
 
 /* Segment names */
@@ -213,6 +216,35 @@ static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *
     return ok;
 }
 
+/* Replays the reserve, and then allocates it if it is missing or too small. */
+static bool open_reserve(struct journal *j, journal_replay *replay, void *arg,
+                         struct journal_stats *stats, struct err *err)
+{
+    struct reserve *r = &j->reserve;
+    struct buf bytes = { 0 };
+    uint64_t good = 0;
+    r->fs = j->fs;
+    buf_printf(&r->path, "%.*s/reserve", STR_ARG(buf_view(&j->dir)));
+
+    bool ok = !fs_exists(j->fs, buf_view(&r->path)) ||
+              (fs_read_file(j->fs, buf_view(&r->path), RESERVE_BYTES_MAX, &bytes, err) &&
+               replay_bytes(buf_view(&bytes), replay, arg, stats, &good, err));
+    r->used_bytes = good;
+    for (r->dirty_bytes = bytes.n; r->dirty_bytes > good && bytes.p[r->dirty_bytes - 1] == 0;)
+        r->dirty_bytes--;
+    stats->lost_bytes += r->dirty_bytes - good;
+    buf_deinit(&bytes);
+    if (!ok)
+        return err_wrap(err, "journal reserve");
+
+    /* As with a segment, the records that were just replayed may not be durable yet. */
+    if (good && !reserve_append(r, STR_EMPTY))
+        log_warn("Failed to sync journal reserve", LOG_STR("file", buf_view(&r->path)));
+    reserve_truncate(r, good);
+    reserve_allocate(r, j->options.reserve_bytes);
+    return true;
+}
+
 bool journal_open(struct journal **out, struct fs *fs, struct str dir,
                   const struct journal_options *options, journal_replay *replay, void *arg,
                   struct journal_stats *stats, struct err *err)
@@ -232,6 +264,7 @@ bool journal_open(struct journal **out, struct fs *fs, struct str dir,
     bool ok = list_segments(j, &found, err);
     for (size_t i = 0; ok && i < found.count; i++)
         ok = replay_segment(j, found.numbers[i], replay, arg, stats, err);
+    ok = ok && open_reserve(j, replay, arg, stats, err);
 
     j->segment = found.count ? found.numbers[found.count - 1] + 1 : 0;
     mem_free(found.numbers);
@@ -263,6 +296,7 @@ void journal_close(struct journal *j)
     buf_deinit(&j->spare);
     buf_deinit(&j->spare_proposed);
     buf_deinit(&j->file_path);
+    buf_deinit(&j->reserve.path);
     buf_deinit(&j->dir);
     mem_free(j);
 }
@@ -390,6 +424,20 @@ bool journal_cancel(struct journal_batch *batch)
            open == BATCH_CANCELLED;
 }
 
+/* Appends the frames that may use the reserve to `reserved`, and the others to `others`. Either may
+ * be NULL. */
+static void split_frames(const struct journal *j, struct str frames, struct buf *reserved,
+                         struct buf *others)
+{
+    while (frames.n) {
+        size_t n = FRAME_HEADER_BYTES + (size_t)get_le32(frames.p);
+        struct buf *out = (uint8_t)frames.p[8] == j->options.reserve_type ? reserved : others;
+        if (out)
+            buf_str(out, str_sub(frames, 0, n));
+        frames = str_from(frames, n);
+    }
+}
+
 /* Merges the appended records of a failed batch and all newer records into one pending entry (J2,
  * J6). */
 static void requeue_batch(struct journal *j, struct journal_batch *batch)
@@ -398,6 +446,14 @@ static void requeue_batch(struct journal *j, struct journal_batch *batch)
     ASSERT(j->buffered_bytes >= batch->bytes.n - batch->appended_bytes);
     j->buffered_bytes -= batch->bytes.n - batch->appended_bytes;
     buf_truncate(&all.appended, batch->appended_bytes);
+
+    if (batch->reserved) {
+        struct buf others = { 0 };
+        split_frames(j, buf_view(&all.appended), NULL, &others);
+        j->buffered_bytes -= all.appended.n - others.n;
+        buf_deinit(&all.appended);
+        all.appended = others;
+    }
 
     for (size_t i = 0; i < j->pending_count; i++) {
         buf_str(&all.appended, buf_view(&j->pending[i].appended));
@@ -555,6 +611,23 @@ static bool write_bytes(struct journal *j, struct journal_batch *batch, bool syn
     return true;
 }
 
+/* Saves the records of a batch that may use the reserve, after the batch has met a full disk. */
+static void write_reserve(struct journal *j, struct journal_batch *batch)
+{
+    struct buf frames = { 0 };
+    size_t used_before = j->reserve.used_bytes;
+    split_frames(j, buf_view(&batch->bytes), &frames, NULL);
+
+    if (frames.n && reserve_append(&j->reserve, buf_view(&frames))) {
+        int open = BATCH_PENDING;
+        batch->reserved = atomic_compare_exchange_strong(&batch->outcome, &open, BATCH_RESERVED);
+        j->reserve_until = batch->segment + 1;
+        if (!batch->reserved)
+            reserve_truncate(&j->reserve, used_before);
+    }
+    buf_deinit(&frames);
+}
+
 bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, struct err *err)
 {
     ASSERT(batch->j == j);
@@ -569,8 +642,11 @@ bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, st
 
     if (atomic_load(&batch->outcome) == BATCH_CANCELLED)
         return mark_written(batch, err);
-    if (!write_bytes(j, batch, sync, err))
+    if (!write_bytes(j, batch, sync, err)) {
+        if (err->code == ERR_LIMIT && j->options.reserve_bytes)
+            write_reserve(j, batch);
         return err_wrap(err, "journal");
+    }
     batch->written = true;
     return true;
 }
@@ -596,5 +672,9 @@ bool journal_drop(struct journal *j, uint64_t segment, struct err *err)
         buf_deinit(&path);
     }
     mem_free(found.numbers);
+
+    if (segment >= j->reserve_until)
+        reserve_truncate(&j->reserve, 0);
+    reserve_allocate(&j->reserve, j->options.reserve_bytes);
     return ok || err_wrap(err, "journal");
 }

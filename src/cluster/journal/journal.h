@@ -23,6 +23,10 @@
  * it is retried, in order and before newer records, until it is written. A proposed record
  * describes a change that depends on the write; it is discarded if its batch fails or is cancelled.
  *
+ * Records of one type can be given reserved space in the file `reserve`. If a batch fails because
+ * the disk is full, its records of that type are written and synced there. They are replayed after
+ * all segments, so their effect must not depend on their order.
+ *
  * Before a snapshot, the owner calls journal_rotate() to start a new segment. Once the snapshot is
  * durable, journal_drop() removes the earlier segments.
  *
@@ -48,6 +52,8 @@ struct journal;
 struct journal_options {
     size_t buffer_bytes_max;    /* The limit for unwritten bytes, or 0 for 256 MiB. */
     uint64_t segment_bytes_max; /* The size at which a new segment starts, or 0 for 64 MiB. */
+    size_t reserve_bytes;       /* The size of the reserve, or 0 for none. */
+    uint8_t reserve_type;       /* The type of the records that may use it. */
 };
 
 struct journal_stats { /* Statistics of the replay. */
@@ -102,6 +108,7 @@ struct journal_batch {
     uint64_t segment;   /* The segment to write to. */
     uint64_t last;      /* The ticket of the last record. */
     bool written;       /* Set by journal_write() on success. */
+    bool reserved;      /* The batch failed, but its records of reserve_type are in the reserve. */
 };
 
 /* Moves the buffered records of the oldest segment into *batch. Returns false if there are none or
@@ -114,13 +121,13 @@ MUST_CHECK bool journal_cancel(struct journal_batch *batch);
 
 /* Returns the batch to the journal. If it was written, all tickets up to batch->last are in the
  * file. Otherwise its appended records go first into the next batch, and its proposed records are
- * discarded. */
+ * discarded. Records that are in the reserve are not written again. */
 void journal_done(struct journal *j, struct journal_batch *batch);
 
 /* Disk thread */
 
 /* Appends the batch to its segment, opening the file if necessary, and syncs it if sync is set. On
- * failure, none of the batch will be replayed: the segment is truncated at once or before the next
+ * failure, none of the batch will be replayed, except as batch->reserved reports: the segment is truncated at once or before the next
  * write. */
 MUST_CHECK bool journal_write(struct journal *j, struct journal_batch *batch, bool sync,
                               struct err *err);
@@ -130,7 +137,8 @@ MUST_CHECK bool journal_write(struct journal *j, struct journal_batch *batch, bo
 MUST_CHECK bool journal_sync(struct journal *j, struct err *err);
 
 /* Removes the segments with numbers below `segment`. A later batch of appended records for one of
- * them counts as written. Files that remain after a failure are removed by the next call. */
+ * them counts as written. Files that remain after a failure are removed by the next call. The
+ * reserve is emptied once all of its records belong to removed segments. */
 MUST_CHECK bool journal_drop(struct journal *j, uint64_t segment, struct err *err);
 
 #endif

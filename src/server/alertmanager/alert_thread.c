@@ -26,6 +26,9 @@
 /* The longest that shutdown waits for the disk. Kubernetes kills the process after 30 seconds. */
 #define LAST_SNAPSHOT_MS 20000
 
+/* The disk space for silences on a full disk. It holds a few thousand changes. */
+#define RESERVE_BYTES (1 << 20)
+
 enum message_kind {
     MESSAGE_REQUEST,
     MESSAGE_RESULT,
@@ -355,18 +358,6 @@ static void send_leases(struct alert_thread *t)
         leases_tick(t);
 }
 
-/* Copies the engine's disk error to where alert_thread_is_ready() can read it. */
-static void publish_disk_error(struct alert_thread *t)
-{
-    struct str disk_error = alert_engine_disk_error(t->engine);
-    if (str_eq(disk_error, buf_view(&t->disk_error)))
-        return;
-    mutex_lock(&t->lock);
-    buf_reset(&t->disk_error);
-    buf_str(&t->disk_error, disk_error);
-    mutex_unlock(&t->lock);
-}
-
 /* Runs at the end of each loop iteration that processed an event. */
 static void end_iteration(void *arg)
 {
@@ -378,7 +369,6 @@ static void end_iteration(void *arg)
     send_leases(t);
     applied(t);
     alert_thread_respond_groups(t, false);
-    publish_disk_error(t);
     if (t->events.lines.n)
         event_recorder_submit(t->recorder, &t->events.lines);
 
@@ -620,13 +610,14 @@ static void probe(struct alert_thread *t, void *arg)
     alert_thread_perform(t);
 }
 
-bool alert_thread_is_ready(struct alert_thread *t, struct buf *why)
+bool alert_thread_is_ready(struct alert_thread *t)
 {
-    mutex_lock(&t->lock);
-    bool ready = t->disk_error.n == 0;
-    buf_str(why, buf_view(&t->disk_error));
-    mutex_unlock(&t->lock);
-    return alert_thread_call(t, probe, NULL) && ready;
+    return alert_thread_call(t, probe, NULL);
+}
+
+bool alert_thread_disk_is_nearly_full(struct alert_thread *t)
+{
+    return gauge_get(&t->disk_stats.nearly_full) != 0;
 }
 
 uint64_t alert_thread_alerts_rejected(struct alert_thread *t)
@@ -664,6 +655,7 @@ static struct alert_engine *create_engine(struct alert_thread *t)
         .maintenance_ms = flags->data_maintenance_interval_ns / ms,
         .alerts_gc_ms = flags->alerts_gc_interval_ns / ms,
         .failure_buffer_bytes_max = alert_queue_bytes_max(t->process),
+        .reserve_bytes = RESERVE_BYTES,
         .clustered = t->gossip != NULL,
     };
     rng_seed(&k.dispatch.rng, t->process->seed);
@@ -707,6 +699,7 @@ static void register_metrics(struct alert_thread *t)
 
     metric_registry_add(r, alert_engine_metrics, alert_engine_metrics_count,
                         alert_engine_stats(t->engine), NULL, NULL);
+    metric_registry_add(r, disk_metrics, disk_metrics_count, &t->disk_stats, NULL, NULL);
 }
 
 static void run(void *arg)
@@ -747,7 +740,8 @@ static bool start(struct alert_thread *t, struct err *err)
                STR_ARG(p->hostname.n ? p->hostname : STR("this host")));
     bool ok = alert_engine_open(t->engine, p->fs, p->options->storage_path, buf_view(&owner),
                                 alert_thread_now(t), err) &&
-              (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL &&
+              (t->disk = disk_thread_start(t->loop, p->options->storage_path, &t->disk_stats,
+                                           disk_done, t, err)) != NULL &&
               (t->history = history_log_start(t->loop, p->fs, p->options->storage_path,
                                               p->options->history_retention_ms,
                                               p->alerts_bytes_max / 4, err)) != NULL;
@@ -772,7 +766,6 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
         (struct alert_thread){ .process = p, .send = send, .gossip = gossip, .recorder = recorder };
     t->events.instance = p->hostname;
     t->leases = (struct lease_outbox){ .send = gossip_thread_send_lease, .arg = gossip };
-    mutex_init(&t->lock);
 
     t->engine = create_engine(t);
     t->peer_status = peer_status_table_new(p->options->cluster_reconnect_timeout_ns / 1000000);
@@ -818,7 +811,6 @@ void alert_thread_free(struct alert_thread *t)
     lease_outbox_deinit(&t->leases);
     mem_free(t->groups_waiting);
     message_free(t->applying);
-    buf_deinit(&t->disk_error);
     peer_status_table_free(t->peer_status);
     buf_deinit(&t->events.lines);
     mem_free(t);

@@ -61,9 +61,12 @@ void alert_thread_pull_done(struct alert_thread *t, uint64_t id);
 MUST_CHECK bool alert_thread_call(struct alert_thread *t,
                                   void (*run)(struct alert_thread *t, void *arg), void *arg);
 
-/* Returns true if a silence would be accepted now, and otherwise appends the reason to why. On an
- * idle node, it also triggers a test write. */
-bool alert_thread_is_ready(struct alert_thread *t, struct buf *why);
+/* Returns true if the thread accepts alerts. A failing disk does not change that. On an idle node, it
+ * also triggers a test write, so that the log and the cluster status report such a disk. */
+bool alert_thread_is_ready(struct alert_thread *t);
+
+/* Returns the result of the last check of the storage directory. See struct disk_stats. */
+bool alert_thread_disk_is_nearly_full(struct alert_thread *t);
 
 /* Returns the number of alerts that the memory budget has rejected. */
 uint64_t alert_thread_alerts_rejected(struct alert_thread *t);

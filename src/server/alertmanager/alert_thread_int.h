@@ -29,6 +29,7 @@ struct alert_thread {
     struct mailbox_batch results;
     struct alert_engine *engine;
     struct disk_thread *disk;
+    struct disk_stats disk_stats; /* Written by the disk thread. */
     struct disk_message disk_message[ENGINE_JOB_KINDS];
     struct loop_call iteration_end;
     bool iteration_end_due;
@@ -67,10 +68,6 @@ struct alert_thread {
     struct api_op **groups_waiting;
     size_t groups_waiting_count, groups_waiting_capacity;
     struct alert_message *applying; /* The configuration whose alerts are being routed. */
-
-    /* A leaf lock that protects the disk error text below, which other threads read. */
-    struct mutex lock;
-    struct buf disk_error;
 };
 
 /* Returns the loop's monotonic time and the cluster time. */

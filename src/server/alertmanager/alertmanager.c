@@ -181,7 +181,12 @@ bool alertmanager_is_ready(struct alertmanager *am, struct buf *why)
         buf_c(why, "joining the cluster");
         return false;
     }
-    return alert_thread_is_ready(am->alerts, why);
+    return alert_thread_is_ready(am->alerts);
+}
+
+bool alertmanager_disk_is_nearly_full(struct alertmanager *am)
+{
+    return alert_thread_disk_is_nearly_full(am->alerts);
 }
 
 uint64_t alertmanager_alerts_rejected(struct alertmanager *am)

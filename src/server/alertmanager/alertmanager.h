@@ -22,13 +22,17 @@ void alertmanager_broadcast(void *alertmanager, struct str key, struct str bytes
 /* Submits an API request to the alert thread. It may be called on any thread. */
 void alertmanager_submit(void *alertmanager, struct api_op *q);
 
-/* Returns true if the node has joined the cluster and would accept a silence. Otherwise it appends
+/* Returns true if the node has joined the cluster and accepts alerts. Otherwise it appends
  * the reason to why. It may be called on any thread. */
 bool alertmanager_is_ready(struct alertmanager *am, struct buf *why);
 
 /* Returns the number of alerts that the memory budget has rejected since the start. It may be called
  * on any thread. */
 uint64_t alertmanager_alerts_rejected(struct alertmanager *am);
+
+/* Returns true if the file system of --storage.path was nearly full at the last check, which runs
+ * every few seconds. It never blocks and may be called on any thread. */
+bool alertmanager_disk_is_nearly_full(struct alertmanager *am);
 
 /* Returns the alert source ID of this node's rules (see alert/store.h). */
 uint64_t alertmanager_source(const struct alertmanager *am);

@@ -5,7 +5,23 @@
 #include "base/mem.h"
 #include "io/os/loop_thread.h"
 
+#include <sys/statvfs.h>
+
 #define JOBS_MAX 1024
+
+#define MEASURE_INTERVAL_MS 10000
+#define AMPLE_BYTES         (UINT64_C(1) << 30)
+#define INODES_MIN          32
+
+const struct metric_desc disk_metrics[] = {
+    METRIC(GAUGE, struct disk_stats, available_bytes, "tocsin_storage_available_bytes",
+           "Space that is available on the file system of --storage.path."),
+    METRIC(
+        GAUGE, struct disk_stats, nearly_full, "tocsin_storage_nearly_full",
+        "1 if the file system of --storage.path has less than 10% and less than 1 GiB available, "
+        "or almost no free inodes."),
+};
+const size_t disk_metrics_count = ARRAY_LEN(disk_metrics);
 
 struct disk_thread {
     struct loop *loop;
@@ -13,7 +29,26 @@ struct disk_thread {
     struct mailbox *inbox, *outbox;
     void (*done)(void *arg, struct engine_job *job);
     void *arg;
+    struct buf dir;
+    struct disk_stats *stats;
+    struct loop_timer measure_timer;
 };
+
+static void measure_space(void *arg)
+{
+    struct disk_thread *d = arg;
+    struct statvfs fs;
+    loop_timer_in(d->loop, &d->measure_timer, MEASURE_INTERVAL_MS);
+    if (statvfs(d->dir.p, &fs) != 0)
+        return;
+
+    /* A file system without a fixed size or number of inodes reports a total of 0. */
+    uint64_t available = (uint64_t)fs.f_bavail * fs.f_frsize;
+    bool few_blocks = fs.f_bavail < fs.f_blocks / 10 && available < AMPLE_BYTES;
+    bool few_inodes = fs.f_files > 0 && fs.f_favail < INODES_MIN;
+    gauge_set(&d->stats->available_bytes, (double)available);
+    gauge_set(&d->stats->nearly_full, few_blocks || few_inodes);
+}
 
 static void perform(void *arg, struct mailbox_message *envelope)
 {
@@ -25,6 +60,8 @@ static void perform(void *arg, struct mailbox_message *envelope)
     while (engine_job_step(m->job))
         if (mailbox_post_response(d->inbox, &m->envelope))
             return;
+    if (!m->job->ok)
+        measure_space(d);
     if (!mailbox_post_response(d->outbox, &m->envelope))
         ASSERT(!"the owner of the disk thread stops it before it closes its own mailbox");
 }
@@ -35,7 +72,7 @@ static void deliver_completion(void *arg, struct mailbox_message *m)
     d->done(d->arg, container_of(m, struct disk_message, envelope)->job);
 }
 
-struct disk_thread *disk_thread_start(struct loop *owner,
+struct disk_thread *disk_thread_start(struct loop *owner, struct str dir, struct disk_stats *stats,
                                       void (*done)(void *arg, struct engine_job *job), void *arg,
                                       struct err *err)
 {
@@ -43,6 +80,11 @@ struct disk_thread *disk_thread_start(struct loop *owner,
     d->loop = loop_new("disk");
     d->done = done;
     d->arg = arg;
+    buf_str(&d->dir, dir);
+    d->stats = stats;
+    d->measure_timer = (struct loop_timer){ .fire = measure_space, .arg = d };
+    measure_space(d);
+
     d->inbox = mailbox_new(d->loop, "disk", JOBS_MAX, perform, d);
     d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, deliver_completion, d);
     if (loop_thread_start(&d->thread, "disk", d->loop, err))
@@ -77,5 +119,6 @@ void disk_thread_stop(struct disk_thread *d)
     mailbox_free(d->outbox);
     mailbox_free(d->inbox);
     loop_free(d->loop);
+    buf_deinit(&d->dir);
     mem_free(d);
 }
