@@ -71,7 +71,7 @@ def main():
     parser.add_argument(
         "--only",
         default="",
-        help="run only the parts whose title contains this text (bursts, tsdb)",
+        help="run only the parts whose title contains this text (bursts, fairness, tsdb)",
     )
     parser.add_argument(
         "--alertmanager",
