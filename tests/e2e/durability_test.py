@@ -398,6 +398,42 @@ def test_data_directory_round_trips_with_alertmanager():
     assert code == 1, back.output()
 
 
+# ---- an alert flood ----
+
+
+def test_alert_flood_is_rejected_and_other_alerts_are_notified_across_a_restart():
+    sink = Sink()
+    config = GROUPED.replace("'...'", "alertname") % sink.url
+    limit = ["--memory.limit=32MiB"]
+    server = Server(config, extra=limit)
+
+    def flood(batch, *others):
+        text = {"text": "x" * 2000}
+        alerts = [alert("Flood", {"id": f"{batch}-{i}"}, text) for i in range(200)]
+        return call(server.port, "POST", "/api/v2/alerts", [*alerts, *others])
+
+    def notified(name):
+        return any(name.encode() in body for *_, body in sink.calls)
+
+    statuses = [flood(batch)[0] for batch in range(12)]
+    assert statuses[0] == 200 and statuses[-1] == 429, statuses
+    status, _, body = flood("mixed", alert("Unrelated"))
+    assert status == 429 and b"200 of 201 alerts were rejected" in body and b"Flood" in body, body
+    assert flood(0)[0] == 200, "an update of stored alerts was rejected"
+    assert samples(server.port)["tocsin_alerts_rejected_total"] >= 400
+    wait_for("the unrelated alert is notified", lambda: notified("Unrelated"))
+
+    tiny_alerts = [alert("A")] * 25_000
+    assert call(server.port, "POST", "/api/v2/alerts", tiny_alerts)[0] == 413
+
+    server.kill()
+    server = Server(config, storage=server.directory, extra=limit)
+    assert active_names(server.port) == {"Flood", "Unrelated"}
+    post_alerts(server.port, alert("AfterRestart"))
+    wait_for("an alert is notified after the restart", lambda: notified("AfterRestart"))
+    assert server.stop() == 0, server.output()[-1000:]
+
+
 # ---- a full disk ----
 
 
@@ -419,7 +455,7 @@ def test_full_disk_is_reported_and_survived():
                 server.port,
                 "POST",
                 "/api/v2/silences",
-                silence({"n": "large"}, comment="c" * 100_000, ends=FAR),
+                silence({"n": "large"}, comment="c" * 100_000, ends=FAR_FUTURE),
             )
             if status == 200:
                 kept.append(json.loads(body)["silenceID"])
