@@ -109,6 +109,10 @@ struct gossip_config {
     /* The number of --cluster.peer flags. It determines the gossip fanout and how often user
      * messages are retransmitted. */
     size_t peers_configured;
+
+    /* tocsin's own messages to a member are dropped while more than this many bytes wait for it. 0
+     * leaves only the limits in limits.h. */
+    size_t backlog_bytes_max;
     int64_t gossip_interval_ms, probe_interval_ms, probe_timeout_ms, pushpull_interval_ms,
         tcp_timeout_ms;
 

@@ -677,6 +677,7 @@ static bool create_state_machines(struct gossip_io *io, const struct gossip_io_o
     snprintf(meta, sizeof meta, GOSSIP_META "%.*s\n",
              STR_ARG(str_sub(o->hostname, 0, META_HOSTNAME_BYTES_MAX)));
     g.meta = o->plain ? STR_EMPTY : str_c(meta);
+    g.backlog_bytes_max = o->backlog_bytes_max;
     g.unverified_burst = o->authenticated ? 0 : UNVERIFIED_BURST;
     g.gossip_interval_ms = o->gossip_interval_ms;
     g.probe_interval_ms = o->probe_interval_ms;

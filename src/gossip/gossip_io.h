@@ -73,6 +73,7 @@ struct gossip_io_options { /* gossip_io_open() copies the options, except where 
     /* --cluster.peer-timeout, which determines how long a failed peer keeps its position (peer.h).
      */
     int64_t peer_timeout_ms;
+    size_t backlog_bytes_max;       /* See struct gossip_config. */
     struct gossip_keyring *keyring; /* Ownership is transferred, even on failure. May be NULL. */
     struct tls_client *tls_client;  /* Set both or neither. Both are retained. */
     struct tls_server *tls_server;

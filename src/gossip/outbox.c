@@ -9,7 +9,8 @@
  * - O1: Each outbox entry and each stream holds one reference to its blob. The last release frees
  *   it.
  * - O2: An outbox holds at most GOSSIP_OUTBOX_MAX blobs, and all blobs together at most
- *   GOSSIP_OUTBOX_BYTES_MAX bytes. Further messages are dropped and counted.
+ *   GOSSIP_OUTBOX_BYTES_MAX bytes. Further messages are dropped and counted. tocsin's own messages can
+ *   have a lower limit per member, because a flood of alerts would fill the outbox of a stalled one.
  *
  * As in Alertmanager, there are no retries. A later push/pull repairs a dropped or failed message.
  */
@@ -83,11 +84,22 @@ static void drain(struct gossip *g, struct node *n)
     }
 }
 
+static bool exceeds_backlog(const struct gossip *g, const struct outbox *o, const struct blob *b)
+{
+    if (!g->config.backlog_bytes_max || !gossip_key_is_own(b->key))
+        return false;
+
+    size_t bytes = 0;
+    for (size_t i = 0; i < o->count; i++)
+        bytes += o->ring[(o->head + i) % GOSSIP_OUTBOX_MAX]->bytes.n;
+    return bytes > g->config.backlog_bytes_max;
+}
+
 void outbox_put(struct gossip *g, struct node *n, struct blob *b)
 {
     ASSERT(n != g->self && node_is_member(n));
     struct outbox *o = &node_extra(n)->outbox;
-    if (o->count == GOSSIP_OUTBOX_MAX) {
+    if (o->count == GOSSIP_OUTBOX_MAX || exceeds_backlog(g, o, b)) {
         count_dropped(g, b->key);
         return;
     }

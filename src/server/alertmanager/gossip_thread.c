@@ -651,6 +651,7 @@ static bool open_gossip(struct gossip_thread *m, struct err *err)
 {
     const struct process *p = m->process;
     struct gossip_io_options io = gossip_io_options_default();
+    io.backlog_bytes_max = p->alerts_bytes_max / 8;
     if (!gossip_options_fill(p->options, p->fs, &io, err))
         return false;
 

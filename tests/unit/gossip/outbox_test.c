@@ -227,6 +227,25 @@ static void dropped_message_is_counted_under_its_key(void **state)
     assert_null(blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2)));
 }
 
+static void backlog_limit_drops_only_own_messages(void **state)
+{
+    (void)state;
+    one_alive_full(&o, STR("t"), one_addr(2), 1, STR(GOSSIP_META), (struct str){ NULL, 0 });
+    struct node *n;
+    assert_int_equal(members_pick(o.g, 1, is_other, NULL, &n), 1);
+    struct blob *own = blob_new(o.g, STR("tocsin.x"), STR("data")),
+                *silences = blob_new(o.g, STR("sil"), STR("data"));
+    o.g->config.backlog_bytes_max = own->bytes.n;
+
+    for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + 5; i++)
+        outbox_put(o.g, n, own);
+    assert_int_equal(counter_get(&o.stats.outbox_dropped), 3);
+    outbox_put(o.g, n, silences);
+    assert_int_equal(outbox_backlog(n), GOSSIP_OUTBOX_STREAMS + 3);
+    blob_release(o.g, own);
+    blob_release(o.g, silences);
+}
+
 static void count_series(void *arg, const struct metric_sample *m)
 {
     *(unsigned *)arg += strstr(m->desc->name, "oversize") != NULL;
@@ -257,6 +276,7 @@ int main(void)
         T(full_pending_list_is_flushed_immediately),
         T(outbox_keeps_order_and_resets_after_member_leaves),
         T(dropped_message_is_counted_under_its_key),
+        T(backlog_limit_drops_only_own_messages),
         T(upstream_key_series_exist_from_start),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
