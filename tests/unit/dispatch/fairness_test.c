@@ -14,7 +14,7 @@
 enum { HOUR_MS = 3600 * 1000, EXPENSIVE_MATCHERS = 300 };
 
 /* Applies a configuration with a route for probes, followed by routes that cannot be indexed. */
-static void configure(struct alert_world *w, const char *group_by, size_t regex_routes)
+static void configure(struct alert_fixture *w, const char *group_by, size_t regex_routes)
 {
     struct buf yaml = { 0 };
     buf_printf(&yaml,
@@ -26,33 +26,33 @@ static void configure(struct alert_world *w, const char *group_by, size_t regex_
                group_by);
     for (size_t i = 0; i < regex_routes; i++)
         buf_printf(&yaml, "  - {matchers: ['n=~\".*-other-service-%zu\"']}\n", i);
-    alert_world_configure(w, buf_view(&yaml).p);
+    alert_fixture_configure(w, buf_view(&yaml).p);
     buf_deinit(&yaml);
 }
 
 /* Posts n alerts in events of the largest size. */
-static void post_bulk(struct alert_world *w, size_t n)
+static void post_bulk(struct alert_fixture *w, size_t n)
 {
     struct dispatch_alert *v = arena_alloc_array(&w->arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         struct alert_spec *spec = ARENA_NEW(&w->arena, struct alert_spec);
         const char *labels = arena_printf(&w->arena, "alertname=Bulk,n=some-pod-%zu%c", i, 0).p;
-        *spec = (struct alert_spec){ .labels = alert_world_labels(w, labels),
+        *spec = (struct alert_spec){ .labels = alert_fixture_labels(w, labels),
                                      .generator_url = STR_EMPTY,
-                                     .starts_at = alert_world_wall(w),
-                                     .ends_at = alert_world_at(w, HOUR_MS),
-                                     .updated_at = alert_world_wall(w) };
+                                     .starts_at = alert_fixture_wall(w),
+                                     .ends_at = alert_fixture_at(w, HOUR_MS),
+                                     .updated_at = alert_fixture_wall(w) };
         v[i].spec = spec;
     }
     for (size_t at = 0; at < n; at += DISPATCH_ALERTS_MAX)
-        alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS,
-                                                      .alerts = v + at,
-                                                      .alerts_count = n - at < DISPATCH_ALERTS_MAX
-                                                                          ? n - at
-                                                                          : DISPATCH_ALERTS_MAX });
+        alert_fixture_step(
+            w, &(struct dispatch_event){
+                   .kind = DISPATCH_ALERTS,
+                   .alerts = v + at,
+                   .alerts_count = n - at < DISPATCH_ALERTS_MAX ? n - at : DISPATCH_ALERTS_MAX });
 }
 
-static void add_regex_silences(struct alert_world *w)
+static void add_regex_silences(struct alert_fixture *w)
 {
     for (size_t i = 0; i < EXPENSIVE_MATCHERS; i++) {
         struct matcher m;
@@ -63,108 +63,108 @@ static void add_regex_silences(struct alert_world *w)
                                  arena_printf(&w->arena, ".*-other-service-%zu", i), &err));
         const struct silence_spec spec = { .sets = &(struct matchers){ &m, 1 },
                                            .sets_count = 1,
-                                           .ends_at = alert_world_at(w, HOUR_MS) };
-        assert_true(silence_store_set(w->silences, alert_world_wall(w), &spec, &w->rng, id,
+                                           .ends_at = alert_fixture_at(w, HOUR_MS) };
+        assert_true(silence_store_set(w->silences, alert_fixture_wall(w), &spec, &w->rng, id,
                                       &changes, &err));
         silence_store_apply(w->silences, &changes);
         silence_changes_deinit(&changes);
         matcher_deinit(&m);
     }
-    alert_world_run(w, 1);
+    alert_fixture_run(w, 1);
 }
 
-static void expect_prompt_probe(struct alert_world *w)
+static void expect_prompt_probe(struct alert_fixture *w)
 {
-    alert_world_post(w, "alertname=Probe", HOUR_MS);
-    for (int steps = 0; alert_world_sent_to(w, "probe") == 0; steps++) {
+    alert_fixture_post(w, "alertname=Probe", HOUR_MS);
+    for (int steps = 0; alert_fixture_sent_to(w, "probe") == 0; steps++) {
         assert_true(steps < 10);
-        alert_world_step(w, NULL);
+        alert_fixture_step(w, NULL);
     }
 }
 
 static void flush_against_many_silences_lets_other_groups_pass(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     configure(&w, "alertname", 0);
     add_regex_silences(&w);
     post_bulk(&w, 400);
-    alert_world_run(&w, 999);
+    alert_fixture_run(&w, 999);
 
     w.now.ms++;
-    alert_world_step(&w, NULL);
+    alert_fixture_step(&w, NULL);
     assert_in_range(silencer_steps(w.d->silencer), 1, 1200 * MATCHER_STEPS_PER_ALERT);
     expect_prompt_probe(&w);
-    assert_int_equal(alert_world_sent_to(&w, "bulk"), 0);
+    assert_int_equal(alert_fixture_sent_to(&w, "bulk"), 0);
 
-    alert_world_run(&w, 1);
+    alert_fixture_run(&w, 1);
     assert_int_equal(w.sent[w.sent_count - 1].alerts_count, 400);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void view_is_prepared_in_slices(void **state)
 {
     (void)state;
-    struct alert_world w;
+    struct alert_fixture w;
     uint32_t cursor = 0;
-    alert_world_init(&w, 1);
+    alert_fixture_init(&w, 1);
     configure(&w, "alertname", 0);
     add_regex_silences(&w);
     post_bulk(&w, 400);
 
     size_t slices = 1;
-    while (dispatch_prepare_view(w.d, alert_world_wall(&w), &cursor))
+    while (dispatch_prepare_view(w.d, alert_fixture_wall(&w), &cursor))
         slices++;
     assert_true(slices > 10);
 
     const uint64_t steps = silencer_steps(w.d->silencer);
-    dispatch_view_release(dispatch_view(w.d, alert_world_wall(&w), false));
+    dispatch_view_release(dispatch_view(w.d, alert_fixture_wall(&w), false));
     assert_int_equal(silencer_steps(w.d->silencer), steps);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 static void route_with_many_due_groups_lets_other_routes_pass(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     configure(&w, "n", 0);
     post_bulk(&w, 4000);
-    alert_world_run(&w, 999);
+    alert_fixture_run(&w, 999);
 
     w.now.ms++;
     expect_prompt_probe(&w);
-    assert_true(alert_world_sent_to(&w, "bulk") < 2000);
-    alert_world_run(&w, 1);
-    assert_int_equal(alert_world_sent_to(&w, "bulk"), 4000);
-    alert_world_deinit(&w);
+    assert_true(alert_fixture_sent_to(&w, "bulk") < 2000);
+    alert_fixture_run(&w, 1);
+    assert_int_equal(alert_fixture_sent_to(&w, "bulk"), 4000);
+    alert_fixture_deinit(&w);
 }
 
 static void expensive_routing_of_a_request_is_deferred(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     configure(&w, "n", EXPENSIVE_MATCHERS);
-    alert_world_run(&w, 1);
+    alert_fixture_run(&w, 1);
     post_bulk(&w, 1000);
     expect_prompt_probe(&w);
     assert_true(dispatch_groups_count(w.d) < 1000);
 
-    alert_world_run(&w, 2000);
-    assert_int_equal(alert_world_sent_to(&w, "bulk"), 1000);
-    alert_world_deinit(&w);
+    alert_fixture_run(&w, 2000);
+    assert_int_equal(alert_fixture_sent_to(&w, "bulk"), 1000);
+    alert_fixture_deinit(&w);
 }
 
 static void previous_routes_notify_while_a_reload_is_prepared(void **state)
 {
     (void)state;
-    struct alert_world w;
-    alert_world_init(&w, 1);
+    struct alert_fixture w;
+    alert_fixture_init(&w, 1);
     configure(&w, "alertname", 0);
     post_bulk(&w, 500);
-    alert_world_run(&w, 2000);
+    alert_fixture_run(&w, 2000);
 
     configure(&w, "n", EXPENSIVE_MATCHERS);
     expect_prompt_probe(&w);
@@ -172,17 +172,17 @@ static void previous_routes_notify_while_a_reload_is_prepared(void **state)
 
     /* Loading reuses the routes that were matched in advance. */
     while (w.d->phase == PHASE_RUNNING)
-        alert_world_step(&w, NULL);
+        alert_fixture_step(&w, NULL);
     for (int steps = 0; !dispatch_loaded(w.d); steps++) {
         assert_true(steps < 10);
-        alert_world_step(&w, NULL);
+        alert_fixture_step(&w, NULL);
     }
     assert_int_equal(dispatch_groups_count(w.d), 501);
 
     /* A configuration that is still being prepared can be replaced or abandoned. */
     configure(&w, "alertname", EXPENSIVE_MATCHERS);
     configure(&w, "alertname", EXPENSIVE_MATCHERS);
-    alert_world_deinit(&w);
+    alert_fixture_deinit(&w);
 }
 
 int main(void)

@@ -236,12 +236,15 @@ static void backlog_limit_drops_only_own_messages(void **state)
     struct blob *own = blob_new(o.g, STR("tocsin.x"), STR("data")),
                 *silences = blob_new(o.g, STR("sil"), STR("data"));
     o.g->config.backlog_bytes_max = own->bytes.n;
+    node_extra(n)->outbox.streams = GOSSIP_OUTBOX_STREAMS; /* All connections are stalled. */
 
-    for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + 5; i++)
+    for (size_t i = 0; i < 5; i++)
         outbox_put(o.g, n, own);
     assert_int_equal(counter_get(&o.stats.outbox_dropped), 3);
     outbox_put(o.g, n, silences);
     assert_int_equal(outbox_backlog(n), GOSSIP_OUTBOX_STREAMS + 3);
+
+    node_extra(n)->outbox.streams = 0;
     blob_release(o.g, own);
     blob_release(o.g, silences);
 }
