@@ -620,8 +620,10 @@ static void set_alerts_budget(struct app *a)
         limit.bytes, a->has_prometheus ? MEMORY_COMBINED : MEMORY_ALERTING_ONLY);
 
     a->api.alerts_bytes_max = a->process.alerts_bytes_max = budget.alert_store_bytes;
-    if (limit.bytes / 4 < bodies_bytes_default)
-        a->bodies_bytes_max = limit.bytes / 4;
+
+    /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
+    if (limit.bytes / 8 < bodies_bytes_default)
+        a->bodies_bytes_max = limit.bytes / 8;
 }
 
 /* Performs all startup work that precedes applying the first configuration. */

@@ -423,7 +423,7 @@ def test_alert_flood_is_rejected_and_other_alerts_are_notified_across_a_restart(
     assert samples(server.port)["tocsin_alerts_rejected_total"] >= 400
     wait_for("the unrelated alert is notified", lambda: notified("Unrelated"))
 
-    tiny_alerts = [alert("A")] * 25_000
+    tiny_alerts = [alert("A")] * 17_000
     assert call(server.port, "POST", "/api/v2/alerts", tiny_alerts)[0] == 413
 
     server.kill()
