@@ -24,7 +24,7 @@ OUTSIDE = {
 WHAT = {symbol: what for what, symbols in OUTSIDE.items() for symbol in symbols.split()}
 ALLOWED = {
     ("base", "log.c", "getenv"),
-    ("base", "log.c", "write"),  # The logger writes on the calling thread.
+    ("base", "log.c", "write"),  # The logger writes its own output.
     ("base", "log.c", "poll"),  # It waits when the pipe is full.
     ("base", "stopwatch.c", "clock_gettime"),  # Only used for measurements.
     ("base_crypto", "aead.c", "randombytes_buf"),  # Generates nonces.

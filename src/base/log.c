@@ -3,7 +3,8 @@
  * durations use Go's syntax.
  *
  * Each line is passed to one write(2) call, so lines from different threads do not interleave in
- * pipes (up to PIPE_BUF bytes) or in files opened for appending.
+ * pipes (up to PIPE_BUF bytes) or in files opened for appending. In a server, a separate thread
+ * makes that call (see log_output.h).
  *
  * Logging does not allocate. A line is built in LINE_BYTES_MAX bytes of stack, through a buffer
  * whose limit prevents it from growing. Values are truncated to VALUE_BYTES_MAX. A field that does
@@ -13,6 +14,7 @@
 #include "base/buf.h"
 #include "base/fs.h"
 #include "base/go_duration.h"
+#include "base/log_output.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
@@ -33,6 +35,7 @@ static _Atomic int current_format = LOG_LOGFMT;
 static _Atomic int log_fd = 2;
 static struct wire_time (*_Atomic log_clock)(void);
 static atomic_bool log_go_kit;
+static const struct log_output *_Atomic log_output;
 
 /* If set, lines start with a syslog priority such as "<6>", which the systemd journal interprets.
  */
@@ -311,6 +314,42 @@ static void write_all(int fd, const char *p, size_t n)
     }
 }
 
+void log_output_set(const struct log_output *output)
+{
+    atomic_store(&log_output, output);
+}
+
+void log_output_write(struct str bytes)
+{
+    write_all(atomic_load(&log_fd), bytes.p, bytes.n);
+}
+
+void log_flush(void)
+{
+    const struct log_output *output = atomic_load(&log_output);
+    if (output)
+        output->flush();
+}
+
+void log_abort(const char *fmt, ...)
+{
+    char text[VALUE_BYTES_MAX];
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(text, sizeof text - 1, fmt, ap);
+    va_end(ap);
+    size_t n = strlen(text);
+    text[n++] = '\n';
+
+    const struct log_output *output = atomic_load(&log_output);
+    if (output)
+        output->append(str_of(text, n));
+    else
+        write_all(STDERR_FILENO, text, n);
+    log_flush();
+    abort();
+}
+
 void log_write(enum log_level level, const char *file, int line, const char *msg,
                const struct log_field *fields, size_t fields_count)
 {
@@ -346,6 +385,8 @@ void log_write(enum log_level level, const char *file, int line, const char *msg
 
     bool priority = atomic_load_explicit(&log_priorities, memory_order_relaxed);
     memcpy(text, (const char[]){ '<', priorities[level], '>' }, PRIORITY_BYTES);
-    write_all(atomic_load(&log_fd), priority ? text : b.p, b.n + (priority ? PRIORITY_BYTES : 0));
+    const struct log_output *output = atomic_load(&log_output);
+    struct str whole = priority ? str_of(text, PRIORITY_BYTES + b.n) : buf_view(&b);
+    (output ? output->append : log_output_write)(whole);
     errno = saved_errno;
 }

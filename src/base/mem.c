@@ -3,23 +3,22 @@
  * allocated. Sizes are not limited here; the code that reads external input must bound them. */
 #include "base/mem.h"
 
+#include "base/log_output.h"
+
 #include <limits.h>
 #include <malloc.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
 static NORETURN void out_of_memory(size_t n)
 {
-    fprintf(stderr, "fatal: out of memory: %zu bytes\n", n);
-    abort();
+    log_abort("fatal: out of memory: %zu bytes", n);
 }
 
 void assert_failed(const char *expr, const char *file, int line)
 {
-    fprintf(stderr, "fatal: assertion failed: %s at %s:%d\n", expr, file, line);
-    abort();
+    log_abort("fatal: assertion failed: %s at %s:%d", expr, file, line);
 }
 
 static size_t array_bytes(size_t count, size_t size)

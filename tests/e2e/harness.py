@@ -8,11 +8,13 @@ Environment variables:
 """
 
 import atexit
+import contextlib
 import ctypes
 import http.client
 import http.server
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -137,7 +139,20 @@ class Process:
     def alive(self):
         return self.p.poll() is None
 
+    def _is_writing_log(self):
+        """Returns whether tocsin's log thread is awake, which means that it has queued lines."""
+        with contextlib.suppress(OSError):
+            for task in os.listdir(f"/proc/{self.pid}/task"):
+                with open(f"/proc/{self.pid}/task/{task}/stat", "rb") as f:
+                    if re.match(rb"\d+ \(log\) [RD]", f.read()):
+                        return True
+        return False
+
     def output(self):
+        """Returns the output so far, including the lines that tocsin has only queued."""
+        deadline = time.monotonic() + 2
+        while self._is_writing_log() and time.monotonic() < deadline:
+            time.sleep(0.005)
         with open(self.log, "rb") as f:
             return f.read().decode("utf-8", "replace")
 

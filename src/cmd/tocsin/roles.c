@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "cmd/commit.h"
 #include "io/os/clock_io.h"
+#include "io/os/log_queue.h"
 #include "server/app.h"
 
 #include <stdio.h>
@@ -75,6 +76,7 @@ void setup_logging(const struct command_line *cl, struct str level_name, struct 
 
     clock_install_log();
     log_configure(level, format);
+    log_queue_enable();
 
     for (const struct flag *f = cl->path[0]->flags;
          f < cl->path[0]->flags + cl->path[0]->flags_count; f++)

@@ -16,9 +16,11 @@
  *   for its supervisor to restart it. Only time during which the accept thread ran is counted, so a
  *   suspended machine does not look like a hung worker. */
 #include "base/log.h"
+#include "base/log_output.h"
 #include "base/metric_global.h"
 #include "io/http_server/http_server_int.h"
 #include "io/os/clock_io.h"
+#include "io/os/progress.h"
 #include "io/os/systemd.h"
 
 #include <errno.h>
@@ -239,6 +241,7 @@ static void abort_for_hung_worker(struct worker *w)
 {
     log_error("HTTP worker thread is unresponsive, exiting",
               LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->still_ms));
+    log_flush();
     abort();
 }
 
@@ -286,7 +289,7 @@ void check_worker_liveness(struct http_server *s, int64_t now)
         }
     }
 
-    if (s->watchdog_interval_ms && all_responsive &&
+    if (s->watchdog_interval_ms && all_responsive && !progress_stalled() &&
         now - s->watchdog_sent_ms >= s->watchdog_interval_ms) {
         s->watchdog_sent_ms = now;
         (void)systemd_notify(STR("WATCHDOG=1"));

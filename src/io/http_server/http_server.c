@@ -17,11 +17,13 @@
 #include "io/http_server/http_server.h"
 
 #include "base/log.h"
+#include "base/log_output.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
 #include "io/http_server/http_server_int.h"
 #include "io/net/listen_backend.h"
 #include "io/os/clock_io.h"
+#include "io/os/progress.h"
 #include "io/os/systemd.h"
 
 #include <errno.h>
@@ -334,12 +336,17 @@ static void close_listeners(struct http_server *s)
     }
 }
 
-/* Returns the timeout for poll(2), or -1 to wait indefinitely. */
+/* Returns the timeout for poll(2). An idle server wakes up only for the progress check and the
+ * systemd watchdog. */
 static int poll_timeout_ms(struct http_server *s, int interval)
 {
     if (s->accept_paused || s->pending_count)
         return ACCEPT_PAUSE_MS;
-    return connections(s) ? interval : s->watchdog_interval_ms ? (int)s->watchdog_interval_ms : -1;
+    if (connections(s))
+        return interval;
+    return s->watchdog_interval_ms && s->watchdog_interval_ms < PROGRESS_INTERVAL_MS
+               ? (int)s->watchdog_interval_ms
+               : PROGRESS_INTERVAL_MS;
 }
 
 /* The main function of the accept thread. */
@@ -375,6 +382,7 @@ static void watch(void *arg)
 
         if (now >= next) {
             enforce_timeouts(s);
+            progress_check(clock_mono());
             check_worker_liveness(s, now);
             next = now + interval;
         }
@@ -495,6 +503,7 @@ static void shutdown_watchdog_main(void *arg)
     struct pollfd p = { .fd = s->wake_fd, .events = POLLIN };
     if (poll(&p, 1, END_MS) == 0) {
         log_error("HTTP worker thread did not stop in time, exiting");
+        log_flush();
         abort();
     }
 }

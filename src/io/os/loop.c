@@ -12,13 +12,14 @@
 #include "io/os/loop.h"
 
 #include "base/log.h"
+#include "base/log_output.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
 #include "io/os/clock_io.h"
+#include "io/os/progress.h"
 
 #include <errno.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
@@ -31,9 +32,6 @@ METRIC_GLOBAL(HISTOGRAM, lag, "tocsin_loop_lag_seconds",
               "Duration of one iteration of a thread's event loop. Events on that thread can "
               "be delayed by this much.",
               .vec_labels = "loop", .bounds = lag_bounds, .bounds_count = ARRAY_LEN(lag_bounds));
-
-/* How long loop_free() waits for requests on libuv's pool. */
-static const int64_t CLOSE_WAIT_NS = 1000000000;
 
 struct calls { /* A FIFO queue of calls. */
     struct loop_call *head, *last;
@@ -50,6 +48,7 @@ struct loop {
     uv_idle_t awake;
     struct timer_heap timers;
     struct calls deferred, at_end;
+    struct calls received; /* Posted calls that the owner has detached but not run. */
     _Atomic(struct loop_call *) posted;
     atomic_bool stop;
     pthread_t owner;
@@ -57,6 +56,10 @@ struct loop {
     mono_ms now;
     bool now_valid;
     struct histogram *lag; /* may be NULL */
+
+    const char *monitored_as; /* NULL if the loop does not record its progress. */
+    struct progress progress;
+    struct loop_timer heartbeat;
 };
 
 struct loop_poll {
@@ -83,17 +86,31 @@ static void calls_add(struct calls *q, struct loop_call *c)
     q->last = c;
 }
 
+/* Removes c, which must be in the queue. */
+static void calls_remove(struct calls *q, struct loop_call *c)
+{
+    struct loop_call *previous = NULL;
+    for (struct loop_call *at = q->head; at != c; at = at->next)
+        previous = at;
+
+    *(previous ? &previous->next : &q->head) = c->next;
+    if (q->last == c)
+        q->last = previous;
+    c->next = NULL;
+}
+
+static void run_first(struct loop *l, struct calls *q)
+{
+    struct loop_call *c = q->head;
+    calls_remove(q, c);
+    l->now_valid = false;
+    c->run(c->arg);
+}
+
 static void run_calls(struct loop *l, struct calls *q)
 {
-    while (q->head) {
-        struct loop_call *c = q->head;
-        q->head = c->next;
-        if (!q->head)
-            q->last = NULL;
-        c->next = NULL;
-        l->now_valid = false;
-        c->run(c->arg);
-    }
+    while (q->head)
+        run_first(l, q);
 }
 
 static void run_deferred(struct loop *l)
@@ -101,7 +118,7 @@ static void run_deferred(struct loop *l)
     run_calls(l, &l->deferred);
 }
 
-static void run_posted(struct loop *l)
+static void receive_posted(struct loop *l)
 {
     struct loop_call *stack = atomic_exchange_explicit(&l->posted, NULL, memory_order_acquire),
                      *list = NULL;
@@ -115,9 +132,15 @@ static void run_posted(struct loop *l)
     while (list) {
         struct loop_call *c = list;
         list = c->next;
-        c->next = NULL;
-        l->now_valid = false;
-        c->run(c->arg);
+        calls_add(&l->received, c);
+    }
+}
+
+static void run_posted(struct loop *l)
+{
+    receive_posted(l);
+    while (l->received.head) {
+        run_first(l, &l->received);
         run_deferred(l);
     }
 }
@@ -249,6 +272,7 @@ struct loop *loop_new(const char *name)
         struct err err = { 0 };
         err_errno(&err, -rc, "event loop %s", name);
         log_error("Failed to create event loop, exiting", LOG_ERR(&err));
+        log_flush();
         _exit(1);
     }
 
@@ -271,6 +295,19 @@ struct loop *loop_new_timed(const char *name)
     return l;
 }
 
+static void on_heartbeat(void *arg)
+{
+    progress_record(arg);
+}
+
+struct loop *loop_new_monitored(const char *name)
+{
+    struct loop *l = loop_new_timed(name);
+    l->monitored_as = name;
+    l->heartbeat = (struct loop_timer){ .fire = on_heartbeat, .arg = &l->progress };
+    return l;
+}
+
 static void assert_closing(uv_handle_t *h, void *arg)
 {
     (void)arg;
@@ -287,26 +324,34 @@ void loop_free(struct loop *l)
     uv_close((uv_handle_t *)&l->check, NULL);
     uv_close((uv_handle_t *)&l->awake, NULL);
     uv_walk(&l->uv, assert_closing, NULL);
-    int64_t end = clock_mono_ns() + CLOSE_WAIT_NS;
 
-    while (uv_run(&l->uv, UV_RUN_NOWAIT) != 0 && clock_mono_ns() < end)
-        sched_yield();
+    /* Run the callbacks of the closed handles. */
+    while (uv_run(&l->uv, UV_RUN_NOWAIT) != 0)
+        continue;
     timer_heap_deinit(&l->timers);
     close(l->timer_fd);
-
-    /* Closing fails if a DNS lookup is blocked on a pool thread. It cannot be interrupted, so the
-     * loop is leaked in that case. */
-    if (uv_loop_close(&l->uv) == 0)
-        mem_free(l);
+    int rc = uv_loop_close(&l->uv);
+    ASSERT(rc == 0);
+    mem_free(l);
 }
 
 void loop_run(struct loop *l)
 {
     l->owner = pthread_self();
+    if (l->monitored_as) {
+        progress_start(&l->progress, l->monitored_as);
+        loop_timer_every(l, &l->heartbeat, PROGRESS_INTERVAL_MS);
+    }
+
     while (!atomic_load_explicit(&l->stop, memory_order_acquire))
         uv_run(&l->uv, UV_RUN_DEFAULT);
     iteration_end(l);
     atomic_store_explicit(&l->stop, false, memory_order_relaxed);
+
+    if (l->monitored_as) {
+        loop_timer_stop(l, &l->heartbeat);
+        progress_stop(&l->progress);
+    }
 }
 
 void loop_stop(struct loop *l)
@@ -383,6 +428,13 @@ void loop_post(struct loop *l, struct loop_call *c)
                                                     memory_order_relaxed));
     if (!head)
         uv_async_send(&l->wake);
+}
+
+void loop_post_cancel(struct loop *l, struct loop_call *c)
+{
+    /* The wake-up that loop_post() has sent still runs the other calls. */
+    receive_posted(l);
+    calls_remove(&l->received, c);
 }
 
 static void on_poll(uv_poll_t *h, int status, int events)

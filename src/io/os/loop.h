@@ -2,7 +2,7 @@
  *
  * Timers are kept in one heap (base/heap.h). Arming is cheap, timers with equal deadlines fire in
  * the order in which they were armed, and a timer may be freed as soon as it is stopped. An idle
- * loop causes no wake-ups.
+ * loop causes no wake-ups unless it is monitored.
  *
  * Loop lag is the time spent in the callbacks of one iteration, which is how long an event may have
  * waited.
@@ -29,6 +29,10 @@ struct loop *loop_new(const char *name);
 
 /* Creates a loop that must never block, and records its lag in tocsin_loop_lag_seconds. */
 struct loop *loop_new_timed(const char *name);
+
+/* Works like loop_new_timed(). While this loop runs, it also records its progress, so that health
+ * checks fail if it stalls (see progress.h). name must have static storage. */
+struct loop *loop_new_monitored(const char *name);
 
 /* Frees a loop that is not running. Its polls and mailboxes must already be freed. l may be NULL.
  */
@@ -85,6 +89,9 @@ void loop_at_iteration_end(struct loop *l, struct loop_call *c);
 
 /* Runs c on the loop's thread. May be called on any thread. */
 void loop_post(struct loop *l, struct loop_call *c);
+
+/* Withdraws a posted call that has not run yet. loop_post() must have returned. */
+void loop_post_cancel(struct loop *l, struct loop_call *c);
 
 /* Events for polling a file descriptor. The caller owns the descriptor and must free the poll
  * before closing it. */

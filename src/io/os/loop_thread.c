@@ -2,6 +2,7 @@
 #include "io/os/loop_thread.h"
 
 #include "io/os/clock_io.h"
+#include "io/os/log_queue.h"
 
 #define DRAIN_POLL_MS 10
 
@@ -12,6 +13,9 @@ static void run_loop(void *loop)
 
 bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop, struct err *err)
 {
+    /* No loop may wait for the log output. The process has entered its sandbox by now. */
+    log_queue_start();
+
     t->loop = loop;
     return thread_start(&t->thread, name, run_loop, loop, err);
 }

@@ -7,6 +7,7 @@
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/log.h"
+#include "base/log_output.h"
 #include "base/mem.h"
 #include "base/version.h"
 #include "io/os/clock_io.h"
@@ -402,6 +403,7 @@ static void stop_timed_out(void *arg)
 {
     (void)arg;
     log_error("Timed out writing the final snapshots; the next start will replay the journal");
+    log_flush();
     _exit(1);
 }
 
@@ -769,7 +771,7 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
 
     t->engine = create_engine(t);
     t->peer_status = peer_status_table_new(p->options->cluster_reconnect_timeout_ns / 1000000);
-    t->loop = loop_new_timed("alert");
+    t->loop = loop_new_monitored("alert");
     t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, deliver, t);
 
     t->iteration_end = (struct loop_call){ .run = end_iteration, .arg = t };

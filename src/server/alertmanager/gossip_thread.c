@@ -711,7 +711,7 @@ struct gossip_thread *gossip_thread_start(const struct process *p,
     mutex_init(&m->lock);
     arena_init(&m->status_arena, ARENA_NO_LIMIT);
     arena_init(&m->record_arena, ARENA_NO_LIMIT);
-    m->loop = loop_new_timed("gossip");
+    m->loop = loop_new_monitored("gossip");
     m->pull_timer = (struct loop_timer){ .fire = report_pull_done, .arg = m };
     m->sync_timer = (struct loop_timer){ .fire = sync_tick, .arg = m };
     m->status = (struct api_cluster){ .status = STR("settling") };

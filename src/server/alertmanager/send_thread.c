@@ -75,7 +75,7 @@ struct send_thread *send_thread_start(const struct process *p, struct alert_thre
     struct send_thread *s = MEM_NEW(struct send_thread);
     s->alerts = alerts;
     s->turn_end = (struct loop_call){ .run = post_results, .arg = s };
-    s->loop = loop_new_timed("notify");
+    s->loop = loop_new_monitored("notify");
     s->inbox = mailbox_new(s->loop, "notify", INBOX_MAX, deliver, s);
     s->io = notify_io_new(s->loop, &(struct notify_io_options){
                                        .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),

@@ -10,6 +10,7 @@
 #include "base/url/url.h"
 #include "io/http/compress.h"
 #include "io/http/router.h"
+#include "io/os/progress.h"
 #include "model/expfmt/write.h"
 #include "server/api/v1.h"
 #include "server/web/web_ui.h"
@@ -215,8 +216,13 @@ static bool is_head_request(const struct api_call *c)
 
 static void handle_healthy(struct api_call *c)
 {
+    const char *stalled = progress_stalled();
     if (is_head_request(c))
-        api_respond_empty(c, 200);
+        api_respond_empty(c, stalled ? 503 : 200);
+    else if (stalled)
+        respond_text(
+            c, 503,
+            arena_printf(c->req->arena, "The %s thread is not making progress.\n", stalled));
     else
         respond_text(c, 200,
                      web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));

@@ -258,6 +258,28 @@ static void the_lag_of_a_slow_callback_is_observed(void **state)
     loop_free(t.loop);
 }
 
+static void count_call(void *counter)
+{
+    ++*(int *)counter;
+}
+
+static void cancelled_post_does_not_run(void **state)
+{
+    (void)state;
+    struct loop *l = loop_new("test");
+    int runs[3] = { 0 };
+    struct loop_call calls[3];
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++) {
+        calls[i] = (struct loop_call){ .run = count_call, .arg = &runs[i] };
+        loop_post(l, &calls[i]);
+        if (i == 1)
+            loop_post_cancel(l, &calls[i]);
+    }
+    loop_run_once(l, 0);
+    assert_memory_equal(runs, ((int[]){ 1, 0, 1 }), sizeof runs);
+    loop_free(l);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -266,6 +288,7 @@ int main(void)
         cmocka_unit_test(periodic_timers_fire_until_stopped),
         cmocka_unit_test(rearming_timer_does_not_starve_other_events),
         cmocka_unit_test(posted_calls_run_on_the_loop_in_order),
+        cmocka_unit_test(cancelled_post_does_not_run),
         cmocka_unit_test(deferred_calls_run_in_same_iteration),
         cmocka_unit_test(iteration_end_call_runs_once_after_callbacks),
         cmocka_unit_test(poll_reports_readable_and_can_be_freed_in_callback),

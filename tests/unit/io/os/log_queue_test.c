@@ -1,0 +1,148 @@
+/* Tests the log queue. Each case runs in a child process whose log output is a pipe. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "base/buf.h"
+#include "base/log.h"
+#include "base/log_output.h"
+#include "io/os/log_queue.h"
+#include "lib/metrics_seen.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+struct child {
+    pid_t pid;
+    int output;
+    struct buf text;
+};
+
+static struct child start_child(void (*run)(void))
+{
+    int ends[2];
+    assert_int_equal(pipe(ends), 0);
+    fflush(NULL);
+    pid_t pid = fork();
+    if (pid == 0) {
+        alarm(120); /* A child that blocks fails the test. */
+        close(ends[0]);
+        log_set_fd(ends[1]);
+        log_queue_enable();
+        log_queue_start();
+        run();
+        exit(0);
+    }
+    close(ends[1]);
+    return (struct child){ .pid = pid, .output = ends[0] };
+}
+
+static int wait_for_child(const struct child *c)
+{
+    int status;
+    assert_int_equal(waitpid(c->pid, &status, WUNTRACED), c->pid);
+    return status;
+}
+
+static struct str read_output(struct child *c)
+{
+    char chunk[4096];
+    for (ssize_t n; (n = read(c->output, chunk, sizeof chunk)) > 0;)
+        buf_append(&c->text, chunk, (size_t)n);
+    close(c->output);
+    return buf_view(&c->text);
+}
+
+/* Logs more than the pipe and both buffers can hold. */
+static void overflow(void)
+{
+    char filler[1000];
+    memset(filler, 'x', sizeof filler);
+    for (size_t i = 0; i < 3 * LOG_QUEUE_BYTES / sizeof filler; i++)
+        log_info("filler", LOG_STR("text", str_of(filler, sizeof filler)));
+    if (!(metric_seen("tocsin_log_lines_dropped_total", NULL) > 0))
+        _exit(1);
+}
+
+static void blocked_output_stops_neither_logging_nor_exit(void **state)
+{
+    (void)state;
+    struct child c = start_child(overflow);
+    assert_int_equal(wait_for_child(&c), 0);
+    close(c.output);
+}
+
+static void overflow_and_pause(void)
+{
+    overflow();
+    raise(SIGSTOP);
+}
+
+static void dropped_lines_are_reported_after_recovery(void **state)
+{
+    (void)state;
+    struct child c = start_child(overflow_and_pause);
+    assert_true(WIFSTOPPED(wait_for_child(&c)));
+    kill(c.pid, SIGCONT);
+    assert_true(str_contains(read_output(&c), STR("Dropped log lines")));
+    assert_int_equal(wait_for_child(&c), 0);
+    buf_deinit(&c.text);
+}
+
+static void log_and_abort(void)
+{
+    signal(SIGABRT, SIG_DFL);
+    log_info("last");
+    log_abort("fatal: %d", 7);
+}
+
+static void fatal_message_follows_queued_lines(void **state)
+{
+    (void)state;
+    struct child c = start_child(log_and_abort);
+    assert_true(str_ends(read_output(&c), STR("msg=last\nfatal: 7\n")));
+    assert_int_equal(WTERMSIG(wait_for_child(&c)), SIGABRT);
+    buf_deinit(&c.text);
+}
+
+static void log_around_fork(void)
+{
+    log_info("before");
+    pid_t pid = fork();
+    if (pid == 0) {
+        log_info("forked");
+        log_flush();
+        _exit(0);
+    }
+    waitpid(pid, NULL, 0);
+    log_info("after");
+}
+
+static void forked_process_logs_only_its_own_lines(void **state)
+{
+    (void)state;
+    struct child c = start_child(log_around_fork);
+    struct str text = read_output(&c), before = STR("msg=before\n");
+    assert_true(str_contains(text, before));
+    assert_false(str_contains(str_from(text, str_find(text, before) + 1), before));
+    assert_true(str_contains(text, STR("msg=forked\n")));
+    assert_true(str_ends(text, STR("msg=after\n")));
+    assert_int_equal(wait_for_child(&c), 0);
+    buf_deinit(&c.text);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(blocked_output_stops_neither_logging_nor_exit),
+        cmocka_unit_test(dropped_lines_are_reported_after_recovery),
+        cmocka_unit_test(fatal_message_follows_queued_lines),
+        cmocka_unit_test(forked_process_logs_only_its_own_lines),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
