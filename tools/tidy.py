@@ -43,6 +43,7 @@ ALLOWED = {("src/base/num.c", "strtod"): "the wrapper itself"}
 # The directory that wraps each library. No other code includes its header.
 LIBRARY_HEADERS = {
     "uv.h": "io/",
+    "ares.h": "io/net/",
     "curl/curl.h": "io/",
     "microhttpd.h": "io/",
     "re2/re2.h": "base/regex/",

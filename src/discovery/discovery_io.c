@@ -1,16 +1,13 @@
-/* The I/O driver of service discovery. It performs the HTTP requests, DNS exchanges, directory
+/* The I/O driver of service discovery. It performs the HTTP requests, DNS lookups, directory
  * watches and timers that mechanisms need, and delivers updates to consumers. Each request in
  * flight has one struct transfer.
  *
  * apply_effects() acts on a mechanism's effects after each event, and never during one. */
-#include "base/bytes.h"
 #include "base/mem.h"
 #include "discovery/discovery.h"
 #include "discovery/manager_int.h"
 #include "io/http_client/http_client.h"
-#include "io/net/addr.h"
-#include "io/net/tcp.h"
-#include "io/net/udp.h"
+#include "io/net/dns.h"
 #include "io/os/clock_io.h"
 #include "io/os/dir_watch.h"
 #include "io/os/loop.h"
@@ -27,10 +24,9 @@ struct transfer {
     struct sd_request *request;
     LIST_ENTRY(transfer) link; /* Link in the provider's list of transfers. */
     struct http_call call;
-    struct udp *udp;
-    struct tcp *tcp;
+    struct dns_lookup *lookup;
     struct dir_watch *dir_watch;
-    struct loop_timer timeout;
+    struct loop_timer start_failure;
 };
 struct runner { /* The driver's state for one provider. */
     struct discovery *d;
@@ -43,6 +39,7 @@ struct discovery {
     struct manager manager;
     struct discovery_options options;
     struct http_client *http;
+    struct dns *dns;
     struct loop_timer update_timer;
     char host[256];
     struct discovery_stats *own_stats; /* NULL if the caller supplied the metrics. */
@@ -63,10 +60,10 @@ static struct mechanism *prepare_event(struct provider *p)
 static void free_transfer(struct transfer *f)
 {
     http_client_cancel(f->d->http, &f->call);
-    udp_close(f->udp);
-    tcp_free(f->tcp);
+    if (f->lookup)
+        dns_cancel(f->lookup);
     dir_watch_free(f->dir_watch);
-    loop_timer_stop(f->d->options.loop, &f->timeout);
+    loop_timer_stop(f->d->options.loop, &f->start_failure);
     LIST_REMOVE(f, link);
     f->request->transfer = NULL;
     mem_free(f);
@@ -82,22 +79,6 @@ static void complete_transfer(struct transfer *f)
     struct mechanism *m = prepare_event(p);
     m->type->on_response(m, a);
     apply_effects(p);
-}
-
-static void fail_transfer(struct transfer *f, const struct err *err)
-{
-    f->request->response.arrived = false;
-    f->request->response.err = *err;
-    complete_transfer(f);
-}
-
-static void timed_out(void *arg)
-{
-    struct transfer *f = arg;
-    struct err err = { 0 };
-    err_set(&err, ERR_TIMEOUT, "read %s %.*s: i/o timeout",
-            f->request->kind == SD_REQUEST_UDP ? "udp" : "tcp", STR_ARG(f->request->url));
-    fail_transfer(f, &err);
 }
 
 /* ---- HTTP ---- */
@@ -156,79 +137,24 @@ static void start_http(struct transfer *f)
     http_client_send(f->d->http, &f->call);
 }
 
-/* ---- DNS over UDP and TCP ---- */
-static void udp_packet(void *arg, const struct addr *from, struct str bytes)
+/* ---- DNS ---- */
+
+static void dns_done(void *arg, const struct dns_record *records, size_t count,
+                     const struct err *err)
 {
     struct transfer *f = arg;
-    struct addr server;
-    if (!addr_parse(&server, f->request->url) || !addr_eq(from, &server) || bytes.n < 2 ||
-        memcmp(bytes.p, f->request->body.p, 2) != 0)
-        return; /* Ignore late or forged datagrams. */
-    buf_str(&f->request->response.body, bytes);
-    f->request->response.arrived = true;
-    complete_transfer(f);
-}
+    struct sd_request *a = f->request;
+    f->lookup = NULL;
 
-static void start_udp(struct transfer *f, const struct addr *to, struct err *err)
-{
-    const struct addr any = { .ip.n = to->ip.n };
-    f->udp = udp_open(f->d->options.loop, &any, 0, udp_packet, f, err);
-    if (f->udp)
-        (void)!udp_send(f->udp, to, f->request->body, err);
-}
-
-static void tcp_data(void *arg, struct str bytes)
-{
-    struct transfer *f = arg;
-    struct buf *b = &f->request->response.body;
-    buf_str(b, bytes);
-    if (b->n < 2)
-        return;
-    size_t n = get_be16(b->p);
-    if (b->n < n + 2)
-        return;
-
-    buf_erase_front(b, 2);
-    buf_truncate(b, n);
-    f->request->response.arrived = true;
-    complete_transfer(f);
-}
-
-static void tcp_closed(void *arg, const struct err *why)
-{
-    struct transfer *f = arg;
-    struct err err = *why;
-    if (err.code == ERR_NONE)
-        err_set(&err, ERR_IO, "EOF");
-    fail_transfer(f, &err);
-}
-
-static void start_tcp(struct transfer *f, const struct addr *to, struct err *err)
-{
-    struct buf b = { 0 };
-    struct tcp_options options = { .events = { .data = tcp_data, .closed = tcp_closed },
-                                   .arg = f,
-                                   .deadline = MONO_NEVER };
-    f->tcp = tcp_connect(f->d->options.loop, to, &options);
-
-    buf_be16(&b, (uint16_t)f->request->body.n);
-    buf_str(&b, f->request->body);
-    if (!tcp_write(f->tcp, buf_view(&b)))
-        err_set(err, ERR_IO, "write tcp %.*s: closed", STR_ARG(f->request->url));
-    buf_deinit(&b);
-}
-
-static void start_dns(struct transfer *f, struct err *err)
-{
-    struct addr to;
-    if (!addr_parse(&to, f->request->url)) {
-        err_set(err, ERR_INVALID, "%.*s is not a valid address", STR_ARG(f->request->url));
-        return;
+    struct dns_record *copies = arena_alloc_array(&a->arena, count, sizeof *copies);
+    for (size_t i = 0; i < count; i++) {
+        copies[i] = records[i];
+        copies[i].name = arena_str(&a->arena, records[i].name);
     }
-    if (f->request->kind == SD_REQUEST_UDP)
-        start_udp(f, &to, err);
-    else
-        start_tcp(f, &to, err);
+    a->response = (struct sd_response){
+        .arrived = err->code == ERR_NONE, .records = copies, .records_count = count, .err = *err
+    };
+    complete_transfer(f);
 }
 
 /* ---- Directory watches ---- */
@@ -256,18 +182,17 @@ static void start_transfer(struct provider *p, struct sd_request *a)
     *f = (struct transfer){ .d = r->d, .p = p, .request = a };
     LIST_INSERT_HEAD(&r->transfers, f, link);
     a->transfer = f;
-    f->timeout = (struct loop_timer){ .fire = timed_out, .arg = f };
+    f->start_failure = (struct loop_timer){ .fire = report_start_failure, .arg = f };
 
     switch (a->kind) {
     case SD_REQUEST_HTTP:
         start_http(f);
         return;
-    case SD_REQUEST_UDP:
-    case SD_REQUEST_TCP:
-        start_dns(f, &err);
-        if (err.code == ERR_NONE && a->timeout_ms)
-            loop_timer_in(r->d->options.loop, &f->timeout, a->timeout_ms);
-        break;
+    case SD_REQUEST_DNS:
+        f->lookup = dns_query(r->d->dns, a->url, a->dns_type,
+                              a->timeout_ms ? mono_add(clock_mono(), a->timeout_ms) : MONO_NEVER,
+                              dns_done, f);
+        return;
     case SD_REQUEST_WATCH_DIR:
         f->dir_watch = dir_watch_new(r->d->options.loop, a->url, directory_changed, f, &err);
         break;
@@ -278,8 +203,7 @@ static void start_transfer(struct provider *p, struct sd_request *a)
     a->response.err = err;
 
     /* Report the failure from a timer, so that the mechanism is not re-entered. */
-    f->timeout.fire = report_start_failure;
-    loop_timer_in(r->d->options.loop, &f->timeout, 0);
+    loop_timer_in(r->d->options.loop, &f->start_failure, 0);
 }
 
 static void free_cancelled_requests(struct provider *p)
@@ -385,6 +309,7 @@ struct discovery *discovery_new(const struct discovery_options *options)
     struct http_client_options http = { .connections_max = CONNECTIONS_MAX,
                                         .user_agent = options->user_agent };
     d->http = http_client_new(options->loop, &http);
+    d->dns = dns_new(options->loop);
 
     struct mechanism_env env = { .fs = options->fs,
                                  .environ = (const char *const *)environ,
@@ -418,6 +343,7 @@ void discovery_free(struct discovery *d)
     manager_deinit(&d->manager);
     loop_timer_stop(d->options.loop, &d->update_timer);
     http_client_free(d->http);
+    dns_free(d->dns);
     discovery_stats_free(d->own_stats);
     mem_free(d);
 }

@@ -12,6 +12,7 @@
 #include "base/fs.h"
 #include "base/map.h"
 #include "base/rng.h"
+#include "base/url/dns_record.h"
 #include "discovery/provider.h"
 #include "discovery/stats.h"
 #include "io/http/message.h"
@@ -26,8 +27,7 @@ struct mechanism;
 
 enum sd_request_kind {
     SD_REQUEST_HTTP,
-    SD_REQUEST_UDP, /* Sends a DNS message and waits for a datagram with the same two-byte ID. */
-    SD_REQUEST_TCP, /* Exchanges length-prefixed DNS messages over TCP. */
+    SD_REQUEST_DNS, /* Looks up records. Fails with ERR_NOT_FOUND if the name does not exist. */
     /* Reports each change in a directory through on_data(). Completes only if the watch fails. */
     SD_REQUEST_WATCH_DIR,
 };
@@ -39,6 +39,8 @@ struct sd_response {
     size_t headers_count;
     struct str url; /* The final URL, after redirects. */
     struct buf body;
+    const struct dns_record *records; /* The result of a DNS request. */
+    size_t records_count;
     struct err err;
 };
 
@@ -47,7 +49,8 @@ struct sd_request {
 
     /* Freed with the request. The request's strings must live at least as long. */
     struct arena arena;
-    struct str url; /* An HTTP URL, a DNS server such as "127.0.0.1:53", or a directory path. */
+    struct str url; /* An HTTP URL, a DNS name or a directory path. */
+    enum dns_type dns_type;
     struct str unix_socket; /* If not empty, the client connects to this socket instead. */
     struct str method;      /* Defaults to "GET". */
     struct http_header *headers;

@@ -427,6 +427,7 @@ def test_package_contains_the_expected_files():
     assert field("Package") == "tocsin" and field("Maintainer") and field("Description")
     for library in (
         "libuv1",
+        "libc-ares2",
         "libmicrohttpd12",
         "libcurl3-gnutls",
         "libgnutls30",

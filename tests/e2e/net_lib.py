@@ -167,8 +167,10 @@ class Tmpfs:
 
 class Resolver:
     """A DNS server. find(name) returns the addresses for an A query, the (name, port) pairs for an
-    SRV query, or None for NXDOMAIN. AAAA queries get an empty response.
+    SRV query, None for NXDOMAIN, or FAILURE for SERVFAIL. AAAA queries get an empty response.
     """
+
+    FAILURE = False
 
     def __init__(self, host, find):
         self.find, self.closed = find, False
@@ -202,7 +204,7 @@ class Resolver:
             kind = struct.unpack(">H", q[end - 4 : end - 2])[0]
             known = self.find(name)
             found = known if known and kind == (33 if isinstance(known[0], tuple) else 1) else []
-            flags = 0x8583 if known is None else 0x8580
+            flags = 0x8583 if known is None else 0x8582 if known is self.FAILURE else 0x8580
             response = q[:2] + struct.pack(">HHHHH", flags, 1, len(found), 0, 0) + q[12:end]
             for a in found:
                 data = socket.inet_aton(a) if kind == 1 else self.service(*a)

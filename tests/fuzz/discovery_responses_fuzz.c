@@ -84,8 +84,6 @@ static void respond(struct mechanism *m, struct sd_request *a, struct str bytes)
         a->response.arrived = m->type->on_data(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
                               m->type->on_data(m, a, str_from(bytes, bytes.n / 2));
     } else {
-        if (a->kind == SD_REQUEST_UDP || a->kind == SD_REQUEST_TCP)
-            buf_append(&a->response.body, a->body.p, 2); /* The number of the request. */
         buf_str(&a->response.body, bytes);
     }
     m->type->on_response(m, a);
@@ -131,10 +129,9 @@ static void prepare(void)
     struct err err = { 0 };
     log_configure(LOG_ERROR + 1, LOG_LOGFMT);
     arena_init(&arena, ARENA_NO_LIMIT);
-    memfs_put(files, STR("/etc/resolv.conf"), STR("nameserver 1.2.3.4\nsearch x\n"));
     fixture = (struct mechanism_env){ .fs = memfs_fs(files),
-                                      .stats = discovery_stats_new(NULL),
-                                      .seed = 1 };
+                                    .stats = discovery_stats_new(NULL),
+                                    .seed = 1 };
     for (size_t i = 0; i < ARRAY_LEN(mechanisms); i++) {
         const struct bind_type *type = &mechanisms[i].kind->bind;
         struct provider_config *config = arena_alloc(&arena, type->size);

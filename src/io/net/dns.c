@@ -1,177 +1,249 @@
-/* Queues DNS lookups and runs them with getaddrinfo.
+/* Passes lookups to the dns thread, and their results back to the loops that started them.
  *
- * A running getaddrinfo call cannot be interrupted. When a lookup times out or is cancelled, its
- * request is detached, keeps its slot until the call returns, and then frees itself. Callbacks run
- * only from timers or libuv's completion callback. */
+ * c-ares uses non-blocking sockets, but it reads /etc/hosts and /etc/resolv.conf synchronously. It
+ * therefore runs on one thread of its own (see dns_search.c), which starts with the first lookup of
+ * a name and runs until the process exits.
+ *
+ * A struct question is one search. All lookups of the same name and type wait for the same question.
+ * A question that no lookup waits for any more ends before its next query. */
 #include "io/net/dns.h"
 
+#include "base/lock.h"
+#include "base/map.h"
 #include "base/mem.h"
+#include "io/net/dns_search_int.h"
+#include "io/os/loop_thread.h"
 
-#include <netdb.h>
 #include <string.h>
 #include <sys/queue.h>
-#include <uv.h>
 
-struct request {         /* The part of a lookup that libuv references. */
-    uv_getaddrinfo_t uv; /* first */
-    struct dns *dns;
-    struct dns_lookup *lookup; /* This is NULL after a timeout or cancellation. */
+enum { NAME_BYTES_MAX = 254 }; /* Including the optional final dot. */
+
+struct question {
+    struct dns_search search; /* Belongs to the dns thread until it ends, and is then immutable. */
+    struct str key;
+    struct loop_call start;
+    size_t refs; /* One for each lookup, and one until the search has ended. */
+    LIST_HEAD(, dns_lookup) waiters;
 };
 
 struct dns_lookup {
     struct dns *dns;
-    LIST_ENTRY(dns_lookup) link; /* Links all lookups of the resolver. */
-    TAILQ_ENTRY(dns_lookup) in_queue;
-    bool queued;
-    struct request *request;
-    char *host;
+    LIST_ENTRY(dns_lookup) in_resolver, in_question;
+    struct question *question;
+
+    /* A lookup is waiting until its completion is posted. */
+    enum { LOOKUP_WAITING, LOOKUP_POSTED, LOOKUP_COMPLETING } state;
+    struct loop_call completion;
+    struct loop_timer deadline;
+
     uint16_t port;
-    struct loop_timer deadline, later;
-    struct addr literal;
-    bool is_literal;
-    struct err err;
-    void (*done)(void *arg, const struct addr *addrs, size_t count, const struct err *err);
+    void (*resolved)(void *arg, const struct addr *addrs, size_t count, const struct err *err);
+    void (*queried)(void *arg, const struct dns_record *records, size_t count,
+                    const struct err *err);
     void *arg;
 };
 
 struct dns {
     struct loop *loop;
-    LIST_HEAD(, dns_lookup) all;
-    TAILQ_HEAD(, dns_lookup) queue; /* waiting */
-    size_t waiting, running;
-    bool freed;
+    LIST_HEAD(, dns_lookup) lookups;
 };
 
-struct dns *dns_new(struct loop *l)
+static struct {
+    /* Protects this struct, the references and waiters of questions, and the state of lookups. A
+     * completion is posted only under this lock, so the loop of a cancelled lookup is never used.
+     * Only the log is used under it. */
+    struct mutex lock;
+    struct loop *loop;
+    struct loop_thread thread;
+    struct map pending; /* The questions that have not ended, by key. */
+} service = { .lock = MUTEX_INIT };
+
+/* ---- Questions ---- */
+
+static void question_release(struct question *q)
 {
-    struct dns *d = MEM_NEW(struct dns);
-    d->loop = l;
-    TAILQ_INIT(&d->queue);
-    return d;
+    if (--q->refs > 0)
+        return;
+    arena_deinit(&q->search.arena);
+    mem_free(q);
 }
 
-static void unqueue(struct dns_lookup *l)
+static void post_completion(struct dns_lookup *l)
 {
-    struct dns *d = l->dns;
-    if (!l->queued)
-        return;
-    TAILQ_REMOVE(&d->queue, l, in_queue);
-    d->waiting--;
-    l->queued = false;
+    l->state = LOOKUP_POSTED;
+    loop_post(l->dns->loop, &l->completion);
+}
+
+/* Ends a question and posts the completions of its lookups. The caller holds the lock. */
+static void end_question(struct question *q)
+{
+    map_remove(&service.pending, q->key);
+    for (struct dns_lookup *l; (l = LIST_FIRST(&q->waiters)) != NULL;) {
+        LIST_REMOVE(l, in_question);
+        post_completion(l);
+    }
+    question_release(q);
+}
+
+static void on_search_done(struct dns_search *s)
+{
+    mutex_lock(&service.lock);
+    end_question(container_of(s, struct question, search));
+    mutex_unlock(&service.lock);
+}
+
+static bool is_search_wanted(struct dns_search *s)
+{
+    struct question *q = container_of(s, struct question, search);
+    mutex_lock(&service.lock);
+    bool wanted = !LIST_EMPTY(&q->waiters);
+    if (!wanted)
+        end_question(q);
+    mutex_unlock(&service.lock);
+    return wanted;
+}
+
+static void start_search(void *search)
+{
+    dns_search_start(search);
+}
+
+static struct question *question_new(struct str name, int type)
+{
+    struct question *q = MEM_NEW(struct question);
+    struct dns_search *s = &q->search;
+    arena_init(&s->arena, ARENA_NO_LIMIT);
+    s->loop = service.loop;
+    s->name = arena_str(&s->arena, str_sub(name, 0, NAME_BYTES_MAX));
+    s->type = type;
+    s->is_wanted = is_search_wanted;
+    s->done = on_search_done;
+
+    q->key = arena_printf(&s->arena, "%d %s", type, s->name.p);
+    q->start = (struct loop_call){ .run = start_search, .arg = s };
+    return q;
+}
+
+/* Stores the result of an IP literal or an invalid name. Returns false if a search is needed. */
+static bool answer_directly(struct dns_search *s, struct str name)
+{
+    struct ip literal;
+    if (s->type == DNS_HOST_ADDRESSES && ip_parse(name, &literal)) {
+        s->records = ARENA_NEW(&s->arena, struct dns_record);
+        s->records[s->count++].ip = ip_unmap(&literal);
+        return true;
+    }
+
+    if (name.n > 0 && name.n == strlen(s->name.p))
+        return false;
+    err_set(&s->err, ERR_NOT_FOUND, "lookup %s: no such host", s->name.p);
+    return true;
+}
+
+/* Sends a new question to the dns thread. On failure, sets its error. The caller holds the lock. */
+static bool submit_question(struct question *q)
+{
+    struct dns_search *s = &q->search;
+    if (service.pending.count >= DNS_PENDING_MAX)
+        return err_set(&s->err, ERR_LIMIT, "lookup %s: too many pending lookups", s->name.p);
+    if (!service.thread.thread.started &&
+        !loop_thread_start(&service.thread, "dns", service.loop, &s->err))
+        return err_wrap(&s->err, "lookup %s", s->name.p);
+
+    q->refs++;
+    map_put(&service.pending, q->key, q);
+    loop_post(service.loop, &q->start);
+    return true;
+}
+
+/* ---- Lookups ---- */
+
+/* Detaches a lookup from its loop and from the waiters of its question. */
+static void detach_lookup(struct dns_lookup *l)
+{
+    mutex_lock(&service.lock);
+    if (l->state == LOOKUP_WAITING)
+        LIST_REMOVE(l, in_question);
+    mutex_unlock(&service.lock);
+
+    if (l->state == LOOKUP_POSTED)
+        loop_post_cancel(l->dns->loop, &l->completion);
+    loop_timer_stop(l->dns->loop, &l->deadline);
+    LIST_REMOVE(l, in_resolver);
 }
 
 static void free_lookup(struct dns_lookup *l)
 {
-    struct dns *d = l->dns;
-    unqueue(l);
-    if (l->request)
-        l->request->lookup = NULL;
-    loop_timer_stop(d->loop, &l->deadline);
-    loop_timer_stop(d->loop, &l->later);
-    LIST_REMOVE(l, link);
-    mem_free(l->host);
+    mutex_lock(&service.lock);
+    question_release(l->question);
+    mutex_unlock(&service.lock);
     mem_free(l);
 }
 
-static void complete_lookup(struct dns_lookup *l, const struct addr *addrs, size_t count)
+/* Calls the callback and frees the lookup. The callback may free the resolver. */
+static void complete_lookup(struct dns_lookup *l, const struct dns_record *records, size_t count,
+                            const struct err *err)
 {
-    void (*done)(void *, const struct addr *, size_t, const struct err *) = l->done;
-    void *arg = l->arg;
-    struct err err = l->err;
+    detach_lookup(l);
+    if (l->queried) {
+        l->queried(l->arg, records, count, err);
+    } else {
+        struct addr addrs[DNS_ADDRESSES_MAX];
+        for (size_t i = 0; i < count; i++)
+            addrs[i] = (struct addr){ .ip = records[i].ip, .port = l->port };
+        l->resolved(l->arg, addrs, count, err);
+    }
     free_lookup(l);
-    done(arg, addrs, count, &err);
 }
 
-static size_t collect_addresses(const struct addrinfo *list, uint16_t port, struct addr *out)
-{
-    size_t n = 0;
-    for (const struct addrinfo *i = list; i && n < DNS_ADDRESSES_MAX; i = i->ai_next) {
-        struct addr a;
-        if (!addr_from_sockaddr(&a, i->ai_addr))
-            continue;
-        a.port = port;
-        bool known = false;
-        for (size_t j = 0; j < n && !known; j++)
-            known = addr_eq(&out[j], &a);
-        if (!known)
-            out[n++] = a;
-    }
-
-    return n;
-}
-
-static void start_waiting(struct dns *d);
-
-static void on_resolved(uv_getaddrinfo_t *uv, int status, struct addrinfo *list)
-{
-    struct request *r = (struct request *)uv;
-    struct dns *d = r->dns;
-    struct dns_lookup *l = r->lookup;
-    struct addr addrs[DNS_ADDRESSES_MAX];
-    size_t n = 0;
-    loop_iteration_begin(d->loop);
-    d->running--;
-    mem_free(r);
-
-    if (l) {
-        l->request = NULL;
-        if (status == 0)
-            n = collect_addresses(list, l->port, addrs);
-        if (n == 0 && (status == 0 || status == UV_EAI_NONAME || status == UV_EAI_NODATA))
-            err_set(&l->err, ERR_NOT_FOUND, "lookup %s: no such host", l->host);
-        else if (n == 0)
-            err_set(&l->err, ERR_IO, "lookup %s: %s", l->host,
-                    status == UV_EAI_AGAIN ? "server misbehaving" : uv_strerror(status));
-    }
-
-    uv_freeaddrinfo(list);
-    if (d->freed && d->running == 0) {
-        mem_free(d);
-        return;
-    }
-
-    if (!d->freed)
-        start_waiting(d);
-    if (l)
-        complete_lookup(l, addrs, n);
-}
-
-static void start_waiting(struct dns *d)
-{
-    for (struct dns_lookup *l;
-         (l = TAILQ_FIRST(&d->queue)) != NULL && d->running < DNS_RUNNING_MAX;) {
-        unqueue(l);
-        struct request *r = MEM_NEW(struct request);
-        const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_ADDRCONFIG };
-        r->dns = d;
-        r->lookup = l;
-        l->request = r;
-        d->running++;
-        int rc = uv_getaddrinfo(loop_uv(d->loop), &r->uv, on_resolved, l->host, NULL, &hints);
-        if (rc == 0)
-            continue;
-        d->running--;
-        l->request = NULL;
-        mem_free(r);
-        err_set(&l->err, ERR_IO, "lookup %s: %s", l->host, uv_strerror(rc));
-        loop_timer_in(d->loop, &l->later, 0);
-    }
-}
-
-static void on_later(void *arg)
+static void on_completion(void *arg)
 {
     struct dns_lookup *l = arg;
-
-    /* Copy the address, because the lookup is freed before its callback runs. */
-    struct addr literal = l->literal;
-    complete_lookup(l, &literal, l->is_literal ? 1 : 0);
+    const struct dns_search *s = &l->question->search;
+    l->state = LOOKUP_COMPLETING;
+    complete_lookup(l, s->records, s->count, &s->err);
 }
 
 static void on_deadline(void *arg)
 {
     struct dns_lookup *l = arg;
-    err_set(&l->err, ERR_TIMEOUT, "lookup %s: i/o timeout", l->host);
-    complete_lookup(l, NULL, 0);
+    struct err err = { 0 };
+    err_set(&err, ERR_TIMEOUT, "lookup %s: i/o timeout", l->question->search.name.p);
+    complete_lookup(l, NULL, 0, &err);
+}
+
+static struct dns_lookup *start_lookup(struct dns *d, struct str name, int type, mono_ms deadline,
+                                       void *arg)
+{
+    struct dns_lookup *l = MEM_NEW(struct dns_lookup);
+    l->dns = d;
+    l->arg = arg;
+    l->completion = (struct loop_call){ .run = on_completion, .arg = l };
+    l->deadline = (struct loop_timer){ .fire = on_deadline, .arg = l };
+    LIST_INSERT_HEAD(&d->lookups, l, in_resolver);
+
+    struct question *q = question_new(name, type);
+    bool answered = answer_directly(&q->search, name);
+
+    mutex_lock(&service.lock);
+    struct question *running = answered ? NULL : map_get(&service.pending, q->key);
+    l->question = running ? running : q;
+    l->question->refs++;
+    bool waits = running || (!answered && submit_question(q));
+    if (waits)
+        LIST_INSERT_HEAD(&l->question->waiters, l, in_question);
+    else
+        post_completion(l);
+    mutex_unlock(&service.lock);
+
+    if (running) {
+        arena_deinit(&q->search.arena);
+        mem_free(q);
+    }
+    if (waits && deadline.ms != MONO_NEVER.ms)
+        loop_timer_at(d->loop, &l->deadline, deadline);
+    return l;
 }
 
 struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mono_ms deadline,
@@ -179,67 +251,46 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
                                             const struct err *err),
                                void *arg)
 {
-    struct dns_lookup *l = MEM_NEW(struct dns_lookup);
-    l->dns = d;
-    l->host = mem_alloc(host.n + 1);
-    memcpy(l->host, host.p, host.n);
+    struct dns_lookup *l = start_lookup(d, host, DNS_HOST_ADDRESSES, deadline, arg);
     l->port = port;
-    l->done = done;
-    l->arg = arg;
-    l->deadline = (struct loop_timer){ .fire = on_deadline, .arg = l };
-    l->later = (struct loop_timer){ .fire = on_later, .arg = l };
-    LIST_INSERT_HEAD(&d->all, l, link);
-    l->is_literal = ip_parse(host, &l->literal.ip);
+    l->resolved = done;
+    return l;
+}
 
-    if (l->is_literal) {
-        l->literal.ip = ip_unmap(&l->literal.ip);
-        l->literal.port = port;
-        loop_timer_in(d->loop, &l->later, 0);
-        return l;
-    }
-
-    bool nul = host.n && memchr(host.p, 0, host.n) != NULL;
-    if (host.n == 0 || host.n > 253 || nul) {
-        err_set(&l->err, ERR_NOT_FOUND, "lookup %.*s: no such host",
-                STR_ARG(str_sub(host, 0, 253)));
-        loop_timer_in(d->loop, &l->later, 0);
-        return l;
-    }
-
-    if (d->waiting >= DNS_WAITING_MAX) {
-        err_set(&l->err, ERR_LIMIT, "lookup %s: too many pending lookups", l->host);
-        loop_timer_in(d->loop, &l->later, 0);
-        return l;
-    }
-
-    if (deadline.ms != INT64_MAX)
-        loop_timer_at(d->loop, &l->deadline, deadline);
-    l->queued = true;
-    TAILQ_INSERT_TAIL(&d->queue, l, in_queue);
-    d->waiting++;
-    start_waiting(d);
+struct dns_lookup *dns_query(struct dns *d, struct str name, enum dns_type type, mono_ms deadline,
+                             void (*done)(void *arg, const struct dns_record *records, size_t count,
+                                          const struct err *err),
+                             void *arg)
+{
+    struct dns_lookup *l = start_lookup(d, name, (int)type, deadline, arg);
+    l->queried = done;
     return l;
 }
 
 void dns_cancel(struct dns_lookup *l)
 {
+    detach_lookup(l);
     free_lookup(l);
+}
+
+struct dns *dns_new(struct loop *l)
+{
+    /* Create the loop now, because file descriptors may be exhausted at the first lookup. */
+    mutex_lock(&service.lock);
+    if (!service.loop)
+        service.loop = loop_new("dns");
+    mutex_unlock(&service.lock);
+
+    struct dns *d = MEM_NEW(struct dns);
+    d->loop = l;
+    return d;
 }
 
 void dns_free(struct dns *d)
 {
     if (!d)
         return;
-    for (struct dns_lookup *l; (l = LIST_FIRST(&d->all)) != NULL;) {
-        if (l->request)
-            /* This succeeds only if the request has not started. */
-            uv_cancel((uv_req_t *)&l->request->uv);
-        free_lookup(l);
-    }
-
-    d->freed = true;
-
-    /* If requests are running, the last one frees the resolver. loop_free() waits for them. */
-    if (d->running == 0)
-        mem_free(d);
+    while (!LIST_EMPTY(&d->lookups))
+        dns_cancel(LIST_FIRST(&d->lookups));
+    mem_free(d);
 }

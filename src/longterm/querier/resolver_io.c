@@ -1,19 +1,16 @@
-/* Resolves addresses with getaddrinfo() and SRV queries. Each refresh builds its results in a new
- * arena. */
+/* Resolves addresses by running a private event loop until each lookup has ended. Each refresh
+ * builds its results in a new arena. */
 #include "longterm/querier/resolver_io.h"
 
 #include "base/log.h"
-#include "base/mem.h"
-#include "discovery/dns_message.h"
-#include "io/net/addr.h"
+#include "base/url/ip.h"
+#include "io/net/dns.h"
 #include "io/os/clock_io.h"
 
-#include <netdb.h>
-#include <resolv.h>
-
-#define DNS_BYTES_MAX 65536
+#define LOOKUP_TIMEOUT_MS 30000
 
 struct found {
+    struct names *names;
     struct arena *arena;
     struct str origin; /* The address that is being resolved. */
     struct str *v, *origins;
@@ -30,49 +27,80 @@ static void add_result(struct found *f, struct str address)
     f->v[f->n++] = arena_str(f->arena, address);
 }
 
+/* The result of one lookup, in the arena of the refresh. A failed lookup has no records. */
+struct lookup {
+    struct found *found;
+    struct dns_record *records;
+    size_t count;
+};
+
+static void on_records(void *arg, const struct dns_record *records, size_t count,
+                       const struct err *err)
+{
+    (void)err;
+    struct lookup *l = arg;
+    l->records = arena_alloc_array(l->found->arena, count, sizeof *l->records);
+    for (l->count = 0; l->count < count; l->count++) {
+        l->records[l->count] = records[l->count];
+        l->records[l->count].name = arena_str(l->found->arena, records[l->count].name);
+    }
+    loop_stop(l->found->names->loop);
+}
+
+static void on_addresses(void *arg, const struct addr *addrs, size_t count, const struct err *err)
+{
+    struct dns_record records[DNS_ADDRESSES_MAX];
+    for (size_t i = 0; i < count; i++)
+        records[i] = (struct dns_record){ .ip = addrs[i].ip };
+    on_records(arg, records, count, err);
+}
+
+static struct dns *resolver_of(struct names *names)
+{
+    if (!names->loop) {
+        names->loop = loop_new("resolver");
+        names->dns = dns_new(names->loop);
+    }
+    return names->dns;
+}
+
+static void add_host_port(struct found *f, struct str host, struct str port)
+{
+    struct buf text = { 0 };
+    host_port_join(&text, host, port);
+    add_result(f, buf_view(&text));
+    buf_deinit(&text);
+}
+
 static bool add_addresses(struct found *f, struct str host, struct str port)
 {
-    struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *list = NULL;
-    struct buf text = { 0 };
-    if (getaddrinfo(arena_cstr(f->arena, host), arena_cstr(f->arena, port), &hints, &list) != 0)
-        return false;
+    struct lookup l = { .found = f };
+    dns_resolve(resolver_of(f->names), host, 0, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+                on_addresses, &l);
+    loop_run(f->names->loop);
 
-    for (struct addrinfo *i = list; i; i = i->ai_next) {
-        struct addr a;
-        buf_reset(&text);
-        if (!addr_from_sockaddr(&a, i->ai_addr))
-            continue;
-        addr_write(&text, &a);
-        add_result(f, buf_view(&text));
+    for (size_t i = 0; i < l.count; i++) {
+        struct buf ip = { 0 };
+        ip_write(&ip, &l.records[i].ip);
+        add_host_port(f, buf_view(&ip), port);
+        buf_deinit(&ip);
     }
-
-    freeaddrinfo(list);
-    buf_deinit(&text);
-    return true;
+    return l.count > 0;
 }
 
 static bool add_services(struct found *f, struct str name, bool addresses)
 {
-    unsigned char *bytes = mem_alloc(DNS_BYTES_MAX);
-    struct dns_reply reply;
-    struct err ignored;
-    int n = res_search(arena_cstr(f->arena, name), 1, DNS_SRV, bytes, DNS_BYTES_MAX);
-    bool ok = n > 2 && dns_reply_parse(f->arena, str_of((const char *)bytes, (size_t)n),
-                                       (uint16_t)(bytes[0] << 8 | bytes[1]), &reply, &ignored);
+    struct lookup l = { .found = f };
+    dns_query(resolver_of(f->names), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+              on_records, &l);
+    loop_run(f->names->loop);
 
-    for (size_t i = 0; ok && i < reply.records_count; i++) {
-        const struct dns_record *r = &reply.records[i];
-        if (r->type != DNS_SRV)
-            continue;
-        struct str host =
-                       str_ends(r->name, STR(".")) ? str_sub(r->name, 0, r->name.n - 1) : r->name,
-                   port = arena_printf(f->arena, "%u", r->port);
-        if (!addresses || !add_addresses(f, host, port))
-            add_result(f, arena_printf(f->arena, "%.*s:%.*s", STR_ARG(host), STR_ARG(port)));
+    for (const struct dns_record *r = l.records; r < l.records + l.count; r++) {
+        struct str port = arena_printf(f->arena, "%u", r->port);
+        if (!addresses || !add_addresses(f, r->name, port))
+            add_host_port(f, r->name, port);
     }
-
-    mem_free(bytes);
-    return ok;
+    return l.count > 0;
 }
 
 static bool resolve(const struct names *names, struct found *f, struct str address)
@@ -120,7 +148,7 @@ void names_refresh(struct names *names, const struct str_list *addresses, int64_
         return;
 
     arena_init(&fresh, ARENA_NO_LIMIT);
-    struct found f = { .arena = &fresh };
+    struct found f = { .names = names, .arena = &fresh };
     for (size_t i = 0; i < addresses->n; i++) {
         f.origin = arena_str(&fresh, addresses->v[i]);
         if (!resolve(names, &f, f.origin))
@@ -136,5 +164,7 @@ void names_refresh(struct names *names, const struct str_list *addresses, int64_
 
 void names_deinit(struct names *names)
 {
+    dns_free(names->dns);
+    loop_free(names->loop);
     arena_deinit(&names->arena);
 }

@@ -19,6 +19,8 @@ struct names { /* The results of the last refresh. Zero it before the first use.
     const struct str *origins; /* For each result, the address that it was resolved from. */
     mono_ms looked_up;
     struct counter *lookups, *failures; /* Borrowed counters; may be NULL. */
+    struct loop *loop; /* The loop and its resolver are created for the first lookup. */
+    struct dns *dns;
 };
 void names_deinit(struct names *names);
 

@@ -8,7 +8,6 @@
 #include "base/url/ip.h"
 #include "base/yaml/doc.h"
 #include "discovery/discovery_config_int.h"
-#include "discovery/dns_message.h"
 #include "discovery/json.h"
 #include "discovery/mechanism.h"
 #include "lib/memfs.h"
@@ -16,9 +15,8 @@
 
 #include <stdlib.h>
 
-#define LIST_MAX   256 /* Capacity of each list in a scenario. */
-#define START_MS   1000
-#define DNS_HEADER 12
+#define LIST_MAX 256 /* Capacity of each list in a scenario. */
+#define START_MS 1000
 
 struct reply {
     struct str to;     /* A substring that identifies the request. */
@@ -197,17 +195,6 @@ static void write_client(struct buf *b, const struct http_client_config *c)
     buf_c(b, c->follow_redirects ? "" : ", without redirects");
 }
 
-static void write_query(struct buf *b, struct str message)
-{
-    size_t at = DNS_HEADER;
-    buf_byte(b, ' ');
-    for (; message.p[at]; at += (size_t)message.p[at] + 1)
-        buf_printf(b, "%.*s.", message.p[at], message.p + at + 1);
-    buf_printf(b, " type %d%s, id %d", message.p[at + 2],
-               message.p[DNS_HEADER - 1] ? " with EDNS" : "",
-               (uint8_t)message.p[0] << 8 | (uint8_t)message.p[1]);
-}
-
 static struct str show_span(int64_t ms)
 {
     struct buf b = { 0 };
@@ -218,13 +205,13 @@ static struct str show_span(int64_t ms)
 static struct str print_request(const struct sd_request *a)
 {
     static const char *const kinds[] = {
-        [SD_REQUEST_UDP] = "UDP", [SD_REQUEST_TCP] = "TCP", [SD_REQUEST_WATCH_DIR] = "watch"
+        [SD_REQUEST_DNS] = "DNS", [SD_REQUEST_WATCH_DIR] = "watch"
     };
     struct buf b = { 0 };
     buf_printf(&b, "%s %.*s", a->kind == SD_REQUEST_HTTP ? a->method.p : kinds[a->kind],
                STR_ARG(a->url));
-    if (a->kind == SD_REQUEST_UDP || a->kind == SD_REQUEST_TCP)
-        write_query(&b, a->body);
+    if (a->kind == SD_REQUEST_DNS)
+        buf_printf(&b, " type %d", (int)a->dns_type);
     if (a->unix_socket.n)
         buf_printf(&b, " at %.*s", STR_ARG(a->unix_socket));
     if (a->timeout_ms)
@@ -546,37 +533,29 @@ static void list(void)
                            scenario_has("continue") ? scenario_option("continue").p : NULL)));
 }
 
-/* resolve PART [RECORD...] [--code=0] [--cut]: each record is an address or a name of the queried
- * type. */
+/* resolve PART [RECORD...] [--unknown]: each record is an address or a name. --unknown reports that
+ * the name does not exist. */
 static void resolve(void)
 {
-    struct str query = requested(scenario_word(1))->body, record;
-    struct buf b = { 0 };
-    size_t end = DNS_HEADER + strlen(query.p + DNS_HEADER) + 5, count = 0;
+    struct sd_request *a = requested(scenario_word(1));
+    size_t count = 0;
     while (scenario_word(2 + count).n)
         count++;
-    buf_append(&b, query.p, 2);
-    buf_be16(&b, (uint16_t)((scenario_has("cut") ? 0x8200 : 0x8000) | scenario_number("code", 0)));
-    buf_be64(&b, (UINT64_C(1) << 16 | count) << 32);
-    buf_append(&b, query.p + DNS_HEADER, end - DNS_HEADER);
-    for (size_t i = 0; (record = scenario_word(2 + i)).n; i++) {
-        struct buf data = { 0 };
-        struct ip ip;
-        char type = query.p[end - 3];
-        buf_str(&data, type == DNS_SRV  ? STR("\0\1\0\2\x23\x8c")
-                       : type == DNS_MX ? STR("\0\1")
-                                        : STR_EMPTY);
-        if (ip_parse(record, &ip))
-            buf_append(&data, ip.b, ip.n);
-        else
-            buf_printf(&data, "%c%s%c", (char)record.n, record.p, 0);
-        buf_be16(&b, 0xC000 | DNS_HEADER);
-        buf_append(&b, query.p + end - 4, 4);
-        buf_be32(&b, 60);
-        buf_be16(&b, (uint16_t)data.n);
-        buf_str(&b, kept(&data));
-    }
-    send(kept(&b));
+
+    struct dns_record *records = arena_alloc_array(&a->arena, count, sizeof *records);
+    for (size_t i = 0; i < count; i++)
+        if (!ip_parse(scenario_word(2 + i), &records[i].ip))
+            records[i] = (struct dns_record){ .name = arena_str(&a->arena, scenario_word(2 + i)),
+                                              .port = 9100 };
+    a->response = (struct sd_response){ .arrived = !scenario_has("unknown"),
+                                        .records = records,
+                                        .records_count = count };
+    if (!a->response.arrived)
+        err_set(&a->response.err, ERR_NOT_FOUND, "no such host");
+
+    close_request(&w.run, a);
+    w.run.m->type->on_response(enter(&w.run), a);
+    perform(&w.run);
 }
 
 /* ---- Environment ---- */

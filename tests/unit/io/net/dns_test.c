@@ -107,18 +107,39 @@ static void lookup_ends_by_deadline(void **state)
     loop_free(l);
 }
 
-static void lookup_is_rejected_when_queue_is_full(void **state)
+static void concurrent_lookups_of_one_name_all_complete(void **state)
 {
     (void)state;
-    enum { MANY = DNS_WAITING_MAX + DNS_RUNNING_MAX + 1 };
-    static struct answer a[MANY];
+    static struct answer a[100];
     struct loop *l = loop_new("dns");
     struct dns *d = dns_new(l);
-    memset(a, 0, sizeof a);
-    for (size_t i = 0; i < MANY; i++)
-        dns_resolve(d, STR("localhost"), 1, MONO_NEVER, on_done, &a[i]);
-    wait_done(l, &a[MANY - 1]);
-    assert_int_equal(a[MANY - 1].err.code, ERR_LIMIT);
+    for (uint16_t i = 0; i < ARRAY_LEN(a); i++)
+        dns_resolve(d, STR("app.localhost"), i, MONO_NEVER, on_done, &a[i]);
+    for (uint16_t i = 0; i < ARRAY_LEN(a); i++) {
+        wait_done(l, &a[i]);
+        assert_true(ip_is_loopback(&a[i].first.ip));
+        assert_int_equal(a[i].first.port, i);
+    }
+    dns_free(d);
+    loop_free(l);
+}
+
+static void on_records(void *arg, const struct dns_record *records, size_t count,
+                       const struct err *err)
+{
+    (void)records;
+    *(struct answer *)arg = (struct answer){ .done = true, .count = count, .err = *err };
+}
+
+static void query_of_malformed_name_is_invalid(void **state)
+{
+    (void)state;
+    struct loop *l = loop_new("dns");
+    struct dns *d = dns_new(l);
+    struct answer a = { 0 };
+    dns_query(d, STR("a..b"), DNS_SRV, MONO_NEVER, on_records, &a);
+    wait_done(l, &a);
+    assert_string_equal(a.err.text, "lookup a..b: invalid domain name");
     dns_free(d);
     loop_free(l);
 }
@@ -130,7 +151,8 @@ int main(void)
         cmocka_unit_test(unknown_name_error_matches_go),
         cmocka_unit_test(cancelled_lookup_gets_no_callback),
         cmocka_unit_test(lookup_ends_by_deadline),
-        cmocka_unit_test(lookup_is_rejected_when_queue_is_full),
+        cmocka_unit_test(concurrent_lookups_of_one_name_all_complete),
+        cmocka_unit_test(query_of_malformed_name_is_invalid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
