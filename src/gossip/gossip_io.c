@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/url/ip.h"
+#include "gossip/limits.h"
 #include "gossip/transport_int.h"
 #include "io/net/dns.h"
 #include "io/net/netif.h"
@@ -105,7 +106,7 @@ struct gossip_io {
     uint64_t next_name_join;
     int64_t resolve_timeout_ms;
     struct gossip_addr advertised;
-    char name[256], warning[200];
+    char name[GOSSIP_NAME_BYTES_MAX + 1], warning[200];
     size_t name_bytes;
     bool started, started_reported, closing;
     unsigned depth;              /* The nesting depth of steps. */
@@ -651,17 +652,22 @@ static void random_nonce(void *arg, uint8_t nonce[12])
     crypto_random(nonce, 12);
 }
 
-static void choose_name(struct gossip_io *io, struct str name)
+static bool choose_name(struct gossip_io *io, struct str name, struct err *err)
 {
     if (name.n == 0) {
         uint8_t random[10];
         crypto_random(random, sizeof random);
         ulid_text(clock_wall_ms(), random, io->name);
         io->name_bytes = ULID_TEXT_BYTES;
-        return;
+        return true;
     }
-    io->name_bytes = name.n < sizeof io->name ? name.n : sizeof io->name - 1;
-    memcpy(io->name, name.p, io->name_bytes);
+
+    if (name.n > GOSSIP_NAME_BYTES_MAX)
+        return err_set(err, ERR_INVALID, "the peer name has %zu bytes, but the limit is %d", name.n,
+                       GOSSIP_NAME_BYTES_MAX);
+    io->name_bytes = name.n;
+    memcpy(io->name, name.p, name.n);
+    return true;
 }
 
 /* Creates both state machines. Sets *keyring to NULL once the gossip instance owns it. */
@@ -718,9 +724,8 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
     io->events = o->events;
     io->resolve_timeout_ms = o->resolve_timeout_ms;
     io->timer = (struct loop_timer){ .fire = on_timer, .arg = io };
-    choose_name(io, o->name);
 
-    if (!parse_listen_address(io, o->bind, &bind, err))
+    if (!choose_name(io, o->name, err) || !parse_listen_address(io, o->bind, &bind, err))
         goto bad;
 
     struct transport_options t = {
