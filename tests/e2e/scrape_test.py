@@ -358,7 +358,7 @@ def test_hanging_targets_leave_descriptors_for_notifications():
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
 
 
-def test_stalled_lookups_leave_descriptors_for_notifications():
+def test_stalled_lookups_use_no_threads_or_descriptors():
     need_own_mounts()
     exporter, address = (
         Exporter({"metrics": good}),
@@ -372,10 +372,20 @@ def test_stalled_lookups_leave_descriptors_for_notifications():
     )
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind((address, 53))
-        pages_though_scrapes_give_way(
-            exporter,
-            *with_few_files(jobs, lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf"))),
+        server, sink = with_few_files(
+            jobs, lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf"))
         )
+        wait_for(
+            "every target with a stalled lookup has failed",
+            lambda: [t["health"] for t in targets_of(server, "dead")] == ["down"] * 150,
+            30,
+            0.1,
+        )
+        assert len(os.listdir(f"/proc/{server.pid}/task")) < 75
+        post_alerts(server.port, alert("Page"))
+        wait_for("the page", lambda: sink.calls)
+        wait_for("the healthy target is scraped", lambda: len(exporter.requested) > 3, 30)
+        assert "File descriptors are running out" not in server.output(), server.output()
 
 
 def test_more_healthy_targets_than_descriptors_are_all_up():
@@ -423,16 +433,12 @@ def test_name_servers_are_tried_in_order_in_any_notation():
                 reply = (
                     query[:2]
                     + bytes.fromhex("8180 0001 0001 0000 0000")
-                    + query[12:]
+                    + query[12 : query.index(0, 12) + 5]
                     + bytes.fromhex("c00c 0001 0001 00000001 0004 7f000009")
                 )
                 connection.sendall(bytes([0, len(reply)]) + (reply if responses else reply[:-1]))
     wait_for("the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets")[2])
-    assert (
-        server.stop() == 0
-        and "nowhere:53 is not a valid address" in server.output()
-        and "EOF" in server.output()
-    ), server.output()
+    assert server.stop() == 0, server.output()
 
 
 def test_target_over_series_limit_loses_only_new_series():

@@ -130,8 +130,8 @@ static void prepare(void)
     log_configure(LOG_ERROR + 1, LOG_LOGFMT);
     arena_init(&arena, ARENA_NO_LIMIT);
     fixture = (struct mechanism_env){ .fs = memfs_fs(files),
-                                    .stats = discovery_stats_new(NULL),
-                                    .seed = 1 };
+                                      .stats = discovery_stats_new(NULL),
+                                      .seed = 1 };
     for (size_t i = 0; i < ARRAY_LEN(mechanisms); i++) {
         const struct bind_type *type = &mechanisms[i].kind->bind;
         struct provider_config *config = arena_alloc(&arena, type->size);

@@ -5,6 +5,7 @@
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
+#include "lib/send_files.h"
 
 #include <stdint.h>
 
@@ -156,6 +157,8 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
                                .cache = send_cache_new(),
                                .arena = &arena,
                                .now = { 1700000100, 5 } };
+    send_files_load(&at);
+
     struct send_response res;
     struct http_header type;
     const struct send_response *last = NULL;

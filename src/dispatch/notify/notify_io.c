@@ -1,13 +1,14 @@
 /* Runs notification attempts. An attempt calls its integration's step() and performs the resulting
  * requests until step() returns a final outcome. All its memory is in one arena.
  *
- *   begin -> step() -> SEND_REQUEST -> call -> step(response) -> ... -> DONE | RETRY | FAIL
+ *   begin -> read files -> step() -> SEND_REQUEST -> call -> step(response) -> ... -> DONE | RETRY | FAIL
  *   cancellation or deadline -> RETRY, with "context canceled" or the error of the call
  *
  * Each integration has a queue. An attempt begins only when fewer than READY_MAX attempts of its
  * integration are rendered and waiting for a connection slot, so a burst of ten thousand groups is
  * rendered gradually. An attempt that has a slot no longer counts, so a slow response does not
- * block the queue.
+ * block the queue. The HTTP client reserves slots for each integration. Email has a shared budget of
+ * slots; without one, a delivery still starts but keeps counting towards READY_MAX.
  *
  * Route labels are rendered once per attempt, before the first step. Renderers are cached per
  * template set, so that templates are compiled once; the least recently used renderer is evicted.
@@ -26,6 +27,8 @@
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
+#include "io/os/file_set.h"
+#include "io/os/systemd.h"
 #include "io/smtp_client/smtp_client.h"
 
 #define READY_MAX     32 /* Per integration; as many as the client starts per loop iteration. */
@@ -44,12 +47,14 @@ METRIC_GLOBAL(COUNTER, template_errors, "tocsin_notification_template_errors_tot
 /* State of an attempt that has begun, allocated in its arena. */
 struct attempt_state {
     struct send_attempt at;
+    struct file_set *files; /* Set while the attempt waits for its files. */
     struct send_request request;
     struct http_call http;
     struct smtp_call smtp;
     uint32_t requests;
     bool own_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;
+    bool has_smtp_slot;
     bool withdrawn; /* No further request may follow the one that was sent. */
 };
 
@@ -85,10 +90,12 @@ struct cached_renderer {
 #define SPARES_MAX READY_MAX
 
 struct notify_io {
+    struct loop *loop;
     struct notify_io_options o;
     struct http_client *http;
     struct dns *dns;
     struct smtp_client *smtp;
+    uint64_t smtp_slots_free;
     struct map64 running; /* Indexed by attempt ID. */
     struct map64 queues;  /* Indexed by the address of the integration's configuration. */
     size_t queued_count;  /* Total length of all queues. */
@@ -216,6 +223,8 @@ static void finish_attempt(struct active_attempt *r, enum send_outcome outcome,
         .requests = r->work ? r->work->requests : 0,
     };
 
+    if (r->work && r->work->has_smtp_slot)
+        io->smtp_slots_free++;
     (void)map64_remove(&io->running, r->a.id);
     leave_queue(r);
     io->o.result(io->o.arg, &result);
@@ -280,6 +289,13 @@ static void on_request_started(void *arg)
     leave_queue(arg);
 }
 
+/* Returns a number other than 0 that identifies the attempt's integration, also across reloads. */
+static uint64_t owner_of(const struct active_attempt *r)
+{
+    const struct notify_integration *integration = r->a.integration;
+    return str_hash(r->a.n->receiver, str_hash(str_c(integration->name), integration->idx)) | 1;
+}
+
 /* Starts the HTTP or SMTP request that step() has produced. */
 static void start_request(struct active_attempt *r)
 {
@@ -293,7 +309,11 @@ static void start_request(struct active_attempt *r)
         w->smtp =
             (struct smtp_call){ .job = q->smtp, .timeout_ms = left, .done = smtp_done, .arg = r };
         smtp_client_send(r->io->smtp, &w->smtp);
-        leave_queue(r);
+        if (!w->has_smtp_slot && r->io->smtp_slots_free > 0) {
+            r->io->smtp_slots_free--;
+            w->has_smtp_slot = true;
+            leave_queue(r);
+        }
         return;
     }
 
@@ -304,6 +324,7 @@ static void start_request(struct active_attempt *r)
                                   .headers_count = q->headers_count,
                                   .body = q->body,
                                   .config = q->http,
+                                  .owner = owner_of(r),
                                   .timeout_ms = w->own_timeout ? q->timeout_ms : left,
                                   .response_grace_ms = w->own_timeout ? 0 : RESPONSE_GRACE_MS,
                                   .response_bytes_max = SEND_RESPONSE_BYTES_MAX,
@@ -344,6 +365,43 @@ static void step_attempt(struct active_attempt *r, const struct send_response *r
 
 /* ---- attempts ---- */
 
+static void run_first_step(struct active_attempt *r)
+{
+    struct send_attempt *at = &r->work->at;
+    at->renderer = renderer_for(r->io, at->env);
+    at->route_labels = at->n->route_labels.n
+                           ? render_route_labels(at->renderer, &r->arena, at->n, at->env->zone,
+                                                 route_label_failed, r)
+                           : (struct labels){ 0 };
+    step_attempt(r, NULL);
+}
+
+/* Passes the files to the integration, which reports their errors. A file that hangs may recover,
+ * so it makes the attempt fail with a retry instead. */
+static void on_files_read(void *arg)
+{
+    struct active_attempt *r = arg;
+    struct attempt_state *w = r->work;
+    struct send_error timeout = { .reason = SEND_REASON_OTHER };
+
+    for (struct send_file *f = w->at.files; f < w->at.files + w->at.files_count; f++) {
+        struct err err = { 0 };
+        if (file_set_get(w->files, f->path, &f->text, &err))
+            f->text = arena_str(&r->arena, f->text);
+        else if (err.code == ERR_TIMEOUT)
+            timeout.err = err;
+        else
+            f->err = memcpy(ARENA_NEW(&r->arena, struct err), &err, sizeof err);
+    }
+    file_set_free(w->files);
+    w->files = NULL;
+
+    if (timeout.err.code == ERR_NONE)
+        run_first_step(r);
+    else
+        finish_attempt(r, SEND_RETRY, &timeout);
+}
+
 static void begin_attempt(struct active_attempt *r)
 {
     struct notify_io *io = r->io;
@@ -365,13 +423,13 @@ static void begin_attempt(struct active_attempt *r)
     if (a->n->data_count)
         memcpy(w->at.data, a->n->data, a->n->data_count * sizeof *w->at.data);
 
-    w->at.renderer = renderer_for(io, w->at.env);
-    w->at.route_labels = a->n->route_labels.n
-                             ? render_route_labels(w->at.renderer, &r->arena, a->n, w->at.env->zone,
-                                                   route_label_failed, r)
-                             : (struct labels){ 0 };
-
-    step_attempt(r, NULL);
+    struct file_source sources[SEND_FILES_MAX];
+    send_list_files(&w->at);
+    for (size_t i = 0; i < w->at.files_count; i++)
+        sources[i] = (struct file_source){ .path = w->at.files[i].path };
+    w->files = file_set_read(io->loop, sources, w->at.files_count, on_files_read, r);
+    if (!w->files)
+        run_first_step(r);
 }
 
 /* ---- queues ---- */
@@ -471,10 +529,12 @@ void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a)
 void notify_io_cancel(struct notify_io *io, uint64_t attempt)
 {
     struct active_attempt *r = map64_get(&io->running, attempt);
-    if (!r || (r->work && !r->work->in_call))
+    if (!r || (r->work && !r->work->in_call && !r->work->files))
         return;
 
-    if (r->work && r->work->request.smtp)
+    if (r->work && r->work->files)
+        file_set_free(r->work->files);
+    else if (r->work && r->work->request.smtp)
         smtp_client_cancel(io->smtp, &r->work->smtp);
     else if (r->work)
         http_client_cancel(io->http, &r->work->http);
@@ -498,11 +558,13 @@ struct http_client *notify_io_client(struct notify_io *io)
 struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *options)
 {
     struct notify_io *io = MEM_NEW(struct notify_io);
+    io->loop = l;
     io->o = *options;
     io->http =
         http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent });
     io->dns = dns_new(l);
     io->smtp = smtp_client_new(l, io->dns);
+    io->smtp_slots_free = fd_limit_get() / 8; /* HTTP may use half of the descriptors. */
     io->cache = send_cache_new();
     for (size_t i = 0; i < RECEIVER_KINDS;
          i++) /* Series that start at zero let increase() see the first error. */

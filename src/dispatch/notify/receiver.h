@@ -79,7 +79,7 @@ struct receiver_env { /* The environment that all attempts of a configuration sh
     struct template_set *templates;
     struct str hostname, user_agent;
 
-    /* Reads the file that a *_file field names. */
+    /* Reads a file for load(). It may block, so step() uses send_read_file() instead. */
     bool (*read_file)(struct str path, struct buf *out, struct err *err);
 
     /* Looks up an environment variable, for cloud credentials. If NULL, all variables are empty. */
@@ -88,6 +88,15 @@ struct receiver_env { /* The environment that all attempts of a configuration sh
     /* Looks up a time zone, as template_hooks.zone does, with a NULL arg. If NULL, only UTC exists.
      */
     struct zone *(*zone)(void *arg, struct str name);
+};
+
+/* The number of files that one attempt can read. */
+#define SEND_FILES_MAX 4
+
+/* A file that the driver has read for an attempt. */
+struct send_file {
+    struct str path, text;
+    const struct err *err; /* NULL if the file was read. */
 };
 
 struct send_attempt {
@@ -104,6 +113,10 @@ struct send_attempt {
     struct wire_time now;       /* Wall clock time of the current step. */
     int state;                  /* For use by the integration; initially 0. */
     void *memory;               /* For use by the integration; points into the arena. */
+
+    /* The driver reads the files that send_list_files() names before the first step. */
+    struct send_file files[SEND_FILES_MAX];
+    size_t files_count;
 
     /* Receiver data for the log entry, initialized from the notification. */
     struct nflog_value *data;
@@ -137,6 +150,10 @@ struct receiver_type {
      * failure. */
     enum send_outcome (*step)(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why);
+
+    /* Names the files that step() may read, by calling send_add_file(). If NULL, these are all
+     * files that top-level *_file fields name. */
+    void (*list_files)(struct send_attempt *at);
 
     /* Reads the files that are needed once per configuration, before config is shared. May be NULL.
      */

@@ -50,14 +50,18 @@ void send_record_template_error(struct send_attempt *at, struct str field, const
     at->template_error_field = arena_str(at->arena, field);
 }
 
+static struct str string_field(const struct send_attempt *at, const struct bind *f)
+{
+    return *(const struct str *)(const void *)((const char *)at->config + f->offset);
+}
+
 /* Returns the key of the integration's string field that holds `text`, which is compared by address. Returns an empty string if the
  * text is nested in a list, map or object. */
 static struct str field_of(const struct send_attempt *at, struct str text)
 {
     const struct bind_type *type = &at->type->bind;
     for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
-        if (f->kind == BIND_KIND_STR &&
-            ((const struct str *)(const void *)((const char *)at->config + f->offset))->p == text.p)
+        if (f->kind == BIND_KIND_STR && string_field(at, f).p == text.p)
             return str_c(f->key);
     return STR_EMPTY;
 }
@@ -167,17 +171,40 @@ bool send_is_firing(const struct send_attempt *at)
     return false;
 }
 
+void send_add_file(struct send_attempt *at, struct str path)
+{
+    if (path.n == 0)
+        return;
+    ASSERT(at->files_count < SEND_FILES_MAX);
+    at->files[at->files_count++] = (struct send_file){ .path = path };
+}
+
+void send_list_files(struct send_attempt *at)
+{
+    at->files_count = 0;
+    if (at->type->list_files) {
+        at->type->list_files(at);
+        return;
+    }
+
+    const struct bind_type *type = &at->type->bind;
+    for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
+        if (f->kind == BIND_KIND_STR && str_ends(str_c(f->key), STR("_file")))
+            send_add_file(at, string_field(at, f));
+}
+
 bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out,
                     struct err *err)
 {
-    struct buf b = { 0 };
-    bool ok = at->env->read_file(path, &b, err);
-    if (ok) {
-        struct str s = buf_view(&b);
-        *out = arena_str(at->arena, trim ? str_trim(s) : s);
+    for (const struct send_file *f = at->files; f < at->files + at->files_count; f++) {
+        if (!str_eq(f->path, path))
+            continue;
+        if (f->err)
+            return err_copy(err, f->err);
+        *out = arena_str(at->arena, trim ? str_trim(f->text) : f->text);
+        return true;
     }
-    buf_deinit(&b);
-    return ok;
+    return err_set(err, ERR_NOT_FOUND, "open %.*s: no such file or directory", STR_ARG(path));
 }
 
 bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim,

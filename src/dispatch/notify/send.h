@@ -68,6 +68,15 @@ struct str send_cut_bytes(struct arena *a, struct str s, size_t n);
  * must exceed 3. */
 struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const char *what);
 bool send_is_firing(const struct send_attempt *at);
+
+/* Sets the paths of at->files to the files that the integration may read. The driver calls this,
+ * and stores the content or error of each file before the first step. */
+void send_list_files(struct send_attempt *at);
+
+/* Adds a path to at->files unless it is empty. The path is borrowed. */
+void send_add_file(struct send_attempt *at, struct str path);
+
+/* Sets *out to the content of one of at->files, or fails with the error of its read. */
 MUST_CHECK bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out,
                                struct err *err);
 

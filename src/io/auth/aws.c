@@ -485,6 +485,26 @@ enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws
 
 /* ---- the chain ---- */
 
+void aws_credentials_files(const struct sigv4_config *config, const struct aws_env *env,
+                           struct str paths[AWS_CREDENTIALS_FILES])
+{
+    paths[0] = paths[1] = STR_EMPTY;
+    if (config->access_key.n > 0 && config->secret_key.n > 0)
+        return;
+
+    if (config->access_key.n == 0 && config->profile.n == 0) {
+        if (aws_environment(env, "AWS_ACCESS_KEY_ID").n > 0 &&
+            aws_environment(env, "AWS_SECRET_ACCESS_KEY").n > 0)
+            return;
+        paths[0] = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
+        if (paths[0].n > 0)
+            return;
+    }
+
+    paths[0] = credentials_path(env);
+    paths[1] = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+}
+
 enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_env *env,
                                     struct aws_request *next, struct err *err)
 {

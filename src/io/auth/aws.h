@@ -70,6 +70,13 @@ struct aws_credentials {
     int state;
     struct str cache_key, metadata_url, metadata_token;
 };
+
+/* Sets paths to the files that aws_credentials_start() may read, so that the caller can read them in
+ * advance. Unused elements are empty. */
+enum { AWS_CREDENTIALS_FILES = 2 };
+void aws_credentials_files(const struct sigv4_config *config, const struct aws_env *env,
+                           struct str paths[AWS_CREDENTIALS_FILES]);
+
 enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_env *env,
                                     struct aws_request *next, struct err *err);
 enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws_env *env,

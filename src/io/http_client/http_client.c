@@ -1,8 +1,8 @@
 /* Runs HTTP calls from send to completion: connection slots, fair queueing, redirects and
  * deadlines.
  *
- *   NEW --> TOKEN --(token ready)--> QUEUED --(slot)--> RUNNING --> done
- *      \________________________________^    (redirects stay RUNNING and keep their slot)
+ *   FILES --(files read)--> TOKEN --(token ready)--> QUEUED --(slot)--> RUNNING --> done
+ *   RUNNING includes DNS lookups and redirects, during which the call keeps its slot.
  *   any --> FAILED --(next loop iteration)--> done
  *   RUNNING --(cancelled inside libcurl)--> ZOMBIE --> freed
  *
@@ -15,7 +15,8 @@
  *   slot only while it has fewer than are free. One dead host thus ends up with half of the slots,
  *   a second with half of the rest, and a host with none is not starved. A quarter of the slots is
  *   reserved for hosts that responded to their last request, so thousands of dead hosts cannot
- *   exclude working ones.
+ *   exclude working ones. The last eighth is reserved for the first call of a queue, and a queue
+ *   with an owner may use it whatever happened to its last request.
  * - C4: At most STARTS_PER_ITERATION transfers start per loop iteration. A TLS transfer can cost
  *   milliseconds of CPU to open and counts as TLS_WEIGHT transfers.
  * - C5: Each host has a window of concurrent calls, so a burst reuses connections instead of
@@ -30,7 +31,6 @@
 #include "base/utf8.h"
 #include "io/http_client/http_client_int.h"
 #include "io/os/clock_io.h"
-#include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
 
 #include <malloc.h>
@@ -51,7 +51,7 @@ enum {
     /* The number of spares kept after a burst. */
     SPARES_IDLE = 8
 };
-enum { WINDOW_START = 64, WINDOW_CHECK_MS = 50, PROXY_LOOKUP_MS = 30000 };
+enum { WINDOW_START = 64, WINDOW_CHECK_MS = 50, LOOKUP_TIMEOUT_MS = 30000 };
 
 const struct metric_desc http_client_metric_descs[] = {
     METRIC(GAUGE, struct http_client_stats, waiting, "tocsin_http_client_requests_queued",
@@ -150,7 +150,8 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     c->curl_timer = (struct loop_timer){ .fire = on_curl_timer, .arg = c };
     c->start_timer = (struct loop_timer){ .fire = start_queued_calls, .arg = c };
     c->window_timer = (struct loop_timer){ .fire = adjust_windows, .arg = c };
-    c->materials = material_cache_new(fs_posix());
+    c->materials = material_cache_new();
+    c->dns = dns_new(l);
 
     c->multi = curl_multi_init();
     ASSERT(c->multi != NULL);
@@ -159,7 +160,6 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timer_change);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
     curl_multi_setopt(c->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)c->connections_max);
-    c->many_hosts = options->many_hosts;
     unsigned idle = options->many_hosts ? CONNECTIONS_MAX : IDLE_CONNECTIONS_MAX;
     curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS,
                       (long)(c->connections_max < idle ? c->connections_max : idle));
@@ -230,12 +230,15 @@ static void enqueue(struct http_call_state *s)
     buf_str(key, s->url.scheme);
     buf_c(key, "://");
     buf_str(key, s->url.host);
+    buf_byte(key, ' ');
+    buf_u64(key, s->call->owner);
 
     struct host_queue *h = map_get(&c->hosts, buf_view(key));
     if (!h) {
         h = MEM_NEW(struct host_queue);
         h->key = mem_dup(key->p, key->n + 1);
         TAILQ_INIT(&h->queue);
+        h->has_owner = s->call->owner != 0;
         h->window = WINDOW_START;
         h->hash = host_health_hash(buf_view(key));
         map_put(&c->hosts, str_c(h->key), h);
@@ -317,6 +320,8 @@ static void fail_later(struct http_call_state *s)
         leave_queue(s);
     else if (s->stage == CALL_RUNNING)
         release_slot(s);
+    file_set_free(s->files);
+    s->files = NULL;
     s->stage = CALL_FAILED;
     loop_timer_in(s->client->loop, &s->later, 0);
 }
@@ -327,37 +332,59 @@ static void add_to_curl(struct http_call_state *s)
     ASSERT(rc == CURLM_OK);
 }
 
-static void proxy_found(void *arg, const struct addr *addrs, size_t count, const struct err *err)
+static void on_resolved(void *arg, const struct addr *addrs, size_t count, const struct err *err)
 {
     struct http_call_state *s = arg;
     s->lookup = NULL;
-    if (count == 0) {
-        s->err = *err;
-        err_wrap(&s->err, "proxyconnect tcp: dial tcp");
+    if (count > 0) {
+        call_set_addresses(s, addrs, count);
+        add_to_curl(s);
+        return;
+    }
+
+    host_health_set(&s->client->host_health, s->host->hash, false);
+    err_set(&s->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, "%sdial tcp: %s",
+            s->proxied ? "proxyconnect tcp: " : "", err->text);
+    fail_later(s);
+}
+
+/* Takes the transfer from libcurl until the addresses of its host are known. */
+static void start_lookup(struct http_call_state *s)
+{
+    struct http_client *c = s->client;
+    curl_multi_remove_handle(c->multi, s->easy);
+    s->lookup_requested = false;
+    s->lookup = dns_resolve(c->dns, s->dial_host, s->dial_port,
+                            mono_add(clock_mono(), LOOKUP_TIMEOUT_MS), on_resolved, s);
+}
+
+static void start_transfer(struct http_call_state *s);
+
+static void on_system_authorities(void *arg)
+{
+    struct http_call_state *s = arg;
+    struct str pem;
+    if (!file_set_get(s->system_authorities, tls_system_authorities.path, &pem, &s->err)) {
         fail_later(s);
         return;
     }
-    call_set_proxy_addresses(s, addrs, count);
-    add_to_curl(s);
+
+    trust_set_system(s->client->materials, pem);
+    file_set_free(s->system_authorities);
+    s->system_authorities = NULL;
+    start_transfer(s);
 }
 
 static void start_transfer(struct http_call_state *s)
 {
     struct http_client *c = s->client;
-    if (!call_setup(s, &s->err)) {
-        fail_later(s);
-        return;
-    }
-
-    if (s->proxy_host.n == 0) {
+    if (trust_system_pem(c->materials).n == 0 && call_needs_system_authorities(s))
+        s->system_authorities =
+            file_set_read(c->loop, &tls_system_authorities, 1, on_system_authorities, s);
+    else if (call_setup(s, &s->err))
         add_to_curl(s);
-        return;
-    }
-
-    if (!c->dns)
-        c->dns = dns_new(c->loop);
-    s->lookup = dns_resolve(c->dns, s->proxy_host, s->proxy_port,
-                            (mono_ms){ clock_mono().ms + PROXY_LOOKUP_MS }, proxy_found, s);
+    else
+        fail_later(s);
 }
 
 static void start_call(struct http_call_state *s)
@@ -375,15 +402,25 @@ static void start_call(struct http_call_state *s)
     start_transfer(s);
 }
 
-/* Returns the next host in the ring that may take a slot (C3, C5), or NULL. */
-static struct host_queue *next_host(struct http_client *c)
+/* Returns whether a queue may take one of the free slots (C3, C5). */
+static bool may_take_slot(const struct http_client *c, const struct host_queue *h)
 {
     size_t free_slots = c->connections_max - c->active;
-    bool for_all = free_slots > c->connections_max / 4;
+    if (h->active == 0 && h->has_owner)
+        return true;
+    if (h->active >= free_slots || h->active >= h->window)
+        return false;
+    if (h->active > 0 && free_slots <= c->connections_max / 8)
+        return false;
+    return free_slots > c->connections_max / 4 || host_health_is_healthy(&c->host_health, h->hash);
+}
+
+/* Returns the next host in the ring that may take a slot, or NULL. */
+static struct host_queue *next_host(struct http_client *c)
+{
     struct host_queue *h = c->ring;
     do {
-        if (h->active < free_slots && h->active < h->window &&
-            (for_all || host_health_is_healthy(&c->host_health, h->hash)))
+        if (may_take_slot(c, h))
             return h;
         h = h->next;
     } while (h != c->ring);
@@ -496,6 +533,7 @@ static void state_free(struct http_call_state *s)
     else if (s->stage == CALL_RUNNING || s->stage == CALL_ZOMBIE)
         release_slot(s);
     token_remove_waiter(s);
+    file_set_free(s->files);
     loop_timer_stop(c->loop, &s->deadline);
     loop_timer_stop(c->loop, &s->later);
     mem_free(s->response_headers);
@@ -654,6 +692,8 @@ static void on_deadline(void *arg)
     s->timed_out = true;
     if (s->stage == CALL_TOKEN)
         token_remove_waiter(s);
+    if (s->stage == CALL_RUNNING && s->head_status == 0)
+        host_health_set(&s->client->host_health, s->host->hash, false);
     if (s->stage != CALL_FAILED)
         fail_later(s);
 }
@@ -672,8 +712,9 @@ static bool parse_target(struct http_call_state *s, struct str text, struct err 
     return s->url.host.n > 0 || err_set(err, ERR_INVALID, "http: no Host in request URL");
 }
 
-static void authorize_and_enqueue(struct http_call_state *s)
+static void authorize_and_enqueue(void *arg)
 {
+    struct http_call_state *s = arg;
     s->stage = CALL_TOKEN;
     enum token_result token_state =
         s->call->config && s->call->config->oauth2 ? token_get(s, &s->err) : TOKEN_READY;
@@ -724,7 +765,10 @@ void http_client_send(struct http_client *c, struct http_call *call)
         fail_later(s);
         return;
     }
-    authorize_and_enqueue(s);
+
+    s->files = call_read_files(s, authorize_and_enqueue);
+    if (!s->files)
+        authorize_and_enqueue(s);
 }
 
 bool http_call_was_sent(const struct http_call *call)
@@ -874,6 +918,11 @@ static void complete_transfer(struct http_call_state *s, CURLcode code)
     if (s->stage == CALL_ZOMBIE)
         return; /* free_zombies() frees it. */
     ASSERT(s->stage == CALL_RUNNING);
+    if (s->lookup_requested) {
+        start_lookup(s);
+        return;
+    }
+
     curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
     host_health_set(&s->client->host_health, s->host->hash, status != 0);
 

@@ -4,13 +4,14 @@
  *
  * The client uses at most connections_max sockets. Each host has a concurrency window that grows as
  * long as that improves throughput. Queued calls hold no socket and are served round robin by host,
- * so a dead host with a thousand calls delays only its own. The timeout of a call includes its time
+ * so a dead host with a thousand calls delays only its own. Calls of different owners count as calls
+ * to different hosts. The timeout of a call includes its time
  * in the queue. Bodies are truncated or rejected at response_bytes_max.
  *
  * Errors have the same text as in Go, for example `Post "http://x": dial tcp 127.0.0.1:1: connect:
  * connection refused`. They never contain secrets; set secret_url if the URL itself is one.
  *
- * Credential files are read for each call, and TLS files are reloaded when they change. Equal
+ * Credential and TLS files are read for each call by worker threads (see io/os/file_set.h). Equal
  * configurations share their OAuth tokens, which the client caches. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_H
 #define TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_H
@@ -45,8 +46,7 @@ extern const size_t http_client_metric_descs_count;
 struct http_client_options {
     unsigned connections_max; /* 0 means half of the file descriptor limit. */
 
-    /* Tunes the client for repeated calls to thousands of hosts. It keeps a connection to each and
-     * disables the DNS cache, which libcurl would scan after every call. */
+    /* Tunes the client for repeated calls to thousands of hosts by keeping a connection to each. */
     bool many_hosts;
     struct str user_agent; /* Sent unless a call has its own User-Agent header. It is copied. */
 
@@ -94,6 +94,10 @@ struct http_call {
 
     /* NULL selects the defaults: follow redirects, use the system CAs, and use no proxy. */
     const struct http_client_config *config;
+
+    /* If not 0, identifies the sender, such as one integration of a receiver. Each owner has its own
+     * queue for a host, and slots are reserved for the first call of such a queue. */
+    uint64_t owner;
 
     /* Covers the whole call, including time in the queue. 0 means no timeout. */
     int64_t timeout_ms;

@@ -43,11 +43,8 @@ static void explain_timeout(struct http_call_state *s, struct err *err)
     curl_easy_getinfo(s->easy, CURLINFO_CONNECT_TIME_T, &connected);
     if (connected > 0)
         err_set(err, ERR_TIMEOUT, "net/http: TLS handshake timeout");
-    else if (s->has_dialed)
-        err_set(err, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(dialed(s)));
     else
-        err_set(err, ERR_TIMEOUT, "dial tcp: lookup %.*s: i/o timeout",
-                STR_ARG(http_url_hostname(&s->url)));
+        err_set(err, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(dialed(s)));
 }
 
 static void explain_handshake(struct http_call_state *s, struct err *err)
@@ -120,11 +117,8 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
             log_warn(
                 "File descriptors are running out, limiting scrapes, discovery and remote write",
                 LOG_ERR(err));
-    } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
-        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host",
-                STR_ARG(http_url_hostname(&s->url)));
-    } else if (code == CURLE_COULDNT_RESOLVE_PROXY) {
-        err_set(err, ERR_IO, "dial tcp: lookup of the proxy: no such host");
+    } else if (code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY) {
+        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(s->dial_host));
         connect = true;
     } else if (code == CURLE_COULDNT_CONNECT) {
         explain_connect(s, err);

@@ -12,6 +12,7 @@
 #include "io/net/addr.h"
 #include "io/net/dns.h"
 #include "io/net/tls_backend.h"
+#include "io/os/file_set.h"
 
 #include <curl/curl.h>
 #include <sys/queue.h>
@@ -20,13 +21,12 @@
 
 struct material; /* Reference-counted PEM data that libcurl can open by path. */
 struct material_cache;
-struct material_cache *material_cache_new(struct fs *fs);
+struct material_cache *material_cache_new(void);
 void material_cache_free(struct material_cache *c);
 
-/* Sets *out to a reference to the contents of text, or else of file. Leaves *out unchanged if both
- * are empty. */
-MUST_CHECK bool material_get(struct material_cache *c, struct str text, struct str file,
-                             struct material **out, struct err *err);
+/* Sets *out to a reference to a PEM text. */
+MUST_CHECK bool material_get(struct material_cache *c, struct str pem, struct material **out,
+                             struct err *err);
 
 /* Returns a path such as "/proc/self/fd/7". */
 const char *material_path(const struct material *m);
@@ -35,9 +35,18 @@ void material_release(struct material_cache *c, struct material *m);
 /* A reference-counted list of trusted CAs. */
 struct trust;
 
-/* Sets *out to a reference to the CAs in text, or else in file, or else those of the system. */
-MUST_CHECK bool trust_get(struct material_cache *c, struct str text, struct str file,
-                          struct trust **out, struct err *err);
+/* Sets *out to a reference to the CAs in pem. Fails if there are none. */
+MUST_CHECK bool trust_get(struct material_cache *c, struct str pem, struct trust **out,
+                          struct err *err);
+
+/* Stores the text of tls_system_authorities for the lifetime of the cache, unless it has one. */
+void trust_set_system(struct material_cache *c, struct str pem);
+
+/* Returns the stored text, or an empty string if there is none yet. */
+struct str trust_system_pem(const struct material_cache *c);
+
+/* Returns a reference to the system's CAs, whose text must have been stored. */
+struct trust *trust_get_system(struct material_cache *c);
 
 /* Returns a string that identifies the list by its contents. */
 const char *trust_label(const struct trust *t);
@@ -49,13 +58,14 @@ MUST_CHECK bool trust_verify(const struct trust *t, gnutls_session_t session, st
 
 /* ---- Calls ---- */
 
-enum call_stage { CALL_NEW, CALL_TOKEN, CALL_QUEUED, CALL_RUNNING, CALL_FAILED, CALL_ZOMBIE };
+enum call_stage { CALL_FILES, CALL_TOKEN, CALL_QUEUED, CALL_RUNNING, CALL_FAILED, CALL_ZOMBIE };
 
-struct host_queue { /* The calls to one host. It exists only while there are any. */
+struct host_queue { /* The calls of one owner to one host. It exists only while there are any. */
     char *key;
     TAILQ_HEAD(, http_call_state) queue;
     size_t active, waiting;
     uint64_t hash; /* The key in the host health table. */
+    bool has_owner;
     size_t window; /* The maximum number of concurrent calls. */
 
     /* Calls completed since the last window check, and in the period before the window last grew.
@@ -78,6 +88,7 @@ struct http_call_state {
     struct host_queue *host;
     struct loop_timer deadline, later;
     struct arena arena;
+    struct file_set *files; /* The files that the configuration names, or NULL if there are none. */
 
     /* The current request, which changes with each redirect. */
     struct str method, body;
@@ -99,14 +110,20 @@ struct http_call_state {
     struct trust *trust; /* NULL for plain HTTP or if verification is disabled. */
     bool proxied;
 
-    /* Set for an HTTPS proxy that is verified under another name. libcurl gets proxy_name together
-     * with the addresses of proxy_host. */
-    struct str proxy_name, proxy_host;
-    uint16_t proxy_port;
-    struct dns_lookup *lookup; /* The lookup of proxy_host while it is in progress. */
+    /* The system's CAs, while the transfer waits for them. */
+    struct file_set *system_authorities;
+
+    /* The proxy or server that a new connection goes to. */
+    struct str dial_host;
+    uint16_t dial_port;
+
+    /* libcurl cannot find the address by itself, because it does not have an IP literal for it. */
+    bool needs_lookup;
+    bool lookup_requested;     /* libcurl has found no connection to reuse. */
+    struct dns_lookup *lookup; /* The lookup of dial_host while it is in progress. */
     struct curl_slist *resolve;
 
-    /* A private DNS cache, so that the proxy's addresses do not affect other calls. */
+    /* A private DNS cache, so that the addresses do not affect other calls. */
     CURLSH *share;
 
     /* A hash of the proxy URL and CONNECT headers, or empty without a tunnel. */
@@ -149,7 +166,6 @@ struct http_client {
     size_t held_back;     /* Requests that the owner has not submitted yet. */
     struct http_client_stats stats;
     unsigned connections_max;
-    bool many_hosts;
     struct str user_agent;
     struct http_proxy_rules env_proxy;
     struct arena arena; /* Owns the strings copied from the options. */
@@ -166,7 +182,7 @@ struct http_client {
 
     struct material_cache *materials;
     struct map tokens; /* key -> struct token */
-    struct dns *dns;   /* Created when a proxy first has to be resolved. */
+    struct dns *dns;
 };
 
 /* Reports socket events or CURL_SOCKET_TIMEOUT to libcurl, and completes the finished calls. */
@@ -190,9 +206,15 @@ void http_client_library_start(void);
 /* Configures s->easy for the current request. Errors lack the method and URL prefix. */
 MUST_CHECK bool call_setup(struct http_call_state *s, struct err *err);
 
-/* Gives libcurl the addresses of a renamed proxy. Call it after call_setup() if proxy_host is set.
- */
-void call_set_proxy_addresses(struct http_call_state *s, const struct addr *addrs, size_t count);
+/* Starts reading the files that the call's configuration names. The result is that of
+ * file_set_read(). */
+struct file_set *call_read_files(struct http_call_state *s, void (*done)(void *arg));
+
+/* Returns whether call_setup() may need the system's CAs for the current request. */
+bool call_needs_system_authorities(const struct http_call_state *s);
+
+/* Gives libcurl the addresses of dial_host. The handle must not be in the multi handle. */
+void call_set_addresses(struct http_call_state *s, const struct addr *addrs, size_t count);
 
 /* Returns whether the transfer used a reused connection and has not been retried yet. */
 bool call_may_be_stale(struct http_call_state *s);
@@ -200,9 +222,10 @@ bool call_may_be_stale(struct http_call_state *s);
 /* Ends one transfer: removes and resets the handle, and releases its lists and TLS material. */
 void call_teardown(struct http_call_state *s);
 
-/* Sets *out to inline_text, or if that is empty to the trimmed contents of file, in the arena. */
-MUST_CHECK bool read_credential(struct arena *a, struct str inline_text, struct str file,
-                                struct str *out, struct err *err);
+/* Sets *out to inline_text, or if that is empty to the trimmed contents of file, which must be
+ * one of the call's files. */
+MUST_CHECK bool read_credential(const struct http_call_state *s, struct str inline_text,
+                                struct str file, struct str *out, struct err *err);
 
 /* Returns the first response header with this name. p is NULL if there is none. */
 struct str call_response_header(const struct http_call_state *s, struct str name);

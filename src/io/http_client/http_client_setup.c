@@ -2,14 +2,14 @@
  * contains the callbacks that receive the response.
  *
  * libcurl's implicit behaviour is disabled. It adds no Accept, Expect or default Content-Type
- * header, reads no proxy variables, follows no redirects and uses no signals. */
+ * header, reads no proxy variables, follows no redirects and uses no signals. It also resolves
+ * no names and opens no files, except for the memfds of http_client_tls.c. */
 #include "base/mem.h"
 #include "base/num.h"
 #include "io/auth/auth.h"
 #include "io/http/header.h"
 #include "io/http/response_parser.h"
 #include "io/http_client/http_client_int.h"
-#include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
 
 #include <dlfcn.h>
@@ -55,23 +55,75 @@ void http_client_library_start(void)
     ASSERT(rc == CURLE_OK);
 }
 
-bool read_credential(struct arena *a, struct str inline_text, struct str file, struct str *out,
-                     struct err *err)
+/* ---- Files ---- */
+
+struct sources {
+    struct file_source *v;
+    size_t n, capacity;
+};
+
+/* Adds a file unless an inline text takes its place. */
+static void add_source(struct sources *sources, struct str inline_text, struct str file)
 {
-    if (file.n == 0 || inline_text.n) {
-        *out = inline_text;
-        return true;
+    if (inline_text.n > 0 || file.n == 0)
+        return;
+    MEM_RESERVE(sources->v, sources->capacity, sources->n + 1);
+    sources->v[sources->n++] = (struct file_source){ .path = file };
+}
+
+struct file_set *call_read_files(struct http_call_state *s, void (*done)(void *arg))
+{
+    const struct http_client_config *c = s->call->config;
+    struct sources sources = { 0 };
+    if (!c)
+        return NULL;
+
+    const struct http_oauth2_config *oauth = c->oauth2;
+    if (oauth) {
+        add_source(&sources, oauth->client_secret, oauth->client_secret_file);
+        add_source(&sources, oauth->client_certificate_key, oauth->client_certificate_key_file);
     }
-    struct buf b = { 0 };
-    bool ok = fs_read_file(fs_posix(), file, CREDENTIAL_BYTES_MAX, &b, err);
-    if (ok)
-        *out = arena_str(a, str_trim(buf_view(&b)));
-    else
-        err_wrap(err, "unable to read file %.*s", STR_ARG(file));
-    if (b.p)
-        explicit_bzero(b.p, b.n);
-    buf_deinit(&b);
-    return ok;
+    if (c->authorization)
+        add_source(&sources, c->authorization->credentials, c->authorization->credentials_file);
+    if (c->basic_auth) {
+        add_source(&sources, c->basic_auth->username, c->basic_auth->username_file);
+        add_source(&sources, c->basic_auth->password, c->basic_auth->password_file);
+    }
+    for (size_t i = 0; i < c->http_headers_count; i++)
+        for (size_t j = 0; j < c->http_headers[i].files.n; j++)
+            add_source(&sources, STR_EMPTY, c->http_headers[i].files.v[j]);
+
+    /* A call to an http:// URL also needs these, for a redirect or a proxy. */
+    const struct http_tls_config *tls = &c->tls_config;
+    add_source(&sources, tls->ca, tls->ca_file);
+    add_source(&sources, tls->cert, tls->cert_file);
+    add_source(&sources, tls->key, tls->key_file);
+
+    struct file_set *files = file_set_read(s->client->loop, sources.v, sources.n, done, s);
+    mem_free(sources.v);
+    return files;
+}
+
+/* Sets *out to inline_text, or if that is empty to the contents of file, if there is one. */
+static bool text_or_file(const struct http_call_state *s, struct str inline_text, struct str file,
+                         struct str *out, struct err *err)
+{
+    *out = inline_text;
+    return inline_text.n > 0 || file.n == 0 || file_set_get(s->files, file, out, err);
+}
+
+bool read_credential(const struct http_call_state *s, struct str inline_text, struct str file,
+                     struct str *out, struct err *err)
+{
+    if (!text_or_file(s, inline_text, file, out, err))
+        return err_wrap(err, "unable to read file %.*s", STR_ARG(file));
+    if (inline_text.n > 0)
+        return true;
+
+    *out = str_trim(*out);
+    return out->n <= CREDENTIAL_BYTES_MAX ||
+           err_set(err, ERR_LIMIT, "unable to read file %.*s: size exceeds the limit of %d bytes",
+                   STR_ARG(file), CREDENTIAL_BYTES_MAX);
 }
 
 /* ---- Headers ---- */
@@ -167,7 +219,7 @@ static bool add_configured_headers(struct http_call_state *s, const struct http_
                 return false;
         for (size_t j = 0; j < h->files.n && !s->cross_host; j++) {
             struct str value;
-            if (!read_credential(&s->arena, STR_EMPTY, h->files.v[j], &value, err))
+            if (!read_credential(s, STR_EMPTY, h->files.v[j], &value, err))
                 return err_wrap(err, "unable to read headers file");
             if (!add_header(s, &s->headers, name, register_secret(s, value), err))
                 return false;
@@ -201,8 +253,8 @@ static bool add_authorization(struct http_call_state *s, const struct http_clien
     if (s->url.has_user)
         return add_basic(s, s->url.user, s->url.password, err);
     if (c && c->authorization && !s->cross_host) {
-        if (!read_credential(&s->arena, c->authorization->credentials,
-                             c->authorization->credentials_file, &secret, err))
+        if (!read_credential(s, c->authorization->credentials, c->authorization->credentials_file,
+                             &secret, err))
             return err_wrap(err, "unable to read authorization credentials");
         struct str type = c->authorization->type.n ? c->authorization->type : STR("Bearer");
         return add_header(s, &s->headers, STR("Authorization"),
@@ -212,9 +264,9 @@ static bool add_authorization(struct http_call_state *s, const struct http_clien
 
     if (c && c->basic_auth && !s->cross_host) {
         const struct http_basic_auth *b = c->basic_auth;
-        if (!read_credential(&s->arena, b->username, b->username_file, &user, err))
+        if (!read_credential(s, b->username, b->username_file, &user, err))
             return err_wrap(err, "unable to read basic auth username");
-        if (!read_credential(&s->arena, b->password, b->password_file, &secret, err))
+        if (!read_credential(s, b->password, b->password_file, &secret, err))
             return err_wrap(err, "unable to read basic auth password");
         return add_basic(s, user, secret, err);
     }
@@ -349,21 +401,62 @@ static int before_tls_request(void *arg, char *remote, char *local, int remote_p
     return CURL_PREREQFUNC_ABORT;
 }
 
+/* Loads one of the call's materials, unless neither a text nor a file is configured. */
+static bool get_material(struct http_call_state *s, enum call_material which, struct str text,
+                         struct str file, struct err *err)
+{
+    struct str pem;
+    return (text.n == 0 && file.n == 0) ||
+           (text_or_file(s, text, file, &pem, err) &&
+            material_get(s->client->materials, pem, &s->materials[which], err));
+}
+
+static bool has_authorities(const struct http_tls_config *t)
+{
+    return t->ca.n > 0 || t->ca_file.n > 0;
+}
+
+bool call_needs_system_authorities(const struct http_call_state *s)
+{
+    const struct http_client_config *c = s->call->config;
+    if (c && (has_authorities(&c->tls_config) || c->tls_config.insecure_skip_verify))
+        return false;
+    if (str_eq(s->url.scheme, STR("https")))
+        return true;
+
+    /* An http:// URL needs them only for an HTTPS proxy. */
+    if (!c)
+        return false;
+    struct str proxy =
+        c->proxy.proxy_from_environment ? s->client->env_proxy.http_proxy : c->proxy.proxy_url;
+    return str_eq_nocase(str_sub(proxy, 0, 6), STR("https:"));
+}
+
+static bool get_trust(struct http_call_state *s, const struct http_tls_config *t, struct err *err)
+{
+    struct str pem;
+    if (!has_authorities(t)) {
+        s->trust = trust_get_system(s->client->materials);
+        return true;
+    }
+    if (!text_or_file(s, t->ca, t->ca_file, &pem, err))
+        return err_wrap(err, "unable to read CA cert");
+    return trust_get(s->client->materials, pem, &s->trust, err);
+}
+
 static bool get_client_certificate(struct http_call_state *s, const struct http_tls_config *t,
                                    struct err *err)
 {
-    struct material_cache *cache = s->client->materials;
     if (s->materials[CALL_CERTIFICATE] || s->materials[CALL_KEY])
         return true; /* They were already loaded for the proxy. */
-    if (!material_get(cache, t->cert, t->cert_file, &s->materials[CALL_CERTIFICATE], err))
+    if (!get_material(s, CALL_CERTIFICATE, t->cert, t->cert_file, err))
         return err_wrap(err, "unable to read specified client cert (%.*s)", STR_ARG(t->cert_file));
-    return material_get(cache, t->key, t->key_file, &s->materials[CALL_KEY], err) ||
+    return get_material(s, CALL_KEY, t->key, t->key_file, err) ||
            err_wrap(err, "unable to read specified client key (%.*s)", STR_ARG(t->key_file));
 }
 
 static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, struct err *err)
 {
-    struct material_cache *cache = s->client->materials;
     CURL *e = s->easy;
     if (t->min_version && t->max_version && t->min_version > t->max_version)
         return err_set(
@@ -371,9 +464,8 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
             "tls_config.max_version must be greater than or equal to tls_config.min_version "
             "if both are specified");
 
-    if (!t->insecure_skip_verify && !trust_get(cache, t->ca, t->ca_file, &s->trust, err))
-        return t->ca_file.n && err->code != ERR_INVALID ? err_wrap(err, "unable to read CA cert")
-                                                        : false;
+    if (!t->insecure_skip_verify && !get_trust(s, t, err))
+        return false;
     if (!get_client_certificate(s, t, err))
         return false;
 
@@ -402,6 +494,67 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
     return true;
 }
 
+/* ---- Addresses ---- */
+
+/* Returns an internationalized host name in its ASCII form, as libcurl converts it. */
+static struct str ascii_host(struct http_call_state *s, struct str host)
+{
+    size_t i = 0;
+    while (i < host.n && (uint8_t)host.p[i] < 0x80)
+        i++;
+    if (i == host.n)
+        return host;
+
+    char *ascii = NULL;
+    CURLU *url = curl_url();
+    if (curl_url_set(url, CURLUPART_HOST, arena_cstr(&s->arena, host), 0) == CURLUE_OK &&
+        curl_url_get(url, CURLUPART_HOST, &ascii, CURLU_PUNYCODE) == CURLUE_OK)
+        host = arena_str(&s->arena, str_c(ascii));
+    curl_free(ascii);
+    curl_url_cleanup(url);
+    return host;
+}
+
+/* Records the host and port of u as the destination of a new connection. */
+static bool set_dial_address(struct http_call_state *s, const struct http_url *u, struct err *err)
+{
+    struct str host = http_url_hostname(u), port = http_url_port(u);
+    uint64_t number = str_eq(u->scheme, STR("http"))    ? 80
+                      : str_eq(u->scheme, STR("https")) ? 443
+                                                        : 1080; /* SOCKS */
+    if (port.n > 0 && (!num_parse_u64(port, 10, &number) || number > UINT16_MAX))
+        return err_set(err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(port));
+    s->dial_host = host.n ? ascii_host(s, host) : STR("localhost");
+    s->dial_port = (uint16_t)number;
+
+    /* Only an IPv6 literal has a colon. ip_parse() would reject one with a zone. */
+    struct ip literal;
+    s->needs_lookup = str_find_byte(host, ':') == STR_NPOS && !ip_parse(host, &literal);
+    return true;
+}
+
+void call_set_addresses(struct http_call_state *s, const struct addr *addrs, size_t count)
+{
+    /* The wildcard matches whichever name libcurl has for the host. */
+    struct buf b = { 0 };
+    buf_printf(&b, "*:%u:", (unsigned)s->dial_port);
+    for (size_t i = 0; i < count; i++) {
+        bool six = addrs[i].ip.n == 16;
+        buf_c(&b, i > 0 ? "," : "");
+        buf_c(&b, six ? "[" : "");
+        ip_write(&b, &addrs[i].ip);
+        buf_c(&b, six ? "]" : "");
+    }
+    list_append(s, &s->resolve, arena_cstr(&s->arena, buf_view(&b)));
+    buf_deinit(&b);
+
+    s->share = curl_share_init();
+    ASSERT(s->share != NULL);
+    curl_share_setopt(s->share, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
+    curl_easy_setopt(s->easy, CURLOPT_SHARE, s->share);
+    curl_easy_setopt(s->easy, CURLOPT_RESOLVE, s->resolve);
+}
+
 /* ---- Proxy ---- */
 
 static const char *material_name(const struct http_call_state *s, enum call_material which)
@@ -420,14 +573,13 @@ static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_confi
     curl_easy_setopt(e, CURLOPT_PROXY_SSLVERSION,
                      min_version(t->min_version) | max_version(t->max_version));
 
-    if (!material_get(s->client->materials, t->ca, t->ca_file,
-                      &s->materials[CALL_PROXY_AUTHORITIES], err))
+    /* The system's CAs are also passed as a memfd, so that libcurl does not open their bundle. */
+    struct str ca = has_authorities(t) ? t->ca : trust_system_pem(s->client->materials);
+    if (!t->insecure_skip_verify && !get_material(s, CALL_PROXY_AUTHORITIES, ca, t->ca_file, err))
         return err_wrap(err, "unable to read CA cert");
-    if (s->materials[CALL_PROXY_AUTHORITIES]) {
-        curl_easy_setopt(e, CURLOPT_PROXY_CAINFO,
-                         material_path(s->materials[CALL_PROXY_AUTHORITIES]));
-        curl_easy_setopt(e, CURLOPT_PROXY_CAPATH, NULL);
-    }
+    const struct material *authorities = s->materials[CALL_PROXY_AUTHORITIES];
+    curl_easy_setopt(e, CURLOPT_PROXY_CAINFO, authorities ? material_path(authorities) : NULL);
+    curl_easy_setopt(e, CURLOPT_PROXY_CAPATH, NULL);
 
     if (!get_client_certificate(s, t, err))
         return false;
@@ -440,60 +592,40 @@ static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_confi
      * options instead of the proxy's. Encoding the proxy's settings in CAPATH keeps such
      * connections apart. For https://, set_tls() replaces this value and libcurl compares both. */
     curl_easy_setopt(e, CURLOPT_CAPATH,
-                     arena_printf(&s->arena, "/proxy/%.*s/%d/%d/%d/%s/%s/%s",
-                                  STR_ARG(s->proxy_host), t->insecure_skip_verify, t->min_version,
-                                  t->max_version, material_name(s, CALL_PROXY_AUTHORITIES),
+                     arena_printf(&s->arena, "/proxy/%.*s/%d/%d/%d/%s/%s/%s", STR_ARG(s->dial_host),
+                                  t->insecure_skip_verify, t->min_version, t->max_version,
+                                  material_name(s, CALL_PROXY_AUTHORITIES),
                                   material_name(s, CALL_CERTIFICATE), material_name(s, CALL_KEY))
                          .p);
     return true;
 }
 
-/* Applies tls_config.server_name to an HTTPS proxy, for SNI and verification, as Go's Transport
- * does. libcurl also uses that name to find the address, so call_set_proxy_addresses() later
- * supplies the real addresses. */
-static bool rename_proxy(struct http_call_state *s, struct str name, struct str *proxy,
-                         struct err *err)
+/* Makes the proxy the host to connect to, and rewrites its URL for libcurl. */
+static bool dial_proxy(struct http_call_state *s, struct str server_name, struct str *proxy,
+                       struct err *err)
 {
     struct http_url u;
-    struct buf b = { 0 };
-    if (!http_url_parse(&s->arena, *proxy, &u, err))
-        return false;
-    struct str port = http_url_port(&u);
-    uint64_t number = 443;
-    if (port.n > 0 && (!num_parse_u64(port, 10, &number) || number > UINT16_MAX))
-        return err_set(err, ERR_INVALID, "proxyconnect tcp: dial tcp: address %.*s: invalid port",
-                       STR_ARG(port));
+    if (!http_url_parse(&s->arena, *proxy, &u, &(struct err){ 0 }) || u.host.n == 0)
+        return err_set(err, ERR_INVALID, "proxyconnect tcp: invalid proxy address");
+    if (!set_dial_address(s, &u, err))
+        return err_wrap(err, "proxyconnect tcp");
 
-    s->proxy_host = http_url_hostname(&u);
-    s->proxy_port = (uint16_t)number;
-    s->proxy_name = name;
-    bool v6 = str_find_byte(name, ':') != STR_NPOS;
-    u.host = arena_printf(&s->arena, v6 ? "[%.*s]:%u" : "%.*s:%u", STR_ARG(name), (unsigned)number);
-    http_url_write(&b, &u);
-    *proxy = arena_str_take(&s->arena, &b);
-    return true;
-}
-
-void call_set_proxy_addresses(struct http_call_state *s, const struct addr *addrs, size_t count)
-{
-    struct buf b = { 0 };
-    bool v6 = str_find_byte(s->proxy_name, ':') != STR_NPOS;
-    buf_printf(&b, v6 ? "[%.*s]:%u:" : "%.*s:%u:", STR_ARG(s->proxy_name), (unsigned)s->proxy_port);
-    for (size_t i = 0; i < count; i++) {
-        bool six = addrs[i].ip.n == 16;
-        buf_c(&b, i > 0 ? "," : "");
-        buf_c(&b, six ? "[" : "");
-        ip_write(&b, &addrs[i].ip);
-        buf_c(&b, six ? "]" : "");
+    /* tls_config.server_name also applies to an HTTPS proxy, for SNI and verification, as in Go.
+     * libcurl takes that name from the URL, and then needs the real addresses even for a literal. */
+    struct str name = s->dial_host;
+    if (str_eq(u.scheme, STR("https")) && server_name.n) {
+        name = server_name;
+        s->needs_lookup = true;
     }
+    if (str_eq(u.scheme, STR("socks5"))) /* The proxy resolves host names, as in Go. */
+        u.scheme = STR("socks5h");
 
-    list_append(s, &s->resolve, arena_cstr(&s->arena, buf_view(&b)));
-    buf_deinit(&b);
-    s->share = curl_share_init();
-    ASSERT(s->share != NULL);
-    curl_share_setopt(s->share, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
-    curl_easy_setopt(s->easy, CURLOPT_SHARE, s->share);
-    curl_easy_setopt(s->easy, CURLOPT_RESOLVE, s->resolve);
+    /* The port is always given, because libcurl's default for an HTTP proxy is 1080. */
+    struct buf b = { 0 };
+    host_port_join(&b, name, arena_printf(&s->arena, "%u", (unsigned)s->dial_port));
+    u.host = arena_str_take(&s->arena, &b);
+    *proxy = http_url_text(&s->arena, &u);
+    return true;
 }
 
 /* libcurl reuses a tunnel for any call with the same route. This label prevents reuse by calls with
@@ -535,12 +667,9 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
 
     const struct str configured_proxy = proxy;
     s->proxied = proxy.n > 0;
-    s->proxy_label = s->proxy_host = STR_EMPTY;
-    if (str_starts(proxy, STR("https://")) && tls->server_name.n &&
-        !rename_proxy(s, tls->server_name, &proxy, err))
+    s->proxy_label = STR_EMPTY;
+    if (s->proxied && !dial_proxy(s, tls->server_name, &proxy, err))
         return false;
-    if (str_starts(proxy, STR("socks5://"))) /* The proxy resolves host names, as in Go. */
-        proxy = arena_printf(&s->arena, "socks5h%.*s", STR_ARG(str_from(proxy, 6)));
 
     curl_easy_setopt(s->easy, CURLOPT_PROXY, s->proxied ? arena_cstr(&s->arena, proxy) : "");
     curl_easy_setopt(s->easy, CURLOPT_NOPROXY, "");
@@ -561,16 +690,16 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
 
 /* ---- Callbacks ---- */
 
-/* Checks that three descriptors are available for a DNS lookup. Its thread needs a socket pair and
- * a socket to the name server, and can outlive a cancelled call. */
+/* Called when libcurl needs an address for a new connection. For a name, this fails the transfer,
+ * which complete_transfer() repeats with the addresses from dns_resolve(). A call that reuses a
+ * connection therefore does not depend on DNS. */
 static int before_lookup(void *resolver, void *reserved, void *arg)
 {
     struct http_call_state *s = arg;
     (void)resolver;
     (void)reserved;
-    s->out_of_descriptors =
-        s->call && s->call->files_share && !fd_limit_has_room(3, s->call->files_share);
-    return s->out_of_descriptors;
+    s->lookup_requested = s->needs_lookup && !s->resolve;
+    return s->needs_lookup;
 }
 
 static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
@@ -745,7 +874,7 @@ bool call_setup(struct http_call_state *s, struct err *err)
     CURL *e = s->easy;
     struct http_url u = s->url;
 
-    s->has_dialed = false;
+    s->has_dialed = s->lookup_requested = false;
     s->error_text[0] = 0;
     s->response_headers_count = s->response_headers_bytes = 0;
     s->body_bytes = 0;
@@ -763,9 +892,6 @@ bool call_setup(struct http_call_state *s, struct err *err)
 
     curl_easy_setopt(e, CURLOPT_ERRORBUFFER, s->error_text);
     curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
-
-    /* Otherwise ending a call would block the event loop until its DNS lookup finishes. */
-    curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L);
     curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(e, CURLOPT_TCP_KEEPALIVE, 1L);
@@ -790,8 +916,8 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(e, CURLOPT_WRITEDATA, s);
 
-    if (s->client->many_hosts)
-        curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
+    /* Only IP literals enter the shared cache, which libcurl scans after every call. */
+    curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
     if (s->call->any_address)
         curl_easy_setopt(e, CURLOPT_DNS_SHUFFLE_ADDRESSES, 1L);
     if (s->retried || s->call->new_connection)
@@ -802,7 +928,8 @@ bool call_setup(struct http_call_state *s, struct err *err)
     if (http_url_hostname(&u).n == 0)
         u.host = arena_printf(&s->arena, "%.*s%.*s", STR_ARG(host_to_dial(s)), STR_ARG(u.host));
     const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
-    if (!add_headers(s, c, err) || !set_proxy(s, c ? &c->proxy : NULL, tls, err))
+    if (!add_headers(s, c, err) || !set_dial_address(s, &s->url, err) ||
+        !set_proxy(s, c ? &c->proxy : NULL, tls, err))
         return false;
 
     curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
@@ -852,6 +979,8 @@ void call_teardown(struct http_call_state *s)
     if (s->lookup)
         dns_cancel(s->lookup);
     s->lookup = NULL;
+    file_set_free(s->system_authorities);
+    s->system_authorities = NULL;
     if (s->share)
         curl_share_cleanup(s->share);
     s->share = NULL;

@@ -26,11 +26,11 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-enum { IDLE_MAX = 64, GENERATIONS = 32, FILES_MAX = 256, TRUSTS_MAX = 64 };
+enum { IDLE_MAX = 64, GENERATIONS = 32, TRUSTS_MAX = 64 };
 
 /* The first member of materials and CA lists. Both are keyed by content and reference-counted. */
 struct lru_item {
-    uint8_t digest[SHA256_BYTES];
+    struct buf pem;
     unsigned refs;
     struct lru_item *next;
 };
@@ -49,18 +49,16 @@ struct material {
 
 /* A parsed list of CAs. */
 struct trust {
-    struct lru_item item; /* The digest is that of the PEM text, or zero for the system's CAs. */
+    struct lru_item item;
     gnutls_x509_trust_list_t list;
     char label[16 + 2 * SHA256_BYTES];
 };
 
 struct material_cache {
-    struct fs *fs;
     struct lru_list materials, trusts;
     unsigned generation;
-
-    /* Maps a path to its struct watched_file, which has the digest of the last read. */
-    struct map files;
+    struct buf system_pem;
+    struct trust *system; /* Parsed at its first use, and never evicted. */
 };
 
 static void *lru_insert(struct lru_list *s, struct lru_item *item)
@@ -81,10 +79,10 @@ static struct lru_item *lru_remove(struct lru_list *s, struct lru_item **at)
 }
 
 /* Returns a new reference to the item and moves it to the front, or returns NULL. */
-static void *lru_find(struct lru_list *s, const uint8_t digest[SHA256_BYTES])
+static void *lru_find(struct lru_list *s, struct str pem)
 {
     for (struct lru_item **at = &s->first; *at; at = &(*at)->next)
-        if (memcmp((*at)->digest, digest, SHA256_BYTES) == 0)
+        if (str_eq(buf_view(&(*at)->pem), pem))
             return lru_insert(s, lru_remove(s, at));
     return NULL;
 }
@@ -109,49 +107,37 @@ static void evict_material(struct material_cache *c)
 static void destroy_material(struct lru_item *item)
 {
     close(((struct material *)item)->fd);
+    tls_wipe(&item->pem);
     mem_free(item);
 }
 
 static void destroy_trust(struct lru_item *item)
 {
     gnutls_x509_trust_list_deinit(((struct trust *)item)->list, 1);
+    buf_deinit(&item->pem);
     mem_free(item);
 }
 
-struct material_cache *material_cache_new(struct fs *fs)
+struct material_cache *material_cache_new(void)
 {
     struct material_cache *c = MEM_NEW(struct material_cache);
-    *c = (struct material_cache){ fs, .materials.destroy = destroy_material,
+    *c = (struct material_cache){ .materials.destroy = destroy_material,
                                   .trusts.destroy = destroy_trust };
     return c;
 }
 
-static void free_file(struct watched_file *f)
-{
-    if (f)
-        watched_file_deinit(f);
-    mem_free(f);
-}
-
-static void clear_files(struct material_cache *c)
-{
-    struct watched_file *f;
-    for (size_t i = 0; (f = map_next(&c->files, &i)) != NULL;)
-        free_file(f);
-    map_deinit(&c->files);
-}
-
 void material_cache_free(struct material_cache *c)
 {
+    if (c->system)
+        destroy_trust(&c->system->item);
     while (lru_evict(&c->materials) || lru_evict(&c->trusts))
         continue;
     ASSERT(c->materials.count == 0 && c->trusts.count == 0);
-    clear_files(c);
+    buf_deinit(&c->system_pem);
     mem_free(c);
 }
 
-static struct material *add_material(struct material_cache *c, struct str text,
-                                     const uint8_t digest[SHA256_BYTES], struct err *err)
+static struct material *add_material(struct material_cache *c, struct str text, struct err *err)
 {
     if (c->materials.count >= IDLE_MAX)
         evict_material(c);
@@ -164,7 +150,7 @@ static struct material *add_material(struct material_cache *c, struct str text,
     }
 
     struct material *m = MEM_NEW(struct material);
-    memcpy(m->item.digest, digest, SHA256_BYTES);
+    buf_str(&m->item.pem, text);
     m->fd = fd;
     size_t n = (size_t)snprintf(m->path, sizeof m->path, "/proc/self/fd/");
     for (unsigned i = 0; i < c->generation; i++, n += 2)
@@ -173,52 +159,12 @@ static struct material *add_material(struct material_cache *c, struct str text,
     return lru_insert(&c->materials, &m->item);
 }
 
-static bool get_text(struct material_cache *c, struct str text, struct material **out,
-                     struct err *err)
+bool material_get(struct material_cache *c, struct str pem, struct material **out, struct err *err)
 {
-    uint8_t digest[SHA256_BYTES];
-    hash_sha256(text, digest);
-    *out = lru_find(&c->materials, digest);
+    *out = lru_find(&c->materials, pem);
     if (!*out)
-        *out = add_material(c, text, digest, err);
+        *out = add_material(c, pem, err);
     return *out != NULL;
-}
-
-/* Returns a reference to the cached item for a file if the file is unchanged, otherwise NULL. */
-static void *find_file(struct material_cache *c, struct lru_list *s, struct str path)
-{
-    struct watched_file *known = map_get(&c->files, path);
-    if (known && !watched_file_changed(known))
-        return lru_find(s, known->digest);
-    free_file(map_remove(&c->files, path));
-    return NULL;
-}
-
-static bool read_file(struct material_cache *c, struct str path, struct buf *out, struct err *err)
-{
-    struct watched_file *known = MEM_NEW(struct watched_file);
-    if (!watched_file_read(known, c->fs, path, out, err)) {
-        mem_free(known);
-        return false;
-    }
-    if (c->files.count >= FILES_MAX)
-        clear_files(c);
-    free_file(map_remove(&c->files, path));
-    map_put(&c->files, known->path, known);
-    return true;
-}
-
-bool material_get(struct material_cache *c, struct str text, struct str file, struct material **out,
-                  struct err *err)
-{
-    if (text.n)
-        return get_text(c, text, out, err);
-    if (file.n == 0 || (*out = find_file(c, &c->materials, file)) != NULL)
-        return true;
-    struct buf b = { 0 };
-    bool ok = read_file(c, file, &b, err) && get_text(c, buf_view(&b), out, err);
-    tls_wipe(&b);
-    return ok;
 }
 
 const char *material_path(const struct material *m)
@@ -262,49 +208,60 @@ int gnutls_priority_set_direct(gnutls_session_t session, const char *priorities,
 
 /* ---- Trust ---- */
 
-static struct trust *add_trust(struct material_cache *c, struct str pem,
-                               const uint8_t digest[SHA256_BYTES], struct err *err)
+static struct trust *trust_new(void)
 {
     struct trust *t = MEM_NEW(struct trust);
     int rc = gnutls_x509_trust_list_init(&t->list, 0);
     ASSERT(rc == 0);
-    if (pem.n == 0) {
-        tls_add_system_authorities(t->list);
-    } else if (!tls_add_authorities(t->list, pem, err)) {
+    return t;
+}
+
+bool trust_get(struct material_cache *c, struct str pem, struct trust **out, struct err *err)
+{
+    if ((*out = lru_find(&c->trusts, pem)) != NULL)
+        return true;
+
+    struct trust *t = trust_new();
+    if (!tls_add_authorities(t->list, pem, err)) {
         destroy_trust(&t->item);
-        return NULL;
+        return false;
     }
+
+    struct buf digest = { 0 };
+    hash_sha256_hex(pem, &digest);
+    snprintf(t->label, sizeof t->label, "/verify/%s", digest.p);
+    buf_deinit(&digest);
+    buf_str(&t->item.pem, pem);
 
     if (c->trusts.count >= TRUSTS_MAX)
         lru_evict(&c->trusts);
-    memcpy(t->item.digest, digest, SHA256_BYTES);
-    size_t n = (size_t)snprintf(t->label, sizeof t->label, "/verify/");
-    for (size_t i = 0; i < SHA256_BYTES; i++, n += 2)
-        snprintf(t->label + n, sizeof t->label - n, "%02x", digest[i]);
-    return lru_insert(&c->trusts, &t->item);
+    *out = lru_insert(&c->trusts, &t->item);
+    return true;
 }
 
-bool trust_get(struct material_cache *c, struct str text, struct str file, struct trust **out,
-               struct err *err)
+void trust_set_system(struct material_cache *c, struct str pem)
 {
-    uint8_t digest[SHA256_BYTES] = { 0 };
-    struct buf b = { 0 };
-    if (text.n == 0 && file.n && (*out = find_file(c, &c->trusts, file)) != NULL)
-        return true;
-    if (text.n == 0 && file.n && !read_file(c, file, &b, err))
-        return false;
+    if (c->system_pem.n == 0)
+        buf_str(&c->system_pem, pem);
+}
 
-    if (b.p)
-        text = buf_view(&b);
-    if (text.n || file.n)
-        hash_sha256(text, digest);
-    *out = lru_find(&c->trusts, digest);
-    if (!*out && file.n && text.n == 0)
-        err_set(err, ERR_INVALID, "unable to use specified CA cert");
-    else if (!*out)
-        *out = add_trust(c, text, digest, err);
-    buf_deinit(&b);
-    return *out != NULL;
+struct str trust_system_pem(const struct material_cache *c)
+{
+    return buf_view(&c->system_pem);
+}
+
+struct trust *trust_get_system(struct material_cache *c)
+{
+    ASSERT(c->system_pem.n > 0);
+    if (!c->system) {
+        c->system = trust_new();
+        snprintf(c->system->label, sizeof c->system->label, "/verify/system");
+
+        /* Without CAs, each verification fails with an error. */
+        (void)!tls_add_authorities(c->system->list, trust_system_pem(c), &(struct err){ 0 });
+    }
+    c->system->item.refs++;
+    return c->system;
 }
 
 const char *trust_label(const struct trust *t)

@@ -24,6 +24,7 @@ struct token {
     struct str key, secret, authorization;
     mono_ms expires; /* When the token is no longer used. */
     bool fetching;
+    uint64_t owner; /* The owner of the call that caused the fetch. */
     TAILQ_HEAD(, http_call_state) waiters;
 
     struct http_call call;
@@ -148,6 +149,7 @@ static void fetch(struct token *t, struct str form)
         .body = form,
         .secrets = { t->secret },
         .config = &t->config,
+        .owner = t->owner,
         .timeout_ms = FETCH_TIMEOUT_MS,
         .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
         .done = on_token_response,
@@ -205,12 +207,15 @@ static bool make_form(struct token *t, const struct http_oauth2_config *o, struc
     return oauth_jwt_form(&t->arena, o, t->secret, clock_wall(), str_c(id), form, err);
 }
 
-static struct token *token_new(struct http_client *c, const struct http_oauth2_config *o,
-                               struct str key, struct str secret, struct err *err)
+static struct token *token_new(const struct http_call_state *s, struct str key, struct str secret,
+                               struct err *err)
 {
+    struct http_client *c = s->client;
+    const struct http_oauth2_config *o = s->call->config->oauth2;
     struct token *t = MEM_NEW(struct token);
     struct str form;
     t->client = c;
+    t->owner = s->call->owner;
     arena_init(&t->arena, ARENA_NO_LIMIT);
     t->key = arena_str(&t->arena, key);
     t->secret = arena_str(&t->arena, secret);
@@ -243,10 +248,10 @@ enum token_result token_get(struct http_call_state *s, struct err *err)
     struct str secret;
     bool jwt = oauth_is_jwt(o), ok;
     if (jwt)
-        ok = read_credential(&s->arena, o->client_certificate_key, o->client_certificate_key_file,
-                             &secret, err);
+        ok = read_credential(s, o->client_certificate_key, o->client_certificate_key_file, &secret,
+                             err);
     else
-        ok = read_credential(&s->arena, o->client_secret, o->client_secret_file, &secret, err);
+        ok = read_credential(s, o->client_secret, o->client_secret_file, &secret, err);
     if (!ok) {
         err_wrap(err, "unable to read oauth2 client secret");
         return TOKEN_FAIL;
@@ -273,7 +278,7 @@ enum token_result token_get(struct http_call_state *s, struct err *err)
     }
     if (!t) {
         evict_one_token(c, now);
-        t = token_new(c, o, key, secret, err);
+        t = token_new(s, key, secret, err);
         if (!t)
             return TOKEN_FAIL;
     }

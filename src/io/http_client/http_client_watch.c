@@ -11,8 +11,8 @@
  *   any --closed--> (removed)
  *
  * W1: A watch must be removed before its descriptor is closed, or libuv would poll whatever reuses
- * the number. libcurl closes some descriptors itself, such as the loser of a connection race or its
- * resolver's pipe. A descriptor therefore becomes IDLE only if its SO_COOKIE shows that it is still
+ * the number. libcurl closes some descriptors itself, such as the loser of a connection race.
+ * A descriptor therefore becomes IDLE only if its SO_COOKIE shows that it is still
  * the socket that was opened. From then on it belongs to a connection, which libcurl closes through
  * http_watch_close(). */
 #include "io/http_client/http_client_int.h"

@@ -21,8 +21,9 @@
 static const size_t BUNDLE_BYTES_MAX = (size_t)16 << 20;
 static const int64_t READ_EVERY_MS = 1000;
 
-bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path, struct buf *out,
-                       struct err *err)
+/* Appends the file's content to out and records its state in w. */
+static bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path,
+                              struct buf *out, struct err *err)
 {
     struct fs_stat st;
     size_t start = out->n;
@@ -38,7 +39,7 @@ bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path, s
     return true;
 }
 
-bool watched_file_changed(struct watched_file *w)
+static bool watched_file_changed(struct watched_file *w)
 {
     struct fs_stat st;
     struct err ignored;
@@ -61,11 +62,11 @@ bool watched_file_changed(struct watched_file *w)
         same = memcmp(digest, w->digest, sizeof digest) == 0;
     }
 
-    buf_deinit(&b);
+    tls_wipe(&b);
     return !same;
 }
 
-void watched_file_deinit(struct watched_file *w)
+static void watched_file_deinit(struct watched_file *w)
 {
     mem_free((void *)(uintptr_t)w->path.p);
     *w = (struct watched_file){ 0 };
@@ -215,33 +216,31 @@ static bool set_pair(gnutls_certificate_credentials_t cred, const struct buf *ce
     return rc >= 0 || err_set(err, ERR_INVALID, "tls: %s", gnutls_strerror(rc));
 }
 
-/* Adds the certificates in pem that are not in seen. A system typically has each certificate three
- * times (in the bundle and through two links), and parsing is expensive. */
-static bool add_unseen(gnutls_x509_trust_list_t list, struct str pem, struct map64 *seen)
+/* Removes the first certificate from pem and returns it, or an empty string if there is none. */
+static struct str next_certificate(struct str *pem)
 {
     const struct str end = STR("-----END CERTIFICATE-----");
-    struct buf one = { 0 };
-    bool any = false;
+    size_t at = str_find(*pem, end);
+    if (at == STR_NPOS)
+        return STR_EMPTY;
 
-    for (size_t at; (at = str_find(pem, end)) != STR_NPOS; pem = str_from(pem, one.n)) {
-        buf_reset(&one);
-        buf_str(&one, str_sub(pem, 0, at + end.n));
-        const gnutls_datum_t d = datum(&one);
-        if (!map64_put(seen, str_hash(str_trim(buf_view(&one)), 0), seen))
-            any = gnutls_x509_trust_list_add_trust_mem(list, &d, NULL, GNUTLS_X509_FMT_PEM,
-                                                       GNUTLS_TL_USE_IN_TLS, 0) > 0 ||
-                  any;
-    }
-
-    buf_deinit(&one);
-    return any;
+    struct str one = str_sub(*pem, 0, at + end.n);
+    *pem = str_from(*pem, one.n);
+    return str_trim(one);
 }
 
 bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct err *err)
 {
-    struct map64 seen = { 0 };
-    bool any = add_unseen(list, pem, &seen);
-    map64_deinit(&seen);
+    struct buf one = { 0 };
+    bool any = false;
+    for (struct str text; (text = next_certificate(&pem)).n > 0;) {
+        buf_reset(&one);
+        buf_str(&one, text);
+        const gnutls_datum_t d = datum(&one);
+        any |= gnutls_x509_trust_list_add_trust_mem(list, &d, NULL, GNUTLS_X509_FMT_PEM,
+                                                    GNUTLS_TL_USE_IN_TLS, 0) > 0;
+    }
+    buf_deinit(&one);
     return any || err_set(err, ERR_INVALID, "unable to use specified CA cert");
 }
 
@@ -253,18 +252,21 @@ bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct e
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem:/etc/ssl/cert.pem"
 #define SYSTEM_CERT_DIRS "/etc/ssl/certs:/etc/pki/tls/certs"
 
-static bool add_file(gnutls_x509_trust_list_t list, struct str path, struct map64 *seen)
+/* Appends the certificates of a file that are not in seen. A system typically has each certificate
+ * three times (in the bundle and through two links), and parsing is expensive. */
+static bool add_file(struct buf *out, struct str path, struct map64 *seen)
 {
     struct buf text = { 0 };
     struct err ignored = { 0 };
     bool read = fs_read_file(fs_posix(), path, BUNDLE_BYTES_MAX, &text, &ignored);
-    if (read)
-        add_unseen(list, buf_view(&text), seen);
+    for (struct str rest = buf_view(&text), one; (one = next_certificate(&rest)).n > 0;)
+        if (!map64_put(seen, str_hash(one, 0), seen))
+            buf_printf(out, "%.*s\n", STR_ARG(one));
     buf_deinit(&text);
     return read;
 }
 
-static void add_dir(gnutls_x509_trust_list_t list, struct str dir, struct map64 *seen)
+static void add_dir(struct buf *out, struct str dir, struct map64 *seen)
 {
     struct fs *fs = fs_posix();
     struct buf names = { 0 }, path = { 0 };
@@ -273,25 +275,31 @@ static void add_dir(gnutls_x509_trust_list_t list, struct str dir, struct map64 
     while (rest.n && str_split(&rest, 0, &name)) {
         buf_reset(&path);
         buf_printf(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
-        add_file(list, buf_view(&path), seen);
+        add_file(out, buf_view(&path), seen);
     }
     buf_deinit(&path);
     buf_deinit(&names);
 }
 
-void tls_add_system_authorities(gnutls_x509_trust_list_t list)
+static void read_system_authorities(struct buf *out)
 {
     struct str file = env_get("SSL_CERT_FILE"), dirs = env_get("SSL_CERT_DIR"), one;
     struct map64 seen = { 0 };
     if (file.n)
-        add_file(list, file, &seen);
+        add_file(out, file, &seen);
     for (struct str rest = STR(SYSTEM_BUNDLES); file.n == 0 && str_split(&rest, ':', &one);)
-        if (add_file(list, one, &seen))
+        if (add_file(out, one, &seen))
             break;
     for (struct str rest = dirs.n ? dirs : STR(SYSTEM_CERT_DIRS); str_split(&rest, ':', &one);)
-        add_dir(list, one, &seen);
+        add_dir(out, one, &seen);
     map64_deinit(&seen);
+
+    /* Empty text would mean that no CAs are configured. */
+    buf_byte(out, '\n');
 }
+
+const struct file_source tls_system_authorities = { STR_INIT("the system's CA certificates"),
+                                                    read_system_authorities };
 
 static gnutls_x509_trust_list_t trust_list_of(gnutls_certificate_credentials_t cred)
 {
@@ -303,6 +311,11 @@ static gnutls_x509_trust_list_t trust_list_of(gnutls_certificate_credentials_t c
 static bool set_trust(gnutls_certificate_credentials_t cred, const struct buf *ca, struct err *err)
 {
     return tls_add_authorities(trust_list_of(cred), buf_view(ca), err);
+}
+
+static bool needs_system_authorities(const struct http_tls_config *config)
+{
+    return config->ca.n == 0 && config->ca_file.n == 0 && !config->insecure_skip_verify;
 }
 
 static void digest_clients(struct tls_server *s, struct str ca)
@@ -370,20 +383,6 @@ struct tls_server *tls_server_retain(struct tls_server *s)
     return s;
 }
 
-static void free_files(struct watched_file *files)
-{
-    for (size_t i = 0; i < TLS_FILES; i++)
-        watched_file_deinit(&files[i]);
-}
-
-static bool files_changed(struct watched_file *files)
-{
-    for (size_t i = 0; i < TLS_FILES; i++)
-        if (watched_file_changed(&files[i]))
-            return true;
-    return false;
-}
-
 void tls_server_release(struct tls_server *s)
 {
     if (!s || atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
@@ -391,14 +390,18 @@ void tls_server_release(struct tls_server *s)
     gnutls_certificate_free_credentials(s->cred);
     if (s->priority)
         gnutls_priority_deinit(s->priority);
-    free_files(s->files);
+    for (size_t i = 0; i < TLS_FILES; i++)
+        watched_file_deinit(&s->files[i]);
     arena_deinit(&s->arena);
     mem_free(s);
 }
 
 bool tls_server_changed(struct tls_server *s)
 {
-    return files_changed(s->files);
+    for (size_t i = 0; i < TLS_FILES; i++)
+        if (watched_file_changed(&s->files[i]))
+            return true;
+    return false;
 }
 
 static int retrieve_client_cert(gnutls_session_t session, const gnutls_datum_t *req_ca_dn,
@@ -443,11 +446,12 @@ static void extract_client_cert(struct tls_client *c)
         gnutls_certificate_set_retrieve_function2(c->cred, retrieve_client_cert);
 }
 
-struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
-                                   struct err *err)
+/* Builds a client context from PEM texts. ca holds the system's CAs if the configuration needs them.
+ */
+static struct tls_client *client_new(const struct http_tls_config *config, const struct buf *ca,
+                                     const struct buf *cert, const struct buf *key, struct err *err)
 {
     struct tls_client *c = MEM_NEW(struct tls_client);
-    struct buf ca = { 0 }, cert = { 0 }, key = { 0 };
     atomic_init(&c->refs, 1);
     c->insecure = config->insecure_skip_verify;
     c->server_name =
@@ -455,24 +459,79 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
     int rc = gnutls_certificate_allocate_credentials(&c->cred);
     ASSERT(rc == 0);
 
-    bool ok = load_pem(config->ca, config->ca_file, fs, &c->files[0], &ca, err) &&
-              load_pem(config->cert, config->cert_file, fs, &c->files[1], &cert, err) &&
-              load_pem(config->key, config->key_file, fs, &c->files[2], &key, err) &&
-              set_pair(c->cred, &cert, &key, err) &&
-              ((ca.n == 0 && config->ca_file.n == 0) || set_trust(c->cred, &ca, err)) &&
-              make_priority(&c->priority, config->min_version, config->max_version, NULL, err);
-    if (ok && cert.n)
-        extract_client_cert(c);
-    if (ok && ca.n == 0 && !c->insecure)
-        tls_add_system_authorities(trust_list_of(c->cred));
-    tls_wipe(&key);
-    buf_deinit(&cert);
-    buf_deinit(&ca);
-    if (ok)
-        return c;
+    /* A system without CAs is not an error until a certificate has to be verified. */
+    bool configured = config->ca.n > 0 || config->ca_file.n > 0;
+    if (!configured)
+        (void)set_trust(c->cred, ca, &(struct err){ 0 });
 
-    tls_client_release(c);
-    return NULL;
+    if (!set_pair(c->cred, cert, key, err) || (configured && !set_trust(c->cred, ca, err)) ||
+        !make_priority(&c->priority, config->min_version, config->max_version, NULL, err)) {
+        tls_client_release(c);
+        return NULL;
+    }
+    if (cert->n)
+        extract_client_cert(c);
+    return c;
+}
+
+void tls_client_sources(const struct http_tls_config *config,
+                        struct file_source sources[TLS_CLIENT_SOURCES])
+{
+    sources[0] = (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
+    sources[1] = (struct file_source){ .path = config->cert.n ? STR_EMPTY : config->cert_file };
+    sources[2] = (struct file_source){ .path = config->key.n ? STR_EMPTY : config->key_file };
+    if (needs_system_authorities(config))
+        sources[0] = tls_system_authorities;
+}
+
+/* Appends the content of a source to out. It comes from files, or from fs if that is not NULL. */
+static bool append_source(const struct file_source *source, struct fs *fs,
+                          const struct file_set *files, struct buf *out, struct err *err)
+{
+    struct str text = STR_EMPTY;
+    if (source->path.n == 0)
+        return true;
+    if (fs && !source->collect)
+        return fs_read_file(fs, source->path, FILE_SET_BYTES_MAX, out, err);
+
+    if (fs)
+        source->collect(out);
+    else if (!file_set_get(files, source->path, &text, err))
+        return false;
+    buf_str(out, text);
+    return true;
+}
+
+static struct tls_client *load_client(const struct http_tls_config *config, struct fs *fs,
+                                      const struct file_set *files, struct err *err)
+{
+    const struct str given[TLS_CLIENT_SOURCES] = { config->ca, config->cert, config->key };
+    struct file_source sources[TLS_CLIENT_SOURCES];
+    struct buf pem[TLS_CLIENT_SOURCES] = { 0 };
+    tls_client_sources(config, sources);
+
+    bool ok = true;
+    for (size_t i = 0; ok && i < TLS_CLIENT_SOURCES; i++) {
+        buf_str(&pem[i], given[i]);
+        ok = append_source(&sources[i], fs, files, &pem[i], err);
+    }
+
+    struct tls_client *c = ok ? client_new(config, &pem[0], &pem[1], &pem[2], err) : NULL;
+    for (size_t i = 0; i < TLS_CLIENT_SOURCES; i++)
+        tls_wipe(&pem[i]);
+    return c;
+}
+
+struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
+                                   struct err *err)
+{
+    return load_client(config, fs, NULL, err);
+}
+
+struct tls_client *tls_client_from_files(const struct http_tls_config *config,
+                                         const struct file_set *files, struct err *err)
+{
+    return load_client(config, NULL, files, err);
 }
 
 bool tls_check_client_config(const struct http_client_config *config, struct fs *fs,
@@ -510,12 +569,6 @@ void tls_client_release(struct tls_client *c)
         gnutls_privkey_deinit(c->own_key);
     if (c->priority)
         gnutls_priority_deinit(c->priority);
-    free_files(c->files);
     mem_free((void *)(uintptr_t)c->server_name.p);
     mem_free(c);
-}
-
-bool tls_client_changed(struct tls_client *c)
-{
-    return files_changed(c->files);
 }

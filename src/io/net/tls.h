@@ -1,8 +1,7 @@
 /* TLS contexts and sessions, implemented with GnuTLS.
  *
  * A context is immutable and reference-counted. It is built from PEM texts or files. To reload
- * certificates, the owner polls tls_client_changed() or tls_server_changed() and loads a new
- * context; if that fails, it can keep the old one.
+ * certificates, the owner loads a new context; if that fails, it can keep the old one.
  *
  * Names, versions and error texts follow Go's crypto/tls. A server certificate must have a DNS or
  * IP SAN that matches the server name. The system CAs are used if none are configured.
@@ -16,6 +15,7 @@
 #include "base/fs.h"
 #include "base/str.h"
 #include "io/http/client_config.h"
+#include "io/os/file_set.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -73,7 +73,23 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
                                    struct err *err);
 struct tls_client *tls_client_retain(struct tls_client *c);
 void tls_client_release(struct tls_client *c);
-bool tls_client_changed(struct tls_client *c);
+
+/* An event loop must not call tls_client_load(), which blocks. It reads the sources that
+ * tls_client_sources() lists with file_set_read(), and passes the set to tls_client_from_files().
+ * Unused sources have an empty path, and files may be NULL if all are unused. */
+enum { TLS_CLIENT_SOURCES = 3 };
+void tls_client_sources(const struct http_tls_config *config,
+                        struct file_source sources[TLS_CLIENT_SOURCES]);
+struct tls_client *tls_client_from_files(const struct http_tls_config *config,
+                                         const struct file_set *files, struct err *err);
+
+/* The system's CA certificates as PEM text, from the locations that Go uses: the bundle (or
+ * SSL_CERT_FILE) and all files in the certificate directories (or SSL_CERT_DIR). The text is never
+ * empty, but it may contain no certificate. */
+extern const struct file_source tls_system_authorities;
+
+/* Zeroes and frees a buffer that holds key material. */
+void tls_wipe(struct buf *key);
 
 /* Performs the checks that upstream makes at startup and reload: http_client_config_check_build(),
  * and that certificates and keys are readable and match. Errors are thus found while the old

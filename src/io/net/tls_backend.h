@@ -25,16 +25,6 @@ struct watched_file {
 };
 #define WATCHED_FILE_BYTES_MAX (1024 * 1024)
 
-/* Appends the file's content to out and records its state in w. Returns false and sets err on
- * failure. */
-MUST_CHECK bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path,
-                                  struct buf *out, struct err *err);
-bool watched_file_changed(struct watched_file *w);
-void watched_file_deinit(struct watched_file *w);
-
-/* Zeroes and frees a buffer that holds key material. */
-void tls_wipe(struct buf *key);
-
 enum { TLS_FILES = 3 }; /* ca, cert, key */
 
 struct tls_server {
@@ -65,7 +55,6 @@ struct tls_client {
     gnutls_pcert_st *own;
     unsigned own_count;
     gnutls_privkey_t own_key;
-    struct watched_file files[TLS_FILES];
 };
 
 /* Returns the borrowed context of a client session. */
@@ -81,11 +70,6 @@ void tls_ignore_peer_key_usage(gnutls_session_t session);
 
 /* Adds the valid certificates in pem and skips the others, as Go does. Fails if none is valid. */
 MUST_CHECK bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct err *err);
-
-/* Adds the system CA certificates from the locations that Go uses: the bundle (or SSL_CERT_FILE)
- * and all files in the certificate directories (or SSL_CERT_DIR). If there are none, each verifying
- * handshake fails with an error. */
-void tls_add_system_authorities(gnutls_x509_trust_list_t list);
 
 /* Checks that the server's certificate is valid for name. status is the result of GnuTLS's chain
  * verification. Error texts match Go's. */

@@ -1,15 +1,15 @@
 /* Resolves the smarthost, connects to it and drives the SMTP state machine.
  *
  * Addresses are tried in the resolver's order, and the last failure is reported. A delivery owns
- * its lookup and its connection. The TLS context is loaded for each delivery, because the files may
- * have changed and loading the system CAs takes only about 5 ms. */
+ * its lookup and its connection. A delivery that needs TLS first reads the certificate files, because
+ * they may have changed. */
 #include "io/smtp_client/smtp_client.h"
 
 #include "base/mem.h"
 #include "base/num.h"
 #include "io/net/tcp.h"
 #include "io/os/clock_io.h"
-#include "io/os/fs_posix.h"
+#include "io/os/file_set.h"
 
 #include <sys/queue.h>
 
@@ -18,7 +18,9 @@ struct smtp_call_state {
     struct smtp_call *call;
     LIST_ENTRY(smtp_call_state) link;
     struct smtp_dialogue dialogue;
+    struct file_set *tls_files;
     struct dns_lookup *lookup;
+    uint16_t port;
     struct tcp *tcp;
     struct tls_client *tls;
     struct addr addrs[8];
@@ -43,12 +45,22 @@ struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns)
     return c;
 }
 
-static void state_free(struct smtp_call_state *s)
+/* Ends the file reads, the lookup and the connection of a delivery. */
+static void stop_io(struct smtp_call_state *s)
 {
-    struct smtp_client *c = s->client;
+    file_set_free(s->tls_files);
     if (s->lookup)
         dns_cancel(s->lookup);
     tcp_free(s->tcp);
+    s->tls_files = NULL;
+    s->lookup = NULL;
+    s->tcp = NULL;
+}
+
+static void state_free(struct smtp_call_state *s)
+{
+    struct smtp_client *c = s->client;
+    stop_io(s);
     tls_client_release(s->tls);
     loop_timer_stop(c->loop, &s->deadline);
     loop_timer_stop(c->loop, &s->later);
@@ -73,8 +85,7 @@ static void finish_delivery(struct smtp_call_state *s)
 {
     if (timer_is_armed(&s->later.entry))
         return;
-    tcp_free(s->tcp);
-    s->tcp = NULL;
+    stop_io(s);
     loop_timer_in(s->client->loop, &s->later, 0);
 }
 
@@ -84,17 +95,21 @@ static void fail_delivery(struct smtp_call_state *s, const struct err *why)
     finish_delivery(s);
 }
 
-static bool load_tls(struct smtp_call_state *s)
+static const struct http_tls_config *tls_config_of(const struct smtp_call_state *s)
 {
     static const struct http_tls_config none;
+    return s->call->job->tls ? s->call->job->tls : &none;
+}
+
+static bool load_tls(struct smtp_call_state *s)
+{
     struct err err;
-    const struct http_tls_config *config = s->call->job->tls ? s->call->job->tls : &none;
-    s->tls = tls_client_load(config, fs_posix(), &err);
+    s->tls = tls_client_from_files(tls_config_of(s), s->tls_files, &err);
     if (s->tls)
         return true;
 
-    /* A configuration error is not retryable. */
-    s->dialogue.result = (struct smtp_result){ .err = err };
+    /* A configuration error is not retryable, but a file that hangs may recover. */
+    s->dialogue.result = (struct smtp_result){ .err = err, .retry = err.code == ERR_TIMEOUT };
     s->dialogue.state = SMTP_QUIT;
     fail_delivery(s, &err);
     return false;
@@ -189,10 +204,15 @@ static void on_deadline(void *arg)
     struct smtp_call_state *s = arg;
     struct err err;
     err_set(&err, ERR_TIMEOUT, "context deadline exceeded");
-    if (s->lookup)
-        dns_cancel(s->lookup);
-    s->lookup = NULL;
     fail_delivery(s, &err);
+}
+
+static void start_lookup(void *arg)
+{
+    struct smtp_call_state *s = arg;
+    if (!s->call->job->implicit_tls || load_tls(s))
+        s->lookup =
+            dns_resolve(s->client->dns, s->call->job->host, s->port, s->ends, on_resolved, s);
 }
 
 void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
@@ -221,10 +241,14 @@ void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
         fail_delivery(s, &err);
         return;
     }
+    s->port = (uint16_t)port;
 
-    if (call->job->implicit_tls && !load_tls(s))
-        return;
-    s->lookup = dns_resolve(c->dns, call->job->host, (uint16_t)port, s->ends, on_resolved, s);
+    struct file_source sources[TLS_CLIENT_SOURCES] = { 0 };
+    if (call->job->implicit_tls || call->job->require_tls)
+        tls_client_sources(tls_config_of(s), sources);
+    s->tls_files = file_set_read(c->loop, sources, TLS_CLIENT_SOURCES, start_lookup, s);
+    if (!s->tls_files)
+        start_lookup(s);
 }
 
 void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call)

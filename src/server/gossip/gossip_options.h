@@ -3,8 +3,12 @@
 #ifndef TOCSIN_SERVER_GOSSIP_GOSSIP_OPTIONS_H
 #define TOCSIN_SERVER_GOSSIP_GOSSIP_OPTIONS_H
 
+#include "base/arena.h"
+#include "base/crypto/hash.h"
 #include "base/fs.h"
 #include "gossip/gossip_io.h"
+#include "io/http/web_config.h"
+#include "io/os/file_set.h"
 #include "io/os/loop.h"
 #include "server/lifecycle/process.h"
 #include "server/options/options.h"
@@ -34,10 +38,11 @@ struct gossip_service {
     struct peer_stats peer_stats;
     struct gossip_io_stats io_stats;
 
-    const struct process *process;
     struct loop *loop;
-    struct tls_client *tls_client;
-    struct tls_server *tls_server;
+    struct arena arena;               /* Owns tls. */
+    struct cluster_tls_config tls;    /* The content of --cluster.tls-config at startup. */
+    struct file_set *tls_files;       /* Set while the files are being read. */
+    uint8_t tls_digest[SHA256_BYTES]; /* Identifies the files of the last successful reload. */
     bool tls_failed; /* The last TLS reload failed, and the error has been logged. */
     struct loop_timer tls_timer;
 };

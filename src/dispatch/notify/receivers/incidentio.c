@@ -147,6 +147,11 @@ static uint64_t alerts_max(const void *config)
     return ((const struct incidentio_config *)config)->max_alerts;
 }
 
+static void list_files(struct send_attempt *at)
+{
+    send_add_file(at, ((const struct incidentio_config *)at->config)->url_file);
+}
+
 const struct receiver_type incidentio_type = {
     .bind = RECEIVER_TYPE("incidentio.plain", struct incidentio_config, fields,
                           .title = "incidentio_configs", .check = check),
@@ -154,6 +159,7 @@ const struct receiver_type incidentio_type = {
     .finish = receiver_finish_http,
     .step = step,
     .alerts_max = alerts_max,
+    .list_files = list_files,
     .load = load,
     .keeps_paths = true,
 };

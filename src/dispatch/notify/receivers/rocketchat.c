@@ -253,6 +253,12 @@ static enum send_outcome step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
+/* An attempt reads no files, because load() has read them all. */
+static void list_files(struct send_attempt *at)
+{
+    (void)at;
+}
+
 const struct receiver_type rocketchat_type = {
     .bind = RECEIVER_TYPE("rocketchat.plain", struct rocketchat_config, fields,
                           .title = "rocketchat_configs", .check = check),
@@ -260,5 +266,6 @@ const struct receiver_type rocketchat_type = {
     .reads_success = true,
     .finish = finish,
     .step = step,
+    .list_files = list_files,
     .load = load,
 };

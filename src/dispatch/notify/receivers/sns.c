@@ -154,7 +154,22 @@ static void cache_put(void *arg, struct str key, struct str value)
     send_cache_put(at->cache, key, value, at->now);
 }
 
+static struct aws_env aws_env_of(struct send_attempt *at)
+{
+    return (struct aws_env){ at->arena, at->now, at, environment, read_file, cache_get, cache_put };
+}
+
 /* ---- the attempt ---- */
+
+static void list_files(struct send_attempt *at)
+{
+    const struct sns_config *c = at->config;
+    const struct aws_env env = aws_env_of(at);
+    struct str paths[AWS_CREDENTIALS_FILES];
+    aws_credentials_files(&c->sigv4, &env, paths);
+    for (size_t i = 0; i < AWS_CREDENTIALS_FILES; i++)
+        send_add_file(at, paths[i]);
+}
 
 /* Renders the body and determines the endpoint. Returns SEND_DONE if only the credentials are still
  * missing. */
@@ -195,9 +210,7 @@ static enum send_outcome check_response(const struct send_response *res, struct 
 static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct aws_env w = {
-        at->arena, at->now, at, environment, read_file, cache_get, cache_put
-    };
+    const struct aws_env w = aws_env_of(at);
     struct aws_request q;
     struct err err = { 0 };
     if (res && at->state == STATE_PUBLISH)
@@ -242,4 +255,5 @@ const struct receiver_type sns_type = {
     .reads_success = true,
     .finish = receiver_finish_http,
     .step = step,
+    .list_files = list_files,
 };

@@ -764,6 +764,7 @@ static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
 
     raw_start(&p, "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
     snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)p.port);
+    c.proxy.proxy_url = str_c(proxy);
     struct requested b = {
         .call = { .method = STR("GET"), .url = STR("https://nope.invalid/"), .config = &c }
     };
@@ -1035,6 +1036,34 @@ static void unresponsive_host_leaves_slots_for_others(void **state)
     peer_stop(&live);
 }
 
+static void hanging_owners_leave_a_slot_for_another_on_same_host(void **state)
+{
+    (void)state;
+    enum { SLOTS = 32, OWNERS = 6, HANGING = OWNERS * SLOTS };
+    static struct requested hanging[HANGING], fine;
+    struct fixture f;
+    client_start(&f, SLOTS);
+    peer_start(&f.peer, NULL);
+
+    /* These owners have just had a response, so they count as healthy. */
+    for (uint64_t owner = 1; owner <= OWNERS; owner++) {
+        fine = (struct requested){ .call = { .url = url_of(&f, "/"), .owner = owner } };
+        send_call(&f, &fine);
+        wait_done(&f, &fine);
+    }
+    for (size_t i = 0; i < HANGING; i++) {
+        hanging[i].call = (struct http_call){ .url = url_of(&f, "/keep"), .owner = 1 + i / SLOTS };
+        send_call(&f, &hanging[i]);
+        loop_run_once(f.loop, 0);
+    }
+
+    fine = (struct requested){ .call = { .url = url_of(&f, "/"), .owner = OWNERS + 1 } };
+    send_call(&f, &fine);
+    wait_done(&f, &fine);
+    assert_int_equal(fine.status, 200);
+    stop(&f);
+}
+
 /* 127.0.0.2, 127.0.0.3 and so on count as separate hosts. The unresponsive server listens on all of
  * them. */
 static void many_dead_hosts_do_not_starve_healthy_host(void **state)
@@ -1169,6 +1198,7 @@ int main(void)
         cmocka_unit_test(client_certificate_is_sent_and_reloaded_on_change),
         cmocka_unit_test(unresponsive_host_leaves_slots_for_others),
         cmocka_unit_test(connection_is_reused_until_server_closes_it),
+        cmocka_unit_test(hanging_owners_leave_a_slot_for_another_on_same_host),
         cmocka_unit_test(many_dead_hosts_do_not_starve_healthy_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -471,7 +471,7 @@ static void a_connection_can_change_to_tls(void **state)
     certs_free(&c);
 }
 
-static void tls_files_report_changes_and_invalid_content(void **state)
+static void tls_file_with_invalid_content_is_rejected(void **state)
 {
     (void)state;
     struct certs c;
@@ -483,10 +483,6 @@ static void tls_files_report_changes_and_invalid_content(void **state)
     const struct http_tls_config config = { .ca_file = str_c(path) };
     struct tls_client *client = tls_client_load(&config, fs_posix(), &err);
     assert_non_null(client);
-    assert_false(tls_client_changed(client));
-    assert_int_equal(pwrite(fd, c.other.crt_pem.data, c.other.crt_pem.size, 0),
-                     c.other.crt_pem.size);
-    assert_true(tls_client_changed(client));
     tls_client_release(client);
     assert_int_equal(ftruncate(fd, 0), 0);
     assert_int_equal(pwrite(fd, "junk", 4, 0), 4);
@@ -552,7 +548,7 @@ int main(void)
         cmocka_unit_test(client_certificates_are_requested_and_verified),
         cmocka_unit_test(disjoint_tls_versions_fail_handshake),
         cmocka_unit_test(a_connection_can_change_to_tls),
-        cmocka_unit_test(tls_files_report_changes_and_invalid_content),
+        cmocka_unit_test(tls_file_with_invalid_content_is_rejected),
         cmocka_unit_test(handshake_succeeds_with_chosen_ciphers_and_curves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,6 +5,7 @@
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
+#include "lib/send_files.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -114,6 +115,7 @@ static inline enum send_outcome drive_start(struct drive *d)
     d->next = (struct send_request){ 0 };
     d->why = (struct send_error){ 0 };
     d->at.state = 0;
+    send_files_load(&d->at);
     return d->at.type->step(&d->at, NULL, &d->next, &d->why);
 }
 
