@@ -104,6 +104,20 @@ def _die_with_parent():
     _libc.prctl(1, signal.SIGKILL)
 
 
+def _is_writing_log(pid):
+    """Returns whether tocsin's log thread is awake in the process or one of its children, which
+    means that it has queued lines.
+    """
+    with contextlib.suppress(OSError):
+        for task in os.listdir(f"/proc/{pid}/task"):
+            with open(f"/proc/{pid}/task/{task}/stat", "rb") as f:
+                if re.match(rb"\d+ \(log\) [RD]", f.read()):
+                    return True
+        with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
+            return any(_is_writing_log(child) for child in f.read().split())
+    return False
+
+
 class Process:
     """A child process whose output goes to a file. It is always killed when the test ends, or after
     the last test if it is shared.
@@ -139,19 +153,10 @@ class Process:
     def alive(self):
         return self.p.poll() is None
 
-    def _is_writing_log(self):
-        """Returns whether tocsin's log thread is awake, which means that it has queued lines."""
-        with contextlib.suppress(OSError):
-            for task in os.listdir(f"/proc/{self.pid}/task"):
-                with open(f"/proc/{self.pid}/task/{task}/stat", "rb") as f:
-                    if re.match(rb"\d+ \(log\) [RD]", f.read()):
-                        return True
-        return False
-
     def output(self):
         """Returns the output so far, including the lines that tocsin has only queued."""
         deadline = time.monotonic() + 2
-        while self._is_writing_log() and time.monotonic() < deadline:
+        while _is_writing_log(self.pid) and time.monotonic() < deadline:
             time.sleep(0.005)
         with open(self.log, "rb") as f:
             return f.read().decode("utf-8", "replace")

@@ -15,8 +15,8 @@
  *   slot only while it has fewer than are free. One dead host thus ends up with half of the slots,
  *   a second with half of the rest, and a host with none is not starved. A quarter of the slots is
  *   reserved for hosts that responded to their last request, so thousands of dead hosts cannot
- *   exclude working ones. The last eighth is reserved for the first call of a queue, and a queue
- *   with an owner may use it whatever happened to its last request.
+ *   exclude working ones. The last eighth is reserved for first calls: that of an owner without a
+ *   slot, whatever happened to its last request, or for calls without an owner, that of a host.
  * - C4: At most STARTS_PER_ITERATION transfers start per loop iteration. A TLS transfer can cost
  *   milliseconds of CPU to open and counts as TLS_WEIGHT transfers.
  * - C5: Each host has a window of concurrent calls, so a burst reuses connections instead of
@@ -238,7 +238,7 @@ static void enqueue(struct http_call_state *s)
         h = MEM_NEW(struct host_queue);
         h->key = mem_dup(key->p, key->n + 1);
         TAILQ_INIT(&h->queue);
-        h->has_owner = s->call->owner != 0;
+        h->owner = s->call->owner;
         h->window = WINDOW_START;
         h->hash = host_health_hash(buf_view(key));
         map_put(&c->hosts, str_c(h->key), h);
@@ -298,6 +298,23 @@ static void release_easy(struct http_call_state *s)
     s->easy = NULL;
 }
 
+static size_t owner_slots(const struct http_client *c, uint64_t owner)
+{
+    return (uintptr_t)map64_get(&c->owners, owner);
+}
+
+/* Adds change, which is 1 or -1, to the slots of an owner. */
+static void count_owner_slot(struct http_client *c, uint64_t owner, int change)
+{
+    if (owner == 0)
+        return;
+    uintptr_t slots = owner_slots(c, owner) + (size_t)change;
+    if (slots > 0)
+        map64_put(&c->owners, owner, (void *)slots);
+    else
+        map64_remove(&c->owners, owner);
+}
+
 static void release_slot(struct http_call_state *s)
 {
     struct http_client *c = s->client;
@@ -305,6 +322,7 @@ static void release_slot(struct http_call_state *s)
     release_easy(s);
     c->active--;
     h->active--;
+    count_owner_slot(c, h->owner, -1);
     h->finished++;
     s->host = NULL;
     free_host_if_idle(c, h);
@@ -394,6 +412,7 @@ static void start_call(struct http_call_state *s)
     unlink_queued(s);
     s->stage = CALL_RUNNING;
     h->active++;
+    count_owner_slot(c, h->owner, 1);
     c->active++;
     s->easy = acquire_easy(c);
     update_gauges(c);
@@ -406,11 +425,12 @@ static void start_call(struct http_call_state *s)
 static bool may_take_slot(const struct http_client *c, const struct host_queue *h)
 {
     size_t free_slots = c->connections_max - c->active;
-    if (h->active == 0 && h->has_owner)
+    size_t held = h->owner ? owner_slots(c, h->owner) : h->active;
+    if (h->owner && held == 0)
         return true;
     if (h->active >= free_slots || h->active >= h->window)
         return false;
-    if (h->active > 0 && free_slots <= c->connections_max / 8)
+    if (held > 0 && free_slots <= c->connections_max / 8)
         return false;
     return free_slots > c->connections_max / 4 || host_health_is_healthy(&c->host_health, h->hash);
 }
@@ -823,6 +843,7 @@ void http_client_free(struct http_client *c)
     loop_timer_stop(c->loop, &c->curl_timer);
     material_cache_free(c->materials);
     map_deinit(&c->hosts);
+    map64_deinit(&c->owners);
     arena_deinit(&c->arena);
     mem_free(c);
 }

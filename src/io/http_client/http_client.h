@@ -96,7 +96,7 @@ struct http_call {
     const struct http_client_config *config;
 
     /* If not 0, identifies the sender, such as one integration of a receiver. Each owner has its own
-     * queue for a host, and slots are reserved for the first call of such a queue. */
+     * queue for a host, and slots are reserved for owners that have none. */
     uint64_t owner;
 
     /* Covers the whole call, including time in the queue. 0 means no timeout. */

@@ -64,9 +64,9 @@ struct host_queue { /* The calls of one owner to one host. It exists only while 
     char *key;
     TAILQ_HEAD(, http_call_state) queue;
     size_t active, waiting;
-    uint64_t hash; /* The key in the host health table. */
-    bool has_owner;
-    size_t window; /* The maximum number of concurrent calls. */
+    uint64_t hash;  /* The key in the host health table. */
+    uint64_t owner; /* 0 if the calls have none. */
+    size_t window;  /* The maximum number of concurrent calls. */
 
     /* Calls completed since the last window check, and in the period before the window last grew.
      */
@@ -175,6 +175,7 @@ struct http_client {
     /* Zombies are calls that were cancelled from inside a libcurl callback. */
     LIST_HEAD(, http_call_state) calls, zombies;
     struct map hosts;
+    struct map64 owners; /* The number of slots that each owner holds, stored as a pointer. */
     struct host_health host_health; /* The hosts that responded to their last request. */
     struct host_queue *ring;        /* The host that is served next. */
     size_t active, waiting, open, open_peak;
