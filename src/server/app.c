@@ -1,16 +1,15 @@
-/* Startup, configuration loading and shutdown of the server.
+/* Assembles the server from components and passes them to the runtime (lifecycle/runtime.h).
  *
- * 1. Parse the feature flags, load the configuration and enter the sandbox.
- * 2. Bind the HTTP listeners. With the Prometheus component, they start serving immediately, so
- *    that the progress of WAL replay is visible.
- * 3. Restore the stores, bind the gossip port and apply the first configuration.
- * 4. Enable all routes, and serve requests and reloads until a signal or /-/quit arrives.
- * 5. Close the listeners, stop flushing alert groups and wait up to DRAIN_MS for notification
- *    attempts.
- * 6. Leave the cluster, write snapshots and exit.
+ * The feature flags and the configuration are loaded first, because they select the components:
  *
- * The first SIGTERM restores the signal's default action, so a second one ends the process
- * immediately. */
+ * 1. The listeners bind the HTTP ports. With the Prometheus component, they start serving
+ *    immediately, so that the progress of WAL replay is visible.
+ * 2. The Alertmanager component restores its stores and binds the gossip port.
+ * 3. The Prometheus component opens the TSDB.
+ * 4. The routes are enabled once the first configuration has been applied.
+ *
+ * Shutdown runs in the reverse order. It closes the listeners, stops the rules, waits up to
+ * DRAIN_MS for notification attempts, leaves the cluster and writes the snapshots. */
 #include "server/app.h"
 
 #include "base/crypto/aead.h"
@@ -21,8 +20,6 @@
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
-#include "io/os/process_metrics.h"
-#include "io/os/signals.h"
 #include "io/os/systemd.h"
 #include "io/os/zones.h"
 #include "model/duration.h"
@@ -32,7 +29,7 @@
 #include "server/data_dirs.h"
 #include "server/lifecycle/auto_reload.h"
 #include "server/lifecycle/process.h"
-#include "server/lifecycle/reload.h"
+#include "server/lifecycle/runtime.h"
 #include "server/memory_budget.h"
 #include "server/options/features.h"
 #include "server/options/flag_list.h"
@@ -43,12 +40,12 @@
 #include "server/web/web_ui.h"
 
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #define DRAIN_MS        5000
 #define CONFIG_FILE_MAX ((size_t)16 << 20)
+#define FAILURE_MESSAGE "tocsin exited with error"
 #define LISTENERS_MAX   64
 
 struct app_stats {
@@ -61,8 +58,9 @@ struct app {
     struct str
         config_names; /* The paths of the configuration files, separated by commas, for messages. */
     struct process process;
-    struct signals *signals;
-    struct arena arena; /* Holds strings that live as long as the process. */
+    struct runtime *runtime;
+    const struct config *first; /* The first configuration. It is valid only during startup. */
+    struct arena arena;         /* Holds strings that live as long as the process. */
     struct app_stats stats;
     struct metric_desc build_info;
 
@@ -81,8 +79,6 @@ struct app {
 
     atomic_bool serving;
     size_t bodies_bytes_max; /* The limit for all request bodies, or 0 for the default. */
-    atomic_bool failed;      /* The process will exit with code 1. */
-    bool quitting;           /* A termination signal was received. */
 };
 
 /* ---- versions ---- */
@@ -211,7 +207,7 @@ static bool load_for_reload(void *arg, struct config **c, struct err *err)
         return false;
     }
 
-    server_sandbox_reload(*c);
+    server_broker_reload(*c);
     config_lint(*c, fs_posix(), warn_of_finding, NULL);
 
     bool alerts = (*c)->has_alertmanager, prometheus = (*c)->prometheus.present;
@@ -236,9 +232,7 @@ static const struct config *running_config(void *arg)
  */
 static void request_failure_exit(void *arg)
 {
-    struct app *a = arg;
-    atomic_store(&a->failed, true);
-    loop_stop(a->process.loop);
+    runtime_fail(((struct app *)arg)->runtime);
 }
 
 /* Forwards a gossip message to the Prometheus component. The components do not depend on each
@@ -250,8 +244,9 @@ static void forward_gossip_message(void *arg, struct str key, struct str bytes)
         prometheus_receive_gossip(a->prometheus, key, bytes);
 }
 
-static bool start_alertmanager(struct app *a, struct err *err)
+static bool start_alertmanager(void *arg, struct err *err)
 {
+    struct app *a = arg;
     const struct gossip_thread_options gossip = { .fatal = request_failure_exit,
                                                   .other_keys = prometheus_gossip_keys,
                                                   .other = forward_gossip_message,
@@ -265,18 +260,34 @@ static bool start_alertmanager(struct app *a, struct err *err)
     return true;
 }
 
-static bool start_prometheus(struct app *a, const struct config *c, struct err *err)
+static void drain_alertmanager(void *arg)
 {
+    alertmanager_quiesce(((struct app *)arg)->alerts, DRAIN_MS);
+}
+
+static void stop_alertmanager(void *arg)
+{
+    alertmanager_stop(((struct app *)arg)->alerts);
+}
+
+static void free_alertmanager(void *arg)
+{
+    alertmanager_free(((struct app *)arg)->alerts);
+}
+
+static bool start_prometheus(void *arg, struct err *err)
+{
+    struct app *a = arg;
     const struct memory_limit limit =
         memory_limit_find(a->process.fs, a->o->memory_limit_bytes, memory_physical_bytes());
     const struct memory_budget budget = memory_budget_divide(
-        limit.bytes, c->has_alertmanager ? MEMORY_COMBINED : MEMORY_METRICS_ONLY);
+        limit.bytes, a->has_alerts ? MEMORY_COMBINED : MEMORY_METRICS_ONLY);
     log_info("Memory budget for metrics", LOG_INT("bytes", budget.metrics_bytes),
              LOG_INT("limit_bytes", limit.bytes), LOG_CSTR("source", limit.source));
 
     const struct prometheus_options options = { .process = &a->process,
                                                 .memory_bytes = budget.metrics_bytes,
-                                                .config = c,
+                                                .config = a->first,
                                                 .route_prefix = a->web.prefix,
                                                 .started = a->api.backend.started,
                                                 .replay = &a->replay };
@@ -284,6 +295,17 @@ static bool start_prometheus(struct app *a, const struct config *c, struct err *
         return false;
     a->web.v1 = prometheus_api(a->prometheus);
     return true;
+}
+
+static void drain_prometheus(void *arg)
+{
+    prometheus_quiesce(((struct app *)arg)->prometheus, DRAIN_MS);
+}
+
+/* The gossip thread forwards messages to this component until it has stopped. */
+static void free_prometheus(void *arg)
+{
+    prometheus_stop(((struct app *)arg)->prometheus);
 }
 
 /* ---- HTTP ---- */
@@ -305,7 +327,7 @@ static bool is_ready(void *arg, struct buf *why)
 
 static void request_quit(void *arg)
 {
-    loop_stop(((struct app *)arg)->process.loop);
+    runtime_quit(((struct app *)arg)->runtime);
 }
 
 /* Selects the systemd sockets, the configured addresses or the default port of each component, and
@@ -468,7 +490,6 @@ static void register_metrics(struct app *a)
 {
     struct metric_registry *r = a->process.registry;
     metric_stats_init(web_metrics, web_metrics_count, &a->web.stats);
-    process_metrics_register(r);
     metric_registry_add(r, &a->build_info, 1, &a->stats, NULL, NULL);
     gauge_set(&a->stats.build_info, 1);
     if (a->has_prometheus) {
@@ -535,17 +556,6 @@ static bool check_options(const struct options *o, const struct features *f, boo
 
 /* ---- startup and shutdown ---- */
 
-static void on_signal(void *arg, int signo)
-{
-    struct app *a = arg;
-    if (signo == SIGHUP) {
-        reload_request(a->process.reload, NULL);
-        return;
-    }
-    a->quitting = true;
-    loop_stop(a->process.loop);
-}
-
 static bool start_listening(struct app *a, struct err *err)
 {
     if (!http_server_start(a->server, err))
@@ -559,8 +569,42 @@ static bool start_listening(struct app *a, struct err *err)
     return true;
 }
 
-static bool serve(struct app *a, struct err *err)
+static bool start_listeners(void *arg, struct err *err)
 {
+    struct app *a = arg;
+    prepare_web(a);
+    register_metrics(a);
+    return bind_listeners(a, err) && external_url(a, err) &&
+           (!a->has_prometheus || start_listening(a, err));
+}
+
+static void free_listeners(void *arg)
+{
+    struct app *a = arg;
+    http_server_free(a->server);
+    web_access_close(a->access);
+    metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);
+    if (a->has_prometheus)
+        metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,
+                            &a->web.prometheus_stats);
+}
+
+static bool start_auto_reload(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    (void)err;
+    a->auto_reload = auto_reload_new(&a->process, a->first);
+    return true;
+}
+
+static void free_auto_reload(void *arg)
+{
+    auto_reload_free(((struct app *)arg)->auto_reload);
+}
+
+static bool open_routes(void *arg, struct err *err)
+{
+    struct app *a = arg;
     if ((!a->has_prometheus && !start_listening(a, err)) || !fd_limit_check_spare(err))
         return false;
 
@@ -572,39 +616,53 @@ static bool serve(struct app *a, struct err *err)
     return true;
 }
 
-static void shut_down(struct app *a)
+/* Ends all HTTP requests, which must precede the shutdown of the components that handle them. */
+static void close_routes(void *arg)
 {
-    reload_stop(a->process.reload);
+    struct app *a = arg;
     if (!atomic_exchange(&a->serving, false))
         web_close(&a->web);
-    (void)systemd_notify(STR("STOPPING=1"));
-
     if (a->server)
         (void)http_server_stop(a->server, DRAIN_MS);
-
-    prometheus_quiesce(a->prometheus, DRAIN_MS);
-    alertmanager_quiesce(a->alerts, DRAIN_MS);
-    alertmanager_stop(a->alerts);
-
-    http_server_free(a->server);
-    prometheus_stop(a->prometheus);
-    alertmanager_free(a->alerts);
-
-    reload_free(a->process.reload);
-    auto_reload_free(a->auto_reload);
-    web_access_close(a->access);
-    server_sandbox_stop();
 }
 
-static void restore_default_signals(void)
+/* Runs the components that the configuration selects, and takes over the reference to c. */
+static int run(struct app *a, struct config *c)
 {
-    sigset_t set;
-    sigemptyset(&set);
-    sigaddset(&set, SIGTERM);
-    sigaddset(&set, SIGINT);
-    (void)signal(SIGTERM, SIG_DFL);
-    (void)signal(SIGINT, SIG_DFL);
-    pthread_sigmask(SIG_UNBLOCK, &set, NULL);
+    struct component components[5];
+    size_t n = 0;
+    if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
+        components[n++] = (struct component){ a, start_auto_reload, .free = free_auto_reload };
+    components[n++] = (struct component){ a, start_listeners, .free = free_listeners };
+    if (a->has_alerts)
+        components[n++] =
+            (struct component){ a, start_alertmanager, .drain = drain_alertmanager,
+                                .stop = stop_alertmanager, .free = free_alertmanager };
+    if (a->has_prometheus)
+        components[n++] = (struct component){ a, start_prometheus, .drain = drain_prometheus,
+                                              .free = free_prometheus };
+    components[n++] = (struct component){ a, .serve = open_routes, .drain = close_routes };
+
+    a->runtime = runtime_new(&(struct runtime_options){
+        .reload = { .load = load_for_reload, .arg = a, .path = a->config_names } });
+    a->process.loop = runtime_loop(a->runtime);
+    a->process.registry = runtime_registry(a->runtime);
+    a->process.reload = runtime_reload(a->runtime);
+    a->first = c;
+
+    const struct runtime_mode mode = {
+        .components = components,
+        .components_count = n,
+        .config = c,
+        .sandbox = a->o->sandbox,
+        .writable_dirs =
+            a->o->sandbox ? server_sandbox_dirs(&a->arena, a->o, a->has_alerts, a->has_prometheus)
+                          : (struct str_list){ 0 },
+        .failure_message = FAILURE_MESSAGE,
+    };
+    int code = runtime_run(a->runtime, &mode);
+    runtime_free(a->runtime);
+    return code;
 }
 
 /* Derives the limits of the Alertmanager component from the memory limit. */
@@ -626,22 +684,34 @@ static void set_alerts_budget(struct app *a)
         a->bodies_bytes_max = limit.bytes / 8;
 }
 
-/* Performs all startup work that precedes applying the first configuration. */
-static bool prepare(struct app *a, const struct config *c, struct err *err)
+/* Loads the first configuration and checks the flags against it. The caller releases *c even after
+ * a failure. */
+static bool load_and_check(struct app *a, struct config **c, struct err *err)
 {
-    a->has_alerts = c->has_alertmanager;
-    a->has_prometheus = c->prometheus.present;
-    data_dirs_choose(&a->options, c, fs_posix());
-    if (!check_options(a->o, &a->process.features, a->has_prometheus, err) ||
-        !(features_check_names(&a->process.features, a->has_prometheus, err) ||
-          err_wrap(err, "error parsing the feature flag list")) ||
-        !check_flags(c, a->o, err))
+    if (!features_parse(&a->process.features, a->o->enable_features, err))
+        return err_wrap(err, "error parsing the feature flag list");
+    features_log(&a->process.features);
+
+    if (!proxy_auth_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
         return false;
 
-    if (a->o->config_check)
-        return (a->o->web_external_url.n == 0 || external_url(a, err)) &&
-               check_and_print_config(c, a->o, &a->process.features, err);
+    struct config *loaded;
+    if (!load_config(a, &loaded, err))
+        return err_wrap(err, "error loading configuration file");
+    *c = loaded;
 
+    a->has_alerts = loaded->has_alertmanager;
+    a->has_prometheus = loaded->prometheus.present;
+    data_dirs_choose(&a->options, loaded, fs_posix());
+    return check_options(a->o, &a->process.features, a->has_prometheus, err) &&
+           (features_check_names(&a->process.features, a->has_prometheus, err) ||
+            err_wrap(err, "error parsing the feature flag list")) &&
+           check_flags(loaded, a->o, err);
+}
+
+/* Performs the startup work that must precede the runtime. */
+static bool prepare(struct app *a, const struct config *c, struct err *err)
+{
     log_info("Starting tocsin", LOG_CSTR("version", TOCSIN_VERSION),
              LOG_CSTR("components", !a->has_prometheus ? "alertmanager"
                                     : a->has_alerts    ? "alertmanager,prometheus"
@@ -650,48 +720,19 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
     config_lint(c, fs_posix(), warn_of_finding, NULL);
     if (a->has_alerts)
         set_alerts_budget(a);
-    if (a->o->sandbox)
-        server_sandbox_start(a->o, c, load_config, a);
+    if (a->o->sandbox && !server_broker_start(c, load_config, a, err))
+        return false;
 
     /* Alerts move between threads, so with separate heaps a burst would grow each of them. */
     if (!a->has_prometheus)
         mem_share_heaps();
-
-    prepare_web(a);
-    register_metrics(a);
-    if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
-        a->auto_reload = auto_reload_new(&a->process, c);
-
-    return bind_listeners(a, err) && external_url(a, err) &&
-           (!a->has_prometheus || start_listening(a, err)) &&
-           (!a->has_alerts || start_alertmanager(a, err)) &&
-           (!a->has_prometheus || start_prometheus(a, c, err));
-}
-
-static bool start(struct app *a, struct err *err)
-{
-    struct config *c = NULL;
-    if (!features_parse(&a->process.features, a->o->enable_features, err))
-        return err_wrap(err, "error parsing the feature flag list");
-    features_log(&a->process.features);
-
-    if (!proxy_auth_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
-        return false;
-    if (!load_config(a, &c, err))
-        return err_wrap(err, "error loading configuration file");
-
-    bool ok = prepare(a, c, err);
-    if (ok && !a->o->config_check)
-        return reload_first(a->process.reload, c, err) && (a->quitting || serve(a, err));
-    config_release(c);
-    return ok;
+    return true;
 }
 
 int app_run(const struct options *options, const char *commit)
 {
     struct app *a = MEM_NEW(struct app);
     char host[256] = "";
-    struct err err = { 0 };
     a->options = *options;
     a->o = &a->options;
     arena_init(&a->arena, ARENA_NO_LIMIT);
@@ -703,46 +744,33 @@ int app_run(const struct options *options, const char *commit)
     a->build_info.labels =
         arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
 
-    a->process = (struct process){ .options = a->o,
-                                   .fs = fs_posix(),
-                                   .registry = metric_registry_new(),
-                                   .loop = loop_new("main") };
+    a->process = (struct process){ .options = a->o, .fs = fs_posix() };
     a->process.hostname = gethostname(host, sizeof host - 1) == 0
                               ? arena_str(&a->arena, str_c(host))
                               : STR("localhost");
-    a->process.reload = reload_new(&(struct reload_options){
-        .loop = a->process.loop, .load = load_for_reload, .arg = a, .path = a->config_names });
 
     crypto_init();
     crypto_random(&a->process.seed, sizeof a->process.seed);
 
-    a->signals = signals_new(a->process.loop, on_signal, a, &err);
-    bool ok = a->signals && start(a, &err);
-    if (!ok) {
-        log_error("tocsin exited with error", LOG_ERR(&err));
-    } else if (!options->config_check) {
-        /* A signal or a failure may already have stopped the loop while the first configuration was
-         * being applied. */
-        if (!a->quitting && !atomic_load(&a->failed))
-            loop_run(a->process.loop);
-        log_info("Shutting down gracefully");
-    }
-    ok = ok && !atomic_load(&a->failed);
+    struct config *c = NULL;
+    struct err err = { 0 };
+    bool ok = load_and_check(a, &c, &err);
+    if (ok && options->config_check)
+        ok = (a->o->web_external_url.n == 0 || external_url(a, &err)) &&
+             check_and_print_config(c, a->o, &a->process.features, &err);
+    else if (ok)
+        ok = prepare(a, c, &err);
 
-    signals_free(a->signals);
-    if (a->quitting) /* After POST /-/quit, a first signal must not end the process immediately. */
-        restore_default_signals();
-    shut_down(a);
-    if (ok && !options->config_check)
+    int code = ok ? 0 : 1;
+    if (!ok)
+        log_error(FAILURE_MESSAGE, LOG_ERR(&err));
+    if (!ok || options->config_check)
+        config_release(c);
+    else if ((code = run(a, c)) == 0)
         log_info("Received shutdown signal, exiting gracefully...");
 
-    loop_free(a->process.loop);
-    metric_registry_free(a->process.registry);
-    metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);
-    if (a->has_prometheus)
-        metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,
-                            &a->web.prometheus_stats);
+    server_broker_stop();
     arena_deinit(&a->arena);
     mem_free(a);
-    return ok ? 0 : 1;
+    return code;
 }

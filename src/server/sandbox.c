@@ -1,4 +1,4 @@
-/* Sets up the server's sandbox and the policy of its file broker.
+/* Lists the directories that the server may write to, and sets the policy of its broker.
  *
  * The broker opens only paths that the configuration names, or has named, as log files. When it
  * receives an unknown path, it reads the configuration again by itself. That is safe because the
@@ -8,7 +8,6 @@
 #include "base/log.h"
 #include "io/os/fs_posix.h"
 #include "io/sandbox/file_broker.h"
-#include "io/sandbox/sandbox.h"
 #include "longterm/objstore/objstore_config.h"
 #include "server/prometheus/shipper.h"
 
@@ -59,56 +58,40 @@ static bool is_log(void *arg, struct str path)
     return has_path(&logs->paths, path);
 }
 
-/* Creates the data directories and restricts writing to them. */
-static bool restrict_writes(const struct options *o, const struct config *c, struct err *err)
+struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool has_alerts,
+                                    bool has_tsdb)
 {
-    struct objstore *bucket = NULL;
-
-    /* The component that needs a directory reports its errors later. */
-    struct err ignored = { 0 };
-    bool has_tsdb = c->prometheus.present;
-    struct str dirs[] = {
-        c->has_alertmanager ? o->storage_path : STR_EMPTY,
-        has_tsdb ? o->tsdb_path : STR_EMPTY,
-        has_tsdb ? o->ruler_path : STR_EMPTY,
-        has_tsdb && shipper_service_open_bucket(o, NULL, fs_posix(), &bucket, &ignored) && bucket
-            ? objstore_dir(bucket)
-            : STR_EMPTY,
-    };
-
+    struct str *dirs = arena_alloc_array(a, 4, sizeof *dirs);
     size_t n = 0;
-    for (size_t i = 0; i < ARRAY_LEN(dirs); i++)
-        if (dirs[i].n && fs_mkdir_all(fs_posix(), dirs[i], &ignored))
-            dirs[n++] = dirs[i];
+    if (has_alerts)
+        dirs[n++] = o->storage_path;
+    if (!has_tsdb)
+        return (struct str_list){ dirs, n };
 
-    bool ok = sandbox_files(dirs, n, err);
+    dirs[n++] = o->tsdb_path;
+    dirs[n++] = o->ruler_path;
+
+    /* The shipper reports an invalid bucket later. */
+    struct objstore *bucket = NULL;
+    struct err ignored = { 0 };
+    if (shipper_service_open_bucket(o, NULL, fs_posix(), &bucket, &ignored) && bucket)
+        dirs[n++] = arena_str(a, objstore_dir(bucket));
     objstore_free(bucket);
-    return ok;
+    return (struct str_list){ dirs, n };
 }
 
-void server_sandbox_start(const struct options *o, const struct config *c,
-                          bool (*load)(void *arg, struct config **c, struct err *err), void *arg)
+bool server_broker_start(const struct config *c,
+                         bool (*load)(void *arg, struct config **c, struct err *err), void *arg,
+                         struct err *err)
 {
     struct logs logs = { .load = load, .arg = arg };
-    struct err err = { 0 };
     add_logs(&logs.paths, c);
-    bool files = file_broker_start(is_log, &logs, &err) && restrict_writes(o, c, &err);
+    bool ok = file_broker_start(is_log, &logs, err);
     buf_deinit(&logs.paths);
-    if (!files) {
-        log_warn("Landlock is unavailable, so the sandbox does not restrict writes", LOG_ERR(&err));
-        file_broker_stop();
-    }
-
-    bool calls = sandbox_calls(&err);
-    if (!calls)
-        log_warn("seccomp is unavailable, so the sandbox does not filter system calls",
-                 LOG_ERR(&err));
-
-    if (files || calls)
-        log_info("Running in a sandbox", LOG_BOOL("landlock", files), LOG_BOOL("seccomp", calls));
+    return ok || err_wrap(err, "starting the broker process");
 }
 
-void server_sandbox_reload(const struct config *c)
+void server_broker_reload(const struct config *c)
 {
     struct buf paths = { 0 };
     add_logs(&paths, c);
@@ -120,7 +103,7 @@ void server_sandbox_reload(const struct config *c)
     buf_deinit(&paths);
 }
 
-void server_sandbox_stop(void)
+void server_broker_stop(void)
 {
     file_broker_stop();
 }

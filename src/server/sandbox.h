@@ -1,4 +1,4 @@
-/* Applies --sandbox to the server, using io/sandbox/sandbox.h.
+/* The policy of --sandbox for the server. The runtime (lifecycle/runtime.h) applies it.
  *
  * The server may write only to the directories that its flags name. Log files that the
  * configuration places elsewhere are opened by the file broker (io/sandbox/file_broker.h). If the
@@ -11,16 +11,20 @@
 #include "server/config/config.h"
 #include "server/options/options.h"
 
-/* Starts the file broker and enters the sandbox. Must be called before a second thread exists. The
- * broker process calls `load` to read the current configuration. */
-void server_sandbox_start(const struct options *o, const struct config *c,
-                          bool (*load)(void *arg, struct config **c, struct err *err), void *arg);
+/* Returns the directories that a process with the given components writes to, in the arena. */
+struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool has_alerts,
+                                    bool has_tsdb);
 
-/* Makes the file broker read the configuration again after a reload. Does nothing without a
- * sandbox. */
-void server_sandbox_reload(const struct config *c);
+/* Starts the broker. Must be called before the runtime is created. The broker process calls `load`
+ * to read the current configuration. Fails if the process cannot be created. */
+MUST_CHECK bool server_broker_start(const struct config *c,
+                                    bool (*load)(void *arg, struct config **c, struct err *err),
+                                    void *arg, struct err *err);
 
-/* Stops the file broker, if it is running. */
-void server_sandbox_stop(void);
+/* Makes the broker read the configuration again after a reload. Does nothing without a sandbox. */
+void server_broker_reload(const struct config *c);
+
+/* Stops the broker, if it is running. */
+void server_broker_stop(void);
 
 #endif

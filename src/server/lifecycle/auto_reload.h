@@ -19,7 +19,7 @@ struct auto_reload *auto_reload_new(const struct process *p, const struct config
 /* Records the checksums of the configuration files just before they are read. a may be NULL. */
 void auto_reload_reading(struct auto_reload *a);
 
-/* Must be called after reload_free(). a may be NULL. */
+/* Must be called after reload_stop(). a may be NULL. */
 void auto_reload_free(struct auto_reload *a);
 
 #endif
