@@ -211,7 +211,7 @@ static void slot_unlist(struct alert_store *st, struct alert_slot *s)
     slot_set_unconfirmed(st, s, false);
     mem_free(s->sources);
     s->sources = NULL;
-    s->listed = false;
+    s->listed = s->withheld = false;
     st->count--;
 
     alert_label_index_remove(&st->labels, s->value, s->index, slot_has_label, st);
@@ -225,11 +225,17 @@ static bool slot_resolved(const struct alert_slot *s, struct wire_time now)
     return wire_time_cmp(s->ends_at, now) <= 0 && !wire_time_is_zero(s->ends_at);
 }
 
+/* Returns true if the mark applies, which it does not to an alert that a sender has resolved. */
+static bool slot_withheld(const struct alert_slot *s)
+{
+    return s->withheld && wire_time_cmp(s->ends_at, s->updated_at) > 0;
+}
+
 enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now)
 {
     if (!slot_resolved(s, now))
         return ALERT_FIRING;
-    return s->unconfirmed ? ALERT_UNCONFIRMED : ALERT_RESOLVED;
+    return s->unconfirmed || slot_withheld(s) ? ALERT_UNCONFIRMED : ALERT_RESOLVED;
 }
 
 static void slot_set_times(struct alert_slot *s, const struct alert_spec *spec)
@@ -649,13 +655,13 @@ static bool resolves_earlier_firing(const struct alert_slot *s, struct wire_time
            source == alert_source_of_url(s->value->schema->generator_url);
 }
 
-/* Returns true if a pending update applies, which requires a firing alert. An unconfirmed alert
+/* Returns true if a pending update applies, which requires a firing or withheld alert. An unconfirmed alert
  * does not qualify, because peers may have notified its resolution. A withdrawn update only removes
  * its source. */
 static bool pending_counts(struct alert_store *st, struct wire_time now,
                            const struct alert_spec *spec, struct alert_slot *s)
 {
-    if (!s || !s->listed || slot_resolved(s, now))
+    if (!s || !s->listed || (slot_resolved(s, now) && (s->unconfirmed || !slot_withheld(s))))
         return false;
     if (spec->withdrawn && alert_sources_remove(s->sources, wire_time_to_ms(now), spec->source))
         queue_source_update(
@@ -832,6 +838,7 @@ struct wire_time alert_store_alive(const struct alert_store *st, struct wire_tim
 void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s)
 {
     slot_set_unconfirmed(st, s, false);
+    s->withheld = false;
     st->version++;
 }
 
@@ -847,13 +854,36 @@ size_t alert_store_resolve_unconfirmed(struct alert_store *st)
     return released;
 }
 
+void alert_store_withhold_resolutions(struct alert_store *st, struct wire_time now,
+                                      const uint64_t *sources, size_t sources_count,
+                                      uint64_t url_source)
+{
+    struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
+        if (s->withheld || alert_slot_state(s, now) == ALERT_RESOLVED)
+            continue;
+        for (size_t k = 0; k < sources_count && !s->withheld; k++)
+            s->withheld = alert_sources_end_of(s->sources, wire_time_to_ms(now), sources[k]) != 0;
+        if (!s->withheld)
+            s->withheld = alert_source_of_url(s->value->schema->generator_url) == url_source;
+    }
+}
+
+void alert_store_release_resolutions(struct alert_store *st)
+{
+    struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;)
+        s->withheld = false;
+    st->version++;
+}
+
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max)
 {
     alert_schema_table_sweep(&st->schemas, slots_max);
     for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
         struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (!s->listed || s->unconfirmed || !slot_resolved(s, now) ||
+        if (!s->listed || s->unconfirmed || alert_slot_state(s, now) != ALERT_RESOLVED ||
             (which == ALERT_GC_UNUSED && s->refs > 0))
             continue;
         slot_unlist(st, s);

@@ -54,6 +54,7 @@ struct alert_slot {
     /* The alert's expiry is not trusted, because this process was down. See alert_store_restored().
      */
     bool unconfirmed;
+    bool withheld;        /* See alert_store_withhold_resolutions(). */
     enum alert_mark mark; /* The state that the last flush found, for metrics. */
     void *cache[ALERT_CACHE_OWNERS];
 };
@@ -154,6 +155,19 @@ size_t alert_store_resolve_unconfirmed(struct alert_store *st);
 
 /* Ends the grace period of one alert, because a peer that was running saw it end. */
 void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s);
+
+/* alert_store_withhold_resolutions() reports that the local rule engine is not running. It marks
+ * the alerts that have not resolved and that one of `sources` reports, or whose generator URL belongs to
+ * url_source. The URL identifies alerts that were restored from disk.
+ *
+ * When a marked alert expires, it becomes ALERT_UNCONFIRMED instead of ALERT_RESOLVED, so it causes
+ * no notification. Unlike an alert that is unconfirmed after a restart, it inhibits nothing and is
+ * not shown as firing. A sender can still resolve it. alert_store_release_resolutions() removes all
+ * marks. */
+void alert_store_withhold_resolutions(struct alert_store *st, struct wire_time now,
+                                      const uint64_t *sources, size_t sources_count,
+                                      uint64_t url_source);
+void alert_store_release_resolutions(struct alert_store *st);
 
 /* alert_store_gc() unlists resolved alerts. It examines at most slots_max slots from *cursor, which
  * starts at 0, and returns true if more remain. ALERT_GC_UNUSED removes only unreferenced alerts

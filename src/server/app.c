@@ -2,10 +2,11 @@
  *
  * The feature flags and the configuration are loaded first, because they select the components:
  *
- * 1. The listeners bind the HTTP ports. With the Prometheus component, they start serving
+ * 1. The listeners bind the HTTP ports. If only the Prometheus component runs, they start serving
  *    immediately, so that the progress of WAL replay is visible.
  * 2. The Alertmanager component restores its stores and binds the gossip port.
- * 3. The Prometheus component opens the TSDB.
+ * 3. The Prometheus component opens the TSDB. In combined mode a supervisor takes its place, and
+ *    runs it in a child process (metrics_process.c) once alerting works.
  * 4. The routes are enabled once the first configuration has been applied.
  *
  * Shutdown runs in the reverse order. It closes the listeners, stops the rules, waits up to
@@ -24,18 +25,15 @@
 #include "io/os/zones.h"
 #include "model/duration.h"
 #include "server/alertmanager/alertmanager.h"
+#include "server/app_int.h"
 #include "server/check.h"
 #include "server/config/lint.h"
 #include "server/data_dirs.h"
 #include "server/lifecycle/auto_reload.h"
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/runtime.h"
-#include "server/memory_budget.h"
 #include "server/options/features.h"
 #include "server/options/flag_list.h"
-#include "server/prometheus/prometheus.h"
 #include "server/sandbox.h"
-#include "server/web/web.h"
+#include "server/supervisor/supervisor.h"
 #include "server/web/web_access.h"
 #include "server/web/web_ui.h"
 
@@ -43,43 +41,14 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define DRAIN_MS        5000
 #define CONFIG_FILE_MAX ((size_t)16 << 20)
 #define FAILURE_MESSAGE "tocsin exited with error"
 #define LISTENERS_MAX   64
 
-struct app_stats {
-    struct gauge build_info;
-};
-
-struct app {
-    struct options options;  /* The command line, with the data directories chosen at startup. */
-    const struct options *o; /* Points to `options`. */
-    struct str
-        config_names; /* The paths of the configuration files, separated by commas, for messages. */
-    struct process process;
-    struct runtime *runtime;
-    const struct config *first; /* The first configuration. It is valid only during startup. */
-    struct arena arena;         /* Holds strings that live as long as the process. */
-    struct app_stats stats;
-    struct metric_desc build_info;
-
-    struct auto_reload *auto_reload; /* NULL unless automatic reloading is enabled. */
-    bool has_alerts, has_prometheus; /* The components that run. */
-
-    struct web_access *access;
-    struct http_server *server;
-    size_t listeners_count;
-    struct api api;
-    struct web web;
-    struct storage_opening replay;
-    struct api_v1 early_v1; /* Serves the v1 API while the Prometheus component starts. */
-    struct alertmanager *alerts;
-    struct prometheus *prometheus;
-
-    atomic_bool serving;
-    size_t bodies_bytes_max; /* The limit for all request bodies, or 0 for the default. */
-};
+static bool is_combined(const struct app *a)
+{
+    return a->has_alerts && a->has_prometheus;
+}
 
 /* ---- versions ---- */
 
@@ -147,8 +116,11 @@ static void append_explanation(struct err *err, const struct config_input *input
     }
 }
 
-/* Reads and loads all configuration files, and logs their notices. */
-static bool read_config(struct app *a, struct config **c, struct err *err)
+enum notice_handling { IGNORE_NOTICES, LOG_NOTICES };
+
+/* Reads and loads all configuration files from fs. */
+static bool read_config(struct app *a, struct fs *fs, enum notice_handling notices, struct config **c,
+                        struct err *err)
 {
     const struct str_list *files = &a->o->config_files;
     struct arena arena;
@@ -157,7 +129,7 @@ static bool read_config(struct app *a, struct config **c, struct err *err)
     bool ok = true;
     for (size_t i = 0; i < files->n; i++) {
         struct buf text = { 0 };
-        ok = ok && fs_read_file(fs_posix(), files->v[i], CONFIG_FILE_MAX, &text, err);
+        ok = ok && fs_read_file(fs, files->v[i], CONFIG_FILE_MAX, &text, err);
         inputs[i] = (struct config_input){ files->v[i], arena_str_take(&arena, &text),
                                            ARENA_NEW(&arena, struct notices) };
         notices_init(inputs[i].notices);
@@ -165,7 +137,7 @@ static bool read_config(struct app *a, struct config **c, struct err *err)
 
     const struct config_options options = {
         .matcher_mode = features_matcher_mode(&a->process.features),
-        .fs = fs_posix(),
+        .fs = fs,
         .local_zone = zones_get(STR("Local")),
         .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
         .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
@@ -179,7 +151,8 @@ static bool read_config(struct app *a, struct config **c, struct err *err)
     }
 
     for (size_t i = 0; i < files->n; i++) {
-        log_notices(inputs[i].notices, inputs[i].path);
+        if (notices == LOG_NOTICES)
+            log_notices(inputs[i].notices, inputs[i].path);
         if (!ok)
             append_explanation(err, &inputs[i]);
         notices_deinit(inputs[i].notices);
@@ -188,9 +161,24 @@ static bool read_config(struct app *a, struct config **c, struct err *err)
     return ok;
 }
 
-static bool load_config(void *arg, struct config **c, struct err *err)
+bool app_load_quietly(struct app *a, struct fs *fs, struct config **c, struct err *err)
 {
-    return read_config(arg, c, err);
+    return read_config(a, fs, IGNORE_NOTICES, c, err);
+}
+
+static bool load_for_broker(void *arg, struct config **c, struct err *err)
+{
+    return app_load_quietly(arg, fs_posix(), c, err);
+}
+
+/* Loads the configuration from disk. In combined mode, a->files then holds what was read. */
+static bool load_from_disk(struct app *a, struct config **c, struct err *err)
+{
+    file_snapshot_decode(a->files, STR_EMPTY);
+    bool ok = read_config(a, file_snapshot_fs(a->files), LOG_NOTICES, c, err);
+    if (!ok || !(*c)->has_alertmanager || !(*c)->prometheus.present)
+        file_snapshot_decode(a->files, STR_EMPTY);
+    return ok;
 }
 
 /* Loads the configuration for a reload, and rejects it if it would add or remove a component. */
@@ -198,7 +186,7 @@ static bool load_for_reload(void *arg, struct config **c, struct err *err)
 {
     struct app *a = arg;
     auto_reload_reading(a->auto_reload);
-    if (!read_config(a, c, err)) {
+    if (!load_from_disk(a, c, err)) {
         if (!a->has_alerts && err->code == ERR_INVALID)
             err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
         if (!a->has_alerts)
@@ -207,7 +195,8 @@ static bool load_for_reload(void *arg, struct config **c, struct err *err)
         return false;
     }
 
-    server_broker_reload(*c);
+    if (a->o->sandbox)
+        server_broker_reload(*c);
     config_lint(*c, fs_posix(), warn_of_finding, NULL);
 
     bool alerts = (*c)->has_alertmanager, prometheus = (*c)->prometheus.present;
@@ -228,6 +217,8 @@ static const struct config *running_config(void *arg)
     return reload_config(((struct app *)arg)->process.reload);
 }
 
+/* ---- components ---- */
+
 /* Stops the server with an error because it cannot join the cluster. May be called on any thread.
  */
 static void request_failure_exit(void *arg)
@@ -235,29 +226,27 @@ static void request_failure_exit(void *arg)
     runtime_fail(((struct app *)arg)->runtime);
 }
 
-/* Forwards a gossip message to the Prometheus component. The components do not depend on each
- * other, so this file connects them. */
 static void forward_gossip_message(void *arg, struct str key, struct str bytes)
 {
     struct app *a = arg;
-    if (a->prometheus)
-        prometheus_receive_gossip(a->prometheus, key, bytes);
+    if (a->supervisor)
+        supervisor_receive_gossip(a->supervisor, key, bytes);
 }
 
 static bool start_alertmanager(void *arg, struct err *err)
 {
     struct app *a = arg;
+    const size_t n = prometheus_gossip_keys.n;
+    struct str *keys = arena_alloc_array(&a->arena, n + 1, sizeof *keys);
+    for (size_t i = 0; i < n; i++)
+        keys[i] = prometheus_gossip_keys.v[i];
+    keys[n] = STR(SUPERVISOR_GOSSIP_KEY);
+
     const struct gossip_thread_options gossip = { .fatal = request_failure_exit,
-                                                  .other_keys = prometheus_gossip_keys,
+                                                  .other_keys = { keys, n + 1 },
                                                   .other = forward_gossip_message,
                                                   .arg = a };
-    if (!alertmanager_start(&a->process, &gossip, &a->alerts, err))
-        return false;
-    a->process.alerts.request = alertmanager_submit;
-    a->process.alerts.broadcast = alertmanager_broadcast;
-    a->process.alerts.arg = a->alerts;
-    a->process.alerts.source = alertmanager_source(a->alerts);
-    return true;
+    return alertmanager_start(&a->process, &gossip, &a->alerts, err);
 }
 
 static void drain_alertmanager(void *arg)
@@ -275,18 +264,11 @@ static void free_alertmanager(void *arg)
     alertmanager_free(((struct app *)arg)->alerts);
 }
 
-static bool start_prometheus(void *arg, struct err *err)
+bool app_start_prometheus(void *arg, struct err *err)
 {
     struct app *a = arg;
-    const struct memory_limit limit =
-        memory_limit_find(a->process.fs, a->o->memory_limit_bytes, memory_physical_bytes());
-    const struct memory_budget budget = memory_budget_divide(
-        limit.bytes, a->has_alerts ? MEMORY_COMBINED : MEMORY_METRICS_ONLY);
-    log_info("Memory budget for metrics", LOG_INT("bytes", budget.metrics_bytes),
-             LOG_INT("limit_bytes", limit.bytes), LOG_CSTR("source", limit.source));
-
     const struct prometheus_options options = { .process = &a->process,
-                                                .memory_bytes = budget.metrics_bytes,
+                                                .memory_bytes = a->memory.metrics_bytes,
                                                 .config = a->first,
                                                 .route_prefix = a->web.prefix,
                                                 .started = a->api.backend.started,
@@ -302,10 +284,59 @@ static void drain_prometheus(void *arg)
     prometheus_quiesce(((struct app *)arg)->prometheus, DRAIN_MS);
 }
 
-/* The gossip thread forwards messages to this component until it has stopped. */
-static void free_prometheus(void *arg)
+void app_stop_prometheus(void *arg)
 {
     prometheus_stop(((struct app *)arg)->prometheus);
+}
+
+static void report_ready(void *arg)
+{
+    struct app *a = arg;
+    if (runtime_is_quitting(a->runtime))
+        return;
+
+    atomic_store(&a->ready, true);
+    if (a->has_prometheus) /* Scripts wait for this log message. */
+        log_info("Server is ready to receive web requests.");
+    (void)systemd_notify(STR("READY=1"));
+}
+
+static bool start_supervisor(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    const struct supervisor_options options = { .runtime = a->runtime,
+                                                .process = &a->process,
+                                                .alerts = a->alerts,
+                                                .files = a->files,
+                                                .gossip_keys = prometheus_gossip_keys,
+                                                .memory_stop_bytes = a->memory.stop_bytes,
+                                                .started = report_ready,
+                                                .arg = a };
+    if (!supervisor_start(&options, &a->supervisor, err))
+        return false;
+
+    a->web.metrics_process = supervisor_web(a->supervisor);
+    a->web.v1 = &a->early_v1;
+    a->api.fetch = a->web.metrics_process->fetch;
+    a->api.fetch_arg = a->web.metrics_process->arg;
+    return true;
+}
+
+static bool serve_supervisor(void *arg, struct err *err)
+{
+    (void)err;
+    supervisor_serve(((struct app *)arg)->supervisor);
+    return true;
+}
+
+static void drain_supervisor(void *arg)
+{
+    supervisor_drain(((struct app *)arg)->supervisor);
+}
+
+static void free_supervisor(void *arg)
+{
+    supervisor_free(((struct app *)arg)->supervisor);
 }
 
 /* ---- HTTP ---- */
@@ -322,7 +353,11 @@ static void backend_request(void *arg, struct api_op *q)
 static bool is_ready(void *arg, struct buf *why)
 {
     struct app *a = arg;
-    return atomic_load(&a->serving) && (!a->alerts || alertmanager_is_ready(a->alerts, why));
+    if (atomic_load(&a->ready))
+        return !a->alerts || alertmanager_is_ready(a->alerts, why);
+    if (is_combined(a) && !runtime_is_quitting(a->runtime))
+        buf_c(why, "waiting for the metrics process to start");
+    return false;
 }
 
 static void request_quit(void *arg)
@@ -404,6 +439,12 @@ static bool is_quote(char c)
     return c == '"' || c == '\'';
 }
 
+void app_set_route_prefix(struct app *a, struct str external_path)
+{
+    const struct str flag = a->o->web_route_prefix;
+    a->web.prefix = web_prefix(&a->arena, flag.n ? flag : external_path);
+}
+
 /* Determines the external URL and the route prefix. */
 static bool external_url(struct app *a, struct err *err)
 {
@@ -439,8 +480,7 @@ static bool external_url(struct app *a, struct err *err)
     u.raw_path = STR_EMPTY;
     a->process.external_url = http_url_text(&a->arena, &u);
 
-    struct str prefix = a->o->web_route_prefix.n ? a->o->web_route_prefix : u.path;
-    a->web.prefix = web_prefix(&a->arena, prefix);
+    app_set_route_prefix(a, u.path);
     return true;
 }
 
@@ -458,7 +498,25 @@ static int get_request_limit(const struct options *o)
     return (int)(cpus > LEAST ? cpus : LEAST) * WAITING_PER_RUNNING;
 }
 
-static void prepare_web(struct app *a)
+static void register_metrics(struct app *a)
+{
+    struct metric_registry *r = a->process.registry;
+    metric_stats_init(web_metrics, web_metrics_count, &a->web.stats);
+    if (!a->link)
+        metric_registry_add(r, &a->build_info, 1, &a->stats, NULL, NULL);
+    gauge_set(&a->stats.build_info, 1);
+    if (a->has_prometheus) {
+        struct web_prometheus_stats *s = &a->web.prometheus_stats;
+        metric_stats_init(web_prometheus_metrics, web_prometheus_metrics_count, s);
+        metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count, s, NULL, NULL);
+    }
+    if (a->has_alerts) {
+        metric_registry_add(r, web_metrics, web_metrics_count, &a->web.stats, NULL, NULL);
+        metric_registry_add(r, api_metrics, api_metrics_count, &a->api.stats, NULL, NULL);
+    }
+}
+
+void app_prepare_web(struct app *a)
 {
     a->api.backend = (struct api_backend){
         .arg = a, .submit = backend_request, .config = running_config, .started = clock_wall()
@@ -484,23 +542,7 @@ static void prepare_web(struct app *a)
     a->web.quit = request_quit;
     a->web.arg = a;
     a->web.version = STR(TOCSIN_VERSION);
-}
-
-static void register_metrics(struct app *a)
-{
-    struct metric_registry *r = a->process.registry;
-    metric_stats_init(web_metrics, web_metrics_count, &a->web.stats);
-    metric_registry_add(r, &a->build_info, 1, &a->stats, NULL, NULL);
-    gauge_set(&a->stats.build_info, 1);
-    if (a->has_prometheus) {
-        struct web_prometheus_stats *s = &a->web.prometheus_stats;
-        metric_stats_init(web_prometheus_metrics, web_prometheus_metrics_count, s);
-        metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count, s, NULL, NULL);
-    }
-    if (a->has_alerts) {
-        metric_registry_add(r, web_metrics, web_metrics_count, &a->web.stats, NULL, NULL);
-        metric_registry_add(r, api_metrics, api_metrics_count, &a->api.stats, NULL, NULL);
-    }
+    register_metrics(a);
 }
 
 /* ---- flag validation ---- */
@@ -572,13 +614,12 @@ static bool start_listening(struct app *a, struct err *err)
 static bool start_listeners(void *arg, struct err *err)
 {
     struct app *a = arg;
-    prepare_web(a);
-    register_metrics(a);
+    app_prepare_web(a);
     return bind_listeners(a, err) && external_url(a, err) &&
-           (!a->has_prometheus || start_listening(a, err));
+           (a->has_alerts || start_listening(a, err));
 }
 
-static void free_listeners(void *arg)
+void app_free_listeners(void *arg)
 {
     struct app *a = arg;
     http_server_free(a->server);
@@ -605,25 +646,51 @@ static void free_auto_reload(void *arg)
 static bool open_routes(void *arg, struct err *err)
 {
     struct app *a = arg;
-    if ((!a->has_prometheus && !start_listening(a, err)) || !fd_limit_check_spare(err))
+    if ((a->has_alerts && !start_listening(a, err)) || !fd_limit_check_spare(err))
         return false;
 
     web_open(&a->web);
-    atomic_store(&a->serving, true);
-    if (a->has_prometheus) /* Scripts wait for this log message. */
-        log_info("Server is ready to receive web requests.");
-    (void)systemd_notify(STR("READY=1"));
+    a->routes_open = true;
+    if (!a->supervisor)
+        report_ready(a);
     return true;
 }
 
 /* Ends all HTTP requests, which must precede the shutdown of the components that handle them. */
-static void close_routes(void *arg)
+void app_close_routes(void *arg)
 {
     struct app *a = arg;
-    if (!atomic_exchange(&a->serving, false))
+    atomic_store(&a->ready, false);
+    if (!a->routes_open)
         web_close(&a->web);
     if (a->server)
         (void)http_server_stop(a->server, DRAIN_MS);
+}
+
+void app_create_runtime(struct app *a, const struct runtime_options *options)
+{
+    a->runtime = runtime_new(options);
+    a->process.loop = runtime_loop(a->runtime);
+    a->process.registry = runtime_registry(a->runtime);
+    a->process.reload = runtime_reload(a->runtime);
+}
+
+int app_run_components(struct app *a, const struct component *components, size_t count,
+                       struct config *c)
+{
+    struct runtime_mode mode = { .components = components,
+                                 .components_count = count,
+                                 .config = c,
+                                 .sandbox = a->o->sandbox,
+                                 .failure_message = a->parent_fds
+                                                        ? "The metrics process failed to start"
+                                                        : FAILURE_MESSAGE };
+    if (mode.sandbox)
+        mode.writable_dirs = server_sandbox_dirs(&a->arena, a->o, a->has_alerts);
+
+    int code = runtime_run(a->runtime, &mode);
+    runtime_free(a->runtime);
+    return code;
 }
 
 /* Runs the components that the configuration selects, and takes over the reference to c. */
@@ -633,36 +700,24 @@ static int run(struct app *a, struct config *c)
     size_t n = 0;
     if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
         components[n++] = (struct component){ a, start_auto_reload, .free = free_auto_reload };
-    components[n++] = (struct component){ a, start_listeners, .free = free_listeners };
+    components[n++] = (struct component){ a, start_listeners, .free = app_free_listeners };
     if (a->has_alerts)
         components[n++] =
             (struct component){ a, start_alertmanager, .drain = drain_alertmanager,
                                 .stop = stop_alertmanager, .free = free_alertmanager };
-    if (a->has_prometheus)
-        components[n++] = (struct component){ a, start_prometheus, .drain = drain_prometheus,
-                                              .free = free_prometheus };
-    components[n++] = (struct component){ a, .serve = open_routes, .drain = close_routes };
+    if (is_combined(a))
+        components[n++] = (struct component){ a, start_supervisor, serve_supervisor,
+                                              .drain = drain_supervisor, .free = free_supervisor };
+    else if (a->has_prometheus)
+        components[n++] = (struct component){ a, app_start_prometheus, .drain = drain_prometheus,
+                                              .stop = app_stop_prometheus };
+    components[n++] = (struct component){ a, .serve = open_routes, .drain = app_close_routes };
 
-    a->runtime = runtime_new(&(struct runtime_options){
-        .reload = { .load = load_for_reload, .arg = a, .path = a->config_names } });
-    a->process.loop = runtime_loop(a->runtime);
-    a->process.registry = runtime_registry(a->runtime);
-    a->process.reload = runtime_reload(a->runtime);
+    app_create_runtime(
+        a, &(struct runtime_options){
+               .reload = { .load = load_for_reload, .arg = a, .path = a->config_names } });
     a->first = c;
-
-    const struct runtime_mode mode = {
-        .components = components,
-        .components_count = n,
-        .config = c,
-        .sandbox = a->o->sandbox,
-        .writable_dirs =
-            a->o->sandbox ? server_sandbox_dirs(&a->arena, a->o, a->has_alerts, a->has_prometheus)
-                          : (struct str_list){ 0 },
-        .failure_message = FAILURE_MESSAGE,
-    };
-    int code = runtime_run(a->runtime, &mode);
-    runtime_free(a->runtime);
-    return code;
+    return app_run_components(a, components, n, c);
 }
 
 /* Derives the limits of the Alertmanager component from the memory limit. */
@@ -696,7 +751,7 @@ static bool load_and_check(struct app *a, struct config **c, struct err *err)
         return false;
 
     struct config *loaded;
-    if (!load_config(a, &loaded, err))
+    if (!load_from_disk(a, &loaded, err))
         return err_wrap(err, "error loading configuration file");
     *c = loaded;
 
@@ -720,11 +775,27 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
     config_lint(c, fs_posix(), warn_of_finding, NULL);
     if (a->has_alerts)
         set_alerts_budget(a);
-    if (a->o->sandbox && !server_broker_start(c, load_config, a, err))
+
+    const struct memory_limit limit =
+        memory_limit_find(a->process.fs, a->o->memory_limit_bytes, memory_physical_bytes());
+    a->memory = memory_budget_divide(limit.bytes, is_combined(a)  ? MEMORY_COMBINED
+                                                  : a->has_alerts ? MEMORY_ALERTING_ONLY
+                                                                  : MEMORY_METRICS_ONLY);
+    if (a->has_prometheus)
+        log_info("Memory budget for metrics", LOG_INT("bytes", a->memory.metrics_bytes),
+                 LOG_INT("limit_bytes", limit.bytes), LOG_CSTR("source", limit.source));
+
+    const struct server_broker_options broker = {
+        .load = a->o->sandbox ? load_for_broker : NULL,
+        .child_main = is_combined(a) ? metrics_process_main : NULL,
+        .arg = a,
+    };
+    if ((broker.load || broker.child_main) && !server_broker_start(c, &broker, err))
         return false;
 
-    /* Alerts move between threads, so with separate heaps a burst would grow each of them. */
-    if (!a->has_prometheus)
+    /* Alerts move between threads, so with separate heaps a burst would grow each of them. The
+     * broker already exists, so the metrics process does not inherit the setting. */
+    if (a->has_alerts)
         mem_share_heaps();
     return true;
 }
@@ -745,6 +816,7 @@ int app_run(const struct options *options, const char *commit)
         arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
 
     a->process = (struct process){ .options = a->o, .fs = fs_posix() };
+    a->files = file_snapshot_new(fs_posix());
     a->process.hostname = gethostname(host, sizeof host - 1) == 0
                               ? arena_str(&a->arena, str_c(host))
                               : STR("localhost");
@@ -770,6 +842,7 @@ int app_run(const struct options *options, const char *commit)
         log_info("Received shutdown signal, exiting gracefully...");
 
     server_broker_stop();
+    file_snapshot_free(a->files);
     arena_deinit(&a->arena);
     mem_free(a);
     return code;

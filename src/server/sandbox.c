@@ -5,9 +5,8 @@
  * sandboxed process cannot write to the configuration. */
 #include "server/sandbox.h"
 
-#include "base/log.h"
 #include "io/os/fs_posix.h"
-#include "io/sandbox/file_broker.h"
+#include "io/sandbox/broker.h"
 #include "longterm/objstore/objstore_config.h"
 #include "server/prometheus/shipper.h"
 
@@ -48,9 +47,6 @@ static bool is_log(void *arg, struct str path)
     struct logs *logs = arg;
     struct config *c;
     struct err ignored = { 0 };
-
-    /* The server process already logs the warnings about the configuration. */
-    log_configure(LOG_ERROR, LOG_LOGFMT);
     if (!has_path(&logs->paths, path) && logs->load(logs->arg, &c, &ignored)) {
         add_logs(&logs->paths, c);
         config_release(c);
@@ -58,16 +54,13 @@ static bool is_log(void *arg, struct str path)
     return has_path(&logs->paths, path);
 }
 
-struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool has_alerts,
-                                    bool has_tsdb)
+struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool is_alerting)
 {
-    struct str *dirs = arena_alloc_array(a, 4, sizeof *dirs);
-    size_t n = 0;
-    if (has_alerts)
-        dirs[n++] = o->storage_path;
-    if (!has_tsdb)
-        return (struct str_list){ dirs, n };
+    if (is_alerting)
+        return (struct str_list){ &o->storage_path, 1 };
 
+    struct str *dirs = arena_alloc_array(a, 3, sizeof *dirs);
+    size_t n = 0;
     dirs[n++] = o->tsdb_path;
     dirs[n++] = o->ruler_path;
 
@@ -80,13 +73,16 @@ struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bo
     return (struct str_list){ dirs, n };
 }
 
-bool server_broker_start(const struct config *c,
-                         bool (*load)(void *arg, struct config **c, struct err *err), void *arg,
+bool server_broker_start(const struct config *c, const struct server_broker_options *options,
                          struct err *err)
 {
-    struct logs logs = { .load = load, .arg = arg };
+    struct logs logs = { .load = options->load, .arg = options->arg };
     add_logs(&logs.paths, c);
-    bool ok = file_broker_start(is_log, &logs, err);
+    bool ok = broker_start(&(struct broker_options){ .may_open = options->load ? is_log : NULL,
+                                                     .may_open_arg = &logs,
+                                                     .child_main = options->child_main,
+                                                     .child_arg = options->arg },
+                           err);
     buf_deinit(&logs.paths);
     return ok || err_wrap(err, "starting the broker process");
 }
@@ -99,11 +95,11 @@ void server_broker_reload(const struct config *c)
     /* Request an unknown path so that the broker reads the configuration now. The file may have
      * changed again by the time a log is first opened. */
     if (paths.n)
-        (void)file_broker_open("");
+        (void)broker_open_file("");
     buf_deinit(&paths);
 }
 
 void server_broker_stop(void)
 {
-    file_broker_stop();
+    broker_stop();
 }

@@ -1,7 +1,7 @@
 /* The policy of --sandbox for the server. The runtime (lifecycle/runtime.h) applies it.
  *
  * The server may write only to the directories that its flags name. Log files that the
- * configuration places elsewhere are opened by the file broker (io/sandbox/file_broker.h). If the
+ * configuration places elsewhere are opened by the broker (io/sandbox/broker.h). If the
  * kernel lacks a mechanism, the server logs a warning and runs without it.
  *
  * The functions must be called on the main thread. */
@@ -11,17 +11,26 @@
 #include "server/config/config.h"
 #include "server/options/options.h"
 
-/* Returns the directories that a process with the given components writes to, in the arena. */
-struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool has_alerts,
-                                    bool has_tsdb);
+/* Returns the directories that a process writes to, in the arena. The process runs either the
+ * Alertmanager component or the Prometheus component, so neither can change the other's files unless
+ * they share a directory. */
+struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool is_alerting);
 
-/* Starts the broker. Must be called before the runtime is created. The broker process calls `load`
- * to read the current configuration. Fails if the process cannot be created. */
+struct server_broker_options {
+    /* Reads the current configuration in the broker process. NULL without a sandbox. */
+    bool (*load)(void *arg, struct config **c, struct err *err);
+
+    /* The main function of the metrics process. NULL unless the server is in combined mode. */
+    int (*child_main)(void *arg, const int *fds);
+    void *arg;
+};
+
+/* Starts the broker. Must be called before the runtime is created. Fails if the process cannot be
+ * created. */
 MUST_CHECK bool server_broker_start(const struct config *c,
-                                    bool (*load)(void *arg, struct config **c, struct err *err),
-                                    void *arg, struct err *err);
+                                    const struct server_broker_options *options, struct err *err);
 
-/* Makes the broker read the configuration again after a reload. Does nothing without a sandbox. */
+/* Makes the broker read the configuration again after a reload. */
 void server_broker_reload(const struct config *c);
 
 /* Stops the broker, if it is running. */

@@ -1239,12 +1239,12 @@ def test_scraping_metrics_during_failed_start_is_safe():
             except (OSError, http.client.HTTPException):
                 time.sleep(0.001)
 
-    for storage, flags in 3 * [
-        (first.directory, []),
-        (None, [f"--grpc-address=127.0.0.1:{first.port}"]),
-    ]:  # Each case makes one of the two components fail.
+    for alerting, storage, flags in 3 * [
+        (QUIET, first.directory, []),
+        ("", None, [f"--grpc-address=127.0.0.1:{first.port}"]),
+    ]:  # Each case makes one component fail. In combined mode, only alerting can fail the start.
         server = Server(
-            QUIET + "scrape_configs: []\n",
+            alerting + "scrape_configs: []\n",
             storage=storage,
             extra=[f"--storage.tsdb.path={scratch()}", *flags],
             wait=False,

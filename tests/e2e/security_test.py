@@ -991,7 +991,7 @@ def test_ha_elections_are_not_gossiped_without_a_secret():
                 b"Forged" not in member.elections()
                 and "The cluster has no secret" in member.output()
             )
-        assert b"Own" not in a.elections()
+        assert b"Own" not in wait_for("the saved elections", a.elections)
 
 
 def test_web_config_change_applies_to_gossip_immediately():

@@ -182,10 +182,13 @@ def one_turn(replicas, n):
 
 
 def held_by(replica):
-    """Returns the anonymous memory in MiB and the number of open descriptors."""
-    with open(f"/proc/{replica.pid}/status", encoding="ascii") as f:
-        anonymous = next(int(line.split()[1]) for line in f if line.startswith("RssAnon:"))
-    return anonymous / 1024, len(os.listdir(f"/proc/{replica.pid}/fd"))
+    """Returns the anonymous memory in MiB and the number of open descriptors of all processes."""
+    anonymous = descriptors = 0
+    for pid in [replica.pid, *run(["pgrep", "-P", replica.pid])[1].split()]:
+        with open(f"/proc/{pid}/status", encoding="ascii") as f:
+            anonymous += next(int(line.split()[1]) for line in f if line.startswith("RssAnon:"))
+        descriptors += len(os.listdir(f"/proc/{pid}/fd"))
+    return anonymous / 1024, descriptors
 
 
 def test_memory_and_descriptors_are_flat():

@@ -285,11 +285,12 @@ static const struct alert_slot *first_source(struct inhibitor *in, const struct 
         enum alert_state state = alert_slot_state(link->slot, now);
 
         /* An unconfirmed source may have resolved, so it inhibits only alerts that started before
-         * it expired. */
+         * it expired. If only its resolution is withheld, it inhibits nothing. */
         if (state == ALERT_RESOLVED)
             link_remove(link); /* I2 */
         else if (state == ALERT_FIRING ||
-                 wire_time_cmp(target->value->starts_at, link->slot->ends_at) <= 0)
+                 (link->slot->unconfirmed &&
+                  wire_time_cmp(target->value->starts_at, link->slot->ends_at) <= 0))
             return link->slot;
     }
     return NULL;

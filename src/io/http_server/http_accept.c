@@ -22,6 +22,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/progress.h"
 #include "io/os/systemd.h"
+#include "io/sandbox/fd_passing.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -331,14 +332,27 @@ void assign_to_worker(struct http_server *s, int fd, struct accepted_conn *a, bo
     sd_fixture_over(w, fd, a);
 }
 
+/* Returns the next connection of a listener and the client's address, or -1 with errno set. */
+static int next_connection(const struct listener *l, struct sockaddr_storage *from)
+{
+    socklen_t n = sizeof *from;
+    if (!l->passed_connections)
+        return accept4(l->fd, (struct sockaddr *)from, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
+
+    /* Both a lost descriptor and a closed socket must pause the listener, as EMFILE does. */
+    int fd;
+    if (fd_passing_receive(l->fd, from, sizeof *from, &fd, 1) >= 0 && fd < 0)
+        errno = EMFILE;
+    return fd;
+}
+
 size_t accept_some(struct http_server *s, const struct listener *l)
 {
     size_t taken = 0;
     int64_t now = clock_mono().ms;
     while (taken < ACCEPTS_PER_ITERATION && !is_full(s)) {
-        struct accepted_conn a = { .is_probe = false };
-        socklen_t n = sizeof a.from;
-        int fd = accept4(l->fd, (struct sockaddr *)&a.from, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
+        struct accepted_conn a = { .local_port = l->addr.port };
+        int fd = next_connection(l, &a.from);
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
         if (fd < 0) {

@@ -7,7 +7,7 @@
  *
  * - X1: The request is copied into the exchange's arena, so it stays valid for its owner even if
  *   the connection is lost.
- * - X2: Only suspend_connection() suspends a connection. The thread that moves the state out of
+ * - X2: Before the response, only suspend_connection() suspends a connection. The thread that moves the state out of
  *   SUSPENDED resumes it, exactly once. That is the finishing thread, the password worker, or the
  *   thread that abandons the exchange.
  * - X3: The connection is suspended before the state becomes SUSPENDED. If the state became DONE
@@ -18,7 +18,10 @@
  *   suspended in the next callback, one loop iteration later (STAGE_LINGER).
  * - X5: When a request is rejected because of its headers, a body of up to DISCARD_BYTES_MAX is
  *   read and discarded, so that the client receives the response and can reuse the connection. With
- *   a longer body the response is sent at once and the connection closes. */
+ *   a longer body the response is sent at once and the connection closes.
+ * - X6: A streamed body that has no data suspends its connection in pause_connection(). That
+ *   suspension begins and ends under the server lock, and counts in `sleeping` until the pool thread
+ *   has seen the connection again. */
 #include "base/mem.h"
 #include "base/metric_global.h"
 #include "base/num.h"
@@ -183,6 +186,7 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
     c->mhd = mhd;
     c->client_ip = arrival.client_ip;
     c->reserved = arrival.reserved;
+    c->local_port = arrival.local_port;
     c->worker = w;
     c->once = w->long_headers;
 
@@ -418,6 +422,61 @@ bool http_exchange_client_gone(struct http_exchange *pub)
     return gone;
 }
 
+uint16_t http_exchange_local_port(struct http_exchange *pub)
+{
+    return container_of(pub, struct exchange, pub)->local_port;
+}
+
+void http_exchange_delegate(struct http_exchange *pub)
+{
+    struct exchange *x = container_of(pub, struct exchange, pub);
+    if (!x->heavy)
+        return;
+    x->heavy = false;
+    worker_queue_resume(&x->server->heavy);
+}
+
+/* ---- Pausing a streamed body ---- */
+
+void http_exchange_pause(struct http_exchange *pub)
+{
+    container_of(pub, struct exchange, pub)->wants_pause = true;
+}
+
+/* Suspends the connection unless data has arrived in the meantime. Returns false if the shutdown no
+ * longer allows that. */
+static bool pause_connection(struct exchange *x)
+{
+    struct http_server *s = x->server;
+    mutex_lock(&s->lock);
+    const bool allowed = !s->cutting;
+    if (allowed && !x->resumed) {
+        x->conn->paused = x->conn->was_suspended = true;
+        s->sleeping++;
+        MHD_suspend_connection(x->mhd);
+    }
+    x->resumed = false;
+    mutex_unlock(&s->lock);
+    return allowed;
+}
+
+void conn_unpause(struct conn *c)
+{
+    c->paused = false;
+    MHD_resume_connection(c->mhd);
+}
+
+void http_exchange_resume(struct http_exchange *pub)
+{
+    struct exchange *x = container_of(pub, struct exchange, pub);
+    mutex_lock(&x->server->lock);
+    if (x->conn->paused)
+        conn_unpause(x->conn);
+    else
+        x->resumed = true;
+    mutex_unlock(&x->server->lock);
+}
+
 /* ---- Responding ---- */
 
 /* Switches TCP_CORK, which is used once a client has shown that it reads. libmicrohttpd sends
@@ -447,10 +506,13 @@ static size_t copy_from_chunk(struct exchange *x, char *out, size_t max)
 static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
+    (void)complete_resume(x->conn);
     cork(x, pos >= CORKED_BYTES);
     size_t n = copy_from_chunk(x, out, max);
 
-    for (int pulls = 0; !x->chunk_is_last && (n == 0 || (n < max && pos > 0 && pulls == 0));
+    x->wants_pause = false;
+    for (int pulls = 0;
+         !x->chunk_is_last && !x->wants_pause && (n == 0 || (n < max && pos > 0 && pulls == 0));
          pulls++) {
         buf_reset(&x->chunk);
         x->chunk_offset = 0;
@@ -462,7 +524,9 @@ static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
 
     if (n == 0) {
         cork(x, false);
-        return MHD_CONTENT_READER_END_OF_STREAM;
+        if (!x->wants_pause)
+            return MHD_CONTENT_READER_END_OF_STREAM;
+        return pause_connection(x) ? 0 : MHD_CONTENT_READER_END_WITH_ERROR;
     }
     set_phase(x->conn, CONN_WRITING);
     return (ssize_t)n;
@@ -546,6 +610,7 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
     x->mhd = mhd;
     x->conn = conn_of(mhd);
     x->client_ip = x->conn->client_ip;
+    x->local_port = x->conn->local_port;
     atomic_store(&x->state, EXCHANGE_READING);
     atomic_fetch_add(&s->running, 1);
     counter_add_shared(&requests, 1);

@@ -121,6 +121,10 @@ static bool open_listener(struct listener *out, const struct http_listener *in, 
 
     int flags = fcntl(out->fd, F_GETFL);
     fcntl(out->fd, F_SETFL, flags | O_NONBLOCK);
+    out->passed_connections = in->passed_connections;
+    if (in->passed_connections)
+        return true;
+
     struct sockaddr_storage sa;
     socklen_t n = sizeof sa;
     if (getsockname(out->fd, (struct sockaddr *)&sa, &n) != 0 ||
@@ -537,9 +541,12 @@ bool http_server_stop(struct http_server *s, int64_t grace_ms)
     mutex_lock(&s->lock);
     bool graceful = wait_quiet(s, none_running, mono_add(clock_mono(), grace_ms));
     s->cutting = true;
-    for (struct conn *c = s->conns; c; c = c->next)
+    for (struct conn *c = s->conns; c; c = c->next) {
         if (c->held)
             conn_abandon(c);
+        if (c->paused)
+            conn_unpause(c);
+    }
     mutex_unlock(&s->lock);
 
     worker_queue_stop(&s->heavy);

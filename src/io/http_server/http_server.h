@@ -54,12 +54,29 @@ void http_exchange_finish(struct http_exchange *x);
  * work on it can stop. May be called on any thread before the exchange is finished. */
 bool http_exchange_client_gone(struct http_exchange *x);
 
+/* Returns the local port of the client's connection. Only the handler may call it. */
+uint16_t http_exchange_local_port(struct http_exchange *x);
+
+/* Declares that another process will decode the request, so the next request with a large body need
+ * not wait for this one. Only the handler may call it. */
+void http_exchange_delegate(struct http_exchange *x);
+
+/* A pull function that has no data yet calls http_exchange_pause() and returns without appending.
+ * The server then does not pull again until http_exchange_resume() is called, which may happen on
+ * any thread until pull_end has run. The first pull of a response must not pause. */
+void http_exchange_pause(struct http_exchange *x);
+void http_exchange_resume(struct http_exchange *x);
+
 struct http_listener {
     /* For example ":9093" (IPv4 and IPv6), "127.0.0.1:0", "[::1]:9093" or "host:port". */
     struct str address;
 
     /* If >= 0, an inherited listening socket that replaces address. The server takes ownership. */
     int fd;
+
+    /* fd is a SOCK_SEQPACKET socket on which another process passes connections (http_forward.h).
+     * Such a listener has no address. */
+    bool passed_connections;
 };
 
 struct http_server_limits {   /* A field that is 0 selects the default given in parentheses. */

@@ -39,6 +39,7 @@ struct accepted_conn {
     struct sockaddr_storage from; /* Must be the first member. */
     struct ip client_ip;
     uint64_t number; /* The sequence number among the connections assigned to the worker. */
+    uint16_t local_port;
     bool reserved, is_probe;
 };
 
@@ -123,6 +124,11 @@ struct conn {
 
     /* The connection was suspended and has had no callback since. Pool thread only. */
     bool was_suspended;
+
+    /* The connection is suspended until the streamed body has more data. Protected by the server
+     * lock. */
+    bool paused;
+    uint16_t local_port;
     struct tls_server *tls;
     char peer[ADDR_TEXT_MAX];
 };
@@ -172,6 +178,7 @@ struct exchange {
     struct http_auth *auth;
     struct password_check password_check;
     struct ip client_ip; /* A copy of the connection's client address. */
+    uint16_t local_port; /* A copy of the connection's local port. */
     bool heavy;          /* The body is large, so the next large request waits for this one. */
 
     /* Whether the first chunk of the response was pulled, and whether that succeeded. */
@@ -179,11 +186,14 @@ struct exchange {
     struct buf chunk; /* The current chunk of a streamed response. */
     size_t chunk_offset;
     bool chunk_is_last, corked;
+    bool wants_pause; /* The last pull had no data. Pool thread only. */
+    bool resumed;     /* Data arrived before the pause began. Protected by the server lock. */
     struct exchange *next_free;
 };
 
 struct listener {
     int fd;
+    bool passed_connections;
     struct addr addr;
     char text[ADDR_TEXT_MAX];
 };
@@ -354,6 +364,9 @@ void handle_library_rejection(struct worker *w, unsigned status);
 /* Detaches a suspended exchange and resumes its connection to respond with 503. Returns false if
  * the exchange is not suspended. The caller holds the server lock. */
 bool conn_abandon(struct conn *c);
+
+/* Resumes a paused connection. The caller holds the server lock. */
+void conn_unpause(struct conn *c);
 void exchange_free_all(struct http_server *s);
 
 #endif

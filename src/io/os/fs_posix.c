@@ -6,7 +6,7 @@
 #include "io/os/fs_posix.h"
 
 #include "base/mem.h"
-#include "io/sandbox/file_broker.h"
+#include "io/sandbox/broker.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -71,9 +71,9 @@ static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs
         fd = open(name.z, mode, 0666);
     while (fd < 0 && errno == EINTR);
 
-    /* A log file may be outside the sandbox, in which case the file broker can open it. */
+    /* A log file may be outside the sandbox, in which case the broker can open it. */
     if (fd < 0 && errno == EACCES && flags == (FS_WRITE | FS_CREATE | FS_APPEND))
-        fd = file_broker_open(name.z);
+        fd = broker_open_file(name.z);
     if (fd < 0)
         return err_errno(err, errno, "open %s", name.z);
 

@@ -111,6 +111,15 @@ uint64_t process_own_memory_bytes(void)
            (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
+uint64_t process_memory_bytes(int statm_fd)
+{
+    char buffer[256];
+    const ssize_t n = pread(statm_fd, buffer, sizeof buffer, 0);
+    const struct str text = str_of(buffer, n > 0 ? (size_t)n : 0);
+    const double pages = parse_field(text, 1) - parse_field(text, 2);
+    return pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
 /* Parses /proc/self/stat. Fields are counted from after the command name, so each index is the
  * proc(5) number minus three. */
 static void read_stat(struct process_stats *s)

@@ -44,6 +44,7 @@ struct api_call {
 
     /* The configuration, retained until the call ends. It may be NULL. */
     const struct config *config;
+    struct str fetched; /* The response of the metrics process; see api.fetch. */
     struct api_op op;
     struct api_v1_job *job; /* The query job (v1.h), or NULL if the call has none. */
 };
@@ -90,12 +91,24 @@ struct api {
     void *route_labels_arg;
     const struct api_flag *flags; /* Sorted by name. */
     size_t flags_count;
+
+    /* Sends a GET request to the metrics process and calls `done` with c and the response body, on
+     * any thread. The body is in the request's arena, and empty after a failure. The callback is
+     * NULL unless this is the main process in combined mode. */
+    void (*fetch)(void *arg, struct api_call *c, struct str target,
+                  void (*done)(void *call, struct str body));
+    void *fetch_arg;
     struct api_stats stats;
 };
 
 /* Handles a request below /api/v2. path is the normalized remainder, such as "/alerts". Every
  * response carries the CORS and cache headers. */
 void api_v2_handle(struct api_call *c, struct str path);
+
+/* Handles a request for API_RULE_STATE_PATH in the metrics process. It has the parameters of GET
+ * /api/v2/tocsin/why, and the response tells the main process what the rules know about the alert. */
+#define API_RULE_STATE_PATH "/tocsin-internal/rule-state"
+void api_get_rule_state(struct api_call *c);
 
 /* ---- Helpers for handlers ---- */
 

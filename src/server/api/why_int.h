@@ -1,4 +1,4 @@
-/* Explains a missing alert from the state of this process's alerting rules, for GET
+/* Explains a missing alert from the state of the local alerting rules, for GET
  * /api/v2/tocsin/why. */
 #ifndef TOCSIN_SERVER_API_WHY_INT_H
 #define TOCSIN_SERVER_API_WHY_INT_H
@@ -17,7 +17,7 @@ struct why_rule {
 };
 
 /* Among the rules with the filter's alertname, finds the one that is closest to producing a
- * matching alert. The result is allocated in the request's arena. */
+ * matching alert. If the metrics process has responded (c->fetched), that is its result. The result is allocated in the request's arena. */
 struct why_rule why_rule_find(const struct api_call *c, struct listing *l);
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/fs.h"
 #include "io/os/mailbox.h"
 #include "server/api/backend.h"
+#include "server/lifecycle/alerting_link.h"
 #include "server/lifecycle/reload.h"
 #include "server/options/features.h"
 #include "server/options/options.h"
@@ -31,16 +32,12 @@ struct process {
     /* The memory budget for alerts, from which the limits of their queues are derived too. */
     size_t alerts_bytes_max;
 
-    /* The interface of the Alertmanager component for the Prometheus component. It is zeroed if
-     * that component does not run. */
-    struct {
-        void (*request)(void *arg, struct api_op *q);
+    /* The next two fields are set only in the metrics process of a combined server. */
+    const struct alerting_link *alerting;
 
-        /* Broadcasts a message to the other replicas by gossip. */
-        void (*broadcast)(void *arg, struct str key, struct str bytes);
-        void *arg;
-        uint64_t source; /* The alert source ID of the local rule engine. */
-    } alerts;
+    /* Rule files are read through this instead of `fs`, on the main thread. It returns the files of
+     * the configuration that is being loaded (server/supervisor/file_snapshot.h). */
+    struct fs *config_fs;
 };
 
 #endif

@@ -69,13 +69,29 @@ static void complete_requests(struct reload *r, bool ok)
     mem_free(requests);
 }
 
+static void report_result(struct reload *r, bool ok)
+{
+    for (size_t i = 0; i < r->count; i++)
+        if (r->participants[i].ended)
+            r->participants[i].ended(r->participants[i].arg, ok, r->succeeded_at);
+}
+
+void reload_report_failure(struct reload *r)
+{
+    if (!r->stopped)
+        report_result(r, false);
+}
+
+const struct err *reload_error(const struct reload *r)
+{
+    return &r->err;
+}
+
 static void finish_reload(struct reload *r, bool ok)
 {
     if (ok)
         r->succeeded_at = clock_wall_ms();
-    for (size_t i = 0; i < r->count; i++)
-        if (r->participants[i].ended)
-            r->participants[i].ended(r->participants[i].arg, ok, r->succeeded_at);
+    report_result(r, ok);
 
     mutex_lock(&r->lock);
     r->running = false;
@@ -86,8 +102,9 @@ static void finish_reload(struct reload *r, bool ok)
 
 static void reject_config(struct reload *r, const char *what)
 {
-    log_error(what, LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path),
-              LOG_ERR(&r->err));
+    if (!r->o.is_silent)
+        log_error(what, LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path),
+                  LOG_ERR(&r->err));
     finish_reload(r, false);
 }
 
@@ -107,9 +124,11 @@ static void all_committed(struct reload *r)
 
     r->next = NULL;
     config_release(old);
-    secret_files_check(r->config, warn_of_secret, NULL);
-    log_info("Completed loading of configuration file", LOG_STR("component", STR("configuration")),
-             LOG_STR("file", r->o.path));
+    if (!r->o.is_silent) {
+        secret_files_check(r->config, warn_of_secret, NULL);
+        log_info("Completed loading of configuration file",
+                 LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path));
+    }
 
     if (r->first)
         loop_stop(r->o.loop);
@@ -191,8 +210,9 @@ static void begin_reload(void *arg)
     mutex_unlock(&r->lock);
 
     r->err = (struct err){ 0 };
-    log_info("Loading configuration file", LOG_STR("component", STR("configuration")),
-             LOG_STR("file", r->o.path));
+    if (!r->o.is_silent)
+        log_info("Loading configuration file", LOG_STR("component", STR("configuration")),
+                 LOG_STR("file", r->o.path));
     if (!r->o.load(r->o.arg, &c, &r->err))
         reject_config(r, "Loading configuration file failed");
     else if (!prepare_all(r, c))

@@ -56,6 +56,9 @@ struct reload_options {
     bool (*load)(void *arg, struct config **c, struct err *err);
     void *arg;
     struct str path; /* Used in log messages. */
+
+    /* Another process logs the reloads and checks the secret files. */
+    bool is_silent;
 };
 struct reload *reload_new(const struct reload_options *options);
 
@@ -77,6 +80,12 @@ MUST_CHECK bool reload_first(struct reload *r, struct config *c, struct err *err
 /* Requests a reload. If q is not NULL, it is completed when the reload has ended. May be called on
  * any thread. */
 void reload_request(struct reload *r, struct api_op *q);
+
+/* Reports a reload that failed elsewhere to the participants' `ended` callbacks. */
+void reload_report_failure(struct reload *r);
+
+/* Returns the reason for a failure. Only an `ended` callback may call this. */
+const struct err *reload_error(const struct reload *r);
 
 /* Reports that a participant has finished its commit. May be called on any thread. */
 void reload_committed(struct reload_commit *commit);

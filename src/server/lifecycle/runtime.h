@@ -73,7 +73,7 @@ struct runtime_options {
 struct runtime;
 
 /* Creates the main loop and a registry with the process metrics. It starts no thread. A mode that
- * needs the broker (io/sandbox/file_broker.h) must start it first. */
+ * needs the broker (io/sandbox/broker.h) must start it first. */
 struct runtime *runtime_new(const struct runtime_options *options);
 
 /* Frees the runtime. The metrics in the registry need to be valid only until runtime_run() returns.

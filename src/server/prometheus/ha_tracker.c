@@ -56,8 +56,9 @@ static void broadcast_updates(struct ha_service *h, struct str updates)
     counter_add_shared(&h->counts.elections, 1);
     if (h->gossip.io && may_share_state(h))
         (void)gossip_io_broadcast(h->gossip.io, STR(HA_SERVICE_GOSSIP_KEY), updates, false);
-    else if (h->process->alerts.broadcast)
-        h->process->alerts.broadcast(h->process->alerts.arg, STR(HA_SERVICE_GOSSIP_KEY), updates);
+    else if (h->process->alerting)
+        h->process->alerting->broadcast(h->process->alerting->arg, STR(HA_SERVICE_GOSSIP_KEY),
+                                        updates);
 }
 
 /* The receiver's election callback. Returns whether to accept the request, and otherwise sets the
@@ -239,7 +240,7 @@ bool ha_service_start(const struct process *p, struct ha_service **out, struct e
     load(h);
     h->save = (struct loop_timer){ .fire = save, .arg = h };
     loop_timer_every(h->loop, &h->save, SAVE_MS);
-    return (p->alerts.broadcast || f->cluster_listen_address.n == 0 || open_gossip(h, err)) &&
+    return (p->alerting || f->cluster_listen_address.n == 0 || open_gossip(h, err)) &&
            loop_thread_start(&h->thread, "ha-tracker", h->loop, err);
 }
 

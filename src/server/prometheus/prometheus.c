@@ -471,6 +471,7 @@ static bool start_rules(struct prometheus *p, struct err *err)
         .skipped_files = tolerates_bad_files(p) ? &p->stats.rule_files_skipped : NULL,
         .queries = &p->queries,
         .sink = alert_delivery_sink(p->delivery),
+        .delivery = p->delivery,
         .api = p->api_rules,
     };
 
@@ -676,7 +677,6 @@ void prometheus_quiesce(struct prometheus *p, int64_t drain_ms)
     api_rules_stop(p->api_rules);
     rules_thread_stop(p->rules);
     alert_delivery_stop(p->delivery, drain_ms);
-    replica_storage_quiesce(p->replicas);
 
     p->store_api.server = NULL;
     p->rules = NULL;

@@ -10,9 +10,6 @@
 #include "model/storage/merge.h"
 #include "server/prometheus/store_api.h"
 
-#include <pthread.h>
-#include <semaphore.h>
-
 #define PERIODS_MAX     64
 #define FILE_BYTES_MAX  65536
 #define INFO_TIMEOUT_MS 5000
@@ -31,11 +28,6 @@ struct replica_storage {
     size_t away_count;
     struct view view;
     struct str port;
-
-    /* Protects has_ended, and is held during a request to the Alertmanager component. Lock rank 1.
-     */
-    pthread_mutex_t lock;
-    bool has_ended;
 };
 
 /* ---- downtime ---- */
@@ -100,43 +92,16 @@ static void record_downtime(struct replica_storage *r)
 
 /* ---- replica discovery ---- */
 
-static void on_members_response(struct api_op *q)
-{
-    sem_post(q->user);
-}
-
 /* Lists the StoreAPI addresses of the other tocsin members, present or expected, in the arena. */
 static void find_replicas(void *arg, struct arena *a, struct str_list *out)
 {
     struct replica_storage *r = arg;
-    sem_t finished;
-    struct api_op op = { .type = API_NODES,
-                         .done = on_members_response,
-                         .user = &finished,
-                         .arena = a,
-                         .now = clock_wall() };
-
-    *out = (struct str_list){ 0 };
-    sem_init(&finished, 0, 0);
-    pthread_mutex_lock(&r->lock);
-    if (!r->has_ended) {
-        r->o.process->alerts.request(r->o.process->alerts.arg, &op);
-        while (sem_wait(&finished) != 0)
-            continue;
-    }
-    pthread_mutex_unlock(&r->lock);
-
-    if (!op.ok)
-        return;
-    struct str *v = arena_alloc_array(a, op.nodes_count, sizeof *v);
-    for (size_t i = 0; i < op.nodes_count; i++) {
-        const struct api_node *n = &op.nodes[i];
-        if (!n->self && n->tocsin)
-            v[out->n++] = arena_printf(
-                a, "%.*s:%.*s", STR_ARG(str_sub(n->address, 0, str_rfind_byte(n->address, ':'))),
-                STR_ARG(r->port));
-    }
-    out->v = v;
+    const struct alerting_link *alerting = r->o.process->alerting;
+    const struct str_list hosts = alerting->replicas(alerting->arg, a);
+    struct str *v = arena_alloc_array(a, hosts.n, sizeof *v);
+    for (size_t i = 0; i < hosts.n; i++)
+        v[i] = arena_printf(a, "%.*s:%.*s", STR_ARG(hosts.v[i]), STR_ARG(r->port));
+    *out = (struct str_list){ v, hosts.n };
 }
 
 /* ---- querying replicas ---- */
@@ -235,7 +200,7 @@ bool replica_storage_start(const struct replica_storage_options *o, struct repli
     *out = NULL;
     if (flags->query_replica_labels.n == 0)
         return true;
-    if (!o->process->alerts.request) {
+    if (!o->process->alerting) {
         log_warn("--query.replica-label has no effect on queries: finding replicas requires the "
                  "Alertmanager component, which is not running (no `route`)");
         return true;
@@ -245,8 +210,7 @@ bool replica_storage_start(const struct replica_storage_options *o, struct repli
     *r = (struct replica_storage){ .base = { &storage_ops },
                                    .o = *o,
                                    .port = str_from(flags->grpc_address,
-                                                    str_rfind_byte(flags->grpc_address, ':') + 1),
-                                   .lock = PTHREAD_MUTEX_INITIALIZER };
+                                                    str_rfind_byte(flags->grpc_address, ':') + 1) };
     const struct endpoints_options e = { .find = find_replicas,
                                          .find_arg = r,
                                          .info_timeout_ms = INFO_TIMEOUT_MS,
@@ -260,20 +224,10 @@ bool replica_storage_start(const struct replica_storage_options *o, struct repli
     return r->view.endpoints != NULL;
 }
 
-void replica_storage_quiesce(struct replica_storage *r)
-{
-    if (!r)
-        return;
-    pthread_mutex_lock(&r->lock);
-    r->has_ended = true;
-    pthread_mutex_unlock(&r->lock);
-}
-
 void replica_storage_stop(struct replica_storage *r)
 {
     if (!r)
         return;
-    replica_storage_quiesce(r);
     endpoints_stop(r->view.endpoints);
     grpc_client_free(r->view.client);
     mem_free(r);

@@ -9,7 +9,7 @@
  * Only API queries use this storage, so rules never wait for a replica. A failing replica results
  * in a warning.
  *
- * Start, quiesce and stop must be called on the main thread. Any thread may use the storage. */
+ * Start and stop must be called on the main thread. Any thread may use the storage. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_REPLICA_STORAGE_H
 #define TOCSIN_SERVER_PROMETHEUS_REPLICA_STORAGE_H
 
@@ -32,10 +32,6 @@ struct replica_storage_options {
 MUST_CHECK bool replica_storage_start(const struct replica_storage_options *o,
                                       struct replica_storage **out, struct err *err);
 struct storage *replica_storage_get(struct replica_storage *r);
-
-/* Stops requesting members from the Alertmanager component. Call it before that component stops. r
- * may be NULL. */
-void replica_storage_quiesce(struct replica_storage *r);
 
 /* Frees r, which may be NULL. No querier may be open. */
 void replica_storage_stop(struct replica_storage *r);

@@ -1,7 +1,7 @@
 /* Relabels and routes batches of alerts from the rule engine.
  *
  * A batch is relabeled with the active configuration on the thread that evaluated the rule. One
- * copy goes to the alert thread, as a request like that of an API client. Another goes through a
+ * copy goes to the Alertmanager component, through the process's alerting link. Another goes through a
  * mailbox to the notifier thread, which sends it to other Alertmanagers.
  *
  * At most INBOX_MAX batches wait in the mailbox. A further batch is dropped with a warning, and the
@@ -11,10 +11,8 @@
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/utf8.h"
 #include "base/version.h"
 #include "io/net/tls.h"
-#include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/loop_thread.h"
 #include "rules/notifier/notifier_io.h"
@@ -44,7 +42,6 @@ struct alert_delivery {
 /* A batch in transit, which owns all of its data. */
 struct batch {
     struct mailbox_message envelope;
-    struct api_op request;
     struct arena arena;
     struct alert_spec *alerts;
     size_t n;
@@ -69,62 +66,6 @@ static struct batch *batch_new(const struct alert_spec *alerts, size_t n)
         b->alerts[i].generator_url = arena_str(&b->arena, alerts[i].generator_url);
     }
     return b;
-}
-
-/* ---- delivery to the local dispatcher ---- */
-
-static void on_stored(struct api_op *q)
-{
-    if (!q->ok && q->err.code != ERR_UNAVAILABLE)
-        log_warn("Failed to store alerts from rules", LOG_ERR(&q->err));
-    batch_free(q->user);
-}
-
-/* Replaces invalid UTF-8 in label values, as JSON encoding would. A template can split a character.
- */
-static struct labels sanitize_utf8(struct arena *a, struct labels ls)
-{
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
-    for (size_t i = 0; i < ls.n; i++) {
-        struct buf text = { 0 };
-        v[i] = ls.v[i];
-        if (utf8_valid(v[i].value))
-            continue;
-        utf8_append_valid(&text, v[i].value);
-        v[i].value = arena_str_take(a, &text);
-    }
-    return (struct labels){ v, ls.n };
-}
-
-/* Submits alerts to the local Alertmanager component. They must satisfy the API's validation,
- * because peers and the journal could not decode them otherwise. */
-static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
-{
-    struct batch *b = batch_new(alerts, n);
-    b->request = (struct api_op){ .type = API_PUT_ALERTS,
-                                  .done = on_stored,
-                                  .user = b,
-                                  .arena = &b->arena,
-                                  .now = clock_cluster(),
-                                  .specs = b->alerts };
-
-    /* Rules use the local clock, and the alert store uses cluster time. */
-    int64_t offset_ms = clock_cluster_offset_ms();
-    for (size_t i = 0; i < n; i++) {
-        struct alert_spec s = b->alerts[i];
-        if (s.labels.n == 0) {
-            log_warn("Dropping an alert from a rule because it has no labels after relabeling");
-            continue;
-        }
-        s.labels = sanitize_utf8(&b->arena, s.labels);
-        s.annotations = sanitize_utf8(&b->arena, s.annotations);
-        s.starts_at = wire_time_add_ms(s.starts_at, offset_ms);
-        s.ends_at = wire_time_add_ms(s.ends_at, offset_ms);
-        s.updated_at = b->request.now;
-        s.source = d->process->alerts.source;
-        b->alerts[b->request.specs_count++] = s;
-    }
-    d->process->alerts.request(d->process->alerts.arg, &b->request);
 }
 
 /* ---- delivery to other Alertmanagers ---- */
@@ -174,10 +115,11 @@ static struct labels drop_replica_labels(struct arena *a, struct labels ls, stru
     return (struct labels){ v, n };
 }
 
-/* Implements the sink: relabels a batch and passes it to both destinations. */
-static void receive(void *arg, const struct alert_spec *alerts, size_t n)
+/* Relabels a batch of a rule group and passes it to both destinations. */
+static void route_batch(struct alert_delivery *d, uint64_t group, const struct alert_spec *alerts,
+                        size_t n)
 {
-    struct alert_delivery *d = arg;
+    const struct alerting_link *link = d->process->alerting;
     struct arena a;
     mutex_lock(&d->lock);
     const struct config *c = config_retain(d->config);
@@ -209,8 +151,8 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
         local_count = notifier_relabel(self->alert_relabel, self->alert_relabel_count,
                                        (struct labels){ 0 }, &a, relabeled, kept, local);
     }
-    if (local_count && d->process->alerts.request)
-        to_dispatcher(d, local, local_count);
+    if (local_count && link)
+        link->publish(link->arg, group, local, local_count);
 
     /* Pending alerts are for the local dispatcher only. */
     size_t others = 0;
@@ -224,9 +166,37 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
     config_release(c);
 }
 
+static void receive(void *arg, const struct alert_spec *alerts, size_t n)
+{
+    route_batch(arg, 0, alerts, n);
+}
+
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d)
 {
     return &d->sink;
+}
+
+static void receive_of_evaluation(void *arg, const struct alert_spec *alerts, size_t n)
+{
+    const struct alert_evaluation *e = arg;
+    route_batch(e->delivery, e->group, alerts, n);
+}
+
+void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
+                            struct str group)
+{
+    *e = (struct alert_evaluation){ .sink = d->sink,
+                                    .delivery = d,
+                                    .group = str_hash(group, str_hash(file, 0)) | 1 };
+    e->sink.send = receive_of_evaluation;
+    e->sink.arg = e;
+}
+
+void alert_evaluation_end(struct alert_evaluation *e)
+{
+    const struct alerting_link *link = e->delivery->process->alerting;
+    if (link)
+        link->evaluated(link->arg, e->group);
 }
 
 /* ---- discovered Alertmanagers ---- */
@@ -290,7 +260,7 @@ static bool names_this_server(const struct process *p, const struct alertmanager
 static const struct alertmanager_config *find_self(const struct process *p,
                                                    const struct alerting_config *alerting)
 {
-    if (!p->alerts.request)
+    if (!p->alerting)
         return NULL;
 
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
@@ -341,9 +311,8 @@ struct alert_delivery *alert_delivery_start(const struct process *p,
     const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
     d->process = p;
-    d->sink = (struct alert_sink){ .arg = d,
-                                   .send = receive,
-                                   .takes_pending = p->alerts.request != NULL };
+    d->sink =
+        (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerting != NULL };
     mutex_init(&d->lock);
     arena_init(&d->targets_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };

@@ -28,6 +28,19 @@ MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p,
 /* Returns the sink for the rule engine, which is valid until alert_delivery_stop(). */
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
 
+/* The alerts of one evaluation of a rule group. The Alertmanager component receives them together.
+ */
+struct alert_evaluation {
+    struct alert_sink sink; /* Use this sink during the evaluation. */
+    struct alert_delivery *delivery;
+    uint64_t group;
+};
+
+/* Begin and end an evaluation, on any thread. *e must not move in between. */
+void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
+                            struct str group);
+void alert_evaluation_end(struct alert_evaluation *e);
+
 /* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
  * thread. */
 void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out);

@@ -143,9 +143,9 @@ static bool load(struct api_rules *r, struct err *err)
 /* Broadcasts the updates, if there are any, and frees the buffer. */
 static void broadcast_updates(struct api_rules *r, struct buf *updates)
 {
-    if (updates->n && r->process->alerts.broadcast)
-        r->process->alerts.broadcast(r->process->alerts.arg, STR(API_RULES_GOSSIP_KEY),
-                                     buf_view(updates));
+    if (updates->n && r->process->alerting)
+        r->process->alerting->broadcast(r->process->alerting->arg, STR(API_RULES_GOSSIP_KEY),
+                                        buf_view(updates));
     buf_deinit(updates);
 }
 
@@ -331,7 +331,7 @@ bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg, 
 {
     r->changed = changed;
     r->changed_arg = arg;
-    if (r->process->alerts.broadcast)
+    if (r->process->alerting)
         loop_timer_every(r->loop, &r->timer, SUMMARY_MS);
     if (!loop_thread_start(&r->thread, "ruler", r->loop, err))
         return false;

@@ -13,6 +13,7 @@
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
+#include "server/ruler/alert_delivery.h"
 #include "server/ruler/rules_load.h"
 
 #define PAUSED_POLL_MS 1000
@@ -211,10 +212,20 @@ static void evaluate_concurrently(void *arg, void (*run_one)(void *ctx, size_t i
 static void run(struct query_job *job)
 {
     struct evaluation *t = container_of(job, struct evaluation, job);
+    struct alert_evaluation alerts;
+    if (t->rules->o.delivery) {
+        alert_evaluation_begin(&alerts, t->rules->o.delivery, rule_group_file(t->work.group),
+                               rule_group_name(t->work.group));
+        t->env.sink = &alerts.sink;
+    }
+
     if (t->work.retires)
         rule_group_retire(t->work.group, &t->env, t->work.tick.at);
     else
         rule_group_evaluate(t->work.group, &t->env, &t->work.tick);
+
+    if (t->rules->o.delivery)
+        alert_evaluation_end(&alerts);
     query_job_ended(job);
     loop_post(t->rules->loop, &t->done_call);
 }
@@ -342,7 +353,8 @@ static void evaluation_done(void *arg)
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct rules_thread *r = arg;
-    const struct rules_load_options options = { .fs = r->o.process->fs,
+    const struct process *p = r->o.process;
+    const struct rules_load_options options = { .fs = p->config_fs ? p->config_fs : p->fs,
                                                 .features = r->o.features,
                                                 .seed = r->o.process->seed,
                                                 .restores = !r->loaded,

@@ -36,6 +36,9 @@ struct rules_thread_options {
     const struct api_queries *queries;
     const struct alert_sink *sink;
 
+    /* If not NULL, the owner of `sink`. It is notified when each evaluation begins and ends. */
+    struct alert_delivery *delivery;
+
     /* The groups of the ruler API, which run alongside those from files. May be NULL. */
     struct api_rules *api;
 };

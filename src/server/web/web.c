@@ -4,7 +4,10 @@
  *
  * Some paths exist in both Alertmanager and Prometheus. /-/healthy and /-/ready return
  * Alertmanager's texts if that component runs. /api/v1 is the Prometheus API if that component
- * runs; otherwise it returns Alertmanager's removal notice. */
+ * runs; otherwise it returns Alertmanager's removal notice.
+ *
+ * In combined mode, both processes have a router. The main process's router forwards the requests
+ * for the Prometheus component unchanged, and the other router routes them again. */
 #include "server/web/web.h"
 
 #include "base/url/url.h"
@@ -14,6 +17,9 @@
 #include "model/expfmt/write.h"
 #include "server/api/v1.h"
 #include "server/web/web_ui.h"
+
+/* The metrics process serves its own metrics here, outside the route prefix. */
+#define OWN_METRICS_PATH "/tocsin-internal/metrics"
 
 static const double duration_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
 static const double size_bounds[] = { 100, 1000, 10000, 100000, 1000000, 10000000, 100000000 };
@@ -134,6 +140,44 @@ static void redirect(struct api_call *c, int status, struct str path)
     api_finish(c);
 }
 
+/* ---- Forwarding to the metrics process ---- */
+
+static void respond_unavailable(struct web_call *c)
+{
+    respond_text(&c->call, 503, STR("Service Unavailable"));
+}
+
+/* Handles a request to /api/v1 while the Prometheus component is not ready. */
+static void handle_early_v1(struct web_call *c, struct str path)
+{
+    c->is_api = c->is_v1 = true;
+    c->call.v1 = c->web->early_v1;
+    api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+}
+
+static void forwarded(void *call, bool ok)
+{
+    struct web_call *c = web_call_of(call);
+    if (ok)
+        api_finish(&c->call);
+    else if (c->v1_path.n)
+        handle_early_v1(c, c->v1_path);
+    else
+        respond_unavailable(c);
+}
+
+/* Forwards the request and returns true if there is a metrics process. That process also measures
+ * the request and compresses the response. */
+static bool forward(struct web_call *c)
+{
+    const struct web_metrics_process *child = c->web->metrics_process;
+    if (!child)
+        return false;
+    c->handler = STR_EMPTY;
+    child->forward(child->arg, &c->call, forwarded);
+    return true;
+}
+
 /* ---- handlers ---- */
 
 /* The exposition is streamed so that it is not encoded on the alert thread, and a slow encoding
@@ -141,7 +185,13 @@ static void redirect(struct api_call *c, int status, struct str path)
 static bool pull_metrics(void *arg, struct buf *out, bool *done)
 {
     const struct web_call *c = arg;
-    expfmt_write(out, c->web->registry);
+    const struct web_metrics_process *child = c->web->metrics_process;
+    struct buf own = { 0 };
+    expfmt_write(child ? &own : out, c->web->registry);
+    if (child)
+        child->merge_metrics(child->arg, buf_view(&own), c->call.fetched, out);
+    buf_deinit(&own);
+
     measure(c->web, c, STR("/metrics"), out);
     *done = true;
     return true;
@@ -163,9 +213,19 @@ static void metrics_done(struct api_op *q)
     api_finish(c);
 }
 
+static void child_metrics_fetched(void *call, struct str body)
+{
+    struct api_call *c = call;
+    c->fetched = body;
+    api_submit(c, API_COLLECT, metrics_done);
+}
+
 static void handle_metrics(struct api_call *c)
 {
-    if (c->api)
+    const struct web_metrics_process *child = web_call_of(c)->web->metrics_process;
+    if (child)
+        child->fetch(child->arg, c, STR(OWN_METRICS_PATH), child_metrics_fetched);
+    else if (c->api)
         api_submit(c, API_COLLECT, metrics_done);
     else
         metrics_done(&(struct api_op){ .user = c });
@@ -232,9 +292,16 @@ static void handle_ready(struct api_call *c)
 {
     const struct web *w = web_call_of(c)->web;
     struct buf why = { 0 };
+    bool ready = w->ready(w->arg, &why);
+    if (ready && w->metrics_process &&
+        w->metrics_process->blocks_readiness(w->metrics_process->arg, c)) {
+        ready = false;
+        buf_c(&why, "the metrics process is not ready");
+    }
+
     if (is_head_request(c))
-        api_respond_empty(c, w->ready(w->arg, &why) ? 200 : 503);
-    else if (!w->ready(w->arg, &why))
+        api_respond_empty(c, ready ? 200 : 503);
+    else if (!ready)
         respond_text(c, 503,
                      why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
     else
@@ -315,6 +382,9 @@ static void handle_version(struct api_call *c)
 {
     struct buf body = { 0 };
     struct json_writer w;
+    if (forward(web_call_of(c)))
+        return;
+
     json_writer_init(&w, &body);
     api_v1_write_build(&w, c->v1);
     buf_byte(&body, '\n');
@@ -327,7 +397,8 @@ static void handle_version(struct api_call *c)
 static void handle_federate(struct api_call *c)
 {
     c->api = web_call_of(c)->web->control;
-    api_v1_federate(c);
+    if (!forward(web_call_of(c)))
+        api_v1_federate(c);
 }
 
 static void handle_flags(struct api_call *c)
@@ -479,6 +550,9 @@ static void handle_v2(struct web_call *c, struct str path)
 
 static void handle_v1(struct web_call *c, struct str path)
 {
+    c->v1_path = path;
+    if (forward(c))
+        return;
     c->is_api = c->is_v1 = true;
 
     /* The control backend exists even without the Alertmanager component. */
@@ -489,6 +563,9 @@ static void handle_v1(struct web_call *c, struct str path)
 static void handle_ruler(struct web_call *c, struct str path)
 {
     const struct str root = STR("/config/v1");
+    if (forward(c))
+        return;
+
     c->is_api = true;
     c->call.api = c->web->control;
     api_v1_handle_ruler(&c->call, str_from(path, str_find(path, root) + root.n));
@@ -605,15 +682,17 @@ static void handle_open(struct web_call *c)
     if (!find_path(c, &path))
         return;
 
+    const bool has_ruler_api =
+        w->metrics_process ? w->metrics_process->has_ruler_api : w->v1 && w->v1->client_rules;
     struct {
         struct str path;
         void (*handle)(struct web_call *c, struct str path);
         bool runs;
     } apis[] = { { STR("/api/v1"), handle_v1, w->v1 != NULL },
                  { STR("/api/v2"), handle_v2, w->api != NULL },
-                 { STR("/config/v1"), handle_ruler, w->v1 && w->v1->client_rules },
+                 { STR("/config/v1"), handle_ruler, has_ruler_api },
                  /* mimirtool uses Mimir's default prefix. */
-                 { STR("/prometheus/config/v1"), handle_ruler, w->v1 && w->v1->client_rules } };
+                 { STR("/prometheus/config/v1"), handle_ruler, has_ruler_api } };
 
     for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
         if (!apis[i].runs || !str_starts(path, apis[i].path))
@@ -644,11 +723,6 @@ static void handle_open(struct web_call *c)
 /* Sentinel values of web->waiting for a completed and an aborted startup. */
 static struct web_call is_open, is_closed;
 
-static void respond_unavailable(struct web_call *c)
-{
-    respond_text(&c->call, 503, STR("Service Unavailable"));
-}
-
 static void route_request(struct web_call *c);
 
 /* Adds the call to the lock-free waiting list, or handles it now if startup has just ended. */
@@ -670,20 +744,39 @@ static void handle_early(struct web_call *c)
     struct str path;
     if (!find_path(c, &path))
         return;
-    if (str_starts(path, STR("/api/v1/"))) {
-        c->is_api = c->is_v1 = true;
-        c->call.v1 = c->web->early_v1;
-        api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
-    } else if (str_eq(path, STR("/federate"))) {
+    if (str_starts(path, STR("/api/v1/")))
+        handle_early_v1(c, path);
+    else if (str_eq(path, STR("/federate")))
         respond_unavailable(c);
-    } else if (!dispatch_route(c, path, true, &ignored)) {
+    else if (!dispatch_route(c, path, true, &ignored))
         wait_for_start(c);
+}
+
+/* Serves a request that the main process makes for itself, and returns false for any other. A
+ * client cannot reach these paths, because the main process does not forward them. */
+static bool handle_internal(struct web_call *c, bool open)
+{
+    struct api_call *call = &c->call;
+    if (str_eq(call->req->path, STR(OWN_METRICS_PATH))) {
+        expfmt_write(&call->res->body, c->web->registry);
+        call->res->status = 200;
+        api_finish(call);
+    } else if (str_eq(call->req->path, STR(API_RULE_STATE_PATH))) {
+        call->api = c->web->control;
+        call->v1 = open ? c->web->v1 : NULL;
+        api_get_rule_state(call);
+    } else {
+        return false;
     }
+    return true;
 }
 
 static void route_request(struct web_call *c)
 {
     const struct web_call *waiting = atomic_load(&c->web->waiting);
+    if (c->web->is_metrics_process && handle_internal(c, waiting == &is_open))
+        return;
+
     if (waiting == &is_open)
         handle_open(c);
     else if (waiting == &is_closed)
@@ -710,7 +803,8 @@ struct str web_prefix(struct arena *a, struct str flag)
 
 void web_open(struct web *w)
 {
-    gauge_set(&w->prometheus_stats.ready, 1);
+    /* In combined mode, /metrics adds the metrics process's value to this one. */
+    gauge_set(&w->prometheus_stats.ready, !w->metrics_process);
     end_waiting(w, &is_open);
 }
 

@@ -53,7 +53,28 @@ struct web_call {
     bool counted;          /* Whether the request holds a GET concurrency slot. */
     bool is_api;           /* API responses are excluded from the Alertmanager size histogram. */
     bool is_v1;            /* For /api/v1, the handler label comes from the matched route. */
+    struct str v1_path;    /* The path of a forwarded request to /api/v1, otherwise empty. */
     struct web_call *next; /* The next request that waits for startup. */
+};
+
+/* How the main process of a combined server reaches the metrics process. The callbacks may be called
+ * on any thread, and they call `done` once, with c as its first argument, on any thread. */
+struct web_metrics_process {
+    void *arg;
+    bool has_ruler_api;
+
+    /* Forwards the request. If ok is set, c->res holds the response. */
+    void (*forward)(void *arg, struct api_call *c, void (*done)(void *call, bool ok));
+
+    /* Works as api.fetch does. */
+    void (*fetch)(void *arg, struct api_call *c, struct str target,
+                  void (*done)(void *call, struct str body));
+
+    /* Appends the metrics of both processes to out. `child` is empty if they are unavailable. */
+    void (*merge_metrics)(void *arg, struct str own, struct str child, struct buf *out);
+
+    /* Returns true if this request for /-/ready must fail because of the metrics process. */
+    bool (*blocks_readiness)(void *arg, struct api_call *c);
 };
 
 struct web {
@@ -77,6 +98,11 @@ struct web {
     bool (*ready)(void *arg, struct buf *why);
     void (*quit)(void *arg);
     void *arg;
+
+    /* Set in the main process in combined mode. `v1` is then early_v1, which responds while the
+     * metrics process is down. */
+    const struct web_metrics_process *metrics_process;
+    bool is_metrics_process; /* This router also serves the main process's internal requests. */
     struct str version;      /* tocsin's version, for the fallback front page. */
     struct api_v1 *early_v1; /* Serves /api/v1 while the Prometheus component is starting. */
     struct web_stats stats;

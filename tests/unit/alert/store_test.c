@@ -310,6 +310,56 @@ static void alerts_expired_during_downtime_are_unconfirmed(void **state)
     alert_store_free(st);
 }
 
+static void withheld_alerts_resolve_only_by_sender_or_release(void **state)
+{
+    (void)state;
+    enum { RULES = 7 };
+    static const struct {
+        const char *name, *url;
+        uint64_t source;
+        int64_t ends;
+        enum alert_state expected;
+    } cases[] = {
+        { "of_rules", "", RULES, 300, ALERT_UNCONFIRMED },
+        { "restored", "http://self/graph?g0.expr=up", 0, 300, ALERT_UNCONFIRMED },
+        { "external", "http://other/graph?g0.expr=up", 8, 300, ALERT_RESOLVED },
+        { "expired_before", "http://self/graph?g0.expr=up", RULES, 99, ALERT_RESOLVED },
+    };
+    struct alert_store *st = new_store(0);
+    struct alert_slot *slots[ARRAY_LEN(cases)], *s;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct label l[] = { { STR("alertname"), str_c(cases[i].name) } };
+        struct alert_spec spec = spec_of(l, 1, 0, cases[i].ends, 95);
+        spec.generator_url = str_c(cases[i].url);
+        spec.source = cases[i].source;
+        alert_store_put(st, at(95), &spec, &slots[i]);
+    }
+
+    alert_store_withhold_resolutions(st, at(100), (const uint64_t[]){ 6, RULES }, 2,
+                                     alert_source_of_url(STR("http://self/graph?g0.expr=")));
+    assert_int_equal(alert_slot_state(slots[0], at(299)), ALERT_FIRING);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_int_equal(alert_slot_state(slots[i], at(400)), cases[i].expected);
+
+    uint32_t cursor = 0;
+    alert_store_gc(st, ALERT_GC_ALL, at(400), &cursor, 100);
+    assert_int_equal(alert_store_count(st), 2);
+
+    /* A restarted rule with a `for` clause reports its alert as pending. */
+    struct label l[] = { { STR("alertname"), STR("of_rules") } };
+    struct alert_spec pending = spec_of(l, 1, 400, 640, 400);
+    pending.pending = true;
+    pending.source = RULES;
+    alert_store_put(st, at(400), &pending, &s);
+    assert_int_equal(alert_slot_state(slots[0], at(401)), ALERT_FIRING);
+    put(st, "of_rules", 0, 409, 410, &s);
+    assert_int_equal(alert_slot_state(slots[0], at(411)), ALERT_RESOLVED);
+
+    alert_store_release_resolutions(st);
+    assert_int_equal(alert_slot_state(slots[1], at(411)), ALERT_RESOLVED);
+    alert_store_free(st);
+}
+
 static void end_of_grace_period_resolves_unconfirmed_alerts(void **state)
 {
     (void)state;
@@ -792,6 +842,7 @@ int main(void)
         cmocka_unit_test(cache_owner_is_called_when_slot_is_freed),
         cmocka_unit_test(limit_rejects_unless_earliest_alert_has_resolved),
         cmocka_unit_test(alerts_expired_during_downtime_are_unconfirmed),
+        cmocka_unit_test(withheld_alerts_resolve_only_by_sender_or_release),
         cmocka_unit_test(end_of_grace_period_resolves_unconfirmed_alerts),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(backlog_resolution_loses_to_later_peer_update),

@@ -932,6 +932,25 @@ static void groups_done(struct api_op *q)
     api_submit(c, API_SILENCES, silences_done);
 }
 
+static void rule_state_fetched(void *call, struct str body)
+{
+    struct api_call *c = call;
+    c->fetched = body;
+    api_submit(c, API_GROUPS, groups_done);
+}
+
+/* Requests the state of the rules if they run in another process, and then the alert groups. */
+static void fetch_state(struct api_call *c)
+{
+    if (c->api->fetch)
+        c->api->fetch(
+            c->api->fetch_arg, c,
+            arena_printf(c->req->arena, API_RULE_STATE_PATH "?%.*s", STR_ARG(c->req->query)),
+            rule_state_fetched);
+    else
+        api_submit(c, API_GROUPS, groups_done);
+}
+
 void api_get_why(struct api_call *c)
 {
     struct why *w = ARENA_NEW(c->req->arena, struct why);
@@ -940,5 +959,5 @@ void api_get_why(struct api_call *c)
     if (!http_param_has(&c->params, STR("filter")))
         api_respond_bad(c, STR("filter: matchers for the labels of an alert are required"));
     else if (listing_param_id(c, STR("fingerprint"), &w->wanted) && listing_begin(c, &w->l))
-        api_submit(c, API_GROUPS, groups_done);
+        fetch_state(c);
 }

@@ -3,6 +3,7 @@
  * decide the route. */
 #include "server/api/why_int.h"
 
+#include "base/wire/pb.h"
 #include "model/duration.h"
 #include "model/matcher_effort.h"
 #include "rules/notifier/notifier.h"
@@ -91,8 +92,48 @@ static void on_rule(void *arg, const struct rule_view *r)
             describe_active_alert(&s->description, r, r->alerts[i]);
 }
 
+/* The fields of the protobuf message in which the metrics process returns a struct why_rule. */
+enum { STATE_LABEL = 1, STATE_DESCRIPTION, STATE_IS_ACTIVE, STATE_FIELDS };
+
+static struct why_rule decode_rule_state(struct arena *a, struct str message)
+{
+    struct label *v = arena_alloc_array(a, pb_count(message, STATE_LABEL), sizeof *v);
+    struct pb_field f[STATE_FIELDS];
+    struct pb_reader reader;
+    struct str pair;
+    size_t n = 0;
+
+    pb_reader_init(&reader, message);
+    while (pb_next_bytes(&reader, STATE_LABEL, &pair))
+        if (pb_last_fields(pair, f, ARRAY_LEN(f)))
+            v[n++] = (struct label){ f[1].bytes, f[2].bytes };
+
+    (void)pb_last_fields(message, f, ARRAY_LEN(f));
+    return (struct why_rule){ labels_normalize(v, n), f[STATE_DESCRIPTION].bytes,
+                              pb_bool(&f[STATE_IS_ACTIVE]) };
+}
+
+void api_get_rule_state(struct api_call *c)
+{
+    struct listing l = { 0 };
+    c->config = c->api->backend.config(c->api->backend.arg);
+    if (!listing_begin(c, &l))
+        return;
+
+    const struct why_rule rule = why_rule_find(c, &l);
+    labels_write_pb(&c->res->body, STATE_LABEL, rule.labels);
+    pb_write_str(&c->res->body, STATE_DESCRIPTION, rule.description);
+    pb_write_bool(&c->res->body, STATE_IS_ACTIVE, rule.is_active);
+    listing_end(&l);
+    c->res->status = 200;
+    api_finish(c);
+}
+
 struct why_rule why_rule_find(const struct api_call *c, struct listing *l)
 {
+    if (c->fetched.n)
+        return decode_rule_state(l->arena, c->fetched);
+
     struct search s = { .l = l, .requested = listing_filter_labels(l) };
     struct rule_list *groups =
         c->v1 && c->v1->rules && l->config ? c->v1->rules(c->v1->rules_arg) : NULL;

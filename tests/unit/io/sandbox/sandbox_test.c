@@ -4,7 +4,7 @@
 
 #include "io/os/fs_posix.h"
 #include "io/os/thread.h"
-#include "io/sandbox/file_broker.h"
+#include "io/sandbox/broker.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -63,7 +63,7 @@ static void try_files(struct err *err)
     const struct str data = STR("data");
     HOLDS(mkdir("data", 0700) == 0 && mkdir("disk", 0700) == 0 &&
           symlink("../disk", "data/wal") == 0 && creat("config", 0600) >= 0);
-    HOLDS(file_broker_start(is_log, NULL, err));
+    HOLDS(broker_start(&(struct broker_options){ .may_open = is_log }, err));
     if (!sandbox_files(&data, 1, err))
         _exit(NOT_OFFERED);
     HOLDS(creat("data/a", 0600) >= 0 && mkdir("data/d", 0700) == 0 &&
@@ -77,11 +77,11 @@ static void try_files(struct err *err)
     FAILS(mkdir("other", 0700), EACCES);
     FAILS(symlink("../config", "data/log"), EACCES);
     HOLDS(link("config", "data/log") < 0);
-    FAILS(file_broker_open("config"), EACCES);
-    FAILS(file_broker_open("no/log"), ENOENT);
-    HOLDS(write(file_broker_open("log"), "x", 1) == 1);
-    file_broker_stop();
-    FAILS(file_broker_open("log"), EACCES);
+    FAILS(broker_open_file("config"), EACCES);
+    FAILS(broker_open_file("no/log"), ENOENT);
+    HOLDS(write(broker_open_file("log"), "x", 1) == 1);
+    broker_stop();
+    FAILS(broker_open_file("log"), EACCES);
 }
 
 static void sandbox_allows_writes_only_to_data_and_logs(void **state)

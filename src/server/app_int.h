@@ -1,0 +1,81 @@
+/* The state of the server, shared by app.c and metrics_process.c. The metrics process starts with a
+ * copy of it, made before the runtime was created. */
+#ifndef TOCSIN_SERVER_APP_INT_H
+#define TOCSIN_SERVER_APP_INT_H
+
+#include "server/lifecycle/process.h"
+#include "server/lifecycle/runtime.h"
+#include "server/memory_budget.h"
+#include "server/prometheus/prometheus.h"
+#include "server/web/web.h"
+
+/* How long each step of the shutdown waits for work in progress. */
+#define DRAIN_MS 5000
+
+struct app_stats {
+    struct gauge build_info;
+};
+
+struct app {
+    struct options options;  /* The command line, with the data directories chosen at startup. */
+    const struct options *o; /* Points to `options`. */
+    struct str config_names; /* The configuration files, separated by commas, for messages. */
+    struct process process;
+    struct runtime *runtime;
+    struct arena arena; /* Holds strings that live as long as the process. */
+    struct app_stats stats;
+    struct metric_desc build_info;
+    struct memory_budget memory;
+
+    const struct config *first;      /* The first configuration. It is valid only during startup. */
+    struct file_snapshot *files;     /* The files that the configuration was last loaded from. */
+    struct auto_reload *auto_reload; /* NULL unless automatic reloading is enabled. */
+    bool has_alerts, has_prometheus; /* The components that this process or its child runs. */
+
+    struct web_access *access;
+    struct http_server *server;
+    size_t listeners_count;
+    size_t bodies_bytes_max; /* The limit for all request bodies, or 0 for the default. */
+    struct api api;
+    struct web web;
+    struct storage_opening replay;
+    struct api_v1 early_v1; /* Serves the v1 API while the Prometheus component is not ready. */
+
+    struct alertmanager *alerts;
+    struct prometheus *prometheus;
+    struct supervisor *supervisor; /* Only in the main process in combined mode. */
+
+    /* Only in the metrics process. The sockets are indexed by enum child_socket. */
+    struct parent_link *link;
+    const int *parent_fds;
+
+    bool routes_open;
+    atomic_bool ready;
+};
+
+/* Loads the configuration files from fs without logging their notices. */
+MUST_CHECK bool app_load_quietly(struct app *a, struct fs *fs, struct config **c, struct err *err);
+
+/* Creates the runtime and enters its loop, registry and reloads in a->process. */
+void app_create_runtime(struct app *a, const struct runtime_options *options);
+
+/* Runs the components and frees the runtime. `c` is the runtime_mode's first configuration. */
+int app_run_components(struct app *a, const struct component *components, size_t count,
+                       struct config *c);
+
+/* Initializes the HTTP router and registers its metrics. The route prefix is set separately. */
+void app_prepare_web(struct app *a);
+
+/* Sets the route prefix from the flags or, by default, from the path of the external URL. */
+void app_set_route_prefix(struct app *a, struct str external_path);
+
+/* Callbacks of components that both processes have. The argument is the struct app. */
+bool app_start_prometheus(void *arg, struct err *err);
+void app_stop_prometheus(void *arg);
+void app_close_routes(void *arg);
+void app_free_listeners(void *arg);
+
+/* The main function of the metrics process, which the broker calls with a struct app. */
+int metrics_process_main(void *arg, const int *fds);
+
+#endif

@@ -1,0 +1,44 @@
+/* What the Prometheus component can request from the Alertmanager component in combined mode. The
+ * two run in different processes, and server/supervisor/parent_link.c implements this interface.
+ *
+ * The callbacks copy their arguments, never block, and may be called on any thread. */
+#ifndef TOCSIN_SERVER_LIFECYCLE_ALERTING_LINK_H
+#define TOCSIN_SERVER_LIFECYCLE_ALERTING_LINK_H
+
+#include "alert/alert.h"
+#include "base/arena.h"
+
+/* A problem that lasts for some time and that an operator should know about. */
+struct condition {
+    struct str name;        /* The kind of problem, in CamelCase like an alert name. */
+    struct labels labels;   /* Distinguishes conditions of one kind, for example by file. */
+    struct str description; /* One or two sentences. */
+};
+struct condition_list {
+    const struct condition *v;
+    size_t n;
+};
+
+struct alerting_link {
+    void *arg;
+
+    /* Adds alerts to the current evaluation of a rule group. `group` is a hash of the group's file
+     * and name. It is 0 for alerts that are withdrawn outside an evaluation, which are sent at once.
+     */
+    void (*publish)(void *arg, uint64_t group, const struct alert_spec *alerts, size_t n);
+
+    /* Ends the current evaluation of a rule group and sends its alerts. */
+    void (*evaluated)(void *arg, uint64_t group);
+
+    /* Broadcasts a message to the other replicas by gossip. */
+    void (*broadcast)(void *arg, struct str key, struct str bytes);
+
+    /* Returns the hosts of the other tocsin replicas, present or expected, in the arena. The list
+     * is maintained only with --query.replica-label. */
+    struct str_list (*replicas)(void *arg, struct arena *a);
+
+    /* Replaces all conditions called `name` with the given ones, which must have that name. */
+    void (*set_conditions)(void *arg, struct str name, struct condition_list conditions);
+};
+
+#endif

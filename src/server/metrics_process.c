@@ -1,0 +1,176 @@
+/* The mode of the metrics process, which runs the Prometheus component of a combined server.
+ * supervisor/supervisor.h describes the other side.
+ *
+ * The process has no listener, reads no configuration file by itself and does not gossip. All of
+ * that arrives from the main process, and only after this process has entered its sandbox. Its
+ * components are:
+ *
+ * 1. The link to the main process, which delivers the configuration for opening the TSDB.
+ * 2. An HTTP server for forwarded requests. It reports the progress of WAL replay.
+ * 3. The Prometheus component.
+ * 4. The first configuration. It is requested again, because WAL replay can outlast a reload.
+ * 5. The routes. */
+#include "server/app_int.h"
+
+#include "base/crypto/aead.h"
+#include "base/url/url.h"
+#include "io/os/systemd.h"
+#include "server/supervisor/parent_link.h"
+#include "server/supervisor/protocol.h"
+
+/* The main process disconnects clients that do not read, so this limit is only a last resort. */
+#define WRITE_TIMEOUT_MS (3600 * 1000)
+
+/* A rule sends an alert with an end time that is this many intervals ahead. */
+#define ALERT_LIFETIME_INTERVALS 4
+
+static bool load_from_parent(struct app *a, struct config **c, struct err *err)
+{
+    return app_load_quietly(a, a->process.config_fs, c, err);
+}
+
+static bool load_for_reload(void *arg, struct config **c, struct err *err)
+{
+    struct app *a = arg;
+    parent_link_begin_reload(a->link);
+    return load_from_parent(a, c, err);
+}
+
+/* ---- the link and the HTTP server ---- */
+
+static bool start_link(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    return parent_link_start(a->runtime, &a->process, a->parent_fds[CHILD_CHANNEL], &a->link, err);
+}
+
+static void drain_link(void *arg)
+{
+    parent_link_drained(((struct app *)arg)->link);
+}
+
+static void free_link(void *arg)
+{
+    parent_link_free(((struct app *)arg)->link);
+}
+
+static bool start_listener(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    struct http_url url;
+    app_prepare_web(a);
+    a->web.is_metrics_process = true;
+    if (!http_url_parse(&a->arena, a->process.external_url, &url, err))
+        return false;
+    app_set_route_prefix(a, url.path);
+
+    const struct http_listener listener = { .fd = a->parent_fds[CHILD_CONNECTIONS],
+                                            .passed_connections = true };
+    const struct http_server_config config = { .listeners = &listener,
+                                               .listeners_count = 1,
+                                               .limits = { .bodies_bytes_max = a->bodies_bytes_max,
+ .write_timeout_ms = WRITE_TIMEOUT_MS },
+                                               .handle = web_access_serve,
+                                               .arg = &a->web };
+    a->server = http_server_new(&config, err);
+    return a->server && http_server_start(a->server, err);
+}
+
+/* ---- the Prometheus component ---- */
+
+static void receive_gossip(void *prometheus, struct str key, struct str bytes)
+{
+    prometheus_receive_gossip(prometheus, key, bytes);
+}
+
+static bool start_prometheus(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    struct config *c;
+    if (!load_from_parent(a, &c, err))
+        return false;
+
+    a->first = c;
+    bool ok = app_start_prometheus(a, err);
+    config_release(c);
+    if (ok)
+        parent_link_set_gossip_receiver(a->link, receive_gossip, a->prometheus);
+    return ok;
+}
+
+static void drain_prometheus(void *arg)
+{
+    struct app *a = arg;
+    parent_link_set_gossip_receiver(a->link, NULL, NULL);
+    prometheus_quiesce(a->prometheus, DRAIN_MS);
+}
+
+static bool apply_first_config(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    struct config *c;
+    parent_link_opened(a->link);
+    return load_from_parent(a, &c, err) && reload_first(a->process.reload, c, err);
+}
+
+static void note_interval(void *arg, const struct rule_group_view *g)
+{
+    int64_t *longest_ms = arg;
+    if (g->interval_ms > *longest_ms)
+        *longest_ms = g->interval_ms;
+}
+
+/* Returns the time after which an alert that the rules have not sent again has really ended. It
+ * allows for one scrape, and then for the usual lifetime of an alert or two evaluations of the
+ * slowest group, whichever is longer. */
+static int64_t settle_ms(struct app *a)
+{
+    const struct api_v1 *api = prometheus_api(a->prometheus);
+    struct rule_list *groups = api->rules(api->rules_arg);
+    int64_t longest_ms = 0;
+    for (size_t i = 0; groups && i < groups->n; i++)
+        rule_group_read(groups->v[i],
+                        &(struct rule_reader){ .arg = &longest_ms, .group = note_interval });
+    rule_list_release(groups);
+
+    const struct config *c = reload_config(a->process.reload);
+    const int64_t scrape_ms = c->global.prometheus.scrape.interval_ms,
+                  lifetime_ms = ALERT_LIFETIME_INTERVALS * a->o->rules_resend_delay_ms;
+    config_release(c);
+    return scrape_ms + (lifetime_ms > 2 * longest_ms ? lifetime_ms : 2 * longest_ms);
+}
+
+static bool open_routes(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    if (!fd_limit_check_spare(err))
+        return false;
+
+    web_open(&a->web);
+    a->routes_open = true;
+    parent_link_ready(a->link, settle_ms(a));
+    return true;
+}
+
+int metrics_process_main(void *arg, const int *fds)
+{
+    struct app *a = arg;
+    if (!parent_link_announce(fds))
+        return 1;
+
+    a->parent_fds = fds;
+    a->has_alerts = false;
+    crypto_random(&a->process.seed, sizeof a->process.seed);
+    app_create_runtime(a, &(struct runtime_options){
+                              .reload = { .load = load_for_reload, .arg = a, .is_silent = true },
+                              .ignore_sighup = true });
+
+    const struct component components[] = {
+        { a, start_link, .drain = drain_link, .free = free_link },
+        { a, start_listener, .free = app_free_listeners },
+        { a, start_prometheus, .drain = drain_prometheus, .stop = app_stop_prometheus },
+        { a, .start = apply_first_config },
+        { a, .serve = open_routes, .drain = app_close_routes },
+    };
+    return app_run_components(a, components, ARRAY_LEN(components), NULL);
+}

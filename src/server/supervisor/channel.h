@@ -1,0 +1,42 @@
+/* A stream of typed messages over a socket, on an event loop. Each message is a 4-byte big-endian
+ * payload length, a type byte and the payload. Neither direction ever blocks.
+ *
+ * The functions must be called on the loop's thread. */
+#ifndef TOCSIN_SERVER_SUPERVISOR_CHANNEL_H
+#define TOCSIN_SERVER_SUPERVISOR_CHANNEL_H
+
+#include "io/os/loop.h"
+#include "server/supervisor/protocol.h"
+
+/* The callbacks must not free the channel. */
+struct channel_options {
+    struct loop *loop;
+    int fd; /* A non-blocking stream socket, which the caller closes after channel_free(). */
+    size_t message_bytes_max;
+
+    /* Handles one message. The payload is valid only during the call. */
+    void (*receive)(void *arg, enum message_type type, struct str payload);
+
+    /* Reports that the other side has closed the socket or sent a message that is too long. No
+     * callback follows. */
+    void (*closed)(void *arg);
+    void *arg;
+};
+
+struct channel;
+struct channel *channel_new(const struct channel_options *options);
+
+/* Frees the channel, which may be NULL, and discards the unsent messages. */
+void channel_free(struct channel *c);
+
+/* Queues a copy of a message. The queue has no limit, so a caller with optional messages checks
+ * channel_queued_bytes() first. */
+void channel_send(struct channel *c, enum message_type type, struct str payload);
+size_t channel_queued_bytes(const struct channel *c);
+
+/* Stop and continue reading from the socket. Messages that were already read are still delivered.
+ */
+void channel_pause(struct channel *c);
+void channel_resume(struct channel *c);
+
+#endif

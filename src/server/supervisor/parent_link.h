@@ -1,0 +1,49 @@
+/* The metrics process's connection to the main process. A thread exchanges the messages of
+ * protocol.h and sends the heartbeats, so that neither depends on the main thread, which is busy
+ * during WAL replay and reloads.
+ *
+ * The functions must be called on the main thread, in the order in which they are declared. */
+#ifndef TOCSIN_SERVER_SUPERVISOR_PARENT_LINK_H
+#define TOCSIN_SERVER_SUPERVISOR_PARENT_LINK_H
+
+#include "server/lifecycle/process.h"
+#include "server/lifecycle/runtime.h"
+
+/* Prepares a process that the broker has just started, and reports its process ID to the parent.
+ * It must be called before the sandbox is entered. `fds` is indexed by enum child_socket. Returns
+ * false if the parent no longer waits for this process. */
+MUST_CHECK bool parent_link_announce(const int *fds);
+
+struct parent_link;
+
+/* Starts the thread and waits for the parent's first message. It sets the external URL, the listen
+ * addresses, `alerting` and `config_fs` in *process. Configuration files that are then read through
+ * config_fs have the contents that the parent committed. *out must be freed even after a failure. */
+MUST_CHECK bool parent_link_start(struct runtime *runtime, struct process *process, int channel_fd,
+                                  struct parent_link **out, struct err *err);
+
+/* Sets the function that receives gossip messages on the link's thread. Messages are dropped while
+ * it is NULL. When this function returns, the previous receiver is no longer running. */
+void parent_link_set_gossip_receiver(struct parent_link *l,
+                                     void (*receive)(void *arg, struct str key, struct str bytes),
+                                     void *arg);
+
+/* Reports that the storage is open, waits for the configuration that is committed by now, and puts
+ * it behind config_fs. It also joins the reloads, so all other participants must have been added. */
+void parent_link_opened(struct parent_link *l);
+
+/* Reports that the first configuration is applied. Every rule will have been evaluated, and every
+ * alert that is still active sent again, within settle_ms. */
+void parent_link_ready(struct parent_link *l, int64_t settle_ms);
+
+/* Puts the files of the reload that the parent has requested behind config_fs. The reload's load
+ * callback calls this first. */
+void parent_link_begin_reload(struct parent_link *l);
+
+/* Reports that no more alerts will be published. */
+void parent_link_drained(struct parent_link *l);
+
+/* Sends the queued messages, stops the thread and frees l, which may be NULL. */
+void parent_link_free(struct parent_link *l);
+
+#endif

@@ -1,0 +1,46 @@
+/* The decisions of the supervisor: when to restart the metrics process, when it counts as hung, how
+ * often to measure memory, and how long startup waits for it. The functions are pure. */
+#ifndef TOCSIN_SERVER_SUPERVISOR_POLICY_H
+#define TOCSIN_SERVER_SUPERVISOR_POLICY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The metrics process sends a heartbeat, and the supervisor checks for one, at this interval. */
+#define HEARTBEAT_INTERVAL_MS 1000
+
+/* Returns the number of consecutive failures after a process has failed that had been ready for
+ * ready_ms. Five minutes of normal operation make it the first failure again. */
+uint32_t policy_count_failure(uint32_t failures, int64_t ready_ms);
+
+/* Returns the delay before the next start. It doubles with each consecutive failure, from 250 ms to
+ * 30 s. */
+int64_t policy_restart_delay_ms(uint32_t failures);
+
+/* What the supervisor has observed, counted in its own heartbeat intervals. Time during which the
+ * supervisor did not run is therefore not held against the metrics process. */
+struct liveness {
+    uint32_t silent;  /* Consecutive intervals without any message. */
+    uint32_t stalled; /* Consecutive heartbeats that reported a thread without progress. */
+};
+
+/* Returns true after 10 silent intervals or 40 stalled ones. A stalled thread gets longer because
+ * it may only be waiting for a slow disk, and a restart would add a WAL replay. */
+bool policy_is_hung(const struct liveness *l);
+
+/* Returns the time until memory must be measured again, between 10 ms and 1 s, so that usage which
+ * grows by 1 GiB/s is noticed before it passes stop_bytes. */
+int64_t policy_memory_check_ms(uint64_t used_bytes, uint64_t stop_bytes);
+
+struct startup_state {
+    int64_t waited_ms;
+    bool child_ready, child_failed;
+    bool peer_ready; /* Another replica is ready. */
+};
+
+/* Returns true while the server must not yet report that it is ready. It waits up to 5 s for the
+ * metrics process. While another replica is ready and the process has not failed, it waits up to 10
+ * minutes, so that a rolling update does not put all replicas into WAL replay at once. */
+bool policy_startup_waits(const struct startup_state *s);
+
+#endif

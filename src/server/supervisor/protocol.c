@@ -1,0 +1,185 @@
+/* Encodes and decodes the messages that have nested fields. */
+#include "server/supervisor/protocol.h"
+
+#include "base/utf8.h"
+#include "base/wire/pb.h"
+
+enum { ALERTS_GROUP = 1, ALERTS_ALERT, ALERTS_COMPLETE };
+enum {
+    ALERT_LABEL = 1,
+    ALERT_ANNOTATION,
+    ALERT_GENERATOR_URL,
+    ALERT_STARTS_MS,
+    ALERT_ENDS_MS,
+    ALERT_PENDING,
+    ALERT_WITHDRAWN,
+    ALERT_FIELDS
+};
+enum { STATUS_CONDITION = 1 };
+enum { CONDITION_NAME = 1, CONDITION_LABEL, CONDITION_DESCRIPTION, CONDITION_FIELDS };
+
+/* The end of the year 9999, the last time that RFC 3339 can express. */
+#define TIME_MS_MAX INT64_C(253402300799999)
+
+static struct str valid_text(struct arena *a, struct str text)
+{
+    struct buf replaced = { 0 };
+    if (utf8_valid(text))
+        return text;
+    utf8_append_valid(&replaced, text);
+    return arena_str_take(a, &replaced);
+}
+
+/* Reads a repeated field of { 1 name, 2 value } into v and returns the number of pairs. Pairs
+ * without a name are left out. */
+static size_t read_pairs(struct arena *a, struct str message, uint32_t field, struct label **v)
+{
+    struct pb_reader reader;
+    struct pb_field f[3];
+    struct str pair;
+    size_t n = 0;
+
+    *v = arena_alloc_array(a, pb_count(message, field), sizeof **v);
+    pb_reader_init(&reader, message);
+    while (pb_next_bytes(&reader, field, &pair))
+        if (pb_last_fields(pair, f, ARRAY_LEN(f)) && f[1].bytes.n)
+            (*v)[n++] = (struct label){ valid_text(a, f[1].bytes), valid_text(a, f[2].bytes) };
+    return n;
+}
+
+static struct labels read_labels(struct arena *a, struct str message, uint32_t field)
+{
+    struct label *v;
+    size_t n = read_pairs(a, message, field, &v);
+    return labels_normalize(v, n);
+}
+
+/* Unlike a label, an annotation may have an empty value, so a sorted set is kept as it is. */
+static struct labels read_annotations(struct arena *a, struct str message)
+{
+    struct label *v;
+    size_t n = read_pairs(a, message, ALERT_ANNOTATION, &v);
+    for (size_t i = 1; i < n; i++)
+        if (str_cmp(v[i - 1].name, v[i].name) >= 0)
+            return labels_normalize(v, n);
+    return (struct labels){ v, n };
+}
+
+/* ---- alerts ---- */
+
+void protocol_alerts_begin(struct buf *out, uint64_t group)
+{
+    pb_write_u64(out, ALERTS_GROUP, group);
+}
+
+void protocol_alerts_write(struct buf *out, const struct alert_spec *alert)
+{
+    size_t mark = pb_begin(out, ALERTS_ALERT);
+    labels_write_pb(out, ALERT_LABEL, alert->labels);
+    labels_write_pb(out, ALERT_ANNOTATION, alert->annotations);
+    pb_write_str(out, ALERT_GENERATOR_URL, alert->generator_url);
+    pb_write_i64(out, ALERT_STARTS_MS, wire_time_to_ms(alert->starts_at));
+    pb_write_i64(out, ALERT_ENDS_MS, wire_time_to_ms(alert->ends_at));
+    pb_write_bool(out, ALERT_PENDING, alert->pending);
+    pb_write_bool(out, ALERT_WITHDRAWN, alert->withdrawn);
+    pb_end(out, mark);
+}
+
+void protocol_alerts_end(struct buf *out)
+{
+    pb_write_bool(out, ALERTS_COMPLETE, true);
+}
+
+static bool read_time(const struct pb_field *f, struct wire_time *t)
+{
+    const int64_t ms = pb_i64(f);
+    if (ms < 0 || ms > TIME_MS_MAX)
+        return false;
+    *t = wire_time_from_ms(ms);
+    return true;
+}
+
+static bool read_alert(struct arena *a, struct str message, struct alert_spec *out)
+{
+    struct pb_field f[ALERT_FIELDS];
+    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
+        return false;
+
+    *out =
+        (struct alert_spec){ .labels = read_labels(a, message, ALERT_LABEL),
+                             .annotations = read_annotations(a, message),
+                             .generator_url = valid_text(a, f[ALERT_GENERATOR_URL].bytes),
+                             .pending = pb_bool(&f[ALERT_PENDING]) || pb_bool(&f[ALERT_WITHDRAWN]),
+                             .withdrawn = pb_bool(&f[ALERT_WITHDRAWN]) };
+    return out->labels.n && read_time(&f[ALERT_STARTS_MS], &out->starts_at) &&
+           read_time(&f[ALERT_ENDS_MS], &out->ends_at);
+}
+
+struct group_alerts protocol_alerts_read(struct arena *a, struct str message)
+{
+    struct group_alerts g = { 0 };
+    struct pb_reader reader;
+    struct pb_field f;
+    size_t capacity = 0;
+
+    pb_reader_init(&reader, message);
+    while (pb_next(&reader, &f)) {
+        struct alert_spec alert;
+        if (f.number == ALERTS_GROUP) {
+            g.group = pb_u64(&f);
+        } else if (f.number == ALERTS_COMPLETE) {
+            g.complete = pb_bool(&f);
+        } else if (f.number == ALERTS_ALERT && f.type == PB_LEN && read_alert(a, f.bytes, &alert)) {
+            ARENA_RESERVE(a, g.alerts, capacity, g.alerts_count + 1);
+            g.alerts[g.alerts_count++] = alert;
+        } else {
+            g.invalid_count++;
+        }
+    }
+    return g;
+}
+
+/* ---- status ---- */
+
+void protocol_conditions_write(struct buf *out, struct condition_list conditions)
+{
+    for (size_t i = 0; i < conditions.n; i++) {
+        size_t mark = pb_begin(out, STATUS_CONDITION);
+        pb_write_str(out, CONDITION_NAME, conditions.v[i].name);
+        labels_write_pb(out, CONDITION_LABEL, conditions.v[i].labels);
+        pb_write_str(out, CONDITION_DESCRIPTION, conditions.v[i].description);
+        pb_end(out, mark);
+    }
+}
+
+struct condition_list protocol_conditions_read(struct arena *a, struct str message)
+{
+    struct condition *v = NULL;
+    struct pb_reader reader;
+    struct pb_field f[CONDITION_FIELDS];
+    struct str one;
+    size_t n = 0, capacity = 0;
+
+    pb_reader_init(&reader, message);
+    while (n < CONDITIONS_MAX && pb_next_bytes(&reader, STATUS_CONDITION, &one)) {
+        if (!pb_last_fields(one, f, ARRAY_LEN(f)) || f[CONDITION_NAME].bytes.n == 0)
+            continue;
+        ARENA_RESERVE(a, v, capacity, n + 1);
+        v[n++] = (struct condition){ valid_text(a, f[CONDITION_NAME].bytes),
+                                     read_labels(a, one, CONDITION_LABEL),
+                                     valid_text(a, f[CONDITION_DESCRIPTION].bytes) };
+    }
+    return (struct condition_list){ v, n };
+}
+
+struct str_list protocol_strings_read(struct arena *a, struct str message, uint32_t field)
+{
+    struct str *v = arena_alloc_array(a, pb_count(message, field), sizeof *v), one;
+    struct pb_reader reader;
+    size_t n = 0;
+
+    pb_reader_init(&reader, message);
+    while (pb_next_bytes(&reader, field, &one))
+        v[n++] = arena_str(a, one);
+    return (struct str_list){ v, n };
+}

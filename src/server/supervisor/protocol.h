@@ -1,0 +1,95 @@
+/* The messages between the main process (the parent) and the metrics process (the child). Both run
+ * the same executable image, so the protocol has no versions. Payloads are protobuf messages.
+ *
+ *   Startup     parent: START     child: OPENED (after WAL replay)
+ *               parent: CONFIG    child: READY
+ *   Reload      parent: PREPARE   child: PREPARED, or RELOADED with an error
+ *               parent: COMMIT    child: RELOADED
+ *               or      ABORT     (no reply)
+ *   Failure     parent: RELOAD_FAILED   child: FAILURE_NOTED
+ *   Shutdown    parent: STOP      child: DRAINED, and then it exits
+ *
+ * The parent does not trust the child, which parses input from scrape targets. The decoders
+ * therefore accept any bytes. The functions are pure and may be called on any thread. */
+#ifndef TOCSIN_SERVER_SUPERVISOR_PROTOCOL_H
+#define TOCSIN_SERVER_SUPERVISOR_PROTOCOL_H
+
+#include "base/arena.h"
+#include "server/lifecycle/alerting_link.h"
+
+/* The sockets that a child is started with. */
+enum child_socket {
+    /* A stream of the messages below (channel.h). */
+    CHILD_CHANNEL,
+
+    /* The child sends one packet with its process ID and a descriptor of its /proc/self/statm. The
+     * parent then passes HTTP connections (io/http_server/http_forward.h). */
+    CHILD_CONNECTIONS,
+};
+
+/* The largest message that the parent accepts. */
+#define MESSAGE_BYTES_MAX ((size_t)32 << 20)
+
+/* "files" is an encoded snapshot (file_snapshot.h). */
+enum message_type {
+    /* From the parent. */
+    MESSAGE_START = 1,     /* 1 files, 2 external URL, repeated 3 listen address */
+    MESSAGE_CONFIG,        /* files: the first configuration to apply */
+    MESSAGE_PREPARE,       /* files */
+    MESSAGE_COMMIT,        /* empty */
+    MESSAGE_ABORT,         /* empty */
+    MESSAGE_RELOAD_FAILED, /* empty: the last reload failed, for the child's metrics and status */
+    MESSAGE_CLOCK,         /* 1 cluster time at monotonic time 0, in milliseconds */
+    MESSAGE_REPLICAS,      /* repeated 1 host of another replica */
+    MESSAGE_STOP,          /* empty */
+
+    /* From the child. */
+    MESSAGE_HEARTBEAT,     /* The name of a thread that makes no progress, or empty. */
+    MESSAGE_OPENED,        /* empty */
+    MESSAGE_READY,         /* 1 files including rule files, 2 settle_ms (parent_link.h) */
+    MESSAGE_PREPARED,      /* files including rule files */
+    MESSAGE_RELOADED,      /* 1 the error text, if the configuration was rejected */
+    MESSAGE_FAILURE_NOTED, /* empty */
+    MESSAGE_ALERTS,        /* See protocol_alerts_begin(). */
+    MESSAGE_STATUS,        /* See protocol_conditions_write(). */
+    MESSAGE_DRAINED,       /* empty: the child has sent its last alerts */
+
+    /* In both directions. */
+    MESSAGE_GOSSIP, /* 1 key, 2 bytes */
+};
+
+/* MESSAGE_ALERTS reports that one evaluation of a rule group produced these alerts. */
+struct group_alerts {
+    uint64_t group; /* See alerting_link.publish. */
+
+    /* False if more alerts of this evaluation follow. An evaluation is divided only if it is slow or
+     * has very many alerts. */
+    bool complete;
+    struct alert_spec *alerts;
+    size_t alerts_count;
+    size_t invalid_count; /* The alerts that the decoder left out. */
+};
+
+/* Encode a MESSAGE_ALERTS: begin once, write each alert, and end if the evaluation is complete.
+ * Times are truncated to milliseconds. */
+void protocol_alerts_begin(struct buf *out, uint64_t group);
+void protocol_alerts_write(struct buf *out, const struct alert_spec *alert);
+void protocol_alerts_end(struct buf *out);
+
+/* Decodes a MESSAGE_ALERTS. The result borrows from `message` and the arena.
+ *
+ * The alerts satisfy the API's validation, because peers and the journal could not decode them
+ * otherwise. Invalid UTF-8 is replaced as in JSON encoding, since a template can split a character.
+ * An alert without labels or with an impossible time is left out. */
+struct group_alerts protocol_alerts_read(struct arena *a, struct str message);
+
+/* A MESSAGE_STATUS holds all conditions of the child. Encoded lists can be concatenated. The reader
+ * returns at most CONDITIONS_MAX, which borrow from `message` and the arena. */
+#define CONDITIONS_MAX 256
+void protocol_conditions_write(struct buf *out, struct condition_list conditions);
+struct condition_list protocol_conditions_read(struct arena *a, struct str message);
+
+/* Returns copies of the values of a repeated string field, in the arena. */
+struct str_list protocol_strings_read(struct arena *a, struct str message, uint32_t field);
+
+#endif

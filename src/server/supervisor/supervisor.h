@@ -1,0 +1,85 @@
+/* Runs the Prometheus component in a child process, the metrics process, so that a crash, a hang,
+ * memory exhaustion or a long WAL replay there does not affect alerting.
+ *
+ * The supervisor starts the process through the broker (io/sandbox/broker.h) and restarts it with
+ * back-off. It kills the process if the heartbeats stop or if both processes together approach the
+ * memory limit. It also connects the process with the rest of the server: it forwards HTTP requests,
+ * includes the process in reloads, passes its alerts to the Alertmanager component, and relays
+ * gossip in both directions. policy.h has the time limits, and protocol.h the messages.
+ *
+ * The work happens on the supervisor's own thread, which never waits for the metrics process. Unless
+ * noted, the functions must be called on the main thread. */
+#ifndef TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_H
+#define TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_H
+
+#include "server/alertmanager/alertmanager.h"
+#include "server/lifecycle/runtime.h"
+#include "server/supervisor/file_snapshot.h"
+#include "server/web/web.h"
+
+/* A starting replica uses this gossip key to find out whether another replica is ready. */
+#define SUPERVISOR_GOSSIP_KEY "tocsin.ready"
+
+struct supervisor_options {
+    struct runtime *runtime;
+    const struct process *process;
+    struct alertmanager *alerts;
+
+    /* The files from which the configuration that is being prepared was loaded. */
+    const struct file_snapshot *files;
+
+    /* The gossip keys that belong to the metrics process. */
+    struct str_list gossip_keys;
+
+    /* The metrics process is killed when both processes together use this much anonymous memory. */
+    uint64_t memory_stop_bytes;
+
+    /* Called once, on the main thread, when startup no longer waits for the metrics process. */
+    void (*started)(void *arg);
+    void *arg;
+};
+
+struct supervisor;
+
+/* Starts the thread and registers for reloads, as the last participant. *out is set even on failure
+ * and must go through supervisor_drain() and supervisor_free(). */
+MUST_CHECK bool supervisor_start(const struct supervisor_options *options, struct supervisor **out,
+                                 struct err *err);
+
+/* Starts the first metrics process. The first configuration must have been committed. */
+void supervisor_serve(struct supervisor *s);
+
+/* Tells the metrics process to shut down, and waits a bounded time for its last alerts. Afterwards
+ * the supervisor no longer uses the Alertmanager component. */
+void supervisor_drain(struct supervisor *s);
+
+/* Waits for the metrics process to exit and frees s. If the process fails in the meantime, the
+ * server's exit code becomes 1. The HTTP server and the Alertmanager component must have stopped. */
+void supervisor_free(struct supervisor *s);
+
+/* Returns the interface through which the HTTP router reaches the metrics process. */
+const struct web_metrics_process *supervisor_web(struct supervisor *s);
+
+/* Handles a gossip message with one of options->gossip_keys or SUPERVISOR_GOSSIP_KEY. May be called
+ * on any thread. */
+void supervisor_receive_gossip(struct supervisor *s, struct str key, struct str bytes);
+
+enum metrics_process_state {
+    METRICS_PROCESS_DOWN,
+    METRICS_PROCESS_STARTING, /* This includes WAL replay. */
+    METRICS_PROCESS_READY,
+};
+
+struct supervisor_status {
+    enum metrics_process_state state;
+    mono_ms since;           /* When the process last became ready or stopped being ready. */
+    uint32_t failures;       /* The number of consecutive failures. */
+    struct str last_failure; /* For example "killed by SIGSEGV", or empty if there was none. */
+    struct condition_list conditions; /* As reported by the current process. */
+};
+
+/* Returns the state of the metrics process, with its strings in the arena. May be called on any
+ * thread. */
+struct supervisor_status supervisor_status(struct supervisor *s, struct arena *a);
+
+#endif

@@ -1,0 +1,160 @@
+/* The state of the supervisor, shared by these files:
+ *
+ * - supervisor.c starts, monitors and stops the metrics process.
+ * - reloads.c includes the process in reloads.
+ * - relay.c carries alerts, gossip and HTTP requests.
+ *
+ * Fields belong to the supervisor's thread unless noted. */
+#ifndef TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_INT_H
+#define TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_INT_H
+
+#include "base/lock.h"
+#include "io/http_server/http_forward.h"
+#include "io/os/loop_thread.h"
+#include "server/supervisor/channel.h"
+#include "server/supervisor/metrics_merge.h"
+#include "server/supervisor/policy.h"
+#include "server/supervisor/supervisor.h"
+
+#include <semaphore.h>
+#include <sys/types.h>
+
+/*   NONE --spawn--> OPENING --OPENED--> OPENED --CONFIG--> CONFIGURING --READY--> READY
+ *    ^                 |                  |                    |                    |
+ *    '---reaped--- EXITING <--------------'--- the channel closed, or killed -------' */
+enum child_state {
+    CHILD_NONE,
+    CHILD_OPENING,
+    CHILD_OPENED,
+    CHILD_CONFIGURING,
+    CHILD_READY,
+    CHILD_EXITING,
+};
+
+struct child {
+    enum child_state state;
+    pid_t pid;  /* 0 until the process has announced itself. */
+    int fds[2]; /* Indexed by enum child_socket. */
+    int statm_fd;
+    struct channel *channel;
+    struct liveness liveness;
+    bool stop_requested;
+    bool is_trusted;         /* The process is ready and its heartbeats are on time. */
+    int64_t settle_ms;       /* See parent_link_ready(). */
+    int64_t ready_ms;        /* For how long the process was ready. It is set when it exits. */
+    const char *kill_reason; /* The metric label, or NULL if the supervisor did not kill it. */
+    struct err kill_detail;
+};
+
+/* The supervisor's part in the current reload. */
+enum reload_stage {
+    RELOAD_NONE,
+    RELOAD_DEFERRED, /* The main thread waits until the child has applied its first configuration. */
+    RELOAD_PREPARING,  /* The main thread waits for the child's reply. */
+    RELOAD_PREPARED,   /* The child waits for the decision. */
+    RELOAD_UNCHECKED,  /* No child takes part. The next one starts with the result. */
+    RELOAD_COMMITTING, /* The reload waits for the child's commit. */
+    RELOAD_REPORTING,  /* The main thread waits until the child has recorded a failed reload. */
+};
+
+struct supervisor_stats {
+    struct gauge up, memory_bytes;
+    struct metric_vec *failures;
+};
+
+struct supervisor {
+    struct supervisor_options o;
+    struct loop *loop;
+    struct loop_thread thread;
+    struct supervisor_stats stats;
+    struct child child;
+    int own_statm_fd;
+    struct loop_timer tick_timer, memory_timer, restart_timer, reap_timer;
+    struct loop_timer overdue_timer, settle_timer;
+
+    /* The main thread's current request; see supervisor_call(). */
+    struct loop_call main_call;
+    sem_t main_resumed;
+
+    /* Startup and shutdown. */
+    bool startup_over, has_failed;
+    mono_ms serving_since, peer_ready_until, answered_at;
+    struct loop_call started_call;
+    bool stopping, detached; /* Once detached, the Alertmanager component must not be used. */
+    bool awaits_exit;        /* The main thread waits in supervisor_free(). */
+    struct loop_timer drain_timer;
+
+    /* Reloads. The buffers hold encoded file snapshots. */
+    enum reload_stage reload_stage;
+    struct buf committed, proposed;
+    struct err reload_err;
+    struct reload_commit *reload_commit;
+    struct loop_timer prepare_timer;
+    bool last_reload_failed;
+
+    /* Relaying. */
+    struct http_forwarder *forwarder;
+    struct web_metrics_process web;
+    size_t alert_bytes; /* The size of the messages that the alert thread is working on. */
+    bool replicas_requested;
+    atomic_size_t gossip_bytes; /* Gossip that other threads have posted to this one. */
+
+    struct mutex merge_lock; /* Protects `merge`. Rank: leaf. */
+    struct metrics_merge merge;
+
+    /* Protects the remaining fields, which only the supervisor's thread writes. Rank: leaf. */
+    struct mutex status_lock;
+    struct supervisor_status status; /* Without its strings, which are in the buffers below. */
+    struct buf last_failure, conditions;
+};
+
+/* ---- supervisor.c ---- */
+
+/* Runs `run` on the supervisor's thread and blocks the main thread until supervisor_resume_main()
+ * is called, by `run` or later. */
+void supervisor_call(struct supervisor *s, void (*run)(void *supervisor));
+void supervisor_resume_main(struct supervisor *s);
+
+/* Sends a message if there is a child that can receive it. */
+void supervisor_send(struct supervisor *s, enum message_type type, struct str payload);
+
+/* Kills the child. `reason` is a static label value, and the formatted text describes it. */
+void supervisor_kill(struct supervisor *s, const char *reason, const char *format, ...)
+    PRINTF_LIKE(3, 4);
+
+/* Starts the next child now if it is waiting for its back-off. */
+void supervisor_skip_back_off(struct supervisor *s);
+
+/* ---- reloads.c ---- */
+
+void reloads_register(struct supervisor *s);
+
+/* Handle the child's messages. */
+void reloads_child_opened(struct supervisor *s);
+void reloads_child_ready(struct supervisor *s, struct str files);
+void reloads_child_prepared(struct supervisor *s, struct str files);
+void reloads_child_finished(struct supervisor *s, struct str result);
+void reloads_child_noted_failure(struct supervisor *s);
+
+/* Continues the current reload without the child, which is exiting. */
+void reloads_child_lost(struct supervisor *s);
+
+/* ---- relay.c ---- */
+
+/* Fills in s->web. */
+void relay_init(struct supervisor *s);
+
+/* Handle the child's messages. */
+void relay_alerts(struct supervisor *s, struct str message);
+void relay_gossip_from_child(struct supervisor *s, struct str message);
+
+/* Sends the cluster time and the list of replicas to the child. */
+void relay_cluster_state(struct supervisor *s);
+
+/* Asks the other replicas whether they are ready. A reply sets peer_ready_until. */
+void relay_ask_peers(struct supervisor *s);
+
+/* Returns true while the channel is not read because the alert thread is behind. */
+bool relay_is_paused(const struct supervisor *s);
+
+#endif

@@ -1,0 +1,307 @@
+"""Tests the separation of combined mode into a main process and a supervised metrics process.
+
+The expected behaviour is that of Alertmanager and Prometheus running as separate programs, as
+docs/concepts/isolation.md describes it.
+"""
+
+import contextlib
+import fcntl
+import gzip
+import re
+import urllib.parse
+from pathlib import Path
+
+import pytest
+
+from harness import *
+
+PATIENCE = 60
+SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}
+RULES = [
+    {"alert": "Watchdog", "expr": "vector(1)"},
+    {"alert": "Inhibitor", "expr": "vector(1)"},
+    {"alert": "Scraped", "expr": "up", "for": "1s"},
+]
+
+
+class Replica(Server):
+    """A combined server that scrapes itself. Its rule alerts expire about four seconds after they were last
+    sent, and every notification is repeated after a second.
+    """
+
+    def __init__(self, sink, *flags, directory=None, **how):
+        self.sink, self.port, directory = sink, free_port(), directory or scratch()
+        self.rules = Path(directory, "rules.yml")
+        self.write_rules(RULES)
+        flags = [
+            f"--storage.tsdb.path={directory}/tsdb",
+            "--rules.alert.resend-delay=950ms",
+            "--scrape.discovery-reload-interval=100ms",
+            "--web.enable-lifecycle",
+            *flags,
+        ]
+        super().__init__(self.config("first"), directory, self.port, extra=flags, **how)
+
+    def config(self, job):
+        target = {"targets": [f"127.0.0.1:{self.port}"], "labels": {"instance": "self"}}
+        return json.dumps(
+            {
+                "global": {"evaluation_interval": "500ms", "scrape_interval": "1s"},
+                "rule_files": [str(self.rules)],
+                "scrape_configs": [{"job_name": job, "static_configs": [target]}],
+                "route": {
+                    "receiver": job,
+                    "group_by": ["alertname"],
+                    "group_wait": "0s",
+                    "group_interval": "500ms",
+                    "repeat_interval": "1s",
+                },
+                "inhibit_rules": [
+                    {
+                        "source_matchers": ["alertname=Inhibitor"],
+                        "target_matchers": ["alertname=Inhibited"],
+                    }
+                ],
+                "receivers": [{"name": job, "webhook_configs": [{"url": self.sink.url}]}],
+            }
+        )
+
+    def write_rules(self, rules):
+        self.rules.write_text(json.dumps({"groups": [{"name": "g", "rules": rules}]}))
+
+    def child(self):
+        return int(re.findall(r'"Started the metrics process" pid=(\d+)', self.output())[-1])
+
+    def query(self, text):
+        return get_json(self.port, "/api/v1/query?query=" + urllib.parse.quote(text))["data"][
+            "result"
+        ]
+
+    def wait_for_scrape(self):
+        since = time.time()
+        wait_for("a scrape", lambda: self.query(f"timestamp(up == 1) > {since}"), PATIENCE, 0.2)
+
+    def failures(self, reason):
+        return samples(self.port)[f'tocsin_metrics_process_failures_total{{reason="{reason}"}}']
+
+    def rule_names(self):
+        groups = get_json(self.port, "/api/v1/rules")["data"]["groups"]
+        return [rule["name"] for group in groups for rule in group["rules"]]
+
+    def pools(self):
+        return get_json(self.port, "/api/v1/scrape_pools")["data"]["scrapePools"]
+
+    def reload(self):
+        status, _, body = call(self.port, "POST", "/-/reload")
+        return status, body.decode()
+
+
+def notifications(sink, name, status="firing"):
+    return [
+        b for b in sink.bodies() if (b["groupLabels"]["alertname"], b["status"]) == (name, status)
+    ]
+
+
+def wait_for_more(sink, name, count=1):
+    wanted = len(notifications(sink, name)) + count
+    wait_for(
+        "notifications for " + name, lambda: len(notifications(sink, name)) >= wanted, PATIENCE
+    )
+
+
+def is_running(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    except OSError:
+        return False
+
+
+@pytest.fixture
+def hold_wal():
+    """Returns a function that makes WAL replay in a directory block until the returned context is
+    closed. The kernel blocks open() while another process holds a lease.
+    """
+    previous = signal.signal(signal.SIGIO, signal.SIG_IGN)
+
+    def hold(directory):
+        with contextlib.ExitStack() as stack:
+            segment = stack.enter_context(open(min(Path(directory, "tsdb", "wal").glob("0*"))))
+            fcntl.fcntl(segment, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            return stack.pop_all()
+
+    yield hold
+    signal.signal(signal.SIGIO, previous)
+
+
+@pytest.mark.parametrize("env", [{}, SANDBOX], ids=["plain", "sandbox"])
+def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
+    sink, addresses = Sink(), [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    replicas = [
+        Replica(
+            sink,
+            f"--cluster.peer={addresses[0]}",
+            "--cluster.peer-timeout=1s",
+            cluster=address,
+            env=env,
+        )
+        for address in addresses
+    ]
+    wait_for_more(sink, "Scraped")
+
+    for fault in (signal.SIGSEGV, signal.SIGKILL, signal.SIGSTOP):
+        victims = [replica.child() for replica in replicas]
+        for pid in victims:
+            os.kill(pid, fault)
+        post_alerts(replicas[0].port, alert(fault.name))
+        wait_for_more(sink, fault.name)
+        for replica, pid in zip(replicas, victims):
+            assert call(replica.port, "GET", "/-/ready")[0] == 200
+            wait_for("a restart", lambda: replica.child() != pid, PATIENCE)
+        for replica in replicas:
+            replica.wait_for_scrape()
+        wait_for_more(sink, "Watchdog")
+
+    assert [replica.failures("hang") for replica in replicas] == [1, 1, 1]
+    assert not [b for b in sink.bodies() if b["status"] == "resolved"]
+    assert [replica.stop(PATIENCE) for replica in replicas] == [0, 0, 0]
+
+
+def test_outage_stops_repeats_and_inhibition_but_resolves_nothing(hold_wal):
+    sink = Sink()
+    s = Replica(sink)
+    wait_for_more(sink, "Scraped")
+    post_alerts(s.port, alert("Inhibited"))
+    cpu_seconds = samples(s.port)["process_cpu_seconds_total"]
+    assert not notifications(sink, "Inhibited")
+
+    # The lease requires that no process has the segment open, and must precede the restart.
+    s.signal(signal.SIGSTOP)
+    os.kill(s.child(), signal.SIGKILL)
+    with wait_for("the lease", lambda: hold_wal(s.directory)):
+        s.signal(signal.SIGCONT)
+        wait_for_more(sink, "Inhibited", 2)
+        watchdogs = len(notifications(sink, "Watchdog"))
+        wait_for_more(sink, "Inhibited", 2)
+        assert len(notifications(sink, "Watchdog")) == watchdogs
+        assert [a["labels"]["alertname"] for a in get_json(s.port, "/api/v2/alerts")] == [
+            "Inhibited"
+        ]
+
+        metrics = samples(s.port)
+        assert metrics["tocsin_metrics_process_up"] == metrics["prometheus_ready"] == 0
+        assert metrics["process_cpu_seconds_total"] >= cpu_seconds
+        assert call(s.port, "GET", "/api/v1/query?query=1")[0] == 503
+        assert call(s.port, "GET", "/federate")[0] == 503
+
+        # A reload does not wait for the replay, and the process then starts with its result.
+        s.write_rules(RULES[:1])
+        Path(s.config_path).write_text(s.config("second"))
+        assert s.reload()[0] == 200
+        assert not [b for b in sink.bodies() if b["status"] == "resolved"]
+
+    wait_for("the new job", lambda: s.pools() == ["second"], PATIENCE)
+    wait_for_more(sink, "Watchdog")
+    assert samples(s.port)["prometheus_ready"] == 1
+    wait_for(
+        "the release of the removed rules' alerts",
+        lambda: samples(s.port)['alertmanager_alerts{state="active"}'] == 2,
+        PATIENCE,
+        0.2,
+    )
+    assert s.stop(PATIENCE) == 0
+
+
+def test_restarted_process_runs_the_committed_files():
+    s = Replica(Sink())
+    s.write_rules(RULES[:2])
+    Path(s.config_path).write_text(s.config("second"))
+    assert s.reload()[0] == 200 and s.pools() == ["second"]
+
+    # Only the metrics process finds this error, and neither process may apply the configuration.
+    s.write_rules([{"alert": "Broken", "expr": "sum("}])
+    Path(s.config_path).write_text(s.config("third"))
+    status, text = s.reload()
+    assert status == 500 and "rules.yml" in text
+    assert get_json(s.port, "/api/v2/receivers")[0]["name"] == "second"
+
+    pid = s.child()
+    os.kill(pid, signal.SIGKILL)
+    wait_for("a restart", lambda: s.child() != pid and s.pools(), PATIENCE)
+    assert s.pools() == ["second"] and s.rule_names() == ["Watchdog", "Inhibitor"]
+    wait_for(
+        "the failed reload",
+        lambda: samples(s.port)["prometheus_config_last_reload_successful"] == 0,
+    )
+
+    pid = s.child()
+    os.kill(pid, signal.SIGSTOP)
+    s.kill()
+    wait_for("the end of the metrics process", lambda: not is_running(pid))
+
+
+def test_startup_waits_for_replay_only_while_a_peer_is_ready(hold_wal):
+    sink, first, second = Sink(), f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+    seeds = [Replica(sink), Replica(sink)]
+    assert [seed.stop(PATIENCE) for seed in seeds] == [0, 0]
+
+    with hold_wal(seeds[0].directory):
+        alone = Replica(sink, directory=seeds[0].directory, cluster=first)
+        with hold_wal(seeds[1].directory):
+            s = Replica(
+                sink,
+                f"--cluster.peer={first}",
+                directory=seeds[1].directory,
+                cluster=second,
+                wait=False,
+            )
+            wait_for("the API", lambda: post_alerts(s.port, alert("External")) or True, PATIENCE)
+            wait_for_more(sink, "External", 6)  # This outlasts the five seconds of a lone replica.
+            assert call(s.port, "GET", "/-/ready")[::2] == (
+                503,
+                b"waiting for the metrics process to start",
+            )
+        s.wait_ready(PATIENCE)
+        assert alone.stop(PATIENCE) == 0
+
+
+def test_metrics_process_is_stopped_near_the_memory_limit():
+    sink = Sink()
+    s = Replica(sink, "--memory.limit=1MB")
+    wait_for("two failures", lambda: s.failures("memory") >= 2, PATIENCE, 0.2)
+    assert s.alive() and "close to the limit" in s.output()
+
+
+def test_forwarded_responses_stream_and_disconnects_cancel_queries():
+    s = Replica(Sink())
+    s.wait_for_scrape()
+    now = int(time.time())
+    query = urllib.parse.quote(f'{{job="first"}} @ {now + 1}')
+    large = f"/api/v1/query_range?query={query}&start={now}&end={now + 500}&step=1"
+    status, headers, body = call(s.port, "GET", large)
+    assert status == 200 and len(body) > 1 << 20 and headers["transfer-encoding"] == "chunked"
+    packed = call(s.port, "GET", large, headers={"Accept-Encoding": "gzip"})[2]
+    assert len(json.loads(gzip.decompress(packed))["data"]["result"]) > 100
+    assert call(s.port, "HEAD", "/api/v1/query")[0] == 405
+
+    def send(path):
+        client = socket.create_connection(("127.0.0.1", s.port))
+        client.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+        return client
+
+    # Without its client, this query would run until the timeout of two minutes.
+    slow = "count_over_time(count_over_time(vector(1)[1d:1s])[1d:1s])"
+    slow = "+".join([slow.replace("count_over_time(count", "max_over_time(stddev")] * 5)
+    with send("/api/v1/query?query=" + urllib.parse.quote(slow)):
+        wait_for("the query", lambda: samples(s.port)["prometheus_engine_queries"] >= 1)
+    wait_for("its end", lambda: samples(s.port)["prometheus_engine_queries"] == 0, 30)
+
+    # A response that the metrics process cannot finish must not look complete.
+    pid = s.child()
+    with send(large.replace("step=1", "step=0.1")) as client:
+        received = client.recv(1000)
+        os.kill(pid, signal.SIGKILL)
+        while chunk := client.recv(1 << 20):
+            received = received[-10:] + chunk
+        assert not received.endswith(b"0\r\n\r\n")
+    wait_for("a restart", lambda: s.child() != pid, PATIENCE)
+    assert s.stop(PATIENCE) == 0

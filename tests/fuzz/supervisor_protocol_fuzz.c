@@ -1,0 +1,49 @@
+/* Fuzzes what the main process decodes from the metrics process: alerts, conditions, metrics and
+ * the file snapshot that it passes on to the next process. */
+#include "base/utf8.h"
+#include "server/supervisor/file_snapshot.h"
+#include "server/supervisor/metrics_merge.h"
+#include "server/supervisor/protocol.h"
+
+#include <stdlib.h>
+
+static void check_sorted_and_valid(struct labels ls)
+{
+    for (size_t i = 0; i < ls.n; i++)
+        if (!utf8_valid(ls.v[i].name) || !utf8_valid(ls.v[i].value) ||
+            (i > 0 && str_cmp(ls.v[i - 1].name, ls.v[i].name) >= 0))
+            abort();
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    const struct str bytes = str_of((const char *)data, size);
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    const struct group_alerts g = protocol_alerts_read(&a, bytes);
+    for (size_t i = 0; i < g.alerts_count; i++) {
+        check_sorted_and_valid(g.alerts[i].labels);
+        check_sorted_and_valid(g.alerts[i].annotations);
+        alert_release(alert_new(NULL, &g.alerts[i]));
+    }
+
+    const struct condition_list conditions = protocol_conditions_read(&a, bytes);
+    for (size_t i = 0; i < conditions.n; i++)
+        check_sorted_and_valid(conditions.v[i].labels);
+    arena_deinit(&a);
+
+    struct metrics_merge merge = { 0 };
+    struct buf out = { 0 };
+    for (int i = 0; i < 2; i++) {
+        metrics_merge_write(&merge, STR("# HELP c C.\n# TYPE c counter\nc 1\n"), bytes, &out);
+        metrics_merge_retire(&merge);
+    }
+    metrics_merge_deinit(&merge);
+
+    struct file_snapshot *files = file_snapshot_new(NULL);
+    file_snapshot_decode(files, bytes);
+    file_snapshot_encode(files, &out);
+    file_snapshot_free(files);
+    buf_deinit(&out);
+    return 0;
+}

@@ -1,0 +1,60 @@
+/* Tests the merging of two expositions. The expected sums are calculated by hand. */
+#include "server/supervisor/metrics_merge.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#define COUNTER(name) "# HELP " name " Help.\n# TYPE " name " counter\n"
+#define GAUGE(name)   "# HELP " name " Help.\n# TYPE " name " gauge\n"
+
+static void check(struct metrics_merge *m, const char *own, const char *child, const char *expected)
+{
+    struct buf out = { 0 };
+    metrics_merge_write(m, str_c(own), str_c(child), &out);
+    assert_string_equal(out.p, expected);
+    buf_deinit(&out);
+}
+
+static void families_stay_sorted_and_common_series_add_up(void **state)
+{
+    (void)state;
+    struct metrics_merge m = { 0 };
+    check(&m,
+          GAUGE("b") "b{l=\"x y\"} 1\nb{l=\"z\"} NaN\n" GAUGE(
+              "process_max_fds") "process_max_fds 9\n",
+          GAUGE("a") "a 5\n" GAUGE("b") "b{l=\"w\"} 4\nb{l=\"x y\"} 2.5\nb{l=\"z\"} 3\n" GAUGE(
+              "process_max_fds") "process_max_fds 9\n" GAUGE("z") "z 1\n",
+          GAUGE("a") "a 5\n" GAUGE("b") "b{l=\"x y\"} 3.5\nb{l=\"z\"} 3\nb{l=\"w\"} 4\n" GAUGE(
+              "process_max_fds") "process_max_fds 9\n" GAUGE("z") "z 1\n");
+    metrics_merge_deinit(&m);
+}
+
+static void common_counters_never_decrease(void **state)
+{
+    (void)state;
+    struct metrics_merge m = { 0 };
+    const char *own = COUNTER("c") "c 1\n" GAUGE("g") "g 1\n";
+    const char *child = COUNTER("c") "c 10\n" COUNTER("d") "d 7\n" GAUGE("g") "g 10\n";
+    check(&m, own, child, COUNTER("c") "c 11\n" COUNTER("d") "d 7\n" GAUGE("g") "g 11\n");
+    check(&m, own, "", COUNTER("c") "c 11\n" GAUGE("g") "g 1\n");
+
+    metrics_merge_retire(&m);
+    check(&m, own, "", COUNTER("c") "c 11\n" GAUGE("g") "g 1\n");
+    check(&m, own, COUNTER("c") "c 2\n", COUNTER("c") "c 13\n" GAUGE("g") "g 1\n");
+
+    metrics_merge_retire(&m);
+    check(&m, own, "", COUNTER("c") "c 13\n" GAUGE("g") "g 1\n");
+    metrics_merge_deinit(&m);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(families_stay_sorted_and_common_series_add_up),
+        cmocka_unit_test(common_counters_never_decrease),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,69 @@
+/* Tests the decisions of the supervisor. The expected values are those that policy.h states. */
+#include "server/supervisor/policy.h"
+
+#include "base/compiler.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+static void restart_delay_doubles_up_to_its_limit(void **state)
+{
+    (void)state;
+    assert_int_equal(policy_restart_delay_ms(1), 250);
+    assert_int_equal(policy_restart_delay_ms(3), 1000);
+    assert_int_equal(policy_restart_delay_ms(8), 30000);
+    assert_int_equal(policy_restart_delay_ms(UINT32_MAX), 30000);
+
+    assert_int_equal(policy_count_failure(4, 299999), 5);
+    assert_int_equal(policy_count_failure(4, 300000), 1);
+}
+
+static void silence_is_a_hang_sooner_than_a_stall(void **state)
+{
+    (void)state;
+    assert_false(policy_is_hung(&(struct liveness){ .silent = 9, .stalled = 39 }));
+    assert_true(policy_is_hung(&(struct liveness){ .silent = 10 }));
+    assert_true(policy_is_hung(&(struct liveness){ .stalled = 40 }));
+}
+
+static void memory_is_measured_more_often_near_the_limit(void **state)
+{
+    (void)state;
+    const uint64_t mib = 1 << 20;
+    assert_int_equal(policy_memory_check_ms(100 * mib, 8000 * mib), 1000);
+    assert_int_equal(policy_memory_check_ms(100 * mib, 230 * mib), 130);
+    assert_int_equal(policy_memory_check_ms(229 * mib, 230 * mib), 10);
+    assert_int_equal(policy_memory_check_ms(300 * mib, 230 * mib), 10);
+}
+
+static void startup_waits_longer_while_a_peer_is_ready(void **state)
+{
+    (void)state;
+    static const struct {
+        struct startup_state state;
+        bool waits;
+    } cases[] = {
+        { { .waited_ms = 4999 }, true },
+        { { .waited_ms = 5000 }, false },
+        { { .waited_ms = 0, .child_ready = true, .peer_ready = true }, false },
+        { { .waited_ms = 599999, .peer_ready = true }, true },
+        { { .waited_ms = 600000, .peer_ready = true }, false },
+        { { .waited_ms = 5000, .peer_ready = true, .child_failed = true }, false },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_int_equal(policy_startup_waits(&cases[i].state), cases[i].waits);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(restart_delay_doubles_up_to_its_limit),
+        cmocka_unit_test(silence_is_a_hang_sooner_than_a_stall),
+        cmocka_unit_test(memory_is_measured_more_often_near_the_limit),
+        cmocka_unit_test(startup_waits_longer_while_a_peer_is_ready),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,76 @@
+/* Tests that messages survive encoding and that the decoder enforces what protocol.h promises. */
+#include "server/supervisor/protocol.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+static void alerts_round_trip_and_invalid_ones_are_left_out(void **state)
+{
+    (void)state;
+    const struct label labels[] = { { STR("alertname"), STR("A") }, { STR("cut"), STR("\xc3") } },
+                       annotations[] = { { STR("empty"), STR("") }, { STR("text"), STR("t") } };
+    const struct alert_spec good = { .labels = { labels, 2 },
+                                     .annotations = { annotations, 2 },
+                                     .generator_url = STR("http://self/"),
+                                     .starts_at = wire_time_from_ms(1000),
+                                     .ends_at = wire_time_from_ms(2500),
+                                     .pending = true };
+    struct alert_spec unlabeled = good, timeless = good;
+    unlabeled.labels.n = 0;
+    timeless.ends_at = wire_time_from_ms(-1);
+
+    struct buf message = { 0 };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    protocol_alerts_begin(&message, 42);
+    protocol_alerts_write(&message, &unlabeled);
+    protocol_alerts_write(&message, &good);
+    protocol_alerts_write(&message, &timeless);
+    assert_false(protocol_alerts_read(&a, buf_view(&message)).complete);
+    protocol_alerts_end(&message);
+
+    const struct group_alerts g = protocol_alerts_read(&a, buf_view(&message));
+    assert_true(g.complete);
+    assert_int_equal(g.group, 42);
+    assert_int_equal(g.alerts_count, 1);
+    assert_int_equal(g.invalid_count, 2);
+    assert_true(str_eq(labels_get(g.alerts[0].labels, STR("cut")), STR("\xef\xbf\xbd")));
+    assert_true(labels_eq(g.alerts[0].annotations, good.annotations));
+    assert_true(str_eq(g.alerts[0].generator_url, good.generator_url));
+    assert_int_equal(wire_time_to_ms(g.alerts[0].starts_at), 1000);
+    assert_int_equal(wire_time_to_ms(g.alerts[0].ends_at), 2500);
+    assert_true(g.alerts[0].pending && !g.alerts[0].withdrawn);
+    buf_deinit(&message);
+    arena_deinit(&a);
+}
+
+static void condition_lists_concatenate_up_to_the_limit(void **state)
+{
+    (void)state;
+    const struct label file = { STR("file"), STR("a.yml") };
+    const struct condition one = { STR("RuleFileSkipped"), { &file, 1 }, STR("It is invalid.") };
+    struct buf message = { 0 };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i <= CONDITIONS_MAX; i++)
+        protocol_conditions_write(&message, (struct condition_list){ &one, 1 });
+
+    const struct condition_list list = protocol_conditions_read(&a, buf_view(&message));
+    assert_int_equal(list.n, CONDITIONS_MAX);
+    assert_true(str_eq(list.v[1].name, one.name) && labels_eq(list.v[1].labels, one.labels) &&
+                str_eq(list.v[1].description, one.description));
+    buf_deinit(&message);
+    arena_deinit(&a);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(alerts_round_trip_and_invalid_ones_are_left_out),
+        cmocka_unit_test(condition_lists_concatenate_up_to_the_limit),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
