@@ -69,7 +69,6 @@ TERMS = {
     "(?:alert|prometheus) half": "Alertmanager or Prometheus component",
     "node cards?": "peer status message",
     "agreed clock": "cluster time",
-    "protective mode": "safe mode",
     "strangers?": "unverified peer or untrusted client",
     "newcomers?": "new peer or new connection",
     "folders?": "directory",

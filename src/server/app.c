@@ -119,8 +119,8 @@ static void append_explanation(struct err *err, const struct config_input *input
 enum notice_handling { IGNORE_NOTICES, LOG_NOTICES };
 
 /* Reads and loads all configuration files from fs. */
-static bool read_config(struct app *a, struct fs *fs, enum notice_handling notices, struct config **c,
-                        struct err *err)
+static bool read_config(struct app *a, struct fs *fs, enum notice_handling notices,
+                        struct config **c, struct err *err)
 {
     const struct str_list *files = &a->o->config_files;
     struct arena arena;

@@ -1,4 +1,4 @@
-"""Tests how a server protects itself and its host: safe mode, --sandbox and core
+"""Tests how a server protects itself and its host: --sandbox and core
 dumps. It also tests which outgoing requests other parties can cause.
 """
 
@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from harness import *
-from net_lib import bind, need_own_mounts, own_mounts
 from tsdb_lib import write_request
 
 pytestmark = pytest.mark.release
@@ -95,14 +94,6 @@ class Both:
         )
         return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"})[0]
 
-    def query(self, text="1"):
-        return call(self.port, "GET", "/api/v1/query?query=" + text)
-
-    def metric(self, name):
-        return sum(
-            v for series, v in samples(self.port).items() if series.partition("{")[0] == name
-        )
-
     def pages(self, name):
         wait_for(
             "a page for " + name,
@@ -145,66 +136,7 @@ class Site:
         }
 
 
-class Reading:
-    """A fake /proc file that the test controls and that only the server sees."""
-
-    def __init__(self, path, text):
-        need_own_mounts()
-        self.path, self.file = path, tempfile.NamedTemporaryFile(dir=scratch(), delete=False)
-        self.set_body(text)
-        if subprocess.run(["true"], preexec_fn=self.mount).returncode:
-            pytest.skip("nothing can be mounted over " + path)
-
-    def set_body(self, text):
-        os.pwrite(self.file.fileno(), text.ljust(40).encode(), 0)
-
-    def mount(self):
-        own_mounts()
-        bind(self.file.name, self.path)
-
-
 # Crashes
-
-
-def test_three_crashes_enter_safe_mode_until_reload():
-    s = Both().start()
-    for of in (signal.SIGKILL,) * 4 + (signal.SIGABRT, signal.SIGSEGV, signal.SIGABRT):
-        assert s.query()[0] == 200 and "safe mode" not in s.process.output()
-        s.die(of)
-        s.start()
-    assert "Starting in safe mode" in s.process.output() and s.metric("tocsin_safe_mode") == 1
-    assert s.query()[0] == 503 and s.write(trouble=1) == 204
-    post_alerts(s.port, alert("Sent"))
-    s.pages("Sent")
-    time.sleep(0.5)  # Wait for two rule evaluations.
-    assert s.metric("prometheus_rule_evaluations_total") == 0
-    if LONG_RUN:
-        wait_for(
-            "rules, by themselves",
-            lambda: s.metric("prometheus_rule_evaluations_total"),
-            60 + PATIENCE,
-            1,
-        )
-        wait_for("queries, by themselves", lambda: s.query()[0] == 200, 300, 1)
-    s.reload()
-    s.pages("Trouble")
-    assert s.query()[0] == 200 and s.process.stop() == 0
-    assert s.start().metric("tocsin_safe_mode") == 0
-
-
-def test_three_oom_kills_enter_safe_mode_with_rules_running():
-    kills, s = Reading("/proc/vmstat", "oom_kill 0"), Both()
-    for n in range(4):
-        assert s.start(preexec=kills.mount).metric("tocsin_safe_mode") == (n == 3)
-        s.die(signal.SIGKILL)
-        kills.set_body(f"oom_kill {n + 1}")
-    s.start(preexec=kills.mount)
-    assert (
-        'last="out of memory"' in s.process.output()
-        and s.query()[0] == 503
-        and s.write(trouble=1) == 204
-    )
-    s.pages("Trouble")
 
 
 def test_crash_dumps_no_core():

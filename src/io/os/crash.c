@@ -1,4 +1,4 @@
-/* Installs crash handlers and disables core dumps. PR_SET_DUMPABLE is not used, because it would
+/* Disables core dumps. PR_SET_DUMPABLE is not used, because it would
  * also make /proc/PID inaccessible to the owner's tools. */
 #include "io/os/crash.h"
 
@@ -8,12 +8,6 @@
 #include <sys/resource.h>
 
 static const int fatal[] = { SIGABRT, SIGSEGV, SIGBUS, SIGILL, SIGFPE };
-
-static struct {
-    void (*last_word)(void *arg);
-    void *arg;
-    struct sigaction before[ARRAY_LEN(fatal)];
-} watch;
 
 void crash_forbid_dumps(void)
 {
@@ -25,33 +19,6 @@ void crash_forbid_dumps(void)
         fputs("0", filter);
         fclose(filter);
     }
-}
-
-static void on_crash(int signo, siginfo_t *info, void *context)
-{
-    (void)context;
-    watch.last_word(watch.arg);
-    crash_unwatch();
-
-    /* A sent signal must be raised again. A fault recurs on return, with its original address. */
-    if (info->si_code <= 0)
-        raise(signo);
-}
-
-void crash_watch(void (*handler)(void *arg), void *arg)
-{
-    const struct sigaction action = { .sa_sigaction = on_crash,
-                                      .sa_flags = SA_SIGINFO | SA_ONSTACK };
-    watch.last_word = handler;
-    watch.arg = arg;
-    for (size_t i = 0; i < ARRAY_LEN(fatal); i++)
-        sigaction(fatal[i], &action, &watch.before[i]);
-}
-
-void crash_unwatch(void)
-{
-    for (size_t i = 0; i < ARRAY_LEN(fatal); i++)
-        sigaction(fatal[i], &watch.before[i], NULL);
 }
 
 void crash_unblock_signals(sigset_t *blocked)

@@ -1,5 +1,4 @@
-/* Runs a callback when the process crashes, and disables core dumps. Call these functions on the
- * main thread unless stated otherwise. */
+/* Controls what happens when the process crashes. */
 #ifndef TOCSIN_IO_OS_CRASH_H
 #define TOCSIN_IO_OS_CRASH_H
 
@@ -9,15 +8,8 @@
  * including copies made by libraries. */
 void crash_forbid_dumps(void);
 
-/* Calls handler from the signal handler for abort() and faults, except after a stack overflow. The
- * process then terminates as usual. */
-void crash_watch(void (*handler)(void *arg), void *arg);
-
-/* Restores the previous signal handlers. */
-void crash_unwatch(void);
-
 /* Removes the crash signals from a mask, because a blocked fault kills the process without running
- * the handler. May be called on any thread. */
+ * a sanitizer's handler. May be called on any thread. */
 void crash_unblock_signals(sigset_t *blocked);
 
 #endif

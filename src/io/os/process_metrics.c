@@ -98,19 +98,6 @@ static double boot_time(void)
     return cached;
 }
 
-uint64_t machine_oom_kills(void)
-{
-    return (uint64_t)keyed_number("/proc/vmstat", STR("oom_kill "));
-}
-
-uint64_t process_own_memory_bytes(void)
-{
-    char buffer[TEXT_MAX];
-    struct str text = read_text("/proc/self/statm", buffer);
-    return (uint64_t)(parse_field(text, 1) - parse_field(text, 2)) *
-           (uint64_t)sysconf(_SC_PAGESIZE);
-}
-
 uint64_t process_memory_bytes(int statm_fd)
 {
     char buffer[256];

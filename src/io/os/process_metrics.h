@@ -11,17 +11,9 @@
  * process. */
 void process_metrics_register(struct metric_registry *r);
 
-/* Returns resident memory excluding file-backed pages, which the kernel can reclaim, or 0 if
- * unknown. May be called on any thread. */
-uint64_t process_own_memory_bytes(void);
-
 /* Returns the resident memory of the process whose /proc/PID/statm is open as statm_fd, excluding
  * file-backed pages, which the kernel can reclaim. Returns 0 if the process has exited or the
  * descriptor is -1. May be called on any thread. */
 uint64_t process_memory_bytes(int statm_fd);
-
-/* Returns the number of OOM kills since boot, including those in containers, or 0 if unknown. May
- * be called on any thread. */
-uint64_t machine_oom_kills(void);
 
 #endif

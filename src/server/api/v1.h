@@ -149,10 +149,6 @@ struct api_v1_job {
     void (*ended)(struct api_call *c);
     void *runner; /* Private state of the runner. */
     enum api_v1_threads threads;
-
-    /* Load shedding never rejects admin operations, because operators need them most during
-     * overload. */
-    bool is_admin;
     int64_t timeout_ms;
     _Atomic int stop;
 

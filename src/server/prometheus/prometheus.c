@@ -255,7 +255,6 @@ static bool open_store(struct prometheus *p, struct err *err)
     if (!fs_mkdir_all(p->process->fs, o->tsdb_path, err))
         return false;
 
-    p->queries.load_control = load_control_new(p->process);
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     const size_t stalled_bytes = share_bytes(p, SHARE_SERIES) / 8;
@@ -551,9 +550,7 @@ void prometheus_receive_gossip(struct prometheus *p, struct str key, struct str 
 
 static bool start_store_api(struct prometheus *p, struct err *err)
 {
-    p->store_api = (struct store_api){ .process = p->process,
-                                       .api = &p->api,
-                                       .protection = p->queries.load_control };
+    p->store_api = (struct store_api){ .process = p->process, .api = &p->api };
     return store_api_start(&p->store_api, err);
 }
 
@@ -708,7 +705,6 @@ void prometheus_stop(struct prometheus *p)
     discovery_stats_free(p->discovery);
 
     tsdb_close(p->db);
-    load_control_free(p->queries.load_control);
     shipper_service_free(p->shipping);
     loop_free(p->loop);
     regex_release(p->api.cors_origin);

@@ -15,11 +15,8 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
 {
     struct store_api *s = arg;
     struct store_part *part = ARENA_NEW(a, struct store_part);
-    const char *rejection = load_control_query_error(s->protection);
     (void)warnings;
 
-    if (rejection)
-        return err_set(err, ERR_UNAVAILABLE, "%s", rejection);
     if (!reload_external_labels(s->process->reload, a, &part->external))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
     if (q->without.n == 1 && str_eq(q->without.v[0], STR(STORE_API_AS_STORED)))

@@ -5,7 +5,6 @@
 
 #include "base/fs.h"
 #include "server/api/v1.h"
-#include "server/lifecycle/crash_loop.h"
 #include "server/lifecycle/process.h"
 #include "server/options/options.h"
 
@@ -18,7 +17,6 @@ struct store_api {
 
     /* Requests read only its `local` storage, never data from other servers. */
     struct api_v1 *api;
-    const struct load_control *protection;
     struct store_server *server; /* Stop it with store_server_stop(). NULL if no address is set. */
 };
 

@@ -9,9 +9,6 @@
 struct api_query {
     struct query_job job;
     struct query_log *log;
-
-    /* NULL for writes and admin operations, which are never shed. */
-    const struct load_control *load_control;
     struct api_call *call;
     size_t slot; /* The query's slot in the active query tracker. */
     struct stopwatch queued;
@@ -75,8 +72,7 @@ static bool is_wanted(struct query_job *job)
 {
     /* x is NULL for a call from within this process. */
     struct http_exchange *x = query_of(job)->call->carrier;
-    return (!x || !http_exchange_client_gone(x)) &&
-           !load_control_query_error(query_of(job)->load_control);
+    return !x || !http_exchange_client_gone(x);
 }
 
 void api_queries_run(void *api_queries, struct api_call *c)
@@ -92,12 +88,5 @@ void api_queries_run(void *api_queries, struct api_call *c)
     q->log = to->log;
     q->call = c;
     q->queued = stopwatch_start();
-
-    q->load_control =
-        c->job->threads == API_V1_WRITES || c->job->is_admin ? NULL : to->load_control;
-    const char *rejection = load_control_query_error(q->load_control);
-    if (rejection)
-        reject(&q->job, rejection);
-    else
-        query_pool_submit(to->pools[c->job->threads], &q->job);
+    query_pool_submit(to->pools[c->job->threads], &q->job);
 }

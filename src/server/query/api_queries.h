@@ -4,14 +4,13 @@
 #define TOCSIN_SERVER_QUERY_API_QUERIES_H
 
 #include "server/api/v1.h"
-#include "server/lifecycle/crash_loop.h"
+#include "server/lifecycle/process.h"
 #include "server/query/query_log.h"
 #include "server/query/query_pool.h"
 
 struct api_queries {
     struct query_pool *pools[API_V1_READS + 1];
     struct query_log *log;
-    struct load_control *load_control; /* If NULL, queries are never shed. */
 };
 
 /* Takes over an API call that has a job; this is the api_v1.run callback. The job runs on a query

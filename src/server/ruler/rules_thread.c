@@ -16,8 +16,7 @@
 #include "server/ruler/alert_delivery.h"
 #include "server/ruler/rules_load.h"
 
-#define PAUSED_POLL_MS 1000
-#define HELPERS_MAX    32
+#define HELPERS_MAX 32
 
 /* Effectively unlimited, because the group's own job enforces the timeout. */
 #define HELPER_MS_MAX (INT64_C(1) << 40)
@@ -309,10 +308,6 @@ static void advance(void *arg)
     struct rule_work work;
     if (atomic_load(&r->stopping))
         return;
-    if (load_control_rules_paused(r->o.queries->load_control)) {
-        loop_timer_in(r->loop, &r->timer, PAUSED_POLL_MS);
-        return;
-    }
 
     while (rule_manager_next(r->manager, now_ns(), &work))
         submit(r, &work);

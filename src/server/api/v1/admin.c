@@ -27,7 +27,7 @@ static void work_clean(struct api_call *c)
 void v1_clean_tombstones(struct api_call *c)
 {
     if (check_admin_enabled(c))
-        v1_run_admin(c, work_clean);
+        v1_run(c, work_clean);
 }
 
 static void work_delete(struct api_call *c)
@@ -43,7 +43,7 @@ void v1_delete_series(struct api_call *c)
     if (check_admin_enabled(c) && v1_has_match(c) &&
         v1_time_param(c, "start", API_TIME_MIN, &v1_job(c)->mint) &&
         v1_time_param(c, "end", API_TIME_MAX, &c->job->maxt) && v1_match_params(c, V1_MATCH_ANY))
-        v1_run_admin(c, work_delete);
+        v1_run(c, work_delete);
 }
 
 static void work_snapshot(struct api_call *c)
@@ -78,5 +78,5 @@ void v1_snapshot(struct api_call *c)
                "parsing \"%.*s\": invalid syntax",
                STR_ARG(skip));
     else
-        v1_run_admin(c, work_snapshot);
+        v1_run(c, work_snapshot);
 }

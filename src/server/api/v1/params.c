@@ -110,12 +110,6 @@ struct api_v1_job *v1_job(struct api_call *c)
     return c->job;
 }
 
-void v1_run_admin(struct api_call *c, void (*work)(struct api_call *c))
-{
-    v1_job(c)->is_admin = true;
-    v1_run(c, work);
-}
-
 void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(struct api_call *c))
 {
     v1_job(c)->threads = threads;

@@ -197,7 +197,7 @@ void v1_status_tsdb(struct api_call *c)
         v1_bad(c, "limit must not exceed %d", STATUS_LIMIT_MAX);
     } else {
         v1_job(c)->limit = (size_t)limit;
-        v1_run_admin(c, work_status_tsdb);
+        v1_run(c, work_status_tsdb);
     }
 }
 

@@ -106,9 +106,6 @@ struct api_v1_job *v1_job(struct api_call *c);
 /* Continues the call in work, on a query thread. */
 void v1_run(struct api_call *c, void (*work)(struct api_call *c));
 
-/* Like v1_run(), but exempt from load shedding. */
-void v1_run_admin(struct api_call *c, void (*work)(struct api_call *c));
-
 /* Like v1_run(), but in the given thread pool. */
 void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(struct api_call *c));
 
