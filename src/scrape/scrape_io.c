@@ -1074,7 +1074,7 @@ static void end_loop(void *arg)
 static bool shard_start(struct scraper *sc, struct shard *sh, struct err *err)
 {
     sh->scraper = sc;
-    sh->loop = loop_new_timed("scrape");
+    sh->loop = sc->o.monitored ? loop_new_monitored("scrape") : loop_new_timed("scrape");
     sh->mailbox = mailbox_new(sh->loop, "scrape", MAILBOX_LIMIT, deliver, sh);
     sh->tidy = (struct loop_timer){ .fire = trim_spares, .arg = sh };
     sh->end = (struct loop_call){ .run = end_loop, .arg = sh };

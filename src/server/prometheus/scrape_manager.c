@@ -222,6 +222,7 @@ bool scrape_manager_start(const struct process *p, struct storage *storage,
         .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .tolerance_ms =
             o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1,
+        .monitored = p->alerting != NULL,
         .seed = p->seed,
         .offset_seed = str_hash(p->hostname, 0),
         .failed = scrape_failed,

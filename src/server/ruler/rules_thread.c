@@ -462,7 +462,8 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     r->path_prefix =
         http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
 
-    r->loop = loop_new_timed("rules");
+    /* The heartbeat of a metrics process reports the progress of this loop. */
+    r->loop = p->alerting ? loop_new_monitored("rules") : loop_new_timed("rules");
     atomic_init(&r->slots, p->options->rules_max_concurrent_evals < HELPERS_MAX
                                ? (int)p->options->rules_max_concurrent_evals
                                : HELPERS_MAX);

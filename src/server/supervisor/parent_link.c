@@ -16,6 +16,7 @@
 #include "base/wire/pb.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
+#include "io/os/progress.h"
 #include "io/sandbox/fd_passing.h"
 #include "server/supervisor/channel.h"
 #include "server/supervisor/file_snapshot.h"
@@ -190,7 +191,9 @@ static void send_heartbeat(void *arg)
     mutex_lock(&l->lock);
     l->channel_bytes = channel_queued_bytes(l->channel);
     mutex_unlock(&l->lock);
-    channel_send(l->channel, MESSAGE_HEARTBEAT, STR_EMPTY);
+
+    progress_check(loop_now(l->loop));
+    channel_send(l->channel, MESSAGE_HEARTBEAT, str_c(progress_stalled()));
 }
 
 /* ---- the interface for the Prometheus component ---- */
