@@ -63,6 +63,7 @@ nav:
 - Concepts:
   - concepts/high-availability.md
   - concepts/guarantees.md
+  - concepts/isolation.md
   - concepts/overload.md
   - concepts/security.md
 - Reference:

@@ -69,7 +69,7 @@ static bool start_listener(void *arg, struct err *err)
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
                                                .limits = { .bodies_bytes_max = a->bodies_bytes_max,
- .write_timeout_ms = WRITE_TIMEOUT_MS },
+                                                           .write_timeout_ms = WRITE_TIMEOUT_MS },
                                                .handle = web_access_serve,
                                                .arg = &a->web };
     a->server = http_server_new(&config, err);
