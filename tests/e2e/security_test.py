@@ -854,20 +854,19 @@ def test_password_grants_full_access_even_cross_site():
         ], path
 
 
-def test_role_port_is_secured_by_own_flag_and_has_no_sandbox():
+def test_role_port_is_secured_by_own_flag():
     port = free_port()
-    querier = Process(
+    Process(
         [
             TOCSIN,
             "query",
             f"--http-address=127.0.0.1:{port}",
             f"--grpc-address=127.0.0.1:{free_port()}",
             "--http.config=" + with_password(),
-        ],
-        env={"TOCSIN_SANDBOX": "true"},
+        ]
     )
     wait_for("ready", lambda: call(port, "GET", "/-/ready", headers=ADMIN)[0] == 200)
-    assert call(port, "GET", "/api/v1/labels")[0] == 401 and "sandbox" not in querier.output()
+    assert call(port, "GET", "/api/v1/labels")[0] == 401
 
 
 def test_grpc_port_requires_no_password():

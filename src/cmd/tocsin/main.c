@@ -159,7 +159,7 @@ int main(int argc, char **argv)
     const struct role *role = expanded ? role_find(&arena, argc, argv) : NULL;
 
     if (role) {
-        code = role_main(role, &arena, argc, argv);
+        code = role_main(role, &arena, argc, argv, default_from_environment);
     } else if (!expanded || !command_line_parse(&cl, &tocsin_command, argc, argv, &err)) {
         if (cl.rejected_word.n)
             cl.hint = subcommand_hint(&arena, cl.rejected_word);

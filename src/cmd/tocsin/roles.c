@@ -84,7 +84,8 @@ void setup_logging(const struct command_line *cl, struct str level_name, struct 
             log_warn("Ignoring flag that has no effect in tocsin", LOG_CSTR("flag", f->name));
 }
 
-int role_main(const struct role *role, struct arena *a, int argc, char **argv)
+int role_main(const struct role *role, struct arena *a, int argc, char **argv,
+              flag_source *defaults)
 {
     struct err err = { 0 };
     struct buf out = { 0 };
@@ -96,7 +97,9 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv)
                                      .commands = &subcommand,
                                      .commands_count = 1 };
 
-    struct command_line cl = { .arena = a, .values = arena_alloc(a, role->options_bytes) };
+    struct command_line cl = { .arena = a,
+                               .values = arena_alloc(a, role->options_bytes),
+                               .source = defaults };
     if (!command_line_parse(&cl, &program, argc, argv, &err)) {
         code = usage_error(name.p, &cl, &err);
     } else if (cl.help || cl.help_long || cl.help_man) {

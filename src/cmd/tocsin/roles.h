@@ -10,8 +10,10 @@
  * precede the name. Parsing allocates from the arena. */
 const struct role *role_find(struct arena *a, int argc, char **argv);
 
-/* Parses argv, in which role_find() found the role, and runs the role. Returns the exit code. */
-int role_main(const struct role *role, struct arena *a, int argc, char **argv);
+/* Parses argv, in which role_find() found the role, and runs the role. `defaults` supplies the values
+ * of flags that argv lacks. Returns the exit code. */
+int role_main(const struct role *role, struct arena *a, int argc, char **argv,
+              flag_source *defaults);
 
 /* Appends one line with the name and summary of each role, for --help. */
 void roles_write(struct buf *out);

@@ -1,6 +1,7 @@
 /* Starts, connects and stops the parts of the Prometheus component, and fills in the state that
  * /api/v1 uses. Queries run in the query pools (query_pool.c). TSDB maintenance (head compaction,
- * checkpoints, block compaction and retention) runs once a minute on its own thread. */
+ * checkpoints, block compaction and retention) runs on its own thread
+ * (server/storage/maintenance.h). */
 #include "server/prometheus/prometheus.h"
 
 #include "base/mem.h"
@@ -8,8 +9,6 @@
 #include "base/version.h"
 #include "discovery/stats.h"
 #include "io/os/clock_io.h"
-#include "io/os/loop.h"
-#include "io/os/thread.h"
 #include "server/options/flag_list.h"
 #include "server/prometheus/bucket_storage.h"
 #include "server/prometheus/feature_list.h"
@@ -25,18 +24,18 @@
 #include "server/ruler/alert_delivery.h"
 #include "server/ruler/api_rules.h"
 #include "server/ruler/rules_thread.h"
+#include "server/storage/maintenance.h"
 #include "tsdb/tsdb.h"
 
 #include <malloc.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define MAINTENANCE_MS 60000
-
 /* The block duration in agent mode. The head holds up to one and a half times this range. */
 #define AGENT_KEEP_MS        (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
 #define EXEMPLARS_DEFAULT    100000
+#define HEALTH_INTERVAL_MS   60000
 #define STALLED_BYTES_MAX    ((size_t)256 << 20)
 
 struct prometheus_stats {
@@ -55,6 +54,7 @@ struct prometheus {
     struct promql_budget rules_budget;
     struct scrape_budget scrape_budget;
     struct shedding_tracker shedding;
+    struct loop_timer health_timer; /* On the main loop. */
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
     struct api_rules *api_rules; /* NULL without --ruler.path. */
@@ -66,9 +66,8 @@ struct prometheus {
     struct shipper_service *shipping;
     struct replica_storage *replicas; /* NULL if queries do not read from replicas. */
     struct store_api store_api;
-    struct loop *loop;
-    struct thread thread;
-    struct loop_timer timer;
+    struct query_watchdog *watchdog;
+    struct maintenance maintenance;
     atomic_bool stopping;
 };
 
@@ -223,6 +222,12 @@ struct prometheus_health prometheus_get_health(struct prometheus *p)
     return health;
 }
 
+/* Dates recent rejections even if nothing else reads the state. */
+static void sample_health(void *arg)
+{
+    (void)prometheus_get_health(arg);
+}
+
 static void collect_metrics(void *stats, void *arg)
 {
     struct prometheus_stats *s = stats;
@@ -332,25 +337,6 @@ static void ended(void *arg, bool ok, wall_ms at)
     atomic_store(&p->api.reload_failed_at, ok ? 0 : clock_wall_ms());
 }
 
-/* ---- background ---- */
-
-static void maintain(void *arg)
-{
-    struct prometheus *p = arg;
-    (void)prometheus_get_health(p); /* Dates recent rejections even if nothing reads the state. */
-    tsdb_maintain(p->db, clock_wall_ms(), &p->stopping);
-}
-
-static void run(void *arg)
-{
-    struct prometheus *p = arg;
-    const int64_t every_ms = p->process->options->tsdb_block_reload_ms;
-    loop_timer_every(p->loop, &p->timer,
-                     every_ms > 0 && every_ms < MAINTENANCE_MS ? every_ms : MAINTENANCE_MS);
-    maintain(p);
-    loop_run(p->loop);
-}
-
 /* ---- queries ---- */
 
 unsigned prometheus_promql_features(const struct features *f)
@@ -417,7 +403,9 @@ static bool start_queries(struct prometheus *p, struct err *err)
     atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
 
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    const struct query_pool_options q = { .concurrency = o->query_max_concurrency > 0
+    p->watchdog = query_watchdog_new();
+    const struct query_pool_options q = { .watchdog = p->watchdog,
+                                          .concurrency = o->query_max_concurrency > 0
                                                              ? (size_t)o->query_max_concurrency
                                                              : 1,
                                           .rule_threads = cpus > 2 ? (size_t)cpus : 2,
@@ -427,9 +415,11 @@ static bool start_queries(struct prometheus *p, struct err *err)
     p->api.run = api_queries_run;
     p->api.run_arg = &p->queries;
 
-    const struct query_pool_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2,
+    const struct query_pool_options w = { .watchdog = p->watchdog,
+                                          .concurrency = cpus > 2 ? (size_t)cpus : 2,
                                           .thread_name = "remote-write" };
-    const struct query_pool_options r = { .thread_name = "remote-read",
+    const struct query_pool_options r = { .watchdog = p->watchdog,
+                                          .thread_name = "remote-read",
                                           .concurrency =
                                               o->remote_read_concurrent_limit > 0
                                                   ? (size_t)o->remote_read_concurrent_limit
@@ -550,7 +540,8 @@ void prometheus_receive_gossip(struct prometheus *p, struct str key, struct str 
 
 static bool start_store_api(struct prometheus *p, struct err *err)
 {
-    p->store_api = (struct store_api){ .process = p->process, .api = &p->api };
+    p->store_api =
+        (struct store_api){ .process = p->process, .watchdog = p->watchdog, .api = &p->api };
     return store_api_start(&p->store_api, err);
 }
 
@@ -634,9 +625,11 @@ static bool start(struct prometheus *p, struct err *err)
     metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats,
                         collect_metrics, p);
     gauge_set(&p->stats.build_info, 1);
+    p->health_timer = (struct loop_timer){ .fire = sample_health, .arg = p };
+    loop_timer_every(p->process->loop, &p->health_timer, HEALTH_INTERVAL_MS);
 
     if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) ||
-        !thread_start(&p->thread, "tsdb", run, p, err))
+        !maintenance_start(&p->maintenance, p->db, p->process->options->tsdb_block_reload_ms, err))
         return false;
 
     reload_add(p->process->reload,
@@ -658,8 +651,6 @@ bool prometheus_start(const struct prometheus_options *options, struct prometheu
     init_budgets(p);
     metric_stats_init(metrics, ARRAY_LEN(metrics), &p->stats);
     describe_server(p);
-    p->loop = loop_new_timed("tsdb");
-    p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
     return start(p, err);
 }
 
@@ -686,11 +677,12 @@ void prometheus_stop(struct prometheus *p)
         return;
     prometheus_quiesce(p, 0);
     shipper_service_stop(p->shipping);
-    loop_stop(p->loop);
-    thread_join(&p->thread);
+    maintenance_stop(&p->maintenance);
+    loop_timer_stop(p->process->loop, &p->health_timer);
 
     for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
         query_pool_stop(p->queries.pools[i]);
+    query_watchdog_free(p->watchdog);
     receiver_free(p->api.receiver);
     ha_service_stop(p->pairs);
     api_rules_free(p->api_rules);
@@ -706,7 +698,6 @@ void prometheus_stop(struct prometheus *p)
 
     tsdb_close(p->db);
     shipper_service_free(p->shipping);
-    loop_free(p->loop);
     regex_release(p->api.cors_origin);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &p->stats);
     shedding_tracker_deinit(&p->shedding);

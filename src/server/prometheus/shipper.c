@@ -1,50 +1,34 @@
-/* One thread uploads blocks and then lists the bucket. Uploads come first, because the bucket will
- * eventually hold the only copy of those blocks. */
+/* Opens the server's bucket and the store that queries read it through, and passes both to the
+ * uploader (server/storage/uploader.h). */
 #include "server/prometheus/shipper.h"
 
-#include "base/log.h"
 #include "base/mem.h"
-#include "io/os/clock_io.h"
 #include "io/os/env.h"
-#include "io/os/loop.h"
-#include "io/os/loop_thread.h"
 #include "io/os/parallel.h"
 #include "longterm/objstore/objstore_config.h"
 #include "longterm/shipper/shipper.h"
 #include "longterm/store_gateway/bucketstore.h"
+#include "server/storage/uploader.h"
 #include "tsdb/block/file.h"
 
 /* Reads are parallel, because a bucket may hold the blocks of hundreds of servers. */
-#define READS_AT_ONCE      16
-#define UPLOAD_INTERVAL_MS 30000
-
-/* The interval for listing the bucket. */
-#define SYNC_INTERVAL_MS ((int64_t)15 * 60 * 1000)
+#define READS_AT_ONCE 16
 
 struct shipper_service {
     const struct process *process;
 
     /* This and the following pointers are NULL if there is no bucket. */
     struct objstore *objstore;
-    struct shipper *shipper;
+    struct uploader *uploader;
     struct bucket_store *store;
-
-    /* The time of the last listing, or 0 if there has been none since the last upload. */
-    wall_ms looked;
-    _Atomic bool unseen; /* Some uploaded blocks may not be visible to queries yet. */
-    struct loop *loop;
-    struct loop_timer next;
-    struct loop_thread thread;
 };
 
 bool shipper_service_holds_block(void *shipping, const struct ulid *u, int level, enum tsdb_end how)
 {
     struct shipper_service *s = shipping;
     struct str list = s->process->options->tsdb_delay_compact_file;
-    if (s->shipper)
-        return shipper_needs(s->shipper, u) ||
-               (how == TSDB_DROPPED &&
-                (shipper_is_stuck(s->shipper, u) || atomic_load(&s->unseen)));
+    if (s->uploader)
+        return uploader_holds_block(s->uploader, u, level, how);
     return how == TSDB_MERGED && level <= 1 && list.n &&
            shipper_list_lacks(s->process->fs, list, u);
 }
@@ -56,43 +40,12 @@ bool shipper_service_source(struct shipper_service *s, struct store_source *out)
     return s->store != NULL;
 }
 
-/* ---- the thread ---- */
-
-static void sync_bucket(struct shipper_service *s)
-{
-    wall_ms now = clock_wall_ms();
-    struct err err;
-    if (s->looked && now - s->looked < SYNC_INTERVAL_MS)
-        return;
-    if (bucket_store_sync(s->store, now, &err))
-        s->looked = now;
-    else if (err.code != ERR_CANCELLED)
-        log_warn("Failed to list blocks in bucket, retrying", LOG_ERR(&err));
-}
-
-static void upload_and_sync(void *arg)
-{
-    struct shipper_service *s = arg;
-    struct err err;
-    bool more = false;
-    const struct config *c = reload_config(s->process->reload);
-    const bool unseen = atomic_exchange(&s->unseen, true);
-
-    if (c &&
-        !shipper_round(s->shipper, c->global.prometheus.external, clock_wall_ms(), &more, &err) &&
-        err.code != ERR_CANCELLED)
-        log_warn("Failed to upload blocks, retrying", LOG_ERR(&err));
-    if (more)
-        s->looked = 0;
-    else if (c)
-        sync_bucket(s);
-
-    atomic_store(&s->unseen, more || (unseen && !s->looked));
-    loop_timer_in(s->loop, &s->next, more ? 0 : c ? UPLOAD_INTERVAL_MS : 1000);
-    config_release(c);
-}
-
 /* ---- configuration ---- */
+
+static bool external_labels(void *reload, struct arena *a, struct labels *out)
+{
+    return reload_external_labels(reload, a, out);
+}
 
 static bool check_labels(const struct config *c, struct err *err)
 {
@@ -171,35 +124,28 @@ bool shipper_service_open(const struct process *p, struct shipper_service **out,
                                           .compacted = true,
                                           .registry = p->registry };
 
-    s->shipper = shipper_new(&ship);
+    s->uploader = uploader_new(&(struct uploader_options){
+        .shipper = ship, .external_labels = external_labels, .arg = p->reload, .store = s->store });
     reload_add(p->reload, &(struct reload_participant){ .check = check_labels });
     return true;
 }
 
 bool shipper_service_start(struct shipper_service *s, struct err *err)
 {
-    if (!s->shipper)
-        return true;
-    s->loop = loop_new("ship");
-    s->next = (struct loop_timer){ .fire = upload_and_sync, .arg = s };
-    loop_timer_in(s->loop, &s->next, 0);
-    return loop_thread_start(&s->thread, "ship", s->loop, err);
+    return uploader_start(s->uploader, err);
 }
 
 void shipper_service_stop(struct shipper_service *s)
 {
-    if (!s || !s->loop)
-        return;
-    bucket_stop(objstore_bucket(s->objstore));
-    loop_thread_stop(&s->thread);
+    if (s)
+        uploader_stop(s->uploader);
 }
 
 void shipper_service_free(struct shipper_service *s)
 {
     if (!s)
         return;
-    loop_free(s->loop);
-    shipper_free(s->shipper);
+    uploader_free(s->uploader);
     bucket_store_free(s->store);
     objstore_free(s->objstore);
     mem_free(s);

@@ -93,6 +93,7 @@ bool store_api_start(struct store_api *s, struct err *err)
         return true;
     if (s->api->memory_max_bytes < server.memory_max)
         server.memory_max = s->api->memory_max_bytes;
+    server.watchdog = s->watchdog;
     server.source = (struct store_source){ .open = open_parts,
                                            .info = describe_store,
                                            .api_get = get_from_api,

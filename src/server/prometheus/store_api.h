@@ -16,6 +16,7 @@ struct store_api {
     const struct process *process;
 
     /* Requests read only its `local` storage, never data from other servers. */
+    struct query_watchdog *watchdog;
     struct api_v1 *api;
     struct store_server *server; /* Stop it with store_server_stop(). NULL if no address is set. */
 };

@@ -1,9 +1,10 @@
 /* The query threads and their watchdog.
  *
  * Query threads take jobs from two queues, rules first, so no thread is idle while a runnable job
- * waits. The watchdog thread sleeps while there are no jobs, and otherwise checks all of them every
+ * waits. The watchdog sleeps while none of its pools has a job, and otherwise checks all jobs every
  * WATCH_MS. It signals running jobs that have timed out or are no longer wanted, and rejects
- * unwanted jobs that are still queued.
+ * unwanted jobs that are still queued. It is not a timer on the main loop, because that loop blocks
+ * during a reload and does not run during shutdown.
  *
  * A mutex protects the queues and the list of running jobs. It is held only briefly, whereas
  * passing each job through an event loop twice would cost more than a small query.
@@ -21,10 +22,9 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/os/clock_io.h"
+#include "io/os/periodic_task.h"
 #include "io/os/thread.h"
 #include "promql/promql.h"
-
-#include <time.h>
 
 #define WATCH_MS 100
 
@@ -40,16 +40,23 @@ struct job_queue {
     size_t n;
 };
 
+struct query_watchdog {
+    struct periodic_task periodic;
+    bool started;      /* Used only on the main thread. */
+    struct mutex lock; /* Protects the list of pools. It is taken before the lock of a pool. */
+    struct query_pool *pools;
+};
+
 struct query_pool {
     struct query_pool_options o;
+    struct query_pool *next; /* The next pool of the watchdog. */
     struct mutex lock; /* Protects all following fields. Rank: above the HTTP server's lock. */
-    pthread_cond_t work, watch;      /* Wake a query thread and the watchdog, respectively. */
+    pthread_cond_t work, drained;    /* Wake a query thread and query_pool_stop(), respectively. */
     struct job_queue rules, clients; /* The waiting jobs. */
     struct query_job *running;
     size_t clients_running, busy, idle_threads, threads_count;
     struct thread *threads;
     bool stopping;
-    struct thread watch_thread;
     struct query_stats stats;
 };
 
@@ -119,6 +126,8 @@ static void busy_change(struct query_pool *s, bool more)
 {
     s->busy = more ? s->busy + 1 : s->busy - 1;
     gauge_set(&s->stats.running, (double)s->busy);
+    if (s->stopping && s->busy == 0)
+        pthread_cond_signal(&s->drained);
 }
 
 /* ---- running ---- */
@@ -206,37 +215,76 @@ static struct query_job *dequeue_unwanted(struct query_pool *s, struct job_queue
     return NULL;
 }
 
-static void watch_wait(struct query_pool *s)
+/* Interrupts and rejects the jobs of one pool as necessary, and returns whether any remain. */
+static bool check_pool(struct query_pool *s)
 {
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += WATCH_MS * 1000000L;
-    until.tv_sec += until.tv_nsec / 1000000000L;
-    until.tv_nsec %= 1000000000L;
-    pthread_cond_timedwait(&s->watch, &s->lock.m, &until);
-}
-
-static void watch_thread(void *arg)
-{
-    struct query_pool *s = arg;
     mutex_lock(&s->lock);
-    while (!s->stopping || s->busy) {
-        if (s->busy == 0) {
-            pthread_cond_wait(&s->watch, &s->lock.m);
-            continue;
-        }
-
-        watch_wait(s);
-        interrupt_running(s);
-        for (struct query_job *j;
-             (j = dequeue_unwanted(s, &s->clients)) || (j = dequeue_unwanted(s, &s->rules));) {
-            mutex_unlock(&s->lock);
-            j->reject(j, "query was canceled in query queue");
-            mutex_lock(&s->lock);
-        }
+    interrupt_running(s);
+    for (struct query_job *j;
+         (j = dequeue_unwanted(s, &s->clients)) || (j = dequeue_unwanted(s, &s->rules));) {
+        mutex_unlock(&s->lock);
+        j->reject(j, "query was canceled in query queue");
+        mutex_lock(&s->lock);
     }
+
+    const bool has_jobs = s->busy > 0;
     mutex_unlock(&s->lock);
+    return has_jobs;
 }
+
+static int64_t check_pools(void *arg)
+{
+    struct query_watchdog *w = arg;
+    bool has_jobs = false;
+    mutex_lock(&w->lock);
+    for (struct query_pool *s = w->pools; s; s = s->next)
+        has_jobs = check_pool(s) || has_jobs;
+    mutex_unlock(&w->lock);
+    return has_jobs ? WATCH_MS : PERIODIC_SUSPEND;
+}
+
+/* Adds the pool even if the thread cannot be started. */
+static bool watchdog_add(struct query_watchdog *w, struct query_pool *s, struct err *err)
+{
+    mutex_lock(&w->lock);
+    s->next = w->pools;
+    w->pools = s;
+    mutex_unlock(&w->lock);
+
+    if (!w->started)
+        w->started = periodic_task_start(&w->periodic, "query-watch", check_pools, w, err);
+    return w->started;
+}
+
+/* Removes the pool. When this returns, the watchdog has finished all callbacks of its jobs. */
+static void watchdog_remove(struct query_watchdog *w, const struct query_pool *s)
+{
+    mutex_lock(&w->lock);
+    struct query_pool **link = &w->pools;
+    while (*link != s)
+        link = &(*link)->next;
+    *link = s->next;
+    mutex_unlock(&w->lock);
+}
+
+struct query_watchdog *query_watchdog_new(void)
+{
+    struct query_watchdog *w = MEM_NEW(struct query_watchdog);
+    mutex_init(&w->lock);
+    return w;
+}
+
+void query_watchdog_free(struct query_watchdog *w)
+{
+    if (!w)
+        return;
+    periodic_task_stop(&w->periodic);
+    ASSERT(!w->pools);
+    mutex_deinit(&w->lock);
+    mem_free(w);
+}
+
+/* ---- submitting ---- */
 
 bool query_pool_withdraw(struct query_pool *s, struct query_job *j)
 {
@@ -263,7 +311,7 @@ void query_pool_submit(struct query_pool *s, struct query_job *j)
     if (!rejected) {
         queue_add(j->is_rule ? &s->rules : &s->clients, j);
         if (s->busy == 0)
-            pthread_cond_signal(&s->watch);
+            periodic_task_run_within(&s->o.watchdog->periodic, WATCH_MS);
         busy_change(s, true);
         if (runnable(s) > s->idle_threads &&
             s->threads_count < s->o.concurrency + s->o.rule_threads && !make_thread(s, &err))
@@ -282,7 +330,6 @@ void query_pool_submit(struct query_pool *s, struct query_job *j)
 bool query_pool_start(const struct query_pool_options *o, struct query_pool **out, struct err *err)
 {
     struct query_pool *s = MEM_NEW(struct query_pool);
-    pthread_condattr_t attr;
     s->o = *o;
     s->o.concurrency = o->concurrency < 1                     ? 1
                        : o->concurrency > QUERIES_RUNNING_MAX ? QUERIES_RUNNING_MAX
@@ -290,11 +337,8 @@ bool query_pool_start(const struct query_pool_options *o, struct query_pool **ou
     s->threads = mem_alloc_array(s->o.concurrency + s->o.rule_threads, sizeof *s->threads);
 
     mutex_init(&s->lock);
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
     pthread_cond_init(&s->work, NULL);
-    pthread_cond_init(&s->watch, &attr);
-    pthread_condattr_destroy(&attr);
+    pthread_cond_init(&s->drained, NULL);
 
     gauge_set(&s->stats.concurrent_max, (double)s->o.concurrency);
     if (o->registry)
@@ -302,8 +346,7 @@ bool query_pool_start(const struct query_pool_options *o, struct query_pool **ou
                             NULL);
 
     *out = s;
-    return thread_start(&s->watch_thread, "query-watch", watch_thread, s, err) &&
-           make_thread(s, err);
+    return watchdog_add(o->watchdog, s, err) && make_thread(s, err);
 }
 
 void query_pool_stop(struct query_pool *s)
@@ -314,15 +357,16 @@ void query_pool_stop(struct query_pool *s)
     s->stopping = true;
     interrupt_running(s);
     pthread_cond_broadcast(&s->work);
-    pthread_cond_signal(&s->watch);
+    while (s->busy > 0)
+        pthread_cond_wait(&s->drained, &s->lock.m);
     mutex_unlock(&s->lock);
 
     for (size_t i = 0; i < s->threads_count; i++)
         thread_join(&s->threads[i]);
-    thread_join(&s->watch_thread);
+    watchdog_remove(s->o.watchdog, s);
 
     pthread_cond_destroy(&s->work);
-    pthread_cond_destroy(&s->watch);
+    pthread_cond_destroy(&s->drained);
     mutex_deinit(&s->lock);
     mem_free(s->threads);
     mem_free(s);

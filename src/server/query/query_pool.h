@@ -6,6 +6,9 @@
  * jobs have priority and never wait for client jobs, because `rule_threads` threads are reserved
  * for them. Threads are created on demand and then kept.
  *
+ * A process has one pool for each class of work, so that no class can occupy the threads of
+ * another. All pools share one watchdog thread, which enforces timeouts and cancellation.
+ *
  * The pool is started and stopped on the main thread. Jobs may be submitted on any thread. */
 #ifndef TOCSIN_SERVER_QUERY_QUERY_POOL_H
 #define TOCSIN_SERVER_QUERY_QUERY_POOL_H
@@ -20,8 +23,17 @@
 
 #define QUERIES_RUNNING_MAX 1024 /* The upper bound for `concurrency`. */
 
+struct query_watchdog;
+
+/* Creates a watchdog. Its thread starts with the first pool. Call it on the main thread. */
+struct query_watchdog *query_watchdog_new(void);
+
+/* Ends the thread and frees w, which may be NULL. All its pools must have been stopped. */
+void query_watchdog_free(struct query_watchdog *w);
+
 struct query_pool;
 struct query_pool_options {
+    struct query_watchdog *watchdog; /* Required. */
     size_t concurrency, rule_threads;
     struct metric_registry *registry; /* NULL disables metrics. */
     const char *thread_name;          /* NULL means "query". */
@@ -40,10 +52,11 @@ struct query_job {
     /* Runs on a query thread. It must call query_job_ended() once, and may then free the job. */
     void (*run)(struct query_job *j);
 
-    /* Called instead of `run` for a rejected job, which then belongs to the submitter again. */
+    /* Called instead of `run` for a rejected job, which then belongs to the submitter again. It
+     * must not block. */
     void (*reject)(struct query_job *j, const char *why);
 
-    /* Polled from another thread. Returning false cancels the job. May be NULL. */
+    /* Polled by the watchdog, so it must not block. Returning false cancels the job. May be NULL. */
     bool (*is_wanted)(struct query_job *j);
     _Atomic int *stop; /* The pool stores an enum promql_stop here to interrupt the running job. */
     int64_t timeout_ms;

@@ -145,7 +145,9 @@ struct store_server *store_server_start(const struct store_server_options *o, st
 {
     struct store_server *s = MEM_NEW(struct store_server);
     s->o = *o;
-    const struct query_pool_options q = { .concurrency = o->concurrency, .thread_name = "store" };
+    const struct query_pool_options q = { .watchdog = o->watchdog,
+                                          .concurrency = o->concurrency,
+                                          .thread_name = "store" };
     bool ok = load_tls(s, err) && query_pool_start(&q, &s->queries, err);
 
     const struct grpc_server_options g = { .address = o->address,

@@ -15,6 +15,7 @@ struct store_server_options {
     struct str cert_file, key_file, client_ca_file, min_tls_version;
     struct fs *fs;
     struct store_source source;
+    struct query_watchdog *watchdog;
     size_t concurrency; /* The number of threads that serve calls. */
     size_t memory_max;  /* The limit in bytes on the labels of one response. */
 };

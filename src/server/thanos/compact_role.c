@@ -11,13 +11,14 @@
 #include "base/log.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
-#include "io/os/loop_thread.h"
+#include "io/os/periodic_task.h"
 #include "io/os/writable.h"
 #include "longterm/compact/compactor.h"
 #include "longterm/compact/plan.h"
 #include "model/duration.h"
 #include "promql/promql.h"
 #include "server/thanos/role_bucket.h"
+#include "server/thanos/role_http.h"
 
 struct compact_options_given {
     struct role_options common;
@@ -156,30 +157,27 @@ static const struct command command = {
 
 struct compact_role {
     const struct compact_options_given *o;
-    struct role_process process;
+    struct role_context context;
+    struct role_http http;
     struct role_bucket bucket;
     struct role_selector selector;
     struct str_list replica_labels;
     struct series_retention *series_retention;
     size_t series_retention_count;
     struct compactor *compactor;
-    struct loop *loop; /* The loop that runs the rounds. */
-    struct loop_thread rounds;
-    struct loop_timer next;
-    struct err err; /* The error of the startup or of the only round. */
+    struct periodic_task rounds;
     int64_t concurrency;
-    bool failed;
 };
 
 /* ---- rounds ---- */
 
-static void run_round(void *arg)
+static int64_t run_round(void *arg)
 {
     struct compact_role *r = arg;
     struct err err = { 0 };
     const bool ok = compactor_round(r->compactor, &err);
-    if (atomic_load(&r->process.ending)) /* Shutdown interrupted the round. */
-        return;
+    if (runtime_is_quitting(r->context.runtime)) /* Shutdown interrupted the round. */
+        return PERIODIC_SUSPEND;
 
     if (!ok)
         log_error("Compaction round failed", LOG_ERR(&err));
@@ -188,14 +186,29 @@ static void run_round(void *arg)
                   "or deleted",
                   LOG_INT("count", compactor_quarantined_count(r->compactor)));
 
-    if (r->o->wait) {
-        loop_timer_in(r->loop, &r->next, r->o->wait_interval_ns / 1000000);
-        return;
-    }
+    if (r->o->wait)
+        return r->o->wait_interval_ns / 1000000;
 
-    r->failed = !ok || compactor_quarantined_count(r->compactor);
-    r->err = !ok ? err : (struct err){ 0 };
-    role_process_end(&r->process);
+    if (!ok || compactor_quarantined_count(r->compactor))
+        runtime_fail(r->context.runtime);
+    else
+        runtime_quit(r->context.runtime);
+    return PERIODIC_SUSPEND;
+}
+
+static bool start_rounds(void *arg, struct err *err)
+{
+    struct compact_role *r = arg;
+    log_info("starting compact node");
+    return periodic_task_start(&r->rounds, "compact", run_round, r, err);
+}
+
+static void stop_rounds(void *arg)
+{
+    struct compact_role *r = arg;
+    compactor_stop(r->compactor);
+    bucket_stop(r->bucket.bucket);
+    periodic_task_stop(&r->rounds);
 }
 
 /* ---- start ---- */
@@ -253,9 +266,9 @@ static bool read_series_rules(struct compact_role *r, struct err *err)
 {
     const struct str_list *rules = &r->o->series_retention;
     r->series_retention =
-        arena_alloc_array(r->process.arena, rules->n, sizeof *r->series_retention);
+        arena_alloc_array(r->context.arena, rules->n, sizeof *r->series_retention);
     for (size_t i = 0; i < rules->n; i++) {
-        if (!read_series_rule(r->process.arena, rules->v[i], &r->series_retention[i], err))
+        if (!read_series_rule(r->context.arena, rules->v[i], &r->series_retention[i], err))
             return false;
         r->series_retention_count++;
         if (!check_series_rule(&r->series_retention[i], &r->replica_labels, err))
@@ -271,7 +284,7 @@ static bool make_compactor(struct compact_role *r, struct err *err)
     crypto_random(&seed, sizeof seed);
     r->concurrency =
         o->concurrency > o->downsample_concurrency ? o->concurrency : o->downsample_concurrency;
-    r->replica_labels = role_split_lists(r->process.arena, &o->replica_labels);
+    r->replica_labels = role_split_lists(r->context.arena, &o->replica_labels);
 
     if (!read_series_rules(r, err) || !writable_dir(o->data_dir, err))
         return false;
@@ -307,52 +320,48 @@ static bool make_compactor(struct compact_role *r, struct err *err)
     c.filter.rules_count = r->selector.count;
 
     r->compactor = compactor_new(&c);
-    metric_registry_add(r->process.registry, compactor_metrics, compactor_metrics_count,
+    metric_registry_add(r->context.registry, compactor_metrics, compactor_metrics_count,
                         compactor_stats(r->compactor), NULL, NULL);
     return true;
 }
 
-static bool start(struct compact_role *r, struct err *err)
+static bool configure(struct compact_role *r, struct err *err)
 {
-    if (!check_options(r->o, err) ||
-        !role_bucket_open(&r->bucket, &r->o->bucket, r->process.registry, "compact",
-                          (int)r->o->meta_concurrency, err) ||
-        !make_compactor(r, err) || !role_process_open(&r->process, err))
-        return false;
+    r->http.context = &r->context;
+    return check_options(r->o, err) &&
+           role_bucket_open(&r->bucket, &r->o->bucket, r->context.registry, "compact",
+                            (int)r->o->meta_concurrency, err) &&
+           make_compactor(r, err);
+}
 
-    log_info("starting compact node");
-    role_process_ready(&r->process, true);
-    loop_timer_in(r->loop, &r->next, 0);
-    return loop_thread_start(&r->rounds, "compact", r->loop, err);
+static int run_components(struct compact_role *r)
+{
+    const struct component components[] = {
+        role_http_component(&r->http),
+        role_ready_component(&r->context),
+        { r, .serve = start_rounds, .drain = stop_rounds },
+    };
+    const struct str dirs[] = { r->o->data_dir, role_bucket_dir(&r->bucket) };
+    return role_run(&r->context,
+                    (struct runtime_mode){ .components = components,
+                                           .components_count = ARRAY_LEN(components),
+                                           .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
 }
 
 static int run(const struct command_line *cl)
 {
-    struct compact_role r = { .o = cl->values,
-                              .loop = loop_new("compact"),
-                              .next = { .fire = run_round, .arg = &r } };
-    role_process_init(&r.process, cl);
+    struct compact_role r = { .o = cl->values };
+    struct err err = { 0 };
+    role_context_init(&r.context, cl, NULL);
+    const int code = configure(&r, &err) ? run_components(&r) : role_report_failure(&err);
 
-    const bool started = start(&r, &r.err);
-    if (started) {
-        role_process_wait(&r.process);
-        compactor_stop(r.compactor);
-        bucket_stop(r.bucket.bucket);
-        loop_thread_stop(&r.rounds);
-    }
-
-    /* Quarantined groups have already been logged. */
-    if (!started || (r.failed && r.err.code != ERR_NONE))
-        log_error("running compact failed", LOG_ERR(&r.err));
-
-    role_process_close(&r.process);
-    loop_free(r.loop);
     compactor_free(r.compactor);
     role_bucket_close(&r.bucket);
     role_selector_release(&r.selector);
     for (size_t i = 0; i < r.series_retention_count; i++)
         matchers_deinit(&r.series_retention[i].matchers);
-    return started && !r.failed ? 0 : 1;
+    role_context_deinit(&r.context);
+    return code;
 }
 
 const struct role compact_role = {

@@ -18,7 +18,7 @@
 #include "server/thanos/query_message.h"
 #include "server/thanos/query_params.h"
 #include "server/thanos/role_grpc.h"
-#include "server/web/web.h"
+#include "server/thanos/role_http.h"
 
 struct query_options_given {
     struct role_options common;
@@ -222,13 +222,14 @@ static const struct command command = {
 
 struct query_role {
     const struct query_options_given *o;
-    struct role_process process;
+    struct role_context context;
+    struct role_http http;
     struct grpc_client *client;
     struct tls_client *tls;
     struct endpoints *endpoints;
     struct view view;
     struct query_defaults defaults;
-    struct store_server *server;
+    struct role_grpc grpc;
     struct role_web web;
 };
 
@@ -539,7 +540,7 @@ static bool add_endpoints(struct query_role *r, struct endpoints_options *e, str
                   { o->strict_stores, true, false }, { o->strict_groups, true, true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
-            if (!sd_files_add_endpoint(r->process.arena, kinds[k].given.v[i], kinds[k].strict,
+            if (!sd_files_add_endpoint(r->context.arena, kinds[k].given.v[i], kinds[k].strict,
                                        kinds[k].group, kinds[k].strict ? &e->strict : &e->addresses,
                                        err))
                 return false;
@@ -558,8 +559,9 @@ static bool check_tenancy(const struct query_options_given *o, struct err *err)
            err_set(err, ERR_INVALID, "--query.enforce-tenancy needs a --query.tenant-label-name");
 }
 
-static bool start_endpoints(struct query_role *r, struct err *err)
+static bool start_endpoints(void *arg, struct err *err)
 {
+    struct query_role *r = arg;
     const struct query_options_given *o = r->o;
     const struct http_tls_config tls = { .ca_file = o->client_ca,
                                          .cert_file = o->client_cert,
@@ -590,7 +592,7 @@ static bool start_endpoints(struct query_role *r, struct err *err)
                              .timeout_ms = o->timeout_ms,
                              .idle_timeout_ms = o->response_timeout_ms,
                              .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
-    r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->process.arena,
+    r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->context.arena,
                                                                               &o->replica_labels),
                                            .partial = o->partial,
                                            .auto_downsampling = o->automatic,
@@ -598,14 +600,32 @@ static bool start_endpoints(struct query_role *r, struct err *err)
     return r->endpoints != NULL;
 }
 
-static bool start_queries(struct query_role *r, struct err *err)
+/* Delays readiness until the first queries can see all reachable endpoints. */
+static bool await_endpoints(void *arg, struct err *err)
 {
+    (void)err;
+    endpoints_wait(((struct query_role *)arg)->endpoints);
+    return true;
+}
+
+static void stop_endpoints(void *arg)
+{
+    struct query_role *r = arg;
+    endpoints_stop(r->endpoints);
+    grpc_client_free(r->client);
+    tls_client_release(r->tls);
+}
+
+static bool start_queries(void *arg, struct err *err)
+{
+    struct query_role *r = arg;
     const struct query_options_given *o = r->o;
-    const struct query_pool_options q = { .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
+    const struct query_pool_options q = { .watchdog = r->context.watchdog,
+                                          .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
                                                                             : QUERIES_RUNNING_MAX,
-                                          .registry = r->process.registry };
+                                          .registry = r->context.registry };
     struct api_v1 *api = &r->web.api;
-    role_web_init(&r->web, &r->process, &command,
+    role_web_init(&r->web, &r->context, &command,
                   o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix,
                   o->web.cors_disabled, &o->features);
 
@@ -620,43 +640,53 @@ static bool start_queries(struct query_role *r, struct err *err)
     return query_pool_start(&q, &r->web.queries.pools[API_V1_QUERIES], err);
 }
 
+static void stop_queries(void *arg)
+{
+    query_pool_stop(((struct query_role *)arg)->web.queries.pools[API_V1_QUERIES]);
+}
+
+static void free_queries(void *arg)
+{
+    role_web_deinit(&((struct query_role *)arg)->web);
+}
+
+static int run_components(struct query_role *r)
+{
+    r->http = (struct role_http){ .context = &r->context, .router = &r->web.router };
+    r->grpc = (struct role_grpc){ .context = &r->context,
+                                  .options = r->o->grpc,
+                                  .source = { .open = open_parts,
+                                              .info = write_info,
+                                              .api_get = get_local_api,
+                                              .query = serve_query,
+                                              .arg = r },
+                                  .concurrency = r->o->concurrency };
+
+    /* The querier writes no files. */
+    const struct component components[] = {
+        { r, start_endpoints, .stop = stop_endpoints },
+        { r, start_queries, .stop = stop_queries, .free = free_queries },
+        role_http_component(&r->http),
+        role_grpc_component(&r->grpc),
+        { r, .serve = await_endpoints },
+        role_ready_component(&r->context),
+    };
+    return role_run(&r->context,
+                    (struct runtime_mode){ .components = components,
+                                           .components_count = ARRAY_LEN(components) });
+}
+
 static int run(const struct command_line *cl)
 {
     struct query_role *r = MEM_NEW(struct query_role);
     struct err err = { 0 };
     r->o = cl->values;
-    role_process_init(&r->process, cl);
+    role_context_init(&r->context, cl, NULL);
+    const int code = check_tenancy(r->o, &err) ? run_components(r) : role_report_failure(&err);
 
-    bool ok = start_queries(r, &err) && check_tenancy(r->o, &err) && start_endpoints(r, &err) &&
-              role_process_open(&r->process, &err);
-    if (ok)
-        r->server = role_grpc_start(&r->o->grpc,
-                                    (struct store_source){ .open = open_parts,
-                                                           .info = write_info,
-                                                           .api_get = get_local_api,
-                                                           .query = serve_query,
-                                                           .arg = r },
-                                    r->o->concurrency, &err);
-    ok = r->server != NULL;
-
-    if (ok) {
-        endpoints_wait(r->endpoints);
-        role_process_ready(&r->process, true);
-        role_process_wait(&r->process);
-    } else {
-        log_error("running command failed", LOG_ERR(&err));
-    }
-
-    store_server_stop(r->server);
-    role_process_stop_listening(&r->process);
-    query_pool_stop(r->web.queries.pools[API_V1_QUERIES]);
-    role_process_close(&r->process);
-    role_web_deinit(&r->web);
-    endpoints_stop(r->endpoints);
-    grpc_client_free(r->client);
-    tls_client_release(r->tls);
+    role_context_deinit(&r->context);
     mem_free(r);
-    return ok ? 0 : 1;
+    return code;
 }
 
 const struct role query_role = {

@@ -5,9 +5,9 @@
 #include "base/crypto/hash.h"
 #include "base/log.h"
 #include "base/num.h"
-#include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
+#include "io/os/periodic_task.h"
 #include "longterm/objstore/objstore_config.h"
 #include "tsdb/block/file.h"
 
@@ -46,7 +46,9 @@ struct reloader {
     /* The file sizes and times at the last check, and the content hashes at the last successful
      * reload. */
     struct buf file_stats, content;
+    mono_ms next_apply; /* When to hash the contents even if the sizes and times are unchanged. */
     struct reloader_stats stats;
+    struct periodic_task periodic;
 };
 
 /* ---- files ---- */
@@ -207,28 +209,37 @@ static bool apply(struct reloader *r)
     return ok;
 }
 
-void reloader_run(void *reloader)
+static int64_t poll_files(void *arg)
 {
-    struct reloader *r = reloader;
-    int64_t since = 0, pause = 0;
-    while (http_blocking_pause(r->o.client, pause, r->o.stop)) {
-        struct buf looks = { 0 };
-        struct err ignored; /* apply() logs the error. */
-        bool same = walk_all(r, add_file_stat, &looks, &ignored) &&
-                    str_eq(buf_view(&looks), buf_view(&r->file_stats));
+    struct reloader *r = arg;
+    struct buf current = { 0 };
+    struct err ignored; /* apply() logs the error. */
+    const bool same = walk_all(r, add_file_stat, &current, &ignored) &&
+                      str_eq(buf_view(&current), buf_view(&r->file_stats));
 
-        pause = POLL_INTERVAL_MS;
-        since += pause;
-        if (!same || since >= r->o.watch_ms) {
-            since = 0;
-            buf_reset(&r->file_stats);
-            if (apply(r))
-                buf_str(&r->file_stats, buf_view(&looks));
-            else
-                pause = r->o.retry_ms;
-        }
-        buf_deinit(&looks);
+    bool ok = true;
+    if (!same || clock_mono().ms >= r->next_apply.ms) {
+        ok = apply(r);
+        r->next_apply = mono_add(clock_mono(), r->o.watch_ms);
+        buf_reset(&r->file_stats);
+        if (ok)
+            buf_str(&r->file_stats, buf_view(&current));
     }
+
+    buf_deinit(&current);
+    return ok ? POLL_INTERVAL_MS : r->o.retry_ms;
+}
+
+bool reloader_start(struct reloader *r, struct err *err)
+{
+    return !r || periodic_task_start(&r->periodic, "reload", poll_files, r, err);
+}
+
+void reloader_stop(struct reloader *r)
+{
+    if (!r)
+        return;
+    periodic_task_stop(&r->periodic);
     buf_deinit(&r->file_stats);
     buf_deinit(&r->content);
 }
@@ -239,6 +250,7 @@ struct reloader *reloader_new(struct arena *a, const struct reloader_options *o)
         return NULL;
     struct reloader *r = ARENA_NEW(a, struct reloader);
     r->o = *o;
+    r->next_apply = mono_add(clock_mono(), o->watch_ms);
     metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
     return r;
 }

@@ -2,7 +2,7 @@
  * reloader can also write a copy of the configuration in which each $(NAME) is replaced from the
  * environment.
  *
- * It runs on its own thread. Upstream: thanos pkg/reloader. */
+ * It runs on its own thread, which the main thread starts and stops. Upstream: thanos pkg/reloader. */
 #ifndef TOCSIN_SERVER_THANOS_RELOADER_H
 #define TOCSIN_SERVER_THANOS_RELOADER_H
 
@@ -20,17 +20,17 @@ struct reloader_options {
     /* The process that receives SIGHUP. If empty, the reload is requested over HTTP. */
     struct str process_name;
     struct prometheus_api *api;
-    struct http_blocking *client;
-    const _Atomic bool *stop;
     struct metric_registry *registry;
 };
 struct reloader;
 
 /* Creates a reloader in the arena, or returns NULL if there is nothing to watch. */
-struct reloader *reloader_new(
-    struct arena *a, const struct reloader_options *o); /* NULL: there is nothing to watch */
+struct reloader *reloader_new(struct arena *a, const struct reloader_options *o);
 
-/* Watches the files until *stop is set. */
-void reloader_run(void *reloader);
+/* Starts watching the files, and fails if the thread cannot be created. r may be NULL. */
+MUST_CHECK bool reloader_start(struct reloader *r, struct err *err);
+
+/* Ends the thread. The caller must first cancel the requests of `api`. r may be NULL. */
+void reloader_stop(struct reloader *r);
 
 #endif

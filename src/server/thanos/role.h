@@ -1,17 +1,11 @@
 /* Common code of the Thanos roles. A command such as `tocsin compact` accepts the flags of `thanos
  * compact` and uses the same exit codes. Roles are listed in cmd/tocsin/roles.c. This file provides
- * their logging flags, signal handling, HTTP listener, probes and /metrics.
+ * their common flags and connects them to the runtime (server/lifecycle/runtime.h).
  *
  * The options of a role begin with struct role_options, and its flag table includes ROLE_FLAGS. Its
- * run function follows this sequence:
- *
- *     role_process_init(&p, cl)
- *     role_process_open(&p, &err)     serves probes, but is not ready yet
- *     ... start threads ...
- *     role_process_ready(&p, true)
- *     role_process_wait(&p)           until a signal or role_process_end()
- *     ... stop threads ...
- *     role_process_close(&p)
+ * run function first checks the flags and reads the files that they name, which determines the
+ * directories that the sandbox must allow. This step starts no thread. The function then passes a
+ * list of components to role_run(). role_http.h and role_grpc.h provide the two listeners.
  *
  * The functions run on the main thread unless noted otherwise. Upstream: thanos cmd/thanos,
  * pkg/extkingpin, pkg/prober. */
@@ -20,12 +14,8 @@
 
 #include "io/flags/flag.h"
 #include "io/http/client_config.h"
-#include "io/http_server/http_server.h"
-#include "io/os/loop.h"
-#include "io/os/signals.h"
-#include "server/lifecycle/reload.h"
-#include "server/query/api_queries.h"
-#include "server/web/web.h"
+#include "server/lifecycle/runtime.h"
+#include "server/query/query_pool.h"
 
 #include <stdatomic.h>
 
@@ -51,7 +41,7 @@ struct role_options {
     struct str http_address, http_config;
     int64_t http_grace_ms;
     struct str debug_name, tracing_config, tracing_config_file;
-    bool auto_gomemlimit;
+    bool sandbox, auto_gomemlimit;
     double auto_gomemlimit_ratio;
 };
 #define ROLE_FLAG(type, kind_, field, name_, fallback_, help_, ...)                                \
@@ -65,7 +55,12 @@ struct role_options {
 /* Expands to the common entries of a flag table. `common` is the struct role_options member of
  * `type`. */
 #define ROLE_FLAGS(type, common)                                                                   \
-    FLAGS_HEADING("Logging"),                                                                      \
+    FLAGS_HEADING("Process"),                                                                      \
+        ROLE_FLAG(                                                                                 \
+            type, BOOL, common.sandbox, "sandbox", "false",                                        \
+            "Forbid the process to start programs and to write outside the directories that "      \
+            "its flags name. Uses Landlock and seccomp where the kernel supports them."),          \
+        FLAGS_HEADING("Logging"),                                                                  \
         ROLE_FLAG(type, ENUM, common.log_level, "log.level", "info", "Lowest severity to log.",    \
                   .choices = "error,warn,info,debug"),                                             \
         ROLE_FLAG(type, ENUM, common.log_format, "log.format", "logfmt",                           \
@@ -113,65 +108,43 @@ struct role_web_options {
             type, BOOL, web.cors_disabled, "web.disable-cors", "false",                            \
             "Send no CORS headers, so that pages from other origins cannot call the query API.")
 
-struct web_access;
+/* ---- running ---- */
 
-struct role_process {
-    struct loop *loop;
-    struct signals *signals;
-
-    /* Register metrics before role_process_open() or on the main thread. */
-    struct metric_registry *registry;
-    struct http_server *server;
-    struct web_access *access;
-    struct loop_call end;
+/* What the components of a role share. Any thread may read the fields. */
+struct role_context {
     const struct role_options *options;
-    struct arena *arena; /* The arena of the command line, which lives as long as the process. */
-
-    /* Handles all paths except /metrics, /-/healthy and /-/ready; may be NULL. */
-    struct web *web;
-
-    /* Triggered by SIGHUP; may be NULL. Set this and `web` before role_process_open(). */
-    struct reload *reload;
-    atomic_bool ready, ending;
+    struct arena
+        *arena; /* The arena of the command line. Only the main thread allocates from it. */
+    struct runtime *runtime;
+    struct metric_registry *registry; /* Only the main thread registers metrics. */
+    struct query_watchdog *watchdog;
+    atomic_bool ready;
 };
 
-/* Creates the event loop and the metric registry. */
-void role_process_init(struct role_process *p, const struct command_line *cl);
+/* Creates the runtime. `reload` describes what SIGHUP loads, and is NULL in a role without reloads.
+ */
+void role_context_init(struct role_context *c, const struct command_line *cl,
+                       const struct reload_options *reload);
 
-/* Installs the signal handlers and starts the HTTP server. */
-MUST_CHECK bool role_process_open(struct role_process *p, struct err *err);
+/* Frees the runtime. */
+void role_context_deinit(struct role_context *c);
 
-/* Sets the result of the readiness probe. May be called on any thread. */
-void role_process_ready(struct role_process *p, bool ready);
+/* Runs the mode, in the sandbox if --sandbox is set, and returns the exit code. The caller leaves
+ * the `sandbox` and `failure_message` fields unset. */
+int role_run(struct role_context *c, struct runtime_mode mode);
 
-/* Runs the event loop until SIGTERM, SIGINT or role_process_end(). */
-void role_process_wait(struct role_process *p);
+/* Logs an error that occurred before role_run(), and returns the exit code. */
+int role_report_failure(const struct err *err);
 
-/* Makes role_process_wait() return. May be called repeatedly and on any thread. */
-void role_process_end(struct role_process *p);
+/* Sets the result of the readiness probe, which is initially false. Once the shutdown has been
+ * requested, the probe always fails. May be called on any thread. */
+void role_set_ready(struct role_context *c, bool ready);
+bool role_is_ready(const struct role_context *c);
 
-/* Stops the HTTP server after the requests in progress finish or the grace period ends. Call it
- * before freeing anything that handlers use. */
-void role_process_stop_listening(struct role_process *p);
+/* Returns a component that makes the role ready as soon as those before it are serving. */
+struct component role_ready_component(struct role_context *c);
 
-/* Frees whatever was opened. Threads that use the registry must have ended. */
-void role_process_close(struct role_process *p);
-
-/* The Prometheus HTTP API and the web UI, for roles that serve them. */
-struct role_web {
-    struct web router;
-    struct api control;
-    struct api_v1 api;
-    struct api_queries queries;
-};
-
-/* Initializes the common fields and installs the router in the process. `flags` is the table that
- * filled the options of the process. */
-void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags,
-                   struct str prefix, bool no_cors, const struct str_list *features);
-
-/* Call this after the HTTP server and the queries have stopped. */
-void role_web_deinit(struct role_web *w);
+/* ---- flag values ---- */
 
 /* HTTP client settings from --prometheus.http-client or an http_config section. */
 struct role_client {

@@ -33,6 +33,11 @@ bool role_bucket_open(struct role_bucket *b, const struct role_bucket_options *o
     return b->objstore || err_wrap(err, "create bucket client");
 }
 
+struct str role_bucket_dir(const struct role_bucket *b)
+{
+    return b->objstore ? objstore_dir(b->objstore) : STR_EMPTY;
+}
+
 void role_bucket_close(struct role_bucket *b)
 {
     objstore_free(b->objstore);

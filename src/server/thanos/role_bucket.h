@@ -35,6 +35,10 @@ MUST_CHECK bool role_bucket_open(struct role_bucket *b, const struct role_bucket
                                  struct metric_registry *registry, const char *name,
                                  int concurrency, struct err *err);
 
+/* Returns the directory of a FILESYSTEM bucket, for the sandbox. The result is empty for other types
+ * and if no bucket is open. */
+struct str role_bucket_dir(const struct role_bucket *b);
+
 /* Closes the bucket. No call on it may be in progress. */
 void role_bucket_close(struct role_bucket *b);
 

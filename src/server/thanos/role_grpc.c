@@ -6,14 +6,14 @@
 /* The limit for the labels of one response. */
 #define RESPONSE_MEMORY_MAX ((size_t)4 << 30)
 
-struct store_server *role_grpc_start(const struct role_grpc_options *o, struct store_source source,
-                                     int64_t concurrency, struct err *err)
+bool role_grpc_start(void *grpc, struct err *err)
 {
-    if (o->series_max < 0 || o->samples_max < 0) {
-        err_set(err, ERR_INVALID, "--store.limits.* may not be negative");
-        return NULL;
-    }
+    struct role_grpc *g = grpc;
+    const struct role_grpc_options *o = &g->options;
+    if (o->series_max < 0 || o->samples_max < 0)
+        return err_set(err, ERR_INVALID, "--store.limits.* may not be negative");
 
+    struct store_source source = g->source;
     source.series_max = (uint64_t)o->series_max;
     source.samples_max = (uint64_t)o->samples_max;
     const struct store_server_options s = {
@@ -24,8 +24,22 @@ struct store_server *role_grpc_start(const struct role_grpc_options *o, struct s
         .min_tls_version = o->min_tls_version,
         .fs = fs_posix(),
         .source = source,
-        .concurrency = concurrency > 0 ? (size_t)concurrency : QUERIES_RUNNING_MAX,
+        .watchdog = g->context->watchdog,
+        .concurrency = g->concurrency > 0 ? (size_t)g->concurrency : QUERIES_RUNNING_MAX,
         .memory_max = RESPONSE_MEMORY_MAX,
     };
-    return store_server_start(&s, err);
+    g->server = store_server_start(&s, err);
+    return g->server != NULL;
+}
+
+void role_grpc_stop(void *grpc)
+{
+    struct role_grpc *g = grpc;
+    store_server_stop(g->server);
+    g->server = NULL;
+}
+
+struct component role_grpc_component(struct role_grpc *g)
+{
+    return (struct component){ g, .serve = role_grpc_start, .drain = role_grpc_stop };
 }

@@ -1,4 +1,5 @@
-/* The flags of a role's StoreAPI server: its address, TLS settings and limits. */
+/* The StoreAPI server of a role, and the flags for its address, TLS settings and limits. The
+ * functions run on the main thread. */
 #ifndef TOCSIN_SERVER_THANOS_ROLE_GRPC_H
 #define TOCSIN_SERVER_THANOS_ROLE_GRPC_H
 
@@ -44,10 +45,22 @@ struct role_grpc_options {
         ROLE_FLAG(type, GO_DURATION, grpc.age_ns, "grpc-server-max-connection-age", "60m",         \
                   "Connections have no maximum age.", .inactive = true)
 
-/* Starts the server for `source`, or returns NULL on failure. A concurrency of 0 selects the
- * maximum. Call it on the main thread. */
-MUST_CHECK struct store_server *role_grpc_start(const struct role_grpc_options *o,
-                                                struct store_source source, int64_t concurrency,
-                                                struct err *err);
+/* The role sets all fields except `server`. */
+struct role_grpc {
+    struct role_context *context;
+    struct role_grpc_options options;
+    struct store_source source;
+    int64_t concurrency; /* 0 selects the maximum. */
+    struct store_server *server;
+};
+
+/* Returns a component that listens from the serve phase until the drain phase. */
+struct component role_grpc_component(struct role_grpc *g);
+
+/* The callbacks of that component, for a role that starts listening later. Their argument is the
+ * struct role_grpc. Starting fails if a flag is invalid or the address cannot be bound. Stopping
+ * cancels the calls in progress, and does nothing if the server is not running. */
+MUST_CHECK bool role_grpc_start(void *grpc, struct err *err);
+void role_grpc_stop(void *grpc);
 
 #endif

@@ -16,22 +16,20 @@
 #include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
-#include "io/os/thread.h"
-#include "longterm/shipper/shipper.h"
 #include "server/lifecycle/process.h"
 #include "server/query/local_api.h"
 #include "server/remote_write/remote_write.h"
 #include "server/ruler/alert_delivery.h"
 #include "server/ruler/rules_thread.h"
+#include "server/storage/maintenance.h"
+#include "server/storage/uploader.h"
 #include "server/thanos/queriers.h"
 #include "server/thanos/role_bucket.h"
 #include "server/thanos/role_grpc.h"
-#include "server/web/web.h"
+#include "server/thanos/role_http.h"
 
 #include <unistd.h>
 
-#define MAINTENANCE_MS    60000
-#define SHIP_EVERY_MS     30000
 #define SERIES_CONCURRENT 20
 #define QUERY_TIMEOUT_MS  120000
 #define DRAIN_MS          10000
@@ -215,7 +213,8 @@ static const struct metric_desc descs[] = {
 
 struct rule_role {
     const struct rule_options_given *o;
-    struct role_process process;
+    struct role_context context;
+    struct role_http http;
     struct role_bucket bucket;
     struct options server_options; /* The equivalent options of a server. */
     struct process server;
@@ -224,21 +223,20 @@ struct rule_role {
     struct buf config; /* The generated prometheus.yml. */
     struct http_blocking *http_client;
     struct queriers *queriers;
-    struct shipper *shipper;
+    struct uploader *uploader; /* NULL if blocks are not uploaded. */
     struct tsdb *db;
 
     /* Remote write is configured, so the TSDB keeps only the state of pending alerts. */
-    bool
-        is_stateless; /* --remote-write.config: the store only remembers for how long alerts have waited */
+    bool is_stateless;
     struct remote_write_service *sending;
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
     struct rules_thread *rules;
-    struct store_server *store;
-    struct thread maintainer, uploader;
+    struct role_grpc grpc;
+    struct maintenance maintenance;
     struct role_web web;
     struct ruler_stats stats;
-    _Atomic bool stop;
+    _Atomic bool stop; /* Cancels the requests to queriers. */
 };
 
 /* ---- metrics ---- */
@@ -265,14 +263,14 @@ static void count_rules(void *stats, void *arg)
 
 static const struct config *config_now(void *arg)
 {
-    return reload_config(((struct rule_role *)arg)->process.reload);
+    return reload_config(((struct rule_role *)arg)->server.reload);
 }
 
 static void handle_control(void *arg, struct api_op *q)
 {
     struct rule_role *r = arg;
     if (q->type == API_RELOAD) {
-        reload_request(r->process.reload, q);
+        reload_request(r->server.reload, q);
         return;
     }
     q->ok = err_set(&q->err, ERR_UNAVAILABLE, "this operation is not supported by a ruler");
@@ -323,43 +321,13 @@ static bool get_local_api(void *arg, struct arena *a, struct str path, struct st
     return local_api_get(&r->web.api, NULL, a, path, data, err);
 }
 
-/* ---- background ---- */
-
-static void maintain(void *arg)
-{
-    struct rule_role *r = arg;
-    do
-        tsdb_maintain(r->db, clock_wall_ms(), &r->stop);
-    while (http_blocking_pause(r->http_client, MAINTENANCE_MS, &r->stop));
-}
-
-static void upload(void *arg)
-{
-    struct rule_role *r = arg;
-    struct err err;
-    bool more = false;
-    do
-        if (!shipper_round(r->shipper, r->labels, clock_wall_ms(), &more, &err) &&
-            err.code != ERR_CANCELLED)
-            log_warn("Failed to upload blocks, will retry", LOG_ERR(&err));
-    while (http_blocking_pause(r->http_client, more ? 0 : SHIP_EVERY_MS, &r->stop));
-}
-
-static bool is_held(void *arg, const struct ulid *u, int level, enum tsdb_end how)
-{
-    struct rule_role *r = arg;
-    (void)level;
-    (void)how;
-    return r->shipper && shipper_needs(r->shipper, u);
-}
-
 /* ---- flags ---- */
 
 static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, struct err *err)
 {
     const struct rule_options_given *o = r->o;
     struct str yaml;
-    if (!role_text_expanded(r->process.arena, "query.config", o->query_config, o->query_config_file,
+    if (!role_text_expanded(r->context.arena, "query.config", o->query_config, o->query_config_file,
                             &yaml, err))
         return false;
 
@@ -368,22 +336,22 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
                        "--query/--query.sd-files/--grpc-query-endpoint and --query.config* "
                        "parameters cannot be defined at the same time");
     if (yaml.n)
-        return ruler_queriers_read(r->process.arena, &r->queriers_doc, yaml, out, err) ||
+        return ruler_queriers_read(r->context.arena, &r->queriers_doc, yaml, out, err) ||
                err_wrap(err, "query configuration");
     if (o->queries.n == 0 && o->query_files.n == 0 && o->grpc_queries.n == 0)
         return err_set(err, ERR_INVALID, "no query configuration parameter was given");
 
-    out->v = arena_alloc_array(r->process.arena, o->queries.n + 2, sizeof *out->v);
+    out->v = arena_alloc_array(r->context.arena, o->queries.n + 2, sizeof *out->v);
     for (; out->n < o->queries.n; out->n++) {
         if (str_among(o->queries.v, out->n, o->queries.v[out->n]))
             return err_set(err, ERR_INVALID, "Address %.*s is duplicated for --query flag.",
                            STR_ARG(o->queries.v[out->n]));
-        if (!ruler_querier_parse(r->process.arena, o->queries.v[out->n], &out->v[out->n], err))
+        if (!ruler_querier_parse(r->context.arena, o->queries.v[out->n], &out->v[out->n], err))
             return false;
     }
 
     if (o->query_files.n) {
-        struct ruler_files *files = ARENA_NEW(r->process.arena, struct ruler_files);
+        struct ruler_files *files = ARENA_NEW(r->context.arena, struct ruler_files);
         files->files = o->query_files;
         out->v[out->n++] =
             (struct ruler_peers){ .scheme = STR("http"), .files = files, .files_count = 1 };
@@ -397,7 +365,7 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
 {
     const struct rule_options_given *o = r->o;
     struct str yaml;
-    if (!role_text_expanded(r->process.arena, "alertmanagers.config", o->alert_config,
+    if (!role_text_expanded(r->context.arena, "alertmanagers.config", o->alert_config,
                             o->alert_config_file, &yaml, err))
         return false;
 
@@ -406,12 +374,12 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
                        "--alertmanagers.url and --alertmanagers.config* parameters cannot be "
                        "defined at the same time");
     if (yaml.n)
-        return ruler_alertmanagers_read(r->process.arena, &r->alertmanagers_doc, yaml, out, err) ||
+        return ruler_alertmanagers_read(r->context.arena, &r->alertmanagers_doc, yaml, out, err) ||
                err_wrap(err, "--alertmanagers.config");
 
-    out->v = arena_alloc_array(r->process.arena, o->alertmanagers.n, sizeof *out->v);
+    out->v = arena_alloc_array(r->context.arena, o->alertmanagers.n, sizeof *out->v);
     for (; out->n < o->alertmanagers.n; out->n++)
-        if (!ruler_alertmanager_parse(r->process.arena, o->alertmanagers.v[out->n],
+        if (!ruler_alertmanager_parse(r->context.arena, o->alertmanagers.v[out->n],
                                       o->alert_timeout_ns / 1000000, &out->v[out->n], err))
             return false;
     if (out->n == 0)
@@ -422,7 +390,7 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
 static bool read_remote_write(struct rule_role *r, const struct yaml_node **out, struct err *err)
 {
     struct str yaml;
-    if (!role_text_expanded(r->process.arena, "remote-write.config", r->o->write_config,
+    if (!role_text_expanded(r->context.arena, "remote-write.config", r->o->write_config,
                             r->o->write_config_file, &yaml, err))
         return false;
     if (str_trim(yaml).n == 0)
@@ -444,7 +412,7 @@ static bool write_config(struct rule_role *r, struct err *err)
                               .query_offset_ms = o->offset_ns / 1000000 };
     struct str relabel;
     if (!read_alertmanagers(r, &c.alertmanagers, err) ||
-        !role_text_expanded(r->process.arena, "alert.relabel-config", o->relabel, o->relabel_file,
+        !role_text_expanded(r->context.arena, "alert.relabel-config", o->relabel, o->relabel_file,
                             &relabel, err))
         return false;
 
@@ -496,20 +464,26 @@ static void init_server_options(struct rule_role *r)
         .remote_flush_deadline_ms = DRAIN_MS,
     };
 
-    r->process.reload = reload_new(&(struct reload_options){
-        .loop = r->process.loop, .load = load, .arg = r, .path = STR("flags") });
     r->server = (struct process){ .options = &r->server_options,
                                   .is_ruler = true,
                                   .external_url = o->alert_url,
                                   .fs = fs_posix(),
                                   .seed = (uint64_t)clock_wall().ns,
-                                  .reload = r->process.reload,
-                                  .registry = r->process.registry };
+                                  .loop = runtime_loop(r->context.runtime),
+                                  .reload = runtime_reload(r->context.runtime),
+                                  .registry = r->context.registry };
 }
 
-/* ---- start ---- */
+/* ---- storage ---- */
 
-static bool open_store(struct rule_role *r, struct err *err)
+static bool external_labels(void *arg, struct arena *a, struct labels *out)
+{
+    (void)a;
+    *out = ((const struct rule_role *)arg)->labels;
+    return true;
+}
+
+static bool open_bucket(struct rule_role *r, struct err *err)
 {
     const struct rule_options_given *o = r->o;
     if (r->is_stateless) {
@@ -517,7 +491,7 @@ static bool open_store(struct rule_role *r, struct err *err)
     } else if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
         log_info("no supported bucket was configured, uploads will be disabled");
     } else {
-        if (!role_bucket_open(&r->bucket, &o->bucket, r->process.registry, "rule", 1, err))
+        if (!role_bucket_open(&r->bucket, &o->bucket, r->context.registry, "rule", 1, err))
             return false;
         const struct shipper_options ship = { .fs = fs_posix(),
                                               .dir = o->data_dir,
@@ -526,10 +500,17 @@ static bool open_store(struct rule_role *r, struct err *err)
                                               .source = STR("ruler"),
                                               .allow_out_of_order = o->allow_out_of_order,
                                               .hashes = o->hash_func.n > 0,
-                                              .registry = r->process.registry };
-        r->shipper = shipper_new(&ship);
+                                              .registry = r->context.registry };
+        r->uploader = uploader_new(&(struct uploader_options){
+            .shipper = ship, .external_labels = external_labels, .arg = r });
     }
+    return true;
+}
 
+static bool open_storage(void *arg, struct err *err)
+{
+    struct rule_role *r = arg;
+    const struct rule_options_given *o = r->o;
     const struct tsdb_options t = { .fs = fs_posix(),
                                     .dir = o->data_dir,
                                     .block_ms = o->block_ms,
@@ -538,19 +519,42 @@ static bool open_store(struct rule_role *r, struct err *err)
                                     .no_lock = o->no_lock,
                                     .compression = o->wal_compression ? TSDB_SNAPPY : TSDB_PLAIN,
                                     .seed = (uint64_t)clock_wall().ns,
-                                    .is_held = is_held,
-                                    .held_arg = r,
+                                    .is_held = r->uploader ? uploader_holds_block : NULL,
+                                    .held_arg = r->uploader,
                                     .agent_mode = r->is_stateless,
                                     .wal_max_bytes = r->is_stateless ? UINT64_C(4) << 30 : 0 };
 
     if (!fs_mkdir_all(fs_posix(), o->data_dir, err) || !tsdb_open(&t, clock_wall_ms(), &r->db, err))
         return err_wrap(err, "open TSDB");
-    tsdb_register_metrics(r->db, r->process.registry);
-    return true;
+    tsdb_register_metrics(r->db, r->context.registry);
+    return !r->is_stateless || remote_write_start(&r->server, r->db, &r->sending, err);
 }
 
-static bool start_queries(struct rule_role *r, struct err *err)
+static bool start_storage_tasks(void *arg, struct err *err)
 {
+    struct rule_role *r = arg;
+    return maintenance_start(&r->maintenance, r->db, MAINTENANCE_INTERVAL_MS, err) &&
+           uploader_start(r->uploader, err);
+}
+
+static void stop_storage(void *arg)
+{
+    struct rule_role *r = arg;
+    uploader_stop(r->uploader);
+    remote_write_stop(r->sending);
+    maintenance_stop(&r->maintenance);
+}
+
+static void close_storage(void *arg)
+{
+    tsdb_close(((struct rule_role *)arg)->db);
+}
+
+/* ---- queries ---- */
+
+static bool start_queries(void *arg, struct err *err)
+{
+    struct rule_role *r = arg;
     const struct rule_options_given *o = r->o;
     struct ruler_peers_list peers = { 0 };
     if (!read_queriers(r, &peers, err))
@@ -562,17 +566,28 @@ static bool start_queries(struct rule_role *r, struct err *err)
                                         .dns_ms = o->query_dns_ns / 1000000,
                                         .timeout_ms = QUERY_TIMEOUT_MS,
                                         .stop = &r->stop,
-                                        .registry = r->process.registry };
+                                        .registry = r->context.registry };
     r->queriers = queriers_new(&q, err);
 
-    const struct query_pool_options pool = { .concurrency = SERIES_CONCURRENT,
+    const struct query_pool_options pool = { .watchdog = r->context.watchdog,
+                                             .concurrency = SERIES_CONCURRENT,
                                              .rule_threads = SERIES_CONCURRENT,
-                                             .registry = r->process.registry };
+                                             .registry = r->context.registry };
     return r->queriers && query_pool_start(&pool, &r->web.queries.pools[API_V1_QUERIES], err);
 }
 
-static bool start_rules(struct rule_role *r, struct err *err)
+static void stop_queries(void *arg)
 {
+    struct rule_role *r = arg;
+    query_pool_stop(r->web.queries.pools[API_V1_QUERIES]);
+    queriers_free(r->queriers);
+}
+
+/* ---- rules ---- */
+
+static bool start_rules(void *arg, struct err *err)
+{
+    struct rule_role *r = arg;
     struct rules_thread_options rules = { .process = &r->server,
                                           .features = r->web.api.features,
                                           .concurrent = r->o->concurrency > 1,
@@ -580,11 +595,10 @@ static bool start_rules(struct rule_role *r, struct err *err)
                                           .query = queriers_query,
                                           .query_arg = r->queriers,
                                           .queries = &r->web.queries };
-    if ((r->is_stateless && !remote_write_start(&r->server, r->db, &r->sending, err)) ||
-        !ruler_template_split(r->o->alert_template, &rules.graph_before, &rules.graph_after, err))
+    if (!ruler_template_split(r->o->alert_template, &rules.graph_before, &rules.graph_after, err))
         return false;
 
-    r->discovery = discovery_stats_new(r->process.registry);
+    r->discovery = discovery_stats_new(r->context.registry);
     r->delivery = alert_delivery_start(&r->server, r->discovery, err);
     if (!r->delivery)
         return false;
@@ -593,9 +607,22 @@ static bool start_rules(struct rule_role *r, struct err *err)
     return r->rules != NULL;
 }
 
-static bool open_web(struct rule_role *r, struct err *err)
+static void stop_rules(void *arg)
 {
+    struct rule_role *r = arg;
+    atomic_store(&r->stop, true);
+    rules_thread_stop(r->rules);
+    alert_delivery_stop(r->delivery, DRAIN_MS);
+    discovery_stats_free(r->discovery);
+}
+
+/* ---- startup ---- */
+
+static bool connect_api(void *arg, struct err *err)
+{
+    struct rule_role *r = arg;
     struct api_v1 *api = &r->web.api;
+    (void)err;
     api->storage = api->local = tsdb_storage(r->db);
     api->ruler = &r->labels;
     api->rules = rules_thread_list;
@@ -605,89 +632,77 @@ static bool open_web(struct rule_role *r, struct err *err)
     r->web.control.backend =
         (struct api_backend){ .arg = r, .submit = handle_control, .config = config_now };
     r->web.router.lifecycle_open = true;
-    return role_process_open(&r->process, err);
+    return true;
 }
 
-static bool start(struct rule_role *r, struct err *err)
+/* Reads the flags. On success, the caller owns a reference to the first configuration, *c. */
+static bool configure(struct rule_role *r, struct config **c, struct err *err)
 {
-    struct config *c;
     init_server_options(r);
-    role_web_init(&r->web, &r->process, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
+    role_web_init(&r->web, &r->context, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
                   &r->o->features);
-    reload_add(r->process.reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
-    metric_registry_add(r->process.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
+    reload_add(r->server.reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
+    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
 
-    if (!ruler_labels_parse(r->process.arena, &r->o->labels, &r->labels, err) ||
-        !write_config(r, err) || !load(r, &c, err))
-        return false;
-    if (!start_queries(r, err) || !open_store(r, err) || !start_rules(r, err) ||
-        !open_web(r, err)) {
-        config_release(c);
-        return false;
-    }
-    if (!reload_first(r->process.reload, c, err))
-        return false;
-
-    const struct store_source source = {
-        .open = open_parts, .info = get_info, .api_get = get_local_api, .arg = r, .is_leaf = true
-    };
-    r->store = role_grpc_start(&r->o->grpc, source, SERIES_CONCURRENT, err);
-    return r->store && thread_start(&r->maintainer, "compact", maintain, r, err) &&
-           (!r->shipper || thread_start(&r->uploader, "ship", upload, r, err));
+    return ruler_labels_parse(r->context.arena, &r->o->labels, &r->labels, err) &&
+           write_config(r, err) && open_bucket(r, err) && load(r, c, err);
 }
 
-static void stop(struct rule_role *r)
+static int run_components(struct rule_role *r, struct config *c)
 {
-    reload_stop(r->process.reload);
-    store_server_stop(r->store);
-    role_process_stop_listening(&r->process);
-    atomic_store(&r->stop, true);
-    if (r->bucket.bucket)
-        bucket_stop(r->bucket.bucket);
+    r->http = (struct role_http){ .context = &r->context, .router = &r->web.router };
+    r->grpc = (struct role_grpc){ .context = &r->context,
+                                  .options = r->o->grpc,
+                                  .source = { .open = open_parts,
+                                              .info = get_info,
+                                              .api_get = get_local_api,
+                                              .arg = r,
+                                              .is_leaf = true },
+                                  .concurrency = SERIES_CONCURRENT };
 
-    rules_thread_stop(r->rules);
-    alert_delivery_stop(r->delivery, DRAIN_MS);
-    remote_write_stop(r->sending);
-    query_pool_stop(r->web.queries.pools[API_V1_QUERIES]);
-    thread_join(&r->maintainer);
-    thread_join(&r->uploader);
-
-    reload_free(r->process.reload);
-    tsdb_close(r->db);
-    role_process_close(&r->process);
-    role_web_deinit(&r->web);
-    discovery_stats_free(r->discovery);
-    queriers_free(r->queriers);
-    shipper_free(r->shipper);
-    role_bucket_close(&r->bucket);
-    http_blocking_free(r->http_client);
-    metric_stats_deinit(descs, ARRAY_LEN(descs), &r->stats);
-    struct yaml_doc *const docs[] = { &r->queriers_doc, &r->alertmanagers_doc, &r->relabel_doc,
-                                      &r->write_doc };
-    for (size_t i = 0; i < ARRAY_LEN(docs); i++)
-        yaml_doc_deinit(docs[i]);
-    buf_deinit(&r->config);
+    const struct component components[] = {
+        { r, start_queries, .stop = stop_queries },
+        { r, open_storage, start_storage_tasks, .stop = stop_storage, .free = close_storage },
+        { r, start_rules, .stop = stop_rules },
+        { r, .start = connect_api },
+        role_http_component(&r->http),
+        role_grpc_component(&r->grpc),
+        role_ready_component(&r->context),
+    };
+    const struct str dirs[] = { r->o->data_dir, role_bucket_dir(&r->bucket) };
+    return role_run(&r->context,
+                    (struct runtime_mode){ .components = components,
+                                           .components_count = ARRAY_LEN(components),
+                                           .config = c,
+                                           .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
 }
 
 static int run(const struct command_line *cl)
 {
     struct rule_role *r = MEM_NEW(struct rule_role);
+    struct config *c;
     struct err err = { 0 };
     r->o = cl->values;
     metric_stats_init(descs, ARRAY_LEN(descs), &r->stats);
-    role_process_init(&r->process, cl);
+    role_context_init(&r->context, cl,
+                      &(struct reload_options){ .load = load, .arg = r, .path = STR("flags") });
     r->http_client = http_blocking_new("rule", STR("thanos-rule/" TOCSIN_VERSION));
+    const int code = configure(r, &c, &err) ? run_components(r, c) : role_report_failure(&err);
 
-    bool ok = start(r, &err);
-    if (ok) {
-        role_process_ready(&r->process, true);
-        role_process_wait(&r->process);
-    } else {
-        log_error("running command failed", LOG_ERR(&err));
-    }
-    stop(r);
+    role_web_deinit(&r->web);
+    uploader_free(r->uploader);
+    role_bucket_close(&r->bucket);
+    http_blocking_free(r->http_client);
+    metric_stats_deinit(descs, ARRAY_LEN(descs), &r->stats);
+    role_context_deinit(&r->context);
+
+    struct yaml_doc *const docs[] = { &r->queriers_doc, &r->alertmanagers_doc, &r->relabel_doc,
+                                      &r->write_doc };
+    for (size_t i = 0; i < ARRAY_LEN(docs); i++)
+        yaml_doc_deinit(docs[i]);
+    buf_deinit(&r->config);
     mem_free(r);
-    return ok ? 0 : 1;
+    return code;
 }
 
 const struct role rule_role = {

@@ -12,16 +12,14 @@
 #include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
-#include "io/os/thread.h"
-#include "longterm/shipper/shipper.h"
-#include "server/query/store_server.h"
+#include "io/os/periodic_task.h"
+#include "server/storage/uploader.h"
 #include "server/thanos/prometheus_api.h"
 #include "server/thanos/reloader.h"
 #include "server/thanos/role_bucket.h"
 #include "server/thanos/role_grpc.h"
+#include "server/thanos/role_http.h"
 
-#define DIR_POLL_MS       250
-#define SHIP_EVERY_MS     30000
 #define SERIES_CONCURRENT 20
 
 struct sidecar_options {
@@ -130,17 +128,17 @@ static const struct metric_desc descs[] = {
 
 struct sidecar {
     const struct sidecar_options *o;
-    struct role_process process;
+    struct role_context context;
+    struct role_http http;
     struct role_bucket bucket;
     struct yaml_doc client_doc;
     struct role_client client;
     struct http_blocking *http_client;
     struct prometheus_api *api;
-    struct shipper *shipper;
-    struct store_server *server;
-    bool cannot_serve;
-    struct reloader *reloader;
-    struct thread watcher, uploader, reloading;
+    struct role_grpc grpc;
+    struct uploader *uploader; /* NULL without a bucket. */
+    struct reloader *reloader; /* NULL if there are no files to watch. */
+    struct periodic_task monitor;
     struct loop_call known; /* Posted when the external labels are first known. */
     struct sidecar_stats stats;
     int64_t mint_given;
@@ -149,7 +147,7 @@ struct sidecar {
     struct labels labels; /* Owned; created by labels_dup(). */
     int64_t mint;
     _Atomic bool stop, serving;
-    bool flags_valid, start_posted; /* These fields belong to the watcher thread. */
+    bool flags_valid, start_posted; /* These fields belong to the monitor thread. */
     struct err failed;              /* The error that was logged last. */
 };
 
@@ -218,24 +216,17 @@ static void serve(void *arg)
 {
     struct sidecar *s = arg;
     struct err err;
-    const struct store_source source = { .open = open_parts,
-                                         .info = get_info,
-                                         .api_get = get_prometheus_api,
-                                         .arg = s,
-                                         .is_leaf = true };
-    if (s->server || atomic_load(&s->stop))
+    if (runtime_is_quitting(s->context.runtime))
         return;
 
-    s->server = role_grpc_start(&s->o->grpc, source, SERIES_CONCURRENT, &err);
-    if (!s->server) {
+    if (!role_grpc_start(&s->grpc, &err)) {
         log_error("Failed to start the StoreAPI server", LOG_ERR(&err));
-        s->cannot_serve = true;
-        role_process_end(&s->process);
+        runtime_fail(s->context.runtime);
         return;
     }
 
     atomic_store(&s->serving, true);
-    role_process_ready(&s->process, true);
+    role_set_ready(&s->context, true);
 }
 
 /* ---- Prometheus ---- */
@@ -303,8 +294,10 @@ static bool fetch_identity(struct sidecar *s, struct arena *a, struct err *err)
     return true;
 }
 
-static void poll_prometheus(struct sidecar *s)
+static int64_t poll_prometheus(void *arg)
 {
+    struct sidecar *s = arg;
+    const int64_t interval_ms = s->o->config_interval_ns / 1000000;
     struct arena a;
     struct err err = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
@@ -316,66 +309,67 @@ static void poll_prometheus(struct sidecar *s)
         gauge_set(&s->stats.last_heartbeat, (double)clock_wall_ms() / 1000);
         s->failed = (struct err){ 0 };
         if (atomic_load(&s->serving))
-            role_process_ready(&s->process, true);
+            role_set_ready(&s->context, true);
         else if (!s->start_posted)
-            loop_post(s->process.loop, &s->known);
+            loop_post(runtime_loop(s->context.runtime), &s->known);
         s->start_posted = true;
-        return;
+        return interval_ms;
     }
 
-    role_process_ready(&s->process, false);
+    role_set_ready(&s->context, false);
 
     /* A repeated error is logged only once. */
     if (err.code != ERR_CANCELLED && !str_eq(err_text(&s->failed), err_text(&err)))
         log_warn("Failed to get a usable configuration from Prometheus, will retry", LOG_ERR(&err));
     s->failed = err;
+    return interval_ms;
 }
 
-static void watch(void *arg)
+static bool start_monitor(void *arg, struct err *err)
 {
     struct sidecar *s = arg;
-    do
-        poll_prometheus(s);
-    while (http_blocking_pause(s->http_client, s->o->config_interval_ns / 1000000, &s->stop));
+    return periodic_task_start(&s->monitor, "prometheus", poll_prometheus, s, err);
+}
+
+/* Cancels all requests to Prometheus, including those of the reloader and of StoreAPI calls. */
+static void cancel_requests(void *arg)
+{
+    atomic_store(&((struct sidecar *)arg)->stop, true);
+}
+
+static void stop_monitor(void *arg)
+{
+    struct sidecar *s = arg;
+    periodic_task_stop(&s->monitor);
+    loop_run_once(runtime_loop(s->context.runtime), 0); /* The `known` call may still be queued. */
+}
+
+static bool start_reloader(void *reloader, struct err *err)
+{
+    return reloader_start(reloader, err);
+}
+
+static void stop_reloader(void *reloader)
+{
+    reloader_stop(reloader);
 }
 
 /* ---- blocks ---- */
 
-static int64_t dir_mtime_ms(const struct sidecar *s)
+static bool external_labels(void *arg, struct arena *a, struct labels *out)
 {
-    struct fs_stat st;
-    struct err ignored;
-    return fs_posix()->stat(fs_posix(), s->o->tsdb_path, &st, &ignored) ? st.mtime_ms : 0;
+    *out = copy_identity(arg, a, NULL);
+    return out->n > 0;
 }
 
-/* Waits up to most_ms, or until the TSDB directory changes, because Prometheus may not keep a new
- * block for long. Returns false on shutdown. */
-static bool await_blocks(struct sidecar *s, int64_t changed, int64_t most_ms)
+static bool start_uploader(void *uploader, struct err *err)
 {
-    for (int64_t waited = 0; waited < most_ms; waited += DIR_POLL_MS)
-        if (!http_blocking_pause(s->http_client, DIR_POLL_MS, &s->stop) ||
-            dir_mtime_ms(s) != changed)
-            break;
-    return !atomic_load(&s->stop);
+    return uploader_start(uploader, err);
 }
 
-static void upload(void *arg)
+static void stop_uploader(void *uploader)
 {
-    struct sidecar *s = arg;
-    bool more = false, known;
-    int64_t changed;
-    do {
-        struct arena a;
-        struct err err;
-        arena_init(&a, ARENA_NO_LIMIT);
-        struct labels labels = copy_identity(s, &a, NULL);
-        known = labels.n > 0;
-        changed = dir_mtime_ms(s);
-        if (known && !shipper_round(s->shipper, labels, clock_wall_ms(), &more, &err) &&
-            err.code != ERR_CANCELLED)
-            log_warn("Failed to upload blocks, will retry", LOG_ERR(&err));
-        arena_deinit(&a);
-    } while (await_blocks(s, changed, more ? 0 : known ? SHIP_EVERY_MS : 1000));
+    uploader_stop(uploader);
 }
 
 /* ---- startup and shutdown ---- */
@@ -384,8 +378,8 @@ static bool read_client(struct sidecar *s, struct err *err)
 {
     const struct sidecar_options *o = s->o;
     struct str yaml;
-    struct binding b = { .arena = s->process.arena, .ignores_unknown = true };
-    bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file,
+    struct binding b = { .arena = s->context.arena, .ignores_unknown = true };
+    bool ok = role_text(s->context.arena, "prometheus.http-client", o->client, o->client_file,
                         &yaml, err) &&
               yaml_parse(&s->client_doc, yaml, err) &&
               bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) &&
@@ -402,7 +396,7 @@ static bool open_bucket(struct sidecar *s, struct err *err)
         return true;
     }
 
-    if (!role_bucket_open(&s->bucket, &o->bucket, s->process.registry, "sidecar", 1, err))
+    if (!role_bucket_open(&s->bucket, &o->bucket, s->context.registry, "sidecar", 1, err))
         return false;
     const struct shipper_options ship = { .fs = fs_posix(),
                                           .dir = o->tsdb_path,
@@ -413,12 +407,13 @@ static bool open_bucket(struct sidecar *s, struct err *err)
                                           .compacted = o->upload_compacted,
                                           .allow_out_of_order = o->allow_out_of_order,
                                           .hashes = o->hash_func.n > 0,
-                                          .registry = s->process.registry };
-    s->shipper = shipper_new(&ship);
+                                          .registry = s->context.registry };
+    s->uploader = uploader_new(&(struct uploader_options){
+        .shipper = ship, .external_labels = external_labels, .arg = s });
     return true;
 }
 
-static bool start(struct sidecar *s, struct err *err)
+static bool configure(struct sidecar *s, struct err *err)
 {
     const struct sidecar_options *o = s->o;
     if (!role_time("min-time", o->min_time, &s->mint_given, &s->mint_moves, err) ||
@@ -430,8 +425,8 @@ static bool start(struct sidecar *s, struct err *err)
                                                 .http = &s->client.http,
                                                 .timeout_ms = o->config_timeout_ns / 1000000,
                                                 .stop = &s->stop };
-    s->api = prometheus_api_new(s->process.arena, &api);
-    metric_registry_add(s->process.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+    s->api = prometheus_api_new(s->context.arena, &api);
+    metric_registry_add(s->context.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
 
     const struct reloader_options reload = {
         .fs = fs_posix(),
@@ -441,38 +436,45 @@ static bool start(struct sidecar *s, struct err *err)
         .watch_ms = o->reload_watch_ns / 1000000,
         .retry_ms = o->reload_retry_ns / 1000000,
         .api = s->api,
-        .client = s->http_client,
-        .stop = &s->stop,
         .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY,
-        .registry = s->process.registry,
+        .registry = s->context.registry,
     };
-    s->reloader = reloader_new(s->process.arena, &reload);
-
-    return role_process_open(&s->process, err) &&
-           thread_start(&s->watcher, "prometheus", watch, s, err) &&
-           (!s->reloader ||
-            thread_start(&s->reloading, "reload", reloader_run, s->reloader, err)) &&
-           (!s->shipper || thread_start(&s->uploader, "ship", upload, s, err));
+    s->reloader = reloader_new(s->context.arena, &reload);
+    return true;
 }
 
-static void stop(struct sidecar *s)
+static int run_components(struct sidecar *s)
 {
-    atomic_store(&s->stop, true);
-    if (s->bucket.bucket)
-        bucket_stop(s->bucket.bucket);
-    thread_join(&s->watcher);
-    thread_join(&s->uploader);
-    thread_join(&s->reloading);
-    loop_run_once(s->process.loop, 0); /* The `known` call may still be queued. */
+    const struct sidecar_options *o = s->o;
+    s->http.context = &s->context;
+    s->grpc = (struct role_grpc){ .context = &s->context,
+                                  .options = o->grpc,
+                                  .source = { .open = open_parts,
+                                              .info = get_info,
+                                              .api_get = get_prometheus_api,
+                                              .arg = s,
+                                              .is_leaf = true },
+                                  .concurrency = SERIES_CONCURRENT };
 
-    store_server_stop(s->server);
-    role_process_close(&s->process);
-    shipper_free(s->shipper);
-    role_bucket_close(&s->bucket);
-    http_blocking_free(s->http_client);
-    labels_free(s->labels);
-    mutex_deinit(&s->lock);
-    yaml_doc_deinit(&s->client_doc);
+    const struct component components[] = {
+        role_http_component(&s->http),
+        { &s->grpc, .drain = role_grpc_stop }, /* serve() starts this server. */
+        { s, start_monitor, .drain = cancel_requests, .stop = stop_monitor },
+        { s->reloader, start_reloader, .stop = stop_reloader },
+        { s->uploader, start_uploader, .stop = stop_uploader },
+    };
+
+    /* Uploads are staged and recorded in the TSDB directory. The expanded configuration is replaced
+     * by a rename, which requires access to its directory. */
+    const struct str dirs[] = {
+        s->uploader ? o->tsdb_path : STR_EMPTY,
+        role_bucket_dir(&s->bucket),
+        o->reload_config.n && o->reload_output.n ? fs_dir_of(o->reload_output) : STR_EMPTY,
+    };
+    return role_run(&s->context,
+                    (struct runtime_mode){ .components = components,
+                                           .components_count = ARRAY_LEN(components),
+                                           .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
 }
 
 static int run(const struct command_line *cl)
@@ -481,16 +483,18 @@ static int run(const struct command_line *cl)
     struct err err = { 0 };
     s.known = (struct loop_call){ .run = serve, .arg = &s };
     mutex_init(&s.lock);
-    role_process_init(&s.process, cl);
+    role_context_init(&s.context, cl, NULL);
     s.http_client = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
+    const int code = configure(&s, &err) ? run_components(&s) : role_report_failure(&err);
 
-    bool ok = start(&s, &err);
-    if (ok)
-        role_process_wait(&s.process);
-    else
-        log_error("running command failed", LOG_ERR(&err));
-    stop(&s);
-    return ok && !s.cannot_serve ? 0 : 1;
+    uploader_free(s.uploader);
+    role_bucket_close(&s.bucket);
+    http_blocking_free(s.http_client);
+    labels_free(s.labels);
+    mutex_deinit(&s.lock);
+    yaml_doc_deinit(&s.client_doc);
+    role_context_deinit(&s.context);
+    return code;
 }
 
 const struct role sidecar_role = {

@@ -6,12 +6,12 @@
 #include "base/log.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
-#include "io/os/loop_thread.h"
+#include "io/os/periodic_task.h"
 #include "io/os/writable.h"
 #include "longterm/store_gateway/bucketstore.h"
-#include "server/query/store_server.h"
 #include "server/thanos/role_bucket.h"
 #include "server/thanos/role_grpc.h"
+#include "server/thanos/role_http.h"
 
 struct store_options_given {
     struct role_options common;
@@ -127,43 +127,60 @@ static const struct command command = {
 
 struct store_role {
     const struct store_options_given *o;
-    struct role_process process;
+    struct role_context context;
+    struct role_http http;
     struct role_bucket bucket;
     struct role_selector selector;
     struct bucket_store *store;
-    struct store_server *server;
-    struct loop *loop; /* The loop that runs the syncs. */
-    struct loop_thread rounds;
-    struct loop_timer next;
+    struct role_grpc grpc;
+    struct periodic_task sync;
 };
 
 #define RETRY_MS 5000 /* The retry interval until the first sync succeeds. */
 
-static void run_round(void *arg)
+/* ---- syncing ---- */
+
+static int64_t sync_blocks(void *arg)
 {
     struct store_role *r = arg;
     struct err err = { 0 };
     const bool ok = bucket_store_sync(r->store, clock_wall_ms(), &err);
-    if (atomic_load(&r->process.ending))
-        return;
+    if (runtime_is_quitting(r->context.runtime))
+        return PERIODIC_SUSPEND;
 
     if (ok)
-        role_process_ready(&r->process, true);
+        role_set_ready(&r->context, true);
     else
         log_error("Failed to sync blocks, will retry", LOG_ERR(&err));
-    loop_timer_in(r->loop, &r->next,
-                  atomic_load(&r->process.ready) ? r->o->sync_ns / 1000000 : RETRY_MS);
+    return role_is_ready(&r->context) ? r->o->sync_ns / 1000000 : RETRY_MS;
 }
 
-static bool open_store(struct store_role *r, struct err *err)
+static bool start_syncing(void *arg, struct err *err)
 {
+    struct store_role *r = arg;
+    return periodic_task_start(&r->sync, "sync", sync_blocks, r, err);
+}
+
+/* Stopping the bucket also ends the StoreAPI calls that wait for it. */
+static void stop_syncing(void *arg)
+{
+    struct store_role *r = arg;
+    bucket_stop(r->bucket.bucket);
+    periodic_task_stop(&r->sync);
+}
+
+/* ---- startup ---- */
+
+static bool open_store(void *arg, struct err *err)
+{
+    struct store_role *r = arg;
     const struct store_options_given *o = r->o;
     struct bucket_store_options s = { .bucket = r->bucket.bucket,
                                       .fs = fs_posix(),
                                       .dir = o->data_dir,
                                       .parallel = role_bucket_parallel,
                                       .parallel_arg = &r->bucket,
-                                      .registry = r->process.registry };
+                                      .registry = r->context.registry };
     s.filter = (struct block_filter){ .delay_ms = o->consistency_delay_ms,
                                       .deletion_delay_s = o->marks_delay_ms / 1000,
                                       .rules = r->selector.rules,
@@ -182,42 +199,55 @@ static bool open_store(struct store_role *r, struct err *err)
         return err_set(err, ERR_INVALID, "--sync-block-duration must be greater than 0");
 
     r->store = bucket_store_new(&s);
+    r->grpc.source = bucket_store_source(r->store);
+    return true;
+}
+
+static void free_store(void *arg)
+{
+    bucket_store_free(((struct store_role *)arg)->store);
+}
+
+static bool configure(struct store_role *r, struct err *err)
+{
+    const struct store_options_given *o = r->o;
     struct role_grpc_options grpc = o->grpc;
     grpc.series_max = grpc.series_max ? grpc.series_max : o->touched_max;
     grpc.samples_max = grpc.samples_max ? grpc.samples_max : o->old_samples_max;
-    r->server = role_grpc_start(&grpc, bucket_store_source(r->store), o->concurrency, err);
-    return r->server != NULL;
+    r->grpc = (struct role_grpc){ .context = &r->context,
+                                  .options = grpc,
+                                  .concurrency = o->concurrency };
+    r->http.context = &r->context;
+
+    return role_bucket_open(&r->bucket, &o->bucket, r->context.registry, "store",
+                            (int)o->meta_concurrency, err) &&
+           role_selector_read(&r->selector, o->relabel, o->relabel_file, err);
+}
+
+static int run_components(struct store_role *r)
+{
+    const struct component components[] = {
+        { r, open_store, .free = free_store },
+        role_http_component(&r->http),
+        role_grpc_component(&r->grpc),
+        { r, .serve = start_syncing, .drain = stop_syncing },
+    };
+    return role_run(&r->context, (struct runtime_mode){ .components = components,
+                                                        .components_count = ARRAY_LEN(components),
+                                                        .writable_dirs = { &r->o->data_dir, 1 } });
 }
 
 static int run(const struct command_line *cl)
 {
-    struct store_role r = { .o = cl->values,
-                            .loop = loop_new("sync"),
-                            .next = { .fire = run_round, .arg = &r } };
+    struct store_role r = { .o = cl->values };
     struct err err = { 0 };
-    role_process_init(&r.process, cl);
-    loop_timer_in(r.loop, &r.next, 0);
+    role_context_init(&r.context, cl, NULL);
+    const int code = configure(&r, &err) ? run_components(&r) : role_report_failure(&err);
 
-    bool ok = role_bucket_open(&r.bucket, &r.o->bucket, r.process.registry, "store",
-                               (int)r.o->meta_concurrency, &err) &&
-              role_selector_read(&r.selector, r.o->relabel, r.o->relabel_file, &err) &&
-              role_process_open(&r.process, &err) && open_store(&r, &err) &&
-              loop_thread_start(&r.rounds, "sync", r.loop, &err);
-    if (ok) {
-        role_process_wait(&r.process);
-        bucket_stop(r.bucket.bucket);
-    } else {
-        log_error("running command failed", LOG_ERR(&err));
-    }
-
-    loop_thread_stop(&r.rounds);
-    loop_free(r.loop);
-    store_server_stop(r.server);
-    role_process_close(&r.process);
-    bucket_store_free(r.store);
     role_selector_release(&r.selector);
     role_bucket_close(&r.bucket);
-    return ok ? 0 : 1;
+    role_context_deinit(&r.context);
+    return code;
 }
 
 const struct role store_role = {

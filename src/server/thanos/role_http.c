@@ -1,0 +1,128 @@
+/* Serves /metrics and the probes directly on the HTTP workers, with the responses that Thanos gives,
+ * and passes other requests to the router of the role. */
+#include "server/thanos/role_http.h"
+
+#include "base/log.h"
+#include "base/version.h"
+#include "io/http/compress.h"
+#include "io/http/router.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "model/expfmt/write.h"
+#include "promql/promql.h"
+#include "server/options/flag_list.h"
+#include "server/web/web_access.h"
+
+/* ---- listener ---- */
+
+static void serve_metrics(const struct role_http *h, struct http_exchange *x)
+{
+    struct expfmt_choice choice = expfmt_negotiate(http_request_header(&x->request, STR("Accept")));
+    x->response.status = 200;
+    http_response_set_header(&x->response, STR("Content-Type"), choice.content_type);
+    expfmt_write(&x->response.body, h->context->registry);
+    http_response_compress(&x->request, &x->response);
+}
+
+static void handle(void *arg, struct http_exchange *x)
+{
+    const struct role_http *h = arg;
+    struct str path = x->request.path;
+    const bool is_ready_probe = str_eq(path, STR("/-/ready"));
+    if (str_eq(path, STR("/metrics"))) {
+        serve_metrics(h, x);
+    } else if (is_ready_probe || str_eq(path, STR("/-/healthy"))) {
+        const bool ok = !is_ready_probe || role_is_ready(h->context);
+        http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
+                           ok ? STR("OK") : STR("NOT OK"));
+    } else if (h->router) {
+        web_access_serve(h->router, x);
+        return;
+    } else {
+        http_respond_error(&x->response, 404, STR("404 page not found"));
+    }
+    http_exchange_finish(x);
+}
+
+static bool is_probe_request(const struct http_request *req)
+{
+    return str_starts(req->path, STR("/-/"));
+}
+
+static bool start_listener(void *arg, struct err *err)
+{
+    struct role_http *h = arg;
+    const struct role_options *o = h->context->options;
+    h->access = web_access_open(fs_posix(), o->http_config, err);
+    if (!h->access)
+        return err_wrap(err, "--http.config");
+
+    const struct http_listener listener = { .address = o->http_address, .fd = -1 };
+    const struct http_server_config config = { .listeners = &listener,
+                                               .listeners_count = 1,
+                                               .hooks = web_access_hooks(h->access),
+                                               .handle = handle,
+                                               .arg = h,
+                                               .is_health_check = is_probe_request };
+    h->server = http_server_new(&config, err);
+    if (!h->server || !http_server_start(h->server, err))
+        return false;
+
+    log_info("listening for requests and metrics", LOG_CSTR("service", "http/server"),
+             LOG_STR("address", http_server_address(h->server, 0)));
+    return true;
+}
+
+static void drain_listener(void *arg)
+{
+    struct role_http *h = arg;
+    if (h->server)
+        (void)http_server_stop(h->server, h->context->options->http_grace_ms);
+}
+
+static void free_listener(void *arg)
+{
+    struct role_http *h = arg;
+    http_server_free(h->server);
+    web_access_close(h->access);
+}
+
+struct component role_http_component(struct role_http *h)
+{
+    return (struct component){ h, start_listener, .drain = drain_listener, .free = free_listener };
+}
+
+/* ---- API and web UI ---- */
+
+void role_web_init(struct role_web *w, struct role_context *context, const struct command *flags,
+                   struct str prefix, bool no_cors, const struct str_list *features)
+{
+    const struct str_list names = role_split_lists(context->arena, features);
+    w->api = (struct api_v1){ .registry = context->registry,
+                              .run = api_queries_run,
+                              .run_arg = &w->queries,
+                              .no_cors = no_cors,
+                              .version = STR(VERSION_OF_PROMETHEUS),
+                              .started = clock_wall(),
+                              .features_json = STR("{}") };
+    for (size_t i = 0; i < names.n; i++)
+        w->api.features |= promql_feature(names.v[i]);
+
+    w->api.flags = flag_values(context->arena, flags, context->options, &w->api.flags_count);
+    w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);
+
+    w->router = (struct web){ .v1 = &w->api,
+                              .control = &w->control,
+                              .get_limit = INT32_MAX,
+                              .registry = context->registry,
+                              .version = STR(TOCSIN_VERSION),
+                              .prefix = web_prefix(context->arena, prefix) };
+    metric_stats_init(web_metrics, web_metrics_count, &w->router.stats);
+    web_open(&w->router);
+}
+
+void role_web_deinit(struct role_web *w)
+{
+    query_log_free(w->queries.log);
+    metric_stats_deinit(web_metrics, web_metrics_count, &w->router.stats);
+}
