@@ -113,8 +113,7 @@ struct role_web_options {
 /* What the components of a role share. Any thread may read the fields. */
 struct role_context {
     const struct role_options *options;
-    struct arena
-        *arena; /* The arena of the command line. Only the main thread allocates from it. */
+    struct arena *arena; /* The command line's arena. Only the main thread allocates from it. */
     struct runtime *runtime;
     struct metric_registry *registry; /* Only the main thread registers metrics. */
     struct query_watchdog *watchdog;
