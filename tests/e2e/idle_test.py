@@ -19,7 +19,10 @@ def test_idle_node_uses_little_memory_and_cpu():
     server = Server(QUIET)
     time.sleep(1)  # Let the server release its startup memory.
     resident, anonymous = (kib / 1024 for kib in status_of(server, "VmRSS", "RssAnon"))
-    assert resident <= 14 and anonymous <= 4, (resident, anonymous)
+
+    # Most resident pages belong to shared libraries, so that figure grows with each linked library
+    # and varies by 0.6 MiB with the page cache. The anonymous memory is what tocsin allocates.
+    assert resident <= 15 and anonymous <= 3.5, (resident, anonymous)
 
     def wakeups():
         total = 0
