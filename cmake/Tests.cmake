@@ -141,7 +141,7 @@ function(register_simulation name quick sanitized optimized long)
 endfunction()
 
 #                   name            quick sanitized optimized long
-register_simulation(cluster_sim     60    300       9135      30000 --jobs 1)
+register_simulation(cluster_sim     60    300       10000     30000 --jobs 1)
 register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
 register_simulation(dispatch_peers  100   100       100       10000)
 register_simulation(dispatch_sim    100   300       10000     50000)
@@ -152,10 +152,6 @@ register_simulation(rules_sim       10    20        200       5000  --jobs 1)
 register_simulation(tsdb_model      1     3         20        200)
 register_simulation(tsdb_model.cuts 0     1         4         100   --cuts)
 if(BUILD_KIND STREQUAL "release")
-  # Seed 9136 (0x23b0) shows an unfixed fault: a replica does not use a send lease that was granted
-  # just after a denial, which delays one notification by 3.75 s. The extended tier runs the seeds
-  # before and after it. The long tier includes it, and fails until the fault is fixed.
-  register_test(sim_cluster_sim.rest sim extended COMMAND sim_cluster_sim --jobs 1 --seed 9137 --seeds 864)
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
 endif()
 

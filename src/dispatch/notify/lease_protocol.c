@@ -408,6 +408,7 @@ static void send_lease_request(struct stage_call *c, struct delivery *r)
 static void begin_request(struct stage_call *c, struct delivery *r, bool due)
 {
     r->serial = r->last_serial = next_serial(c->nt);
+    r->denied_serial = 0;
     r->due = due;
     r->requested_at = c->now;
     r->resend_gap_ms = REQUEST_GAP_FIRST_MS;
@@ -649,8 +650,18 @@ static void handle_reply(struct notifier *nt, mono_ms now, const struct lease_me
         lease_record_holder(nt->leases, now, m);
 
     for (struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same) {
-        if (!t->serial || t->serial != m->serial)
+        bool is_open = t->serial && t->serial == m->serial;
+        bool was_denied = t->denied_serial && t->denied_serial == m->serial;
+        if (!is_open && !was_denied)
             continue;
+
+        /* The coordinator may deny one copy of a request and grant the next. Its grant replaces its
+         * own denial, but not that of a peer that is sending. */
+        bool may_be_granted = m->kind == LEASE_DENY && str_eq(m->holder, coordinator_name(nt));
+        t->denied_serial = may_be_granted ? m->serial : 0;
+        if (was_denied && m->kind == LEASE_DENY)
+            continue;
+
         t->serial = 0;
         t->granted_until = m->kind == LEASE_GRANT
                                ? mono_add(later(now, earliest(t)), reply_timeout_ms(nt))
@@ -662,8 +673,10 @@ static void handle_reply(struct notifier *nt, mono_ms now, const struct lease_me
 static void handle_release(struct notifier *nt, mono_ms now, const struct lease_message *m)
 {
     lease_record_release(nt->leases, now, m->key, m->holder, m->serial);
-    for (struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same)
+    for (struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same) {
         t->busy_until = (mono_ms){ 0 };
+        t->denied_serial = 0;
+    }
 }
 
 static bool is_other_member(const struct notifier *nt, struct str name)

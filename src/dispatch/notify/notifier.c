@@ -153,7 +153,7 @@ static void on_log_merge(void *arg, struct str key)
     for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same) {
         ASSERT(t->key_hash == key_hash);
         t->undecided = true;
-        t->serial = 0; /* Requests and grants were for the previous log entry. */
+        t->serial = t->denied_serial = 0; /* Requests and grants were for the previous log entry. */
         t->granted_until = (mono_ms){ 0 };
         if (t->attempt)
             notify_work_push(&nt->deliveries, &t->work);
@@ -664,7 +664,7 @@ static void reset_lease_requests(struct notifier *nt, mono_ms now)
     nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
     for (struct notify_flush *f = nt->all; f; f = f->next)
         for (size_t i = 0; i < f->deliveries_count; i++)
-            f->deliveries[i].serial = 0;
+            f->deliveries[i].serial = f->deliveries[i].denied_serial = 0;
 }
 
 static bool coordinator_is_absent(const struct notifier *nt)
@@ -712,7 +712,7 @@ void notifier_set_peers(struct notifier *nt, mono_ms now, const struct lease_mem
 static void invalidate_delivery(struct delivery *r)
 {
     r->needs_refresh = r->undecided = true;
-    r->serial = 0;
+    r->serial = r->denied_serial = 0;
     r->granted_until = r->busy_until = (mono_ms){ 0 };
 }
 

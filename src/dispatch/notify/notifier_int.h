@@ -63,7 +63,10 @@ struct delivery {
     size_t position;      /* Position of this replica when the delivery began. */
     uint32_t serial;      /* Serial of the open lease request, or 0. */
     uint32_t last_serial; /* Serial of the most recent request. */
-    bool due;             /* The request was made because the scheduled time is near. */
+
+    /* Serial of a request that only the coordinator has denied and that it may still grant, or 0. */
+    uint32_t denied_serial;
+    bool due; /* The request was made because the scheduled time is near. */
 
     /* When the request was first sent, and when it is repeated. */
     mono_ms requested_at, resend_at;

@@ -1643,6 +1643,40 @@ static void reply_matches_serial_and_denial_lasts_stated_time(void **state)
     end(&w);
 }
 
+/* The coordinator can receive a request twice, deny the first copy and grant the second. It then
+ * denies all other replicas, so the requester must use the grant. */
+static void grant_after_denial_by_coordinator_is_used(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin_as(&w, 1);
+    advance(&w, 7500);
+    reply(&w, "a", LEASE_DENY, 3000);
+    advance(&w, 7);
+    receive_lease(&w, from("a", LEASE_GRANT, 2));
+    advance(&w, 1);
+    reply(&w, "a", LEASE_GRANT, 0);
+    EXPECT(&w, "@7500 due 1; @7508 attempt 1");
+    end(&w);
+}
+
+/* Replica c is sending without the coordinator's knowledge, so the grant would cause a duplicate. */
+static void grant_after_denial_by_sending_peer_is_ignored(void **state)
+{
+    (void)state;
+    static const char *const deniers[][2] = { { "a", "c" }, { "c", "a" } };
+    for (size_t i = 0; i < ARRAY_LEN(deniers); i++) {
+        struct fixture w;
+        begin_as(&w, 1);
+        advance(&w, 7500);
+        reply(&w, deniers[i][0], LEASE_DENY, 3000);
+        reply(&w, deniers[i][1], LEASE_DENY, 3000);
+        reply(&w, "a", LEASE_GRANT, 0);
+        EXPECT(&w, "@7500 due 1");
+        end(&w);
+    }
+}
+
 static void lease_granted_during_backoff_is_used_afterwards(void **state)
 {
     (void)state;
@@ -3335,6 +3369,8 @@ int main(void)
         cmocka_unit_test(lease_request_backs_off_and_repeats_before_deadline),
         cmocka_unit_test(retry_requests_lease_and_awaits_live_coordinator),
         cmocka_unit_test(reply_matches_serial_and_denial_lasts_stated_time),
+        cmocka_unit_test(grant_after_denial_by_coordinator_is_used),
+        cmocka_unit_test(grant_after_denial_by_sending_peer_is_ignored),
         cmocka_unit_test(lease_granted_during_backoff_is_used_afterwards),
         cmocka_unit_test(early_request_becomes_broadcast_near_scheduled_time),
         cmocka_unit_test(large_cluster_sends_only_to_coordinator),
