@@ -1,4 +1,17 @@
-/* Stores one small record of send lease state per key.
+/* Stores one small record of send lease state per key. On the coordinator, the record is a state
+ * machine that tracks the holder:
+ *
+ *              GRANT, SENDING            EXPIRY
+ *       FREE ------------------> HELD ------------> PROBING
+ *         ^                       | ^                | |
+ *         |                       | +----------------+ |
+ *         |        RELEASE        |   GRANT, SENDING   |
+ *         +-----------------------+--------------------+
+ *
+ * A lease that expires without a release is extended once, while the coordinator probes its peers.
+ * After that it blocks no request. A notification log entry that is newer than the holder's removes
+ * the record. On every replica, the record also remembers the last release, which permits early
+ * requests and ends a yield.
  *
  * Invariants:
  * - C1: Every record is in the map and in a list ordered by `touched`. A record older than
@@ -10,18 +23,43 @@
 #include "base/map.h"
 #include "base/mem.h"
 
+enum holder_state {
+    HOLDER_FREE,    /* The lease was never granted, or its holder has released it. */
+    HOLDER_HELD,    /* A peer holds the lease until expires_at. */
+    HOLDER_PROBING, /* The lease has expired, and the holder may object until expires_at. */
+};
+
+/* The current or last holder of a lease. Only holder_transition() changes the fields. */
+struct holder {
+    enum holder_state state;
+    uint64_t name;         /* lease_key() of the holder's name. */
+    uint32_t serial;       /* Serial number of the holder's request, or 0. */
+    mono_ms expires_at;    /* Time zero if the lease is free. */
+    struct wire_time seen; /* The holder's log entry timestamp; invalid if the lease is free. */
+};
+
+enum holder_event_kind {
+    HOLDER_ON_GRANT,   /* The coordinator granted a request. */
+    HOLDER_ON_SENDING, /* A peer reported that it is sending. */
+    HOLDER_ON_EXPIRY,  /* The lease expired without a release. */
+    HOLDER_ON_RELEASE, /* A replica released the lease. */
+};
+struct holder_event {
+    enum holder_event_kind kind;
+    uint64_t name;
+    uint32_t serial;
+    mono_ms until;
+    struct wire_time seen;
+};
+
 struct lease {
     uint64_t key;
     struct lease *older, *newer;
     mono_ms touched;
-    bool offered;
-    mono_ms failed_at;    /* Time of the last release; valid if offered. */
+    struct holder holder;
+    bool offered;         /* The lease was released, and no notification has been logged since. */
+    mono_ms released_at;  /* Time of the last release. */
     uint32_t yield_count; /* Number of peer failures that this replica still yields to. */
-    uint64_t holder;      /* lease_key() of the current or last holder's name. */
-    uint32_t serial;      /* Serial number of the holder's request. */
-    bool granted, probed;
-    mono_ms granted_until; /* Valid if granted. */
-    struct wire_time seen; /* The holder's log entry timestamp; valid if granted. */
 };
 struct lease_table {
     struct map64 by_key;
@@ -103,28 +141,53 @@ static bool is_later(uint32_t a, uint32_t b)
     return (int32_t)(a - b) > 0;
 }
 
+static void holder_check_invariants(const struct holder *h)
+{
+    ASSERT(h->state != HOLDER_FREE || h->expires_at.ms == 0);
+}
+
+static void holder_transition(struct holder *h, struct holder_event event)
+{
+    switch (event.kind) {
+    case HOLDER_ON_GRANT:
+    case HOLDER_ON_SENDING:
+        *h = (struct holder){ HOLDER_HELD, event.name, event.serial, event.until, event.seen };
+        break;
+
+    case HOLDER_ON_EXPIRY:
+        ASSERT(h->state == HOLDER_HELD);
+        h->state = HOLDER_PROBING;
+        h->expires_at = event.until;
+        break;
+
+    case HOLDER_ON_RELEASE:
+        /* Keep a lease that belongs to another holder or a later request (C2). */
+        if (h->state == HOLDER_FREE ||
+            (h->name == event.name && !is_later(h->serial, event.serial)))
+            *h =
+                (struct holder){ .state = HOLDER_FREE, .name = event.name, .serial = event.serial };
+        break;
+    }
+
+    holder_check_invariants(h);
+}
+
 void lease_record_release(struct lease_table *c, mono_ms now, uint64_t key, struct str holder,
                           uint32_t serial)
 {
     struct lease *k = touch_lease(c, now, key);
-    uint64_t holder_key = lease_key(holder);
     k->offered = true;
-    k->failed_at = now;
+    k->released_at = now;
     k->yield_count -= k->yield_count > 0;
-
-    /* Keep a lease that belongs to another holder or a later request (C2). */
-    if (k->granted && (k->holder != holder_key || is_later(k->serial, serial)))
-        return;
-
-    k->granted = false;
-    k->holder = holder_key;
-    k->serial = serial;
+    holder_transition(&k->holder, (struct holder_event){ .kind = HOLDER_ON_RELEASE,
+                                                         .name = lease_key(holder),
+                                                         .serial = serial });
 }
 
 bool lease_is_offered(const struct lease_table *c, mono_ms now, uint64_t key, int64_t within_ms)
 {
     const struct lease *k = map64_get(&c->by_key, key);
-    return k && k->offered && now.ms - k->failed_at.ms < within_ms;
+    return k && k->offered && now.ms - k->released_at.ms < within_ms;
 }
 
 void lease_yield(struct lease_table *c, mono_ms now, uint64_t key, uint32_t others)
@@ -135,62 +198,64 @@ void lease_yield(struct lease_table *c, mono_ms now, uint64_t key, uint32_t othe
 mono_ms lease_yield_until(const struct lease_table *c, uint64_t key, int64_t gap_ms)
 {
     const struct lease *k = map64_get(&c->by_key, key);
-    return k && k->yield_count ? mono_add(k->failed_at, k->yield_count * gap_ms) : (mono_ms){ 0 };
+    return k && k->yield_count ? mono_add(k->released_at, k->yield_count * gap_ms) : (mono_ms){ 0 };
 }
 
 bool lease_grant(struct lease_table *c, mono_ms now, const struct lease_message *m, int64_t for_ms)
 {
-    uint64_t holder_key = lease_key(m->holder);
+    const uint64_t name = lease_key(m->holder);
     const struct lease *before = map64_get(&c->by_key, m->key);
     if (before && !is_expired(before, now)) {
-        bool same_holder = before->holder == holder_key;
-        if (same_holder ? !before->granted && !is_later(m->serial, before->serial)
-                        : before->granted && mono_before(now, before->granted_until))
+        const struct holder *h = &before->holder;
+        bool held_by_other =
+            h->state != HOLDER_FREE && h->name != name && mono_before(now, h->expires_at);
+        bool released =
+            h->state == HOLDER_FREE && h->name == name && !is_later(m->serial, h->serial);
+        if (held_by_other || released) /* C2 */
             return false;
     }
 
-    struct lease *k = touch_lease(c, now, m->key);
-    k->holder = holder_key;
-    k->serial = m->serial;
-    k->seen = m->seen;
-    k->granted = true;
-    k->probed = false;
-    k->granted_until = mono_add(now, for_ms);
+    const struct holder_event event = { .kind = HOLDER_ON_GRANT,
+                                        .name = name,
+                                        .serial = m->serial,
+                                        .until = mono_add(now, for_ms),
+                                        .seen = m->seen };
+    holder_transition(&touch_lease(c, now, m->key)->holder, event);
     return true;
 }
 
 void lease_record_holder(struct lease_table *c, mono_ms now, const struct lease_message *m)
 {
-    struct lease *k = touch_lease(c, now, m->key);
-    k->holder = lease_key(m->holder);
-    k->serial = 0;
-    k->seen = WIRE_TIME_ZERO;
-    k->granted = true;
-    k->probed = false;
-    k->granted_until = mono_add(now, m->wait_ms);
+    /* The serial in a denial belongs to the requester, so any release of the sender ends the lease. */
+    const struct holder_event event = { .kind = HOLDER_ON_SENDING,
+                                        .name = lease_key(m->holder),
+                                        .until = mono_add(now, m->wait_ms),
+                                        .seen = WIRE_TIME_ZERO };
+    holder_transition(&touch_lease(c, now, m->key)->holder, event);
 }
 
 bool lease_extend_for_probe(struct lease_table *c, mono_ms now, uint64_t key, int64_t for_ms)
 {
     struct lease *k = map64_get(&c->by_key, key);
-    if (!k || !k->granted || k->probed || mono_before(now, k->granted_until) || is_expired(k, now))
+    if (!k || is_expired(k, now) || k->holder.state != HOLDER_HELD ||
+        mono_before(now, k->holder.expires_at))
         return false;
 
-    k->probed = true;
-    k->granted_until = mono_add(now, for_ms);
+    holder_transition(&k->holder, (struct holder_event){ .kind = HOLDER_ON_EXPIRY,
+                                                         .until = mono_add(now, for_ms) });
     return true;
 }
 
 mono_ms lease_granted_until(const struct lease_table *c, uint64_t key)
 {
     const struct lease *k = map64_get(&c->by_key, key);
-    return k && k->granted ? k->granted_until : (mono_ms){ 0 };
+    return k ? k->holder.expires_at : (mono_ms){ 0 };
 }
 
 void lease_record_logged(struct lease_table *c, uint64_t key, struct wire_time timestamp)
 {
     struct lease *k = map64_get(&c->by_key, key);
-    if (k && k->granted && wire_time_cmp(k->seen, timestamp) >= 0)
+    if (k && k->holder.state != HOLDER_FREE && wire_time_cmp(k->holder.seen, timestamp) >= 0)
         k->offered = false;
     else if (k)
         remove_lease(c, k);

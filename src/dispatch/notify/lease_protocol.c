@@ -1,6 +1,6 @@
 /* Decides when a delivery may make an attempt. The basis is Alertmanager's peer wait. In addition,
  * tocsin replicas exchange lease messages to take over sooner after a failure and to avoid
- * duplicates. dispatch/nflog/lease.h states the rules.
+ * duplicates. docs/formats/leases.md specifies the protocol.
  *
  * A delivery's scheduled time is its start plus position times peer timeout or, after a failure,
  * the end of its backoff if that is later. The coordinator, which is the first tocsin replica in
@@ -11,6 +11,8 @@
  *     LEASE_GRANT   send at once
  *     LEASE_DENY    request again after the stated time, or after a release
  *     no reply      send at the scheduled time
+ *
+ * This file sends and handles the messages. The state is kept by four state machines: the lease of a delivery (lease_state.h), its attempt (attempt_state.h), the health of its receiver (receiver_health.h) and the coordinator's record of the holder (dispatch/nflog/lease.c). tests/model/leases.pml is a model of the exchange.
  *
  * Invariants:
  * - U1: An unanswered request delays a delivery past its scheduled time by at most one reply
@@ -30,21 +32,14 @@
  *   brief receiver fault would use up the attempts of all replicas.
  * - U6: After a slow failure, a replica leaves a gap after each release. The gap shrinks as its
  *   peers fail too, so the lease rotates. */
-#include "base/mem.h"
 #include "dispatch/notify/notifier_int.h"
 
 enum {
     /* In a larger cluster, messages go only to the coordinator and there are no early requests. */
     BROADCAST_MEMBERS_MAX = 32,
-    REQUEST_GAP_FIRST_MS = 100, /* Interval between repeats of a request; it doubles each time. */
-    REQUEST_GAP_MAX_MS = 1600,
     RETRY_LEAD_MS = 250, /* The lease is requested this long before a retry. */
     /* After a faster failure, the shortest backoff leaves peers enough of a gap. */
     SLOW_FAILURE_MS = 250,
-    /* Time allowed for reading pending responses after the process was suspended. */
-    RESUME_GRACE_MS = 1500,
-    /* An attempt stalls after this multiple of the receiver's recent peak latency. */
-    STALL_FACTOR = 4,
 };
 
 /* Returns how long before its scheduled time a delivery starts to request the lease. */
@@ -53,147 +48,21 @@ static int64_t request_lead_ms(const struct notifier *nt)
     return nt->options.peer_timeout_ms / 2;
 }
 
-/* Returns how long a reply may take, which is also how long a grant stays valid. Never 0. */
-static int64_t reply_timeout_ms(const struct notifier *nt)
+int64_t notify_reply_timeout_ms(const struct notifier *nt)
 {
     return nt->options.peer_timeout_ms < 10 ? 1 : nt->options.peer_timeout_ms / 10;
 }
 
-/* Returns the time on which stall detection is based. Without a cluster there is no peer timeout. */
-static int64_t stall_timeout_ms(const struct notifier *nt)
+/* Returns how long to wait for a message that no peer is obliged to send. */
+static int64_t probe_timeout_ms(const struct notifier *nt)
 {
-    return nt->options.peer_timeout_ms > 0 ? nt->options.peer_timeout_ms : STALL_DEFAULT_MS;
+    return notify_reply_timeout_ms(nt) / 3;
 }
 
 /* Returns the minimum time that the coordinator waits for a lease holder. */
 static int64_t lease_min_ms(const struct notifier *nt)
 {
     return nt->options.peer_timeout_ms / 4;
-}
-
-static mono_ms later(mono_ms a, mono_ms b)
-{
-    return mono_before(a, b) ? b : a;
-}
-
-/* ---- Receiver latency ---- */
-
-/* Latency estimate for one integration. It is keyed by name and kept across reloads, which usually
- * change something else. */
-struct receiver_latency {
-    int64_t usual_ms;     /* Decaying maximum of the latency; 0 if unknown. */
-    mono_ms responded_at; /* Time of the last response; 0 if there was none. */
-    bool stalled;         /* An attempt has stalled since the last response. */
-};
-
-static struct receiver_latency *receiver_latency_get(const struct notifier *nt,
-                                                     const struct delivery *r)
-{
-    return map64_get(&nt->latencies, r->latency_key);
-}
-
-static struct receiver_latency *receiver_latency_ensure(struct notifier *nt,
-                                                        const struct delivery *r)
-{
-    struct receiver_latency *latency = receiver_latency_get(nt, r);
-    if (!latency)
-        map64_put(&nt->latencies, r->latency_key, latency = MEM_NEW(struct receiver_latency));
-    return latency;
-}
-
-void notify_latencies_free(struct notifier *nt)
-{
-    struct receiver_latency *latency;
-    for (size_t cursor = 0; (latency = map64_next(&nt->latencies, &cursor)) != NULL;)
-        mem_free(latency);
-    map64_deinit(&nt->latencies);
-}
-
-static int64_t clamp(int64_t v, int64_t low, int64_t high)
-{
-    return v < low ? low : v > high ? high : v;
-}
-
-/* Returns when the attempt in flight counts as stalled, so that peers may take over.
- *
- * By default this is shortly before the next Alertmanager replica would send, or later if the
- * receiver is known to be slow. It is half a peer timeout if the receiver is known to be fast and
- * has stopped responding altogether. If the previous attempt stalled, the receiver must respond at
- * about its usual latency. */
-static mono_ms stall_deadline(const struct notifier *nt, const struct delivery *r)
-{
-    const struct receiver_latency *latency = receiver_latency_get(nt, r);
-    int64_t timeout_ms = stall_timeout_ms(nt);
-    int64_t usual_ms = latency ? STALL_FACTOR * latency->usual_ms : 0,
-            last_ms = clamp(usual_ms, timeout_ms - timeout_ms / 30, LEASE_AGE_MAX_MS);
-    mono_ms last = mono_add(r->sent_at, last_ms);
-
-    if (latency && latency->stalled)
-        return mono_add(r->sent_at, clamp(usual_ms, reply_timeout_ms(nt), last_ms));
-    return latency && latency->usual_ms
-               ? mono_min(last, mono_add(later(r->sent_at, latency->responded_at),
-                                         clamp(usual_ms, timeout_ms / 2, last_ms)))
-               : last;
-}
-
-static bool is_stalled(const struct notifier *nt, const struct delivery *r)
-{
-    const struct receiver_latency *latency = receiver_latency_get(nt, r);
-    return latency && latency->stalled;
-}
-
-/* Returns true if the result comes from a response of the receiver, as opposed to a transport
- * error. */
-static bool is_response(const struct notify_result *res)
-{
-    static const bool from_receiver[SEND_REASONS] = {
-        [SEND_REASON_CLIENT] = true,
-        [SEND_REASON_SERVER] = true,
-        [SEND_REASON_AUTH] = true,
-        [SEND_REASON_RATE_LIMITED] = true,
-    };
-    return res->outcome == SEND_DONE || from_receiver[res->reason];
-}
-
-static void mark_stalled(struct stage_call *c, const struct delivery *r)
-{
-    struct receiver_latency *latency = receiver_latency_ensure(c->nt, r);
-    if (!latency->stalled)
-        notify_notice(c->out, NOTIFY_NOTICE_STALLED, r->flush, r, STR_EMPTY);
-    latency->stalled = true;
-}
-
-/* Returns true if an attempt that got no response waited long enough to count as stalled. The flush
- * deadline or the integration's timeout can end an attempt before the stall timer fires. */
-static bool ended_stalled(const struct notifier *nt, const struct delivery *r,
-                          const struct notify_result *res)
-{
-    const struct receiver_latency *latency = receiver_latency_get(nt, r);
-    double usual_ms = latency ? (double)latency->usual_ms : 0, took_ms = res->seconds * 1000;
-    bool begun = atomic_load_explicit(&r->n->begun, memory_order_relaxed);
-    return begun && !r->suspended && took_ms >= (double)stall_timeout_ms(nt) / 4 &&
-           took_ms >= STALL_FACTOR * usual_ms;
-}
-
-/* Updates the latency estimate and the stalled flag from the result of an attempt. */
-static void update_latency(struct stage_call *c, struct delivery *r,
-                           const struct notify_result *res)
-{
-    if (!is_response(res)) {
-        if (ended_stalled(c->nt, r, res))
-            mark_stalled(c, r);
-        return;
-    }
-
-    struct receiver_latency *latency = receiver_latency_ensure(c->nt, r);
-    latency->responded_at = c->now;
-    int64_t took_ms = r->suspended ? 0 : (int64_t)(res->seconds * 1000) + 1,
-            faded_ms = latency->usual_ms - latency->usual_ms / 8;
-    latency->usual_ms = took_ms > faded_ms ? took_ms : faded_ms;
-
-    if (latency->stalled)
-        notify_notice(c->out, NOTIFY_NOTICE_RESPONSIVE, r->flush, r, STR_EMPTY);
-    latency->stalled = false;
 }
 
 /* ---- Coordinator ---- */
@@ -222,7 +91,7 @@ static void send_lease_message(struct notifier *nt, enum lease_kind kind, uint64
 
 static uint32_t next_serial(struct notifier *nt)
 {
-    if (++nt->last_serial == 0) /* 0 means that no request is open. */
+    if (++nt->last_serial == 0) /* 0 means that no request was made. */
         nt->last_serial = 1;
     return nt->last_serial;
 }
@@ -240,7 +109,7 @@ static void probe_lease_holders(struct notifier *nt, uint64_t key, struct wire_t
  * guess its latency. */
 static bool extend_for_probe(struct notifier *nt, mono_ms now, uint64_t key)
 {
-    return lease_extend_for_probe(nt->leases, now, key, reply_timeout_ms(nt) / 3);
+    return lease_extend_for_probe(nt->leases, now, key, probe_timeout_ms(nt));
 }
 
 /* ---- Scheduled time ---- */
@@ -263,45 +132,28 @@ mono_ms notify_peer_wait_end(const struct delivery *r)
 
 static mono_ms scheduled_time(const struct delivery *r)
 {
-    return r->tries ? later(notify_peer_wait_end(r), r->next_at) : notify_peer_wait_end(r);
+    return r->retry.tries ? notify_later(notify_peer_wait_end(r), r->retry.next_at)
+                          : notify_peer_wait_end(r);
 }
 
 /* Returns the earliest time for an attempt. A grant does not override the backoff. */
 static mono_ms earliest(const struct delivery *r)
 {
-    return r->tries ? r->next_at : r->begun_at;
+    return r->retry.tries ? r->retry.next_at : r->begun_at;
 }
 
 /* Returns when r starts to request the lease for its scheduled attempt. */
 static mono_ms request_start(const struct delivery *r)
 {
-    return mono_add(scheduled_time(r), r->tries ? -RETRY_LEAD_MS : -request_lead_ms(r->flush->nt));
-}
-
-/* Returns the local delivery that has an attempt in flight for the same log entry, or NULL. It
- * belongs to an abandoned flush or a sibling route. */
-static struct delivery *concurrent_attempt(const struct delivery *r)
-{
-    ASSERT(!r->attempt);
-    for (struct delivery *t = map64_get(&r->flush->nt->by_lease_key, r->key_hash); t; t = t->same)
-        if (t->attempt && str_eq(t->key, r->key))
-            return t;
-    return NULL;
-}
-
-static void cancel_attempt(struct stage_call *c, struct delivery *r)
-{
-    ASSERT(r->attempt);
-    if (!r->cancelled)
-        notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
-    r->superseded = r->cancelled = true;
+    return mono_add(scheduled_time(r),
+                    r->retry.tries ? -RETRY_LEAD_MS : -request_lead_ms(r->flush->nt));
 }
 
 /* Returns true if r may request the lease ahead of schedule because a replica has released it. */
 static bool may_request_early(const struct stage_call *c, const struct delivery *r)
 {
     const struct notifier *nt = c->nt;
-    return nt->members.n <= BROADCAST_MEMBERS_MAX && !is_stalled(nt, r) &&
+    return nt->members.n <= BROADCAST_MEMBERS_MAX && !health_is_stalled(notify_health_get(r)) &&
            lease_is_offered(nt->leases, c->now, r->key_hash, request_lead_ms(nt));
 }
 
@@ -315,43 +167,45 @@ static bool is_new_coordinator(const struct notifier *nt, mono_ms now)
 bool notify_lease_needs_request(const struct stage_call *c, const struct delivery *r)
 {
     bool free = c->nt->alone || (is_coordinator(c->nt) && !is_new_coordinator(c->nt, c->now));
-    return !free && !mono_before(c->now, r->granted_until);
+    return !free && !lease_is_granted(&r->lease, c->now);
 }
 
 mono_ms notify_lease_next_action(struct stage_call *c, struct delivery *r)
 {
     struct notifier *nt = c->nt;
-    struct delivery *other = concurrent_attempt(r);
 
-    /* Cancel a stalled attempt that predates a reload, since the reload may have fixed its cause.
-     */
-    if (other && other->stalled && other->flush->abandoned)
-        cancel_attempt(c, other);
-    if (other)
-        return r->flush->deadline; /* r is woken when the other attempt ends. */
+    /* A replica makes one attempt per key at a time. r is woken when the other attempt ends. */
+    struct delivery *other = notify_concurrent_attempt(r);
+    if (other) {
+        notify_attempt_replace_if_stale(c, other);
+        return r->flush->deadline;
+    }
 
-    mono_ms own = scheduled_time(r), at = own;
+    const mono_ms scheduled = scheduled_time(r);
     if (nt->alone)
-        return own;
+        return scheduled;
 
+    /* The coordinator waits for the lease holder. Other replicas act on the state of their lease. */
+    mono_ms at;
     if (is_coordinator(nt)) {
         if (extend_for_probe(nt, c->now, r->key_hash))
             probe_lease_holders(nt, r->key_hash, notify_entry_time(nt, r->key), c->out);
-        at = later(later(own, lease_granted_until(nt->leases, r->key_hash)),
-                   later(r->offered_until, r->busy_until));
-    } else if (r->serial) {
+        at = notify_later(scheduled, lease_granted_until(nt->leases, r->key_hash));
+        at = notify_later(at, r->lease.offered_until);
+    } else if (r->lease.state == LEASE_REQUESTED) {
         return c->now;
-    } else if (mono_before(c->now, r->granted_until)) {
+    } else if (lease_is_granted(&r->lease, c->now)) {
         return earliest(r);
     } else {
         at = request_start(r);
         if (may_request_early(c, r))
             at = mono_min(at, earliest(r));
-        at = later(at, r->busy_until);
     }
 
-    at = later(at, lease_yield_until(nt->leases, r->key_hash, reply_timeout_ms(nt) / 3)); /* U6 */
-    if (mono_before(own, at) && mono_before(c->now, at))
+    /* Every replica also waits for a denial to expire, and yields after a slow failure (U6). */
+    at = notify_later(at, lease_denied_until(&r->lease));
+    at = notify_later(at, lease_yield_until(nt->leases, r->key_hash, probe_timeout_ms(nt)));
+    if (mono_before(scheduled, at) && mono_before(c->now, at))
         counter_add(&nt->stats.lease_waits, 1);
     return at;
 }
@@ -368,12 +222,12 @@ static struct str coordinator_name(const struct notifier *nt)
 static mono_ms reply_deadline(const struct delivery *r)
 {
     const struct notifier *nt = r->flush->nt;
-    ASSERT(r->serial && nt->coordinator < nt->members.n);
+    ASSERT(r->lease.state == LEASE_REQUESTED && nt->coordinator < nt->members.n);
 
     /* If the coordinator is this replica or has failed, no peer is obliged to reply, so the wait is
      * shorter. */
     bool may_be_gone = is_coordinator(nt) || nt->members.v[nt->coordinator].absent;
-    int64_t wait_ms = may_be_gone ? reply_timeout_ms(nt) / 3 : reply_timeout_ms(nt);
+    int64_t wait_ms = may_be_gone ? probe_timeout_ms(nt) : notify_reply_timeout_ms(nt);
     if (nt->coordinator_unresponsive && !is_coordinator(nt))
         wait_ms = 0;
 
@@ -381,42 +235,25 @@ static mono_ms reply_deadline(const struct delivery *r)
      * the two sends a request while the other is sending. */
     if (!is_coordinator(nt) && nt->members.n > 2 && wait_ms < RETRY_LEAD_MS)
         wait_ms = RETRY_LEAD_MS;
-    return later(scheduled_time(r), mono_add(r->requested_at, wait_ms));
+    return notify_later(scheduled_time(r), mono_add(r->lease.request.started_at, wait_ms));
 }
 
 /* Sends the open request of r and schedules its next repeat. */
 static void send_lease_request(struct stage_call *c, struct delivery *r)
 {
     struct notifier *nt = c->nt;
-    ASSERT(r->serial && !r->undecided); /* U2 */
+    ASSERT(!r->undecided); /* U2 */
 
-    bool to_all = r->due && nt->members.n <= BROADCAST_MEMBERS_MAX;
-    send_lease_message(nt, r->due ? LEASE_REQUEST : LEASE_REQUEST_EARLY, r->key_hash, r->serial, 0,
-                       notify_entry_time(nt, r->key), to_all ? STR_EMPTY : coordinator_name(nt),
-                       c->out);
-
-    r->resend_at = mono_add(c->now, r->resend_gap_ms);
-
-    /* Repeat the request shortly before the deadline, in case an unresponsive peer has returned. */
-    mono_ms last = mono_add(reply_deadline(r), -REQUEST_GAP_FIRST_MS);
-    if (mono_before(c->now, last))
-        r->resend_at = mono_min(r->resend_at, last);
-    r->resend_gap_ms =
-        r->resend_gap_ms * 2 < REQUEST_GAP_MAX_MS ? r->resend_gap_ms * 2 : REQUEST_GAP_MAX_MS;
+    enum lease_kind kind = r->lease.request.kind;
+    bool to_all = kind == LEASE_REQUEST && nt->members.n <= BROADCAST_MEMBERS_MAX;
+    send_lease_message(nt, kind, r->key_hash, r->lease.serial, 0, notify_entry_time(nt, r->key),
+                       to_all ? STR_EMPTY : coordinator_name(nt), c->out);
+    lease_transition(
+        &r->lease,
+        (struct lease_event){ .kind = LEASE_ON_SENT, .now = c->now, .until = reply_deadline(r) });
 }
 
-static void begin_request(struct stage_call *c, struct delivery *r, bool due)
-{
-    r->serial = r->last_serial = next_serial(c->nt);
-    r->denied_serial = 0;
-    r->due = due;
-    r->requested_at = c->now;
-    r->resend_gap_ms = REQUEST_GAP_FIRST_MS;
-    send_lease_request(c, r);
-}
-
-/* Releases the lease locally and announces that to the peers. */
-static void release_lease(struct stage_call *c, const struct delivery *r)
+void notify_lease_release(struct stage_call *c, const struct delivery *r)
 {
     struct notifier *nt = c->nt;
     bool to_all = nt->members.n <= BROADCAST_MEMBERS_MAX;
@@ -424,19 +261,17 @@ static void release_lease(struct stage_call *c, const struct delivery *r)
         return;
 
     lease_record_release(nt->leases, c->now, r->key_hash, nt->members.v[nt->members.self].name,
-                         r->last_serial);
+                         r->lease.serial);
     if (to_all || !is_coordinator(nt))
-        send_lease_message(nt, LEASE_RELEASE, r->key_hash, r->last_serial, 0, WIRE_TIME_ZERO,
+        send_lease_message(nt, LEASE_RELEASE, r->key_hash, r->lease.serial, 0, WIRE_TIME_ZERO,
                            to_all ? STR_EMPTY : coordinator_name(nt), c->out);
 }
 
-/* Releases the lease after a failed attempt. After a slow failure, also yields to the peers (U6).
- */
-static void release_after_failure(struct stage_call *c, const struct delivery *r)
+void notify_lease_release_failed(struct stage_call *c, const struct delivery *r)
 {
     size_t others = c->nt->members.n - 1;
-    release_lease(c, r);
-    if (!c->nt->alone && c->now.ms - r->attempt_at.ms >= SLOW_FAILURE_MS)
+    notify_lease_release(c, r);
+    if (!c->nt->alone && c->now.ms - r->attempt.started_at.ms >= SLOW_FAILURE_MS) /* U6 */
         lease_yield(c->nt->leases, c->now, r->key_hash,
                     others < PEER_WAIT_POSITIONS_MAX ? (uint32_t)others : PEER_WAIT_POSITIONS_MAX);
 }
@@ -444,123 +279,51 @@ static void release_after_failure(struct stage_call *c, const struct delivery *r
 mono_ms notify_lease_request(struct stage_call *c, struct delivery *r)
 {
     struct notifier *nt = c->nt;
-    ASSERT(r->admitted); /* A skipped attempt must not take the lease. */
-    if (notify_lease_is_offered_first(c, r)) {
-        r->offered_until = mono_add(c->now, reply_timeout_ms(nt));
-        release_lease(c, r);
-        return r->offered_until;
-    }
+    ASSERT(r->retry.admitted); /* A skipped attempt must not take the lease. */
 
+    if (notify_lease_is_offered_first(c, r)) { /* U4 */
+        mono_ms until = mono_add(c->now, notify_reply_timeout_ms(nt));
+        lease_transition(&r->lease, (struct lease_event){ .kind = LEASE_ON_OFFER, .until = until });
+        notify_lease_release(c, r);
+        return until;
+    }
     if (!notify_lease_needs_request(c, r))
         return earliest(r);
 
-    bool due = !mono_before(c->now, request_start(r));
-    if (!r->serial || r->due != due)
-        begin_request(c, r, due);
-    else if (!mono_before(c->now, r->resend_at))
+    /* Start a request, or replace an early one when the scheduled time is near. */
+    enum lease_kind kind =
+        mono_before(c->now, request_start(r)) ? LEASE_REQUEST_EARLY : LEASE_REQUEST;
+    if (r->lease.state != LEASE_REQUESTED || r->lease.request.kind != kind)
+        lease_transition(&r->lease, (struct lease_event){ .kind = LEASE_ON_REQUEST,
+                                                          .serial = next_serial(nt),
+                                                          .request_kind = kind,
+                                                          .now = c->now });
+    if (!mono_before(c->now, r->lease.request.repeat_at))
         send_lease_request(c, r);
 
     mono_ms deadline = reply_deadline(r);
     if (mono_before(c->now, deadline))
-        return mono_min(deadline, r->resend_at);
+        return mono_min(deadline, r->lease.request.repeat_at);
 
-    /* The request timed out, so send without a grant. */
+    /* The request timed out, so send without a grant (U1). */
     nt->coordinator_unresponsive = !is_coordinator(nt);
     counter_add(&nt->stats.lease_timeouts, 1);
-    r->serial = 0;
-    r->granted_until = mono_add(c->now, reply_timeout_ms(nt));
+    lease_transition(
+        &r->lease, (struct lease_event){ .kind = LEASE_ON_TIMEOUT,
+                                         .until = mono_add(c->now, notify_reply_timeout_ms(nt)) });
     return c->now;
 }
 
-/* ---- Attempts ---- */
-
 bool notify_lease_is_offered_first(const struct stage_call *c, const struct delivery *r)
 {
-    return !c->nt->alone && is_coordinator(c->nt) && !r->tries && !r->offered_until.ms &&
-           is_stalled(c->nt, r);
-}
-
-void notify_lease_attempt_begin(struct stage_call *c, struct delivery *r)
-{
-    ASSERT(!timer_is_armed(&r->timer)); /* The timer moves to another heap. */
-    ASSERT_SLOW(!concurrent_attempt(r));
-    r->granted_until = (mono_ms){ 0 };
-    r->stalled = r->superseded = r->cancelled = r->timed_out = r->suspended = false;
-    atomic_store_explicit(&r->n->begun, false, memory_order_relaxed);
-    r->sent_at = c->now;
-    timer_arm(&c->nt->stall_timers, &r->timer, stall_deadline(c->nt, r));
-}
-
-/* Cancels a stalled early attempt at the end of the peer wait, so that the scheduled attempt can be
- * made (U5). */
-static void time_out_early_attempt(struct stage_call *c, struct delivery *r)
-{
-    ASSERT(r->attempt && r->stalled);
-    const mono_ms planned = notify_peer_wait_end(r);
-    if (r->timed_out || r->superseded || r->flush->abandoned ||
-        planned.ms - r->attempt_at.ms <= c->nt->options.peer_timeout_ms)
-        return;
-    r->timed_out = !mono_before(c->now, planned);
-    if (r->timed_out)
-        notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
-    else
-        timer_arm(&c->nt->stall_timers, &r->timer, planned);
-}
-
-void notify_lease_check_stall(struct stage_call *c, struct delivery *r)
-{
-    struct notifier *nt = c->nt;
-    ASSERT(r->attempt);
-    if (r->stalled) {
-        time_out_early_attempt(c, r);
-        return;
-    }
-
-    bool begun = atomic_load_explicit(&r->n->begun, memory_order_relaxed);
-    if (!begun) /* Time spent in the send queue does not count. */
-        r->sent_at = c->now;
-
-    mono_ms at = stall_deadline(nt, r);
-    if (mono_before(c->now, at) && !(begun && r->suspended)) {
-        timer_arm(&nt->stall_timers, &r->timer, at);
-        return;
-    }
-
-    r->stalled = true;
-    mark_stalled(c, r);
-    release_lease(c, r);
-    time_out_early_attempt(c, r);
-    if (r->flush->abandoned)
-        notify_wake_deliveries(nt, r->key_hash);
-}
-
-/* The delay is not the receiver's fault, and its response may already be waiting to be read. */
-void notify_lease_suspended(struct notifier *nt, mono_ms now, struct delivery *r)
-{
-    ASSERT(r->attempt); /* Otherwise the timer is in another heap. */
-    if (r->stalled)
-        return;
-    r->suspended = true;
-    timer_arm(&nt->stall_timers, &r->timer,
-              later(r->timer.deadline, mono_add(now, RESUME_GRACE_MS)));
-}
-
-void notify_lease_attempt_end(struct stage_call *c, struct delivery *r,
-                              const struct notify_result *res)
-{
-    ASSERT(r->stage == AT_SEND && r->n);
-    timer_disarm(&c->nt->stall_timers, &r->timer);
-    update_latency(c, r, res);
-
-    /* Release the lease, unless the stall has already released it or the attempt was superseded. */
-    if (res->outcome != SEND_DONE && !r->stalled && !r->superseded)
-        release_after_failure(c, r);
+    return !c->nt->alone && is_coordinator(c->nt) && !r->retry.tries &&
+           !r->lease.offered_until.ms && health_is_stalled(notify_health_get(r));
 }
 
 void notify_lease_attempt_skipped(struct stage_call *c, struct delivery *r)
 {
     if (is_coordinator(c->nt))
-        release_lease(c, r);
+        notify_lease_release(c, r);
 }
 
 /* ---- Replies ---- */
@@ -570,7 +333,7 @@ void notify_lease_attempt_skipped(struct stage_call *c, struct delivery *r)
 static mono_ms sending_until(const struct notifier *nt, uint64_t key)
 {
     for (const struct delivery *t = map64_get(&nt->by_lease_key, key); t; t = t->same)
-        if (t->attempt && !t->stalled)
+        if (attempt_is_open(&t->attempt) && !attempt_has_stalled(&t->attempt))
             return t->timer.deadline;
     return (mono_ms){ 0 };
 }
@@ -588,11 +351,15 @@ static bool goes_before(const struct notifier *nt, mono_ms now, const struct lea
     const struct lease_members *members = &nt->members;
     if (str_cmp(members->v[members->self].name, m->holder) > 0)
         return false;
-    for (const struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same)
-        if (!t->over && !t->attempt &&
-            (mono_before(now, t->granted_until) ||
-             (t->serial && !mono_before(mono_add(now, RETRY_LEAD_MS), scheduled_time(t)))))
+
+    for (const struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same) {
+        if (t->over || attempt_is_open(&t->attempt))
+            continue;
+        bool times_out_soon = t->lease.state == LEASE_REQUESTED &&
+                              !mono_before(mono_add(now, RETRY_LEAD_MS), scheduled_time(t));
+        if (times_out_soon || lease_is_granted(&t->lease, now))
             return true;
+    }
     return false;
 }
 
@@ -600,9 +367,8 @@ static bool goes_before(const struct notifier *nt, mono_ms now, const struct lea
 static int64_t lease_duration_ms(const struct notifier *nt, uint64_t key)
 {
     const struct delivery *r = map64_get(&nt->by_lease_key, key);
-    const struct receiver_latency *latency = r ? receiver_latency_get(nt, r) : NULL;
-    return clamp(latency ? STALL_FACTOR * latency->usual_ms : 0, lease_min_ms(nt),
-                 LEASE_AGE_MAX_MS);
+    int64_t limit_ms = r ? health_response_limit_ms(notify_health_get(r)) : 0;
+    return notify_clamp(limit_ms, lease_min_ms(nt), LEASE_AGE_MAX_MS);
 }
 
 /* Replies to a lease request with a newer log entry, a grant or a denial. Sends nothing if this
@@ -628,7 +394,7 @@ static void handle_request(struct notifier *nt, mono_ms now, const struct lease_
                                out);
             return;
         }
-        until = later(lease_granted_until(nt->leases, m->key), nt->probe_until);
+        until = notify_later(lease_granted_until(nt->leases, m->key), nt->probe_until);
         if (needs_probe)
             probe_lease_holders(nt, m->key, m->seen, out);
     } else if (!mono_before(now, until) && goes_before(nt, now, m)) {
@@ -638,8 +404,8 @@ static void handle_request(struct notifier *nt, mono_ms now, const struct lease_
 
     if (mono_before(now, until))
         send_lease_message(nt, LEASE_DENY, m->key, m->serial,
-                           (uint32_t)clamp(until.ms - now.ms, 0, LEASE_WAIT_MAX), WIRE_TIME_ZERO,
-                           m->holder, out);
+                           (uint32_t)notify_clamp(until.ms - now.ms, 0, LEASE_WAIT_MAX),
+                           WIRE_TIME_ZERO, m->holder, out);
 }
 
 /* Applies a grant or denial to the delivery that made the request. */
@@ -650,33 +416,24 @@ static void handle_reply(struct notifier *nt, mono_ms now, const struct lease_me
         lease_record_holder(nt->leases, now, m);
 
     for (struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same) {
-        bool is_open = t->serial && t->serial == m->serial;
-        bool was_denied = t->denied_serial && t->denied_serial == m->serial;
-        if (!is_open && !was_denied)
-            continue;
-
-        /* The coordinator may deny one copy of a request and grant the next. Its grant replaces its
-         * own denial, but not that of a peer that is sending. */
-        bool may_be_granted = m->kind == LEASE_DENY && str_eq(m->holder, coordinator_name(nt));
-        t->denied_serial = may_be_granted ? m->serial : 0;
-        if (was_denied && m->kind == LEASE_DENY)
-            continue;
-
-        t->serial = 0;
-        t->granted_until = m->kind == LEASE_GRANT
-                               ? mono_add(later(now, earliest(t)), reply_timeout_ms(nt))
-                               : (mono_ms){ 0 };
-        t->busy_until = m->kind == LEASE_DENY ? mono_add(now, m->wait_ms) : (mono_ms){ 0 };
+        struct lease_event event = { .serial = m->serial };
+        if (m->kind == LEASE_GRANT) {
+            event.kind = LEASE_ON_GRANT;
+            event.until = mono_add(notify_later(now, earliest(t)), notify_reply_timeout_ms(nt));
+        } else {
+            event.kind = LEASE_ON_DENY;
+            event.until = mono_add(now, m->wait_ms);
+            event.from_coordinator = str_eq(m->holder, coordinator_name(nt));
+        }
+        lease_transition(&t->lease, event);
     }
 }
 
 static void handle_release(struct notifier *nt, mono_ms now, const struct lease_message *m)
 {
     lease_record_release(nt->leases, now, m->key, m->holder, m->serial);
-    for (struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same) {
-        t->busy_until = (mono_ms){ 0 };
-        t->denied_serial = 0;
-    }
+    for (struct delivery *t = map64_get(&nt->by_lease_key, m->key); t; t = t->same)
+        lease_transition(&t->lease, (struct lease_event){ .kind = LEASE_ON_RELEASE });
 }
 
 static bool is_other_member(const struct notifier *nt, struct str name)

@@ -6,10 +6,6 @@
 
 static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
 
-/* A reload discards all latency estimates if there are more than this, since their receivers may no
- * longer exist. */
-#define LATENCIES_MAX 4096
-
 #define HELP_TOTAL                                                                                 \
     "Notifications that an integration was due to deliver. Retries of one notification count "     \
     "once."
@@ -115,9 +111,7 @@ static void create_series(struct notifier *nt, struct str name, struct str recei
 void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers)
 {
     bool named = nt->options.receiver_names_in_metrics;
-    notify_breakers_free(nt);
-    if (nt->latencies.count > LATENCIES_MAX)
-        notify_latencies_free(nt);
+    notify_health_reload(nt);
 
     if (named) {
         metric_vec_clear(nt->stats.notifications);
@@ -160,7 +154,7 @@ void notify_count_attempt(struct notifier *nt, const struct delivery *r,
 {
     const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.requests, v), res->requests ? res->requests : 1);
-    if (res->outcome != SEND_DONE && (r->stalled || !r->superseded))
+    if (res->outcome != SEND_DONE && (attempt_has_stalled(&r->attempt) || !r->attempt.superseded))
         counter_add(metric_vec_counter(nt->stats.requests_failed, v), 1);
     histogram_observe(metric_vec_histogram(nt->stats.latency, v), res->seconds);
 }

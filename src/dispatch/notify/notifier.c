@@ -9,7 +9,7 @@
  *   Spurious wake-ups are harmless, because every stage checks its condition again.
  * - E2: A flush is over when a stage ends it or all its deliveries are over. It then enters the
  *   done list once, or is freed if it was abandoned.
- * - E3: A delivery is in by_attempt exactly while its `attempt` is nonzero. Every attempt produces
+ * - E3: A delivery is in by_attempt exactly while its attempt is open. Every attempt produces
  *   a result.
  * - E4: An abandoned flush keeps only the deliveries that are in flight and starts no new attempt.
  * - E5: At the deadline, waiting deliveries fail. One in flight waits for its result, because the
@@ -89,7 +89,7 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
         return;
     e->notice.integration =
         arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
-    e->notice.attempts = r->attempts;
+    e->notice.attempts = r->attempt.number;
     e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* Excludes muted alerts. */
     if (r->n)
         list_alerts(&e->notice, &out->arena, r->n, r->integration->alerts_max);
@@ -153,9 +153,8 @@ static void on_log_merge(void *arg, struct str key)
     for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same) {
         ASSERT(t->key_hash == key_hash);
         t->undecided = true;
-        t->serial = t->denied_serial = 0; /* Requests and grants were for the previous log entry. */
-        t->granted_until = (mono_ms){ 0 };
-        if (t->attempt)
+        lease_transition(&t->lease, (struct lease_event){ .kind = LEASE_ON_LOG_ENTRY });
+        if (attempt_is_open(&t->attempt))
             notify_work_push(&nt->deliveries, &t->work);
     }
     notify_wake_deliveries(nt, key_hash);
@@ -185,10 +184,11 @@ static void delivery_free(struct delivery *r)
 {
     struct notifier *nt = r->flush->nt;
     work_remove(&nt->deliveries, &r->work);
-    timer_disarm(r->attempt ? &nt->stall_timers : &nt->delivery_timers, &r->timer);
+    timer_disarm(attempt_is_open(&r->attempt) ? &nt->stall_timers : &nt->delivery_timers,
+                 &r->timer);
 
-    if (r->attempt) {
-        const struct delivery *listed = map64_remove(&nt->by_attempt, r->attempt);
+    if (attempt_is_open(&r->attempt)) {
+        const struct delivery *listed = map64_remove(&nt->by_attempt, r->attempt.id);
         ASSERT(listed == r); /* E3 */
         gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     }
@@ -257,8 +257,7 @@ void notifier_free(struct notifier *nt)
 
     map64_deinit(&nt->by_attempt);
     map64_deinit(&nt->by_lease_key);
-    notify_breakers_free(nt);
-    notify_latencies_free(nt);
+    notify_health_free(nt);
     timer_heap_deinit(&nt->stall_timers);
     timer_heap_deinit(&nt->delivery_timers);
     timer_heap_deinit(&nt->flush_timers);
@@ -309,7 +308,7 @@ static void flush_finish(struct notify_flush *f, bool ok)
 void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash)
 {
     for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same)
-        if (!t->over && !t->attempt)
+        if (!t->over && !attempt_is_open(&t->attempt))
             notify_work_push(&nt->deliveries, &t->work);
 }
 
@@ -334,7 +333,7 @@ static void delivery_closed(struct stage_call *c, struct notify_flush *f)
 static void delivery_finish(struct stage_call *c, struct delivery *r, bool ok)
 {
     struct notify_flush *f = r->flush;
-    ASSERT(!r->over && !r->attempt);
+    ASSERT(!r->over && !attempt_is_open(&r->attempt));
 
     r->over = true;
     r->ok = ok;
@@ -356,7 +355,7 @@ static void delivery_cancel(struct stage_call *c, struct delivery *r)
     if (r->counted) {
         flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
                     STR_ARG(r->flush->receiver->name), r->integration->name,
-                    (unsigned)r->integration->idx, (unsigned)r->attempts + 1, STR_ARG(last));
+                    (unsigned)r->integration->idx, (unsigned)r->attempt.number + 1, STR_ARG(last));
 
         /* If the receiver never responded, no retry notice has reported the problem yet. */
         if (reason == SEND_REASON_DEADLINE && !r->last_error.n)
@@ -372,29 +371,14 @@ static void delivery_cancel(struct stage_call *c, struct delivery *r)
 
 /* ---- Running the stages ---- */
 
-/* Checks an attempt in flight. If it has stalled, the lease is released. If a peer has already sent
- * the same, the attempt is withdrawn, which helps while it waits for DNS or a connection. A request
- * that has been sent cannot be recalled and may arrive after a newer notification, so its result is
- * awaited and logged as usual. */
-static void attempt_step(struct stage_call *c, struct delivery *r)
-{
-    ASSERT(r->stage == AT_SEND && r->n);
-    if (!mono_before(c->now, r->timer.deadline))
-        notify_lease_check_stall(c, r);
-    if (!r->superseded && r->undecided && notify_is_superseded(c, r)) {
-        r->superseded = true;
-        notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = r->attempt;
-    }
-}
-
 /* Runs the stages of a delivery until one waits or ends it. */
 static void delivery_step(struct stage_call *c, struct delivery *r)
 {
     struct notify_flush *f = r->flush;
     ASSERT(!r->over); /* A finished delivery is never queued. */
 
-    if (r->attempt) {
-        attempt_step(c, r);
+    if (attempt_is_open(&r->attempt)) {
+        notify_attempt_step(c, r);
         return;
     }
 
@@ -436,7 +420,7 @@ static void create_deliveries(struct notify_flush *f)
         r->integration = &f->receiver->v[i];
         r->stage = f->stage;
         r->hashes = &f->hashes;
-        r->backoff_ms = BACKOFF_FIRST_MS;
+        r->retry.backoff_ms = BACKOFF_FIRST_MS;
 
         struct nflog_receiver receiver = { f->receiver->name, str_c(r->integration->name),
                                            r->integration->idx };
@@ -444,7 +428,7 @@ static void create_deliveries(struct notify_flush *f)
         nflog_key_write(&nt->text, f->group_key, &receiver);
         r->key = arena_str(&f->arena, buf_view(&nt->text));
         r->key_hash = lease_key(r->key);
-        r->latency_key = lease_key(str_from(r->key, f->group_key.n));
+        r->health_key = lease_key(str_from(r->key, f->group_key.n));
 
         r->same = map64_put(&nt->by_lease_key, r->key_hash, r);
         if (r->same)
@@ -558,7 +542,7 @@ void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify
     }
     f->deliveries_open++; /* The extra count keeps the flush alive during the loop. */
     for (size_t i = 0; i < f->deliveries_count; i++)
-        if (!f->deliveries[i].over && !f->deliveries[i].attempt)
+        if (!f->deliveries[i].over && !attempt_is_open(&f->deliveries[i].attempt))
             delivery_cancel(&c, &f->deliveries[i]);
     delivery_closed(&c, f);
 }
@@ -567,7 +551,7 @@ void notifier_cancel_all(struct notifier *nt, struct notify_out *out)
 {
     const struct delivery *r;
     for (size_t i = 0; (r = map64_next(&nt->by_attempt, &i)) != NULL;)
-        notify_out_add(out, NOTIFY_CANCEL)->attempt.id = r->attempt;
+        notify_out_add(out, NOTIFY_CANCEL)->attempt.id = r->attempt.id;
 }
 
 struct notify_flush *notifier_done(struct notifier *nt)
@@ -614,11 +598,11 @@ static void wake_all(struct notifier *nt)
         if (!f->deliveries)
             notify_work_push(&nt->flushes, &f->work);
         for (size_t i = 0; i < f->deliveries_count; i++) {
-            if (f->deliveries[i].over || f->deliveries[i].attempt)
+            if (f->deliveries[i].over || attempt_is_open(&f->deliveries[i].attempt))
                 continue;
 
-            /* Repeat any open request to the current members. */
-            f->deliveries[i].resend_at = (mono_ms){ 0 };
+            lease_transition(&f->deliveries[i].lease,
+                             (struct lease_event){ .kind = LEASE_ON_MEMBERS });
             notify_work_push(&nt->deliveries, &f->deliveries[i].work);
         }
     }
@@ -664,7 +648,8 @@ static void reset_lease_requests(struct notifier *nt, mono_ms now)
     nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
     for (struct notify_flush *f = nt->all; f; f = f->next)
         for (size_t i = 0; i < f->deliveries_count; i++)
-            f->deliveries[i].serial = f->deliveries[i].denied_serial = 0;
+            lease_transition(&f->deliveries[i].lease,
+                             (struct lease_event){ .kind = LEASE_ON_NEW_COORDINATOR });
 }
 
 static bool coordinator_is_absent(const struct notifier *nt)
@@ -712,15 +697,14 @@ void notifier_set_peers(struct notifier *nt, mono_ms now, const struct lease_mem
 static void invalidate_delivery(struct delivery *r)
 {
     r->needs_refresh = r->undecided = true;
-    r->serial = r->denied_serial = 0;
-    r->granted_until = r->busy_until = (mono_ms){ 0 };
+    lease_transition(&r->lease, (struct lease_event){ .kind = LEASE_ON_HOLD });
 }
 
 void notifier_paused(struct notifier *nt, mono_ms now)
 {
     struct delivery *r;
     for (size_t i = 0; (r = map64_next(&nt->by_attempt, &i)) != NULL;)
-        notify_lease_suspended(nt, now, r);
+        notify_attempt_suspended(nt, now, r);
 }
 
 void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
@@ -740,31 +724,30 @@ void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
         wake_all(nt);
 }
 
-/* Schedules the next attempt for a jittered interval after the start of this one. The circuit
- * breaker may wake the delivery earlier. */
-static void back_off(struct notifier *nt, struct delivery *r)
+/* Schedules the next attempt for a jittered interval after `tried_at`, the start of the one that
+ * failed. The circuit breaker may wake the delivery earlier. */
+static void back_off(struct notifier *nt, struct delivery *r, mono_ms tried_at)
 {
-    ASSERT(!r->admitted); /* Each attempt needs its own admission. */
-    r->tries++;
+    ASSERT(!r->retry.admitted); /* Each attempt needs its own admission. */
+    r->retry.tries++;
     notify_breaker_leave(r);
-    notify_breaker_join(nt, r);
+    notify_breaker_join(r);
 
     double jitter = 1 - BACKOFF_JITTER + 2 * BACKOFF_JITTER * rng_unit(nt->rng);
-    r->next_at = mono_add(r->attempt_at, (int64_t)(r->backoff_ms * jitter));
-    r->backoff_ms *= BACKOFF_FACTOR;
-    if (r->backoff_ms > BACKOFF_MAX_MS)
-        r->backoff_ms = BACKOFF_MAX_MS;
+    r->retry.next_at = mono_add(tried_at, (int64_t)(r->retry.backoff_ms * jitter));
+    r->retry.backoff_ms *= BACKOFF_FACTOR;
+    if (r->retry.backoff_ms > BACKOFF_MAX_MS)
+        r->retry.backoff_ms = BACKOFF_MAX_MS;
 }
 
 void notify_skip_attempt(struct stage_call *c, struct delivery *r)
 {
     struct notifier *nt = c->nt;
-    ASSERT(!r->attempt && !r->serial);
+    ASSERT(!attempt_is_open(&r->attempt) && r->lease.state != LEASE_REQUESTED);
     notify_lease_attempt_skipped(c, r);
     counter_add(&nt->stats.skipped, 1);
-    notify_breaker_copy_error(nt, r);
-    r->attempt_at = c->now;
-    back_off(nt, r);
+    notify_breaker_copy_error(r);
+    back_off(nt, r, c->now);
 }
 
 /* Records the error and returns r to the wait stage. A retry is reported only if the error has
@@ -786,25 +769,25 @@ static void result_retry(struct stage_call *c, struct delivery *r, const struct 
 {
     struct notify_flush *f = r->flush;
 
-    /* An abandoned flush belongs to an old configuration, which has no circuit breakers. */
+    /* An abandoned flush belongs to an old configuration, whose failures no longer count. */
     if (!f->abandoned)
-        notify_breaker_failed(c->nt, r, res->reason, res->error);
+        notify_breaker_failed(r, res);
     if (f->abandoned || !mono_before(c->now, f->deadline)) {
         delivery_cancel(c, r);
         return;
     }
-    back_off(c->nt, r);
+    back_off(c->nt, r, r->attempt.started_at);
     queue_retry(c, r, res);
 }
 
 /* Handles a permanent failure. It ends the delivery unless the attempt was an early one. */
 static void result_fail(struct stage_call *c, struct delivery *r, const struct notify_result *res)
 {
-    ASSERT(!r->breaker); /* It left the wait list when the attempt began. */
+    ASSERT(!r->retry.waits_for); /* It left the wait list when the attempt began. */
     if (!r->flush->abandoned &&
-        mono_before(r->attempt_at, notify_peer_wait_end(r))) { /* U5 of lease_protocol.c */
-        r->tries++;
-        r->next_at = notify_peer_wait_end(r);
+        mono_before(r->attempt.started_at, notify_peer_wait_end(r))) { /* U5 of lease_protocol.c */
+        r->retry.tries++;
+        r->retry.next_at = notify_peer_wait_end(r);
         queue_retry(c, r, res);
         return;
     }
@@ -813,7 +796,7 @@ static void result_fail(struct stage_call *c, struct delivery *r, const struct n
         r->flush,
         "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
         STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
-        (unsigned)r->attempts, STR_ARG(res->error));
+        (unsigned)r->attempt.number, STR_ARG(res->error));
     notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r, res->error);
     notify_count_failed(c->nt, r, res->reason);
     delivery_finish(c, r, false);
@@ -856,30 +839,29 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
     if (!r)
         return;
 
-    ASSERT(r->attempt == res->attempt); /* E3 */
+    ASSERT(r->attempt.id == res->attempt); /* E3 */
     size_t budget = SIZE_MAX;
     struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
     uint64_t key_hash = r->key_hash;
 
-    notify_lease_attempt_end(&c, r, res);
-    r->attempt = 0;
+    notify_attempt_end(&c, r, res);
     gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     notify_count_attempt(nt, r, res);
 
     if (res->outcome == SEND_DONE) {
         r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
         r->data_count = res->data_count;
-        notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush,
-                      r, res->error);
+        notify_notice(out, r->attempt.number > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT,
+                      r->flush, r, res->error);
         out->v[out->n - 1].notice.seconds = res->seconds;
         if (nt->options.events)
             record_notification_event(nt, wall, r);
 
         if (!r->flush->abandoned)
-            notify_breaker_succeeded(nt, now, r);
+            notify_breaker_succeeded(now, r);
         r->stage = AT_RECORD;
         delivery_step(&c, r);
-    } else if (r->superseded) {
+    } else if (r->attempt.superseded) {
         delivery_finish(&c, r, true);
     } else if (res->outcome == SEND_FAIL) {
         result_fail(&c, r, res);

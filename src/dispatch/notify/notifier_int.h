@@ -6,7 +6,10 @@
 
 #include "base/heap.h"
 #include "base/map.h"
+#include "dispatch/notify/attempt_state.h"
+#include "dispatch/notify/lease_state.h"
 #include "dispatch/notify/pipeline.h"
+#include "dispatch/notify/receiver_health.h"
 
 enum stage_result {
     STAGE_PASS, /* Continue with the next stage. */
@@ -33,12 +36,22 @@ struct hash_lists {
     struct wire_time taken; /* When the alert states were read. */
 };
 
-/* Stall timeout if the peer timeout is zero; Alertmanager's default peer timeout. */
-#define STALL_DEFAULT_MS 15000
-
 /* The peer wait counts at most this many positions. An untrusted peer could otherwise announce
  * hundreds of members and delay every notification. */
 #define PEER_WAIT_POSITIONS_MAX 8
+
+/* The backoff of a delivery and its standing with the circuit breaker. */
+struct delivery_retry {
+    uint32_t tries;    /* Attempts that failed or that the circuit breaker skipped. */
+    mono_ms next_at;   /* End of the current backoff; valid if tries is not 0. */
+    double backoff_ms; /* Length of the next backoff, before jitter. */
+    bool admitted;     /* The circuit breaker allows the next attempt. */
+    bool woken;        /* The circuit breaker ended the backoff early. */
+
+    /* The receiver in whose wait list the delivery is, or NULL, and the links of that list. */
+    struct receiver_health *waits_for;
+    struct delivery *prev, *next;
+};
 
 /* The delivery of one flush to one integration. */
 struct delivery {
@@ -50,51 +63,26 @@ struct delivery {
     uint64_t key_hash; /* lease_key(key). */
 
     /* Hash of the key without the group; identifies the integration across reloads. */
-    uint64_t latency_key;
+    uint64_t health_key;
     struct delivery *same, **same_prev; /* List of deliveries with the same key_hash. */
     size_t stage;                       /* Index in notify_stages. */
-    bool begun;                         /* The wait stage has been entered. */
+    bool over, ok;
+
+    /* These fields are set when the delivery first enters the wait stage. */
+    bool begun;
+    mono_ms begun_at;
+    size_t position; /* Position of this replica in the cluster at that time. */
+
+    struct delivery_lease lease;
+    struct delivery_attempt attempt;
+    struct delivery_retry retry;
 
     /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
     bool undecided;
-    bool needs_refresh;   /* The alert states are stale and must be read again. */
-    size_t left;          /* flush->left when the hashes were computed. */
-    mono_ms muted_at;     /* When silences were last checked. */
-    size_t position;      /* Position of this replica when the delivery began. */
-    uint32_t serial;      /* Serial of the open lease request, or 0. */
-    uint32_t last_serial; /* Serial of the most recent request. */
-
-    /* Serial of a request that only the coordinator has denied and that it may still grant, or 0. */
-    uint32_t denied_serial;
-    bool due; /* The request was made because the scheduled time is near. */
-
-    /* When the request was first sent, and when it is repeated. */
-    mono_ms requested_at, resend_at;
-    int64_t resend_gap_ms;
-    mono_ms granted_until; /* This replica may start an attempt until then. */
-    mono_ms busy_until;    /* Another replica is sending until then. */
-
-    /* The coordinator offers the lease to its peers until then; 0 if it has not. */
-    mono_ms offered_until;
-    mono_ms sent_at; /* Start of the attempt, or when it was last seen queued. */
-    bool stalled;    /* The attempt in flight takes much longer than usual. */
-    bool superseded; /* Another delivery has sent, or will send, the same. */
-    bool cancelled;  /* The attempt is aborted even if its request was sent. */
-    bool timed_out;  /* The attempt was aborted in favor of a new one at the scheduled time. */
-    bool suspended;  /* The process was suspended during the attempt. */
-    bool counted;    /* Counted in alertmanager_notifications_total. */
-    bool over, ok;
-    mono_ms begun_at;
-    uint64_t attempt;                /* ID of the attempt in flight, or 0. */
-    uint32_t attempts;               /* Number of attempts made. */
-    uint32_t tries;                  /* Attempts that failed or that the circuit breaker skipped. */
-    bool admitted;                   /* The circuit breaker allows the next attempt. */
-    bool woken;                      /* The next attempt precedes the end of the backoff. */
-    struct circuit_breaker *breaker; /* The circuit breaker in whose list it waits, or NULL. */
-    struct delivery *breaker_prev, *breaker_next;
-    mono_ms attempt_at, next_at;
-    struct wire_time attempt_wall; /* attempt_at as wall clock time. */
-    double backoff_ms;
+    bool needs_refresh;      /* The alert states are stale and must be read again. */
+    size_t left;             /* flush->left when the hashes were computed. */
+    mono_ms muted_at;        /* When silences were last checked. */
+    bool counted;            /* Counted in alertmanager_notifications_total. */
     enum send_reason reason; /* Category of last_error. */
     struct buf last_error;   /* Last error before the deadline; empty if none. */
     enum notify_reason why;
@@ -169,8 +157,7 @@ struct notifier {
     struct notify_flush *all, *done, **done_last;
     struct map64 by_attempt;   /* Attempt ID to struct delivery. */
     struct map64 by_lease_key; /* Lease key to the first delivery with that key. */
-    struct map64 breakers;     /* Address of an integration to struct circuit_breaker. */
-    struct map64 latencies;    /* latency_key to struct receiver_latency. */
+    struct map64 health;       /* health_key to struct receiver_health. */
     uint64_t last_attempt;
     uint32_t last_serial;
     struct arena scratch; /* Reset before each step of a flush or delivery. */
@@ -232,10 +219,23 @@ void notify_work_push(struct work_queue *q, struct work *w);
 /* Queues every unfinished delivery with this lease key that has no attempt in flight. */
 void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash);
 
+static inline mono_ms notify_later(mono_ms a, mono_ms b)
+{
+    return mono_before(a, b) ? b : a;
+}
+
+static inline int64_t notify_clamp(int64_t v, int64_t low, int64_t high)
+{
+    return v < low ? low : v > high ? high : v;
+}
+
 /* ---- Send leases (lease_protocol.c) ---- */
-int64_t notify_peer_wait_ms(
-    const struct notifier *nt,
-    size_t position); /* Returns the peer wait for a position in the cluster. */
+
+/* Returns the peer wait for a position in the cluster. */
+int64_t notify_peer_wait_ms(const struct notifier *nt, size_t position);
+
+/* Returns how long a reply may take, which is also how long a grant stays valid. It is never 0. */
+int64_t notify_reply_timeout_ms(const struct notifier *nt);
 
 /* Returns when the peer wait of r ends, which is when Alertmanager would make the first attempt. */
 mono_ms notify_peer_wait_end(const struct delivery *r);
@@ -255,45 +255,70 @@ mono_ms notify_lease_request(struct stage_call *c, struct delivery *r);
  * this receiver stalled. This happens once per delivery. */
 bool notify_lease_is_offered_first(const struct stage_call *c, const struct delivery *r);
 
-/* Starts stall detection for a new attempt. */
-void notify_lease_attempt_begin(struct stage_call *c, struct delivery *r);
+/* Releases the lease of r and announces that to the peers. */
+void notify_lease_release(struct stage_call *c, const struct delivery *r);
 
-/* Handles the expiry of the stall timer. */
-void notify_lease_check_stall(struct stage_call *c, struct delivery *r);
-
-/* Extends the stall timer after the process was suspended. */
-void notify_lease_suspended(struct notifier *nt, mono_ms now, struct delivery *r);
-
-/* Updates the latency estimate with the result of an attempt, and releases the lease on failure. */
-void notify_lease_attempt_end(struct stage_call *c, struct delivery *r,
-                              const struct notify_result *res);
+/* Releases the lease after a failed attempt. After a slow failure, also yields to the peers. */
+void notify_lease_release_failed(struct stage_call *c, const struct delivery *r);
 
 /* Offers the lease to the peers if this replica is the coordinator and has skipped an attempt. */
 void notify_lease_attempt_skipped(struct stage_call *c, struct delivery *r);
 
-/* Frees all receiver latency estimates. */
-void notify_latencies_free(struct notifier *nt);
+/* ---- Attempts (attempt.c) ---- */
+
+/* Opens a new attempt, which uses up the grant, and starts its stall timer. The caller emits the
+ * NOTIFY_ATTEMPT effect. */
+void notify_attempt_start(struct stage_call *c, struct delivery *r);
+
+/* Checks the open attempt of r. Releases the lease if the attempt has stalled, and withdraws the
+ * attempt if a peer has already sent the same alerts. */
+void notify_attempt_step(struct stage_call *c, struct delivery *r);
+
+/* Returns the other local delivery that has an open attempt for the log entry of r, or NULL. It
+ * belongs to an abandoned flush or a sibling route. r itself must have no open attempt. */
+struct delivery *notify_concurrent_attempt(const struct delivery *r);
+
+/* Cancels the open attempt of r if it has stalled and predates a reload, since the reload may have
+ * fixed the cause. The caller has a delivery that replaces it. */
+void notify_attempt_replace_if_stale(struct stage_call *c, struct delivery *r);
+
+/* Extends the stall timer of the open attempt after the process was suspended. */
+void notify_attempt_suspended(struct notifier *nt, mono_ms now, struct delivery *r);
+
+/* Closes the attempt, updates the receiver's latency, and releases the lease on failure. */
+void notify_attempt_end(struct stage_call *c, struct delivery *r, const struct notify_result *res);
+
+/* ---- Receiver health and circuit breakers (circuit_breaker.c) ---- */
+
+/* Both functions return the health of r's integration, which is valid until the next reload. If the
+ * integration has no record yet, the first returns a constant and the second creates one. */
+const struct receiver_health *notify_health_get(const struct delivery *r);
+struct receiver_health *notify_health_ensure(const struct delivery *r);
+
+/* Closes all circuit breakers and empties their wait lists, because the configuration changed. */
+void notify_health_reload(struct notifier *nt);
+
+/* Frees all health records. Their wait lists must be empty. */
+void notify_health_free(struct notifier *nt);
 
 /* Returns true if the circuit breaker allows an attempt now. If the breaker is open, this uses up
  * its next probe. */
-bool notify_breaker_admits(struct notifier *nt, mono_ms now, const struct delivery *r);
+bool notify_breaker_admits(mono_ms now, const struct delivery *r);
 
 /* Counts a failure of r's integration and keeps a copy of the error. */
-void notify_breaker_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason,
-                           struct str error);
+void notify_breaker_failed(const struct delivery *r, const struct notify_result *res);
 
 /* Closes the circuit breaker and wakes some of the deliveries that wait for it. */
-void notify_breaker_succeeded(struct notifier *nt, mono_ms now, const struct delivery *r);
-void notify_breaker_copy_error(
-    const struct notifier *nt,
-    struct delivery *r); /* Sets the last error of r to that of its integration. */
+void notify_breaker_succeeded(mono_ms now, const struct delivery *r);
+
+/* Sets the last error of r to that of its integration, whose circuit breaker must be open. */
+void notify_breaker_copy_error(struct delivery *r);
 
 /* Adds r, which is backing off, to the deliveries that are woken when the integration recovers. */
-void notify_breaker_join(struct notifier *nt, struct delivery *r);
+void notify_breaker_join(struct delivery *r);
 
 /* Removes r from the wait list, if it is in one. */
 void notify_breaker_leave(struct delivery *r);
-void notify_breakers_free(struct notifier *nt);
 
 /* Counts the attempt that is due as failed without making it, because the circuit breaker is open.
  */

@@ -300,7 +300,7 @@ static bool is_stale_firing(const struct stage_call *c, const struct logged_reso
  * The opposite change is ignored, because the firing alert would otherwise never be notified. */
 static bool fires_again(const struct stage_call *c, const struct delivery *r, size_t i)
 {
-    return !r->attempts && state_seen(r, i) == ALERT_RESOLVED &&
+    return !r->attempt.number && state_seen(r, i) == ALERT_RESOLVED &&
            alert_slot_state(r->flush->alerts[i].slot, c->wall) == ALERT_FIRING;
 }
 
@@ -377,7 +377,9 @@ static enum notify_reason compare_with_entry(struct stage_call *c, const struct 
 
 bool notify_is_superseded(struct stage_call *c, struct delivery *r)
 {
-    ASSERT(r->attempt); /* Other deliveries use decide(), which also refreshes the alerts. */
+    /* Other deliveries use decide(), which also refreshes the alerts. */
+    ASSERT(attempt_is_open(&r->attempt));
+
     struct nflog_entry entry;
     r->undecided = false;
     return read_entry(c, r, &entry) && compare_with_entry(c, r, true, &entry) == NOTIFY_REASON_NONE;
@@ -448,7 +450,9 @@ static enum notify_reason decide(struct stage_call *c, struct delivery *r,
                                  struct nflog_entry *entry)
 {
     const struct notify_flush *f = r->flush;
-    ASSERT(r->begun && !r->attempt); /* An attempt in flight must be logged as it was sent. */
+
+    /* An open attempt must be logged as it was sent. */
+    ASSERT(r->begun && !attempt_is_open(&r->attempt));
     bool has_entry = read_entry(c, r, entry);
 
     /* If a peer has notified since the alerts were read, their states may be older than its
@@ -484,8 +488,9 @@ static void count_once(struct stage_call *c, struct delivery *r)
 /* Returns true if the circuit breaker forbids the attempt that is due. */
 static bool is_skipped(struct stage_call *c, struct delivery *r)
 {
-    r->admitted = r->admitted || r->serial || notify_breaker_admits(c->nt, c->now, r);
-    return !r->admitted;
+    r->retry.admitted =
+        r->retry.admitted || r->lease.state == LEASE_REQUESTED || notify_breaker_admits(c->now, r);
+    return !r->retry.admitted;
 }
 
 static bool is_redundant(struct stage_call *c, struct delivery *r)
@@ -514,11 +519,11 @@ static enum stage_result stage_wait(struct stage_call *c, struct delivery *r)
         return STAGE_END;
 
     if (!due) {
-        r->admitted = false;
+        r->retry.admitted = false;
     } else if (skipped) {
         count_once(c, r);
         notify_skip_attempt(c, r);
-        act_at = r->next_at;
+        act_at = r->retry.next_at;
     } else {
         act_at = notify_lease_request(c, r);
     }
@@ -630,31 +635,25 @@ static enum stage_result stage_send(struct stage_call *c, struct delivery *r)
         return STAGE_MORE;
     }
 
-    ASSERT(!r->attempt && !f->abandoned);                                /* E3, E4 */
+    ASSERT(!attempt_is_open(&r->attempt) && !f->abandoned);              /* E3, E4 */
     ASSERT(r->why != NOTIFY_REASON_NONE && r->built == f->alerts_count); /* T2 */
     ASSERT(!nt->held);
-    ASSERT(r->admitted); /* O1 of circuit_breaker.c */
+    ASSERT(r->retry.admitted); /* O1 of circuit_breaker.c */
 
-    notify_lease_attempt_begin(c, r);
-    r->attempt = ++nt->last_attempt;
-    r->attempts++;
-    r->admitted = false;
+    r->retry.admitted = false;
     notify_breaker_leave(r);
-    r->attempt_at = c->now;
-    r->attempt_wall = c->wall;
-    map64_put(&nt->by_attempt, r->attempt, r);
-    gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
+    notify_attempt_start(c, r);
 
     struct notify_effect *e = notify_out_add(c->out, NOTIFY_ATTEMPT);
     e->attempt = (struct notify_attempt){
-        .id = r->attempt,
+        .id = r->attempt.id,
         .n = notification_retain(r->n),
         .receivers = notify_receivers_retain(f->receivers),
         .receiver = f->receiver,
         .integration = r->integration,
         .deadline = f->deadline,
         .begin_by = !nt->alone ? mono_add(c->now, LEASE_AGE_MAX_MS / 4) : (mono_ms){ 0 },
-        .number = r->attempts,
+        .number = r->attempt.number,
     };
     return STAGE_WAIT; /* notifier_result() resumes the delivery. */
 }
@@ -678,13 +677,13 @@ static bool crossed_with_peer(struct stage_call *c, const struct delivery *r)
 static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
 {
     struct notify_flush *f = r->flush;
-    ASSERT(r->counted && !r->attempt); /* T3 */
+    ASSERT(r->counted && !attempt_is_open(&r->attempt)); /* T3 */
 
     /* A response that is read after a pause is old, so it is logged with the time of the attempt
      * and a newer entry of a peer wins. The exception is a request that had stalled before the
      * pause: the kernel kept sending it, so it may have arrived last. */
-    bool old = c->nt->held && (!r->stalled || r->suspended);
-    struct wire_time sent_at = old ? r->attempt_wall : c->wall;
+    bool old = c->nt->held && (!attempt_has_stalled(&r->attempt) || r->attempt.suspended);
+    struct wire_time sent_at = old ? r->attempt.started_wall : c->wall;
     if (old && wire_time_cmp(notify_entry_time(c->nt, r->key), sent_at) > 0)
         return STAGE_END;
 

@@ -1868,7 +1868,7 @@ static void only_one_of_two_retries_runs_without_coordinator(void **state)
             struct delivery *r = &begin_as(&w[i], 1 + i)->deliveries[0];
             advance(&w[i], 15000 * (int64_t)(1 + i));
             report_result(&w[i], 0, SEND_RETRY, "down");
-            r->next_at = mono_add(w[i].now, i ? 1000 + apart_ms : 1000);
+            r->retry.next_at = mono_add(w[i].now, i ? 1000 + apart_ms : 1000);
             notify_wake_deliveries(w[i].nt, r->key_hash);
             advance(&w[i], 0);
             delivered[i] = w[i].claims;
@@ -3284,9 +3284,12 @@ static void abandoned_attempt_does_not_affect_circuit_breaker(void **state)
     assert_int_equal(w.attempts_count, 2);
     assert_true(new_group_tries(&w, 2));
 
-    /* This success wakes the waiting deliveries and removes the breaker. */
+    /* This success wakes the waiting deliveries and resets the breaker. */
     report_result(&w, 2, SEND_DONE, "");
-    assert_true(w.attempts_count == 4 && w.nt->breakers.count == 0);
+    assert_int_equal(w.attempts_count, 4);
+    size_t cursor = 0;
+    const struct receiver_health *health = map64_next(&w.nt->health, &cursor);
+    assert_true(health->failures == 0 && !health->breaker.first);
     end(&w);
 }
 
