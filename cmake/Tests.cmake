@@ -8,8 +8,8 @@
 #   fuzz     the fuzz targets, which replay their stored inputs
 #
 # Programs of the other kinds can still be built by name. Each test has two labels: its suite (unit,
-# conformance, sim, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs only
-# with `ctest -C Long`.
+# conformance, sim, model, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs
+# only with `ctest -C Long`.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
 
 if(TOCSIN_FUZZ)
@@ -153,6 +153,12 @@ register_simulation(tsdb_model      1     3         20        200)
 register_simulation(tsdb_model.cuts 0     1         4         100   --cuts)
 if(BUILD_KIND STREQUAL "release")
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
+endif()
+
+# ---- Protocol models: tests/model ----
+if(BUILD_KIND STREQUAL "debug")
+  register_test(model_leases model extended COMMAND python3 tests/model/check_leases.py)
+  set_tests_properties(model_leases PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # ---- Lint ----
