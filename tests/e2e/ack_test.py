@@ -58,7 +58,7 @@ def expect_repeats(sink):
 
 
 @pytest.mark.quick
-def test_ack_covers_one_firing_of_the_selected_alerts():
+def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
     sink = Sink()
     server = Server(ACK_CONFIG % sink.url)
     post_alerts(server.port, alert("A", NAMESPACE))
@@ -80,7 +80,7 @@ def test_ack_covers_one_firing_of_the_selected_alerts():
     assert acknowledged(server) == 0
 
 
-def test_ack_ends_at_the_maximum_age():
+def test_acknowledgement_ends_at_the_maximum_age():
     sink = Sink()
     server = Server(ACK_CONFIG % sink.url, extra=["--alerts.ack-max-age=2s"])
     post_alerts(server.port, alert("A", NAMESPACE))
@@ -89,7 +89,7 @@ def test_ack_ends_at_the_maximum_age():
     expect_repeats(sink)
 
 
-def test_ack_is_replicated_and_survives_a_crash():
+def test_acknowledgement_is_replicated_and_survives_a_crash():
     sink = Sink()
     cluster = Cluster("tocsin", "tocsin", sink=sink, peer_timeout=1, config=ACK_CONFIG % sink.url)
     first, second = cluster.nodes
@@ -125,7 +125,7 @@ def test_ack_is_replicated_and_survives_a_crash():
     expect_repeats(sink)
 
 
-def test_alertmanager_peer_keeps_notifying():
+def test_alertmanager_peer_still_notifies_acknowledged_alert():
     sink = Sink()
     cluster = Cluster("tocsin", "am", sink=sink, peer_timeout=1, config=ACK_CONFIG % sink.url)
     tocsin, alertmanager = cluster.nodes
@@ -141,7 +141,7 @@ def test_alertmanager_peer_keeps_notifying():
     ]
 
 
-def test_ctl_splits_a_large_selection_and_rejects_an_empty_one():
+def test_tocsinctl_ack_splits_many_alerts_and_rejects_no_match():
     server = Server("route: {receiver: none}\nreceivers: [{name: none}]\n")
     post_alerts(server.port, *[alert("Many", {"n": str(n)}) for n in range(5001)])
     assert len(acknowledge(server, "Many")) == 2

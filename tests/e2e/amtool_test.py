@@ -387,7 +387,7 @@ def session(binary, name):
     return results
 
 
-def test_multiline_tables_match_amtool():
+def test_tocsinctl_multiline_tables_match_amtool():
     """Line and column breaks in a table occur at the same positions as with amtool."""
     server = Server(CONFIG)
     set_up(server.port)
@@ -424,7 +424,7 @@ def test_multiline_tables_match_amtool():
         )
 
 
-def test_amtool_output_matches_against_both_servers():
+def test_amtool_prints_the_same_for_tocsin_and_alertmanager():
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         peers, ours = pool.map(
             session, ("prometheus-alertmanager", None), ("alertmanager", "tocsin")
@@ -594,7 +594,7 @@ class Recording:
         return None
 
 
-def test_tocsinctl_reproduces_the_recorded_session():
+def test_tocsinctl_output_matches_recorded_amtool_session():
     session = Recording(recorded())
     wrong = [problem for problem in map(session.repeat, session.rows) if problem]
     print(

@@ -83,7 +83,7 @@ def test_hanging_mail_server_leaves_descriptors_for_other_receivers():
     assert "too many open files" not in server.output()
 
 
-def test_lookups_follow_hosts_search_list_and_changed_resolv_conf():
+def test_dns_lookups_follow_hosts_search_list_and_changed_resolv_conf():
     need_own_mounts()
     sink, directory = Sink(), scratch()
     old, new = (f"127.{n}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}" for n in (56, 57))

@@ -220,7 +220,7 @@ def ship_and_compact(cloud, bucket_flag):
     assert dump(cloud.bucket()) == before
 
 
-def test_gcs_uses_one_token_per_process():
+def test_gcs_client_fetches_one_access_token_per_process():
     cloud = Google()
     os.environ["STORAGE_EMULATOR_HOST"] = cloud.address
     account = {
@@ -247,7 +247,7 @@ def test_azure_shared_key_authenticates_and_creates_container():
     ship_and_compact(cloud, azure_flag(cloud.address, "AccountKey=" + b64(KEY)))
 
 
-def test_azure_sas_is_sent_and_never_logged():
+def test_azure_sas_token_is_sent_and_never_logged():
     signature = "SharedAccessSignature=sv=1&sig=s%2Bcret"
     code, output = compact(azure_flag(Azure().address, signature))
     assert code == 0, output
@@ -345,12 +345,12 @@ class Redirecting(S3):
             super().serve(request, body)
 
 
-def test_listing_that_does_not_advance_is_an_error():
+def test_bucket_listing_that_does_not_advance_is_an_error():
     code, output = compact("--objstore.config=" + Endless().config)
     assert code == 1 and "same page" in output, output
 
 
-def test_redirected_upload_fails():
+def test_redirected_bucket_upload_fails():
     shipper = server(make_data(2), free_port(), "--objstore.config=" + Redirecting().config)
     wait_for("the complaint", lambda: "302 Found" in shipper.output())
     assert "upload new block" not in shipper.output()
@@ -365,6 +365,6 @@ def peak_of_shipping(file_bytes):
         return int(re.search(r"VmHWM:\s*(\d+)", f.read())[1]) << 10
 
 
-def test_upload_memory_is_independent_of_size():
+def test_bucket_upload_memory_is_independent_of_size():
     more = peak_of_shipping(60 << 20) - peak_of_shipping(1 << 20)
     assert more < 30 << 20, more

@@ -11,7 +11,7 @@ from net_lib import Resolver
 pytestmark = [pytest.mark.release, pytest.mark.long]
 
 
-def test_partition_notifies_on_both_sides_and_heals():
+def test_network_partition_notifies_on_both_sides_and_heals():
     c = NetCluster(3)
     try:
         both = c.nodes[0].make_silence("both")
@@ -55,7 +55,7 @@ def test_partition_notifies_on_both_sides_and_heals():
         c.end()
 
 
-def test_one_way_packet_loss_causes_no_duplicates():
+def test_one_way_packet_loss_causes_no_duplicate_notifications():
     c = NetCluster(3)
     try:
         c.net.rules(2, f"ip saddr {NET}.10 udp dport {PORT}")
@@ -70,7 +70,7 @@ def test_one_way_packet_loss_causes_no_duplicates():
         c.end()
 
 
-def test_thirty_percent_packet_loss_causes_no_duplicates():
+def test_thirty_percent_packet_loss_causes_no_duplicate_notifications():
     c = NetCluster(3)
     try:
         for i in range(3):
@@ -112,7 +112,7 @@ def test_peer_dns_change_is_followed():
         c.end()
 
 
-def test_cancelled_request_is_not_delivered_after_partition():
+def test_cancelled_notification_is_not_delivered_after_partition():
     c = NetCluster(1, interval="1s")
     try:
 

@@ -58,7 +58,7 @@ def test_alert_sent_to_only_one_node_is_notified():
     assert sum(c.received().values()) == len(names)
 
 
-def test_rolling_restart_causes_no_duplicates():
+def test_rolling_restart_causes_no_duplicate_notifications():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(5)}
     names = [f"steady{i}" for i in range(40)]
@@ -112,11 +112,11 @@ def test_recovered_receiver_gets_each_group_once(first_dies=False):
     c.expect_once(names)
 
 
-def test_recovered_receiver_gets_groups_once_if_first_dies():
+def test_recovered_receiver_is_notified_once_if_first_replica_dies():
     test_recovered_receiver_gets_each_group_once(first_dies=True)
 
 
-def test_slow_failures_on_two_replicas_do_not_starve_third():
+def test_two_slowly_failing_replicas_let_the_third_notify():
     """Each retry is already due when the previous attempt fails."""
 
     def only_the_last_gets_through(_, __, body):
@@ -182,7 +182,7 @@ def test_late_resolved_notification_is_followed_by_firing():
         )
 
 
-def test_late_response_does_not_suppress_next_firing():
+def test_late_receiver_response_does_not_suppress_next_firing():
     """The receiver gets all notifications in order, but responds to the first one late: after
     another replica has notified the resolution, when the alert fires again.
     """
@@ -213,7 +213,7 @@ def test_late_response_does_not_suppress_next_firing():
 
 
 @pytest.mark.quick
-def test_silences_and_notifications_cross_a_mixed_cluster():
+def test_silences_and_nflog_replicate_with_alertmanager_peers():
     c = Cluster("am", "am", "tocsin")
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
     for node in c.nodes:
@@ -231,7 +231,7 @@ def test_silences_and_notifications_cross_a_mixed_cluster():
     c.expect_once(names)
 
 
-def test_mixed_cluster_works_over_mutual_tls():
+def test_cluster_with_alertmanager_works_over_mutual_tls():
     directory = scratch()
     c = Cluster("am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
@@ -241,7 +241,7 @@ def test_mixed_cluster_works_over_mutual_tls():
     c.expect_once(["secret"])
 
 
-def test_new_certificate_is_used_without_restart():
+def test_new_cluster_certificate_is_used_without_restart():
     directory = scratch()
     c = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
 
@@ -257,7 +257,7 @@ def test_new_certificate_is_used_without_restart():
     wait_for("the other has it", lambda: id in c.nodes[1].silences(), 10)
 
 
-def test_shared_key_encrypts_and_wrong_key_is_rejected():
+def test_gossip_key_encrypts_and_wrong_key_is_rejected():
     directory = scratch()
     right, other = os.urandom(32), os.urandom(16)
     c = Cluster(

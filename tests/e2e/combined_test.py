@@ -79,7 +79,7 @@ def alert_labels(port):
 # Several configuration files
 
 
-def test_unchanged_files_run_and_reload_together(tmp_path):
+def test_prometheus_and_alertmanager_configs_run_in_one_process(tmp_path):
     sink, port = Sink(), free_port()
     prometheus = write(
         tmp_path / "p/prometheus.yml",
@@ -152,7 +152,7 @@ receivers:
     ],
     ids=["plain", "relabelled"],
 )
-def test_alertmanager_entry_for_this_server_adds_no_alert(tmp_path, relabel, labels):
+def test_own_address_in_alertmanagers_does_not_duplicate_alerts(tmp_path, relabel, labels):
     sink, port = Sink(), free_port()
     write(tmp_path / "rules.yml", "groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]\n")
     config = write(
@@ -257,7 +257,9 @@ rule_files: [rules.yml]
         "existing_silences",
     ],
 )
-def test_storage_flags_place_the_data(tmp_path, flags, env, existing, alerts_dir, tsdb_dir):
+def test_storage_flags_select_the_data_directories(
+    tmp_path, flags, env, existing, alerts_dir, tsdb_dir
+):
     for name in existing:
         (tmp_path / os.path.dirname(name)).mkdir(parents=True)
         (tmp_path / name).touch()
@@ -318,7 +320,7 @@ def test_example_configuration_passes_the_check(tmp_path):
     assert (code, errors) == (0, "")
 
 
-def test_server_warns_of_mistakes_that_upstream_accepts():
+def test_server_warns_of_config_mistakes_that_upstream_accepts():
     server = Server(SLACK + "rule_files: [missing.yml]\n")
     places = ["line=6 field=receivers[0].slack_configs[0].title", "line=7 field=rule_files[0]"]
     assert [server.output().count(place) for place in places] == [1, 1]
@@ -341,7 +343,7 @@ def test_server_warns_of_mistakes_that_upstream_accepts():
     ],
     ids=["slack", "slack_rejects", "discord", "webhook"],
 )
-def test_template_error_reaches_log_metric_and_alert_why(integration, fields, status, requests):
+def test_template_error_is_shown_in_log_metric_and_tocsinctl(integration, fields, status, requests):
     sink = Sink(respond=lambda *_: status)
     fields = fields.replace("URL", f"'{sink.url}'").replace(
         "TEMPLATE", """'{{ template "nosuch" . }}'"""
@@ -442,7 +444,7 @@ def read_until(terminal, text):
     return output
 
 
-def test_demonstration_stays_up_on_a_terminal():
+def test_demo_cluster_stays_up_on_a_terminal():
     terminal, output_end = pty.openpty()
     with occupied(9090, 9091, 9092):
         demo = subprocess.Popen(
@@ -470,7 +472,7 @@ def test_demonstration_stays_up_on_a_terminal():
             os.close(terminal)
 
 
-def test_demonstration_fails_if_a_replica_does_not_start(tmp_path):
+def test_demo_cluster_fails_if_a_replica_does_not_start(tmp_path):
     write(tmp_path / "tocsin", "#!/bin/sh\necho broken build\nexit 1\n").chmod(0o755)
     code, _, errors = run([*DEMO, "--bin", tmp_path])
     assert code == 1

@@ -94,7 +94,7 @@ def dump(bucket, all_blocks=False, server=None):
     return samples_of(directory)
 
 
-def test_kill_at_any_moment_loses_no_samples():
+def test_compactor_killed_at_any_moment_loses_no_samples():
     """This holds even with two concurrent compactors, which is not a recommended setup."""
     bucket = make_bucket(56, step=600)
     before = dump(bucket)
@@ -123,7 +123,7 @@ def test_kill_at_any_moment_loses_no_samples():
     assert code == 0 and len(list(metas(bucket))) == len(left) and dump(bucket) == before, out + err
 
 
-def test_halted_group_is_reported_and_others_continue():
+def test_compactor_reports_halted_block_group_and_continues():
     bucket = make_bucket(10, ("a", "b"))
     first = next(m for m, _ in metas(bucket) if m["thanos"]["labels"]["server"] == "a")
     copy = first["ulid"][:-3] + "ZZZ"
@@ -171,7 +171,7 @@ def test_halted_group_is_reported_and_others_continue():
     assert [b["marks"] for b in json.loads(out) if b["ulid"] == copy] == [["no-compact"]], out + err
 
 
-def test_samples_outside_block_time_range_are_kept():
+def test_compactor_keeps_samples_outside_block_time_range():
     bucket = make_bucket(12)
     first = next(m for m, _ in metas(bucket) if m["minTime"] == START * 1000)
     with open(os.path.join(bucket, first["ulid"], "meta.json"), "w", encoding="utf-8") as f:
@@ -180,7 +180,7 @@ def test_samples_outside_block_time_range_are_kept():
     assert code == 1 and "outside its time range" in out + err, out + err
 
 
-def test_selector_expands_environment_variables():
+def test_compactor_selector_expands_environment_variables():
     bucket = make_bucket(12, servers=("a", "b"))
     others = "--selector.relabel-config=[{action: drop, source_labels: [server], regex: '$(OTHER)$(NONE)', unknown: key}]"
     code, out, err = run(command(bucket, others), env={"OTHER": "b", "NONE": ""})
@@ -188,7 +188,7 @@ def test_selector_expands_environment_variables():
     assert {meta["thanos"]["labels"]["server"] for meta, marked in metas(bucket) if marked} == {"a"}
 
 
-def test_common_flags_may_precede_the_role_name():
+def test_compactor_common_flags_may_precede_the_role_name():
     code, out, err = run(
         [TOCSIN, "--log.level", "warn", "--debug.name=query", "@/dev/stdin"],
         stdin="\n".join(command(scratch())[1:]),
@@ -196,7 +196,7 @@ def test_common_flags_may_precede_the_role_name():
     assert code == 0 and "flag=debug.name" in err and "level=INFO" not in err, out + err
 
 
-def test_invalid_command_line_exits_with_error():
+def test_compactor_invalid_command_line_exits_with_error():
     bucket = scratch()
     for more, text in (
         (["--no-such-flag"], "unknown long flag '--no-such-flag'"),

@@ -66,7 +66,7 @@ def on_a_terminal(columns, *argv):
     return text.decode().split("\r\n")[:-1]
 
 
-def test_terminal_shows_one_distinguishing_line_per_alert():
+def test_tocsinctl_terminal_shows_one_distinguishing_line_per_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     url = f"--alertmanager.url=http://127.0.0.1:{s.port}"
@@ -86,7 +86,7 @@ def test_terminal_shows_one_distinguishing_line_per_alert():
         ), lines
 
 
-def test_silence_that_matches_nothing_is_reported():
+def test_tocsinctl_reports_silence_that_matches_nothing():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     code, out, err = ctl([s], "-v", "silence", "add", "PodCrashing", "pod=web-9", "-c", "x")
@@ -99,7 +99,7 @@ def test_silence_that_matches_nothing_is_reported():
     assert "mutes 3 alerts now" in ctl([s], "-v", "silence", "add", "PodCrashing", "-c", "x")[2]
 
 
-def test_silence_by_fingerprint_mutes_only_that_alert():
+def test_tocsinctl_silence_by_fingerprint_mutes_only_that_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     chosen = get_json(s.port, "/api/v2/alerts")[1]
@@ -119,7 +119,7 @@ def test_silence_by_fingerprint_mutes_only_that_alert():
         assert code == 1 and why in err, err
 
 
-def test_ack_by_fingerprint_covers_that_alert():
+def test_tocsinctl_ack_by_fingerprint_covers_that_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     fingerprint = get_json(s.port, "/api/v2/alerts")[0]["fingerprint"]
@@ -129,7 +129,7 @@ def test_ack_by_fingerprint_covers_that_alert():
     assert made["annotations"]["ack_alerts"] == fingerprint and made["createdBy"] == "ann"
 
 
-def test_replicas_are_merged_and_differences_reported():
+def test_tocsinctl_merges_replicas_and_reports_differences():
     a, b = Server(CONFIG), Server(CONFIG)
     three = pods()
     post_alerts(a.port, *three)
@@ -164,7 +164,7 @@ def test_replicas_are_merged_and_differences_reported():
     assert code == 1 and "cannot be repeated" in err, err
 
 
-def test_long_pod_names_remain_distinguishable():
+def test_tocsinctl_long_pod_names_remain_distinguishable():
     s = Server(CONFIG)
     ends = ("x2k9f", "x8h2q", "zz81b")
     post_alerts(
@@ -185,7 +185,7 @@ def test_long_pod_names_remain_distinguishable():
         ), lines
 
 
-def test_alert_that_notifies_no_receiver_is_reported():
+def test_tocsinctl_reports_alert_that_notifies_no_receiver():
     s = Server("""
 route:
   receiver: down
@@ -214,7 +214,7 @@ receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0
     assert ctl([s], "alert")[1].count("active") == 4, "a pipe gets amtool's"
 
 
-def test_replica_that_never_joined_its_peer_is_reported():
+def test_tocsinctl_reports_replica_that_never_joined():
     s = Server(
         CONFIG,
         cluster=f"127.0.0.1:{free_port()}",
@@ -229,7 +229,7 @@ def test_replica_that_never_joined_its_peer_is_reported():
     assert ctl([s], "cluster")[::2] == (0, "") and ctl([s], "check", "healthy")[0] == 0
 
 
-def test_labels_cannot_inject_terminal_escapes():
+def test_labels_cannot_inject_terminal_escapes_into_tocsinctl():
     s = Server(CONFIG)
     post_alerts(s.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
     for verb in (
@@ -245,7 +245,7 @@ def test_labels_cannot_inject_terminal_escapes():
         assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
 
 
-def test_backup_to_full_disk_fails():
+def test_tocsinctl_backup_to_full_disk_fails():
     url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
     with open("/dev/full", "r+b") as full:
         done = subprocess.run(
@@ -257,7 +257,7 @@ def test_backup_to_full_disk_fails():
     assert done.returncode == 1 and b"no space left" in done.stderr, done.stderr
 
 
-def test_long_operation_shows_progress():
+def test_tocsinctl_long_operation_shows_progress():
     url, directory = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
     for text, verb, more, what in (
@@ -278,7 +278,7 @@ def test_long_operation_shows_progress():
         assert run([TOCSINCTL, *argv])[::2] == (0, "")
 
 
-def test_listener_prints_received_notifications():
+def test_tocsinctl_listen_prints_received_notifications():
     port = free_port()
     listener = Process([TOCSINCTL, "listen", f"127.0.0.1:{port}", "--count=1"])
     wait_for("the listener", lambda: call(port, "GET", "/")[0] == 405, 60)

@@ -346,15 +346,15 @@ def compare(lines, server):
     assert not wrong, f"{len(wrong)} of {count} differ:\n" + "\n".join(wrong)
 
 
-def test_server_commands_match_amtool():
+def test_tocsinctl_server_commands_match_amtool():
     compare(AGAINST_A_SERVER, True)
 
 
-def test_offline_commands_match_amtool():
+def test_tocsinctl_offline_commands_match_amtool():
     compare(WITHOUT_A_SERVER, False)
 
 
-def test_json_output_matches_the_api():
+def test_tocsinctl_json_output_matches_the_api():
     s = Session(TOCSINCTL, int(time.time()))
     for line, path in (
         ("-o json alert query", "/api/v2/alerts"),
@@ -416,7 +416,7 @@ class SlowApi:
         return 200
 
 
-def test_import_concurrency_equals_worker_count():
+def test_tocsinctl_silence_import_concurrency_equals_worker_count():
     directory, api = scratch(), SlowApi(8)
     silences = [
         {
@@ -447,7 +447,7 @@ def test_import_concurrency_equals_worker_count():
     assert sorted(b["comment"] for b in api.bodies) == sorted(s["comment"] for s in silences)
 
 
-def test_import_reports_rejected_silences_and_adds_the_rest():
+def test_silence_import_reports_rejected_ones_and_adds_the_rest():
     s, directory = Server(CONFIG), scratch()
     good = {
         "comment": "c",
@@ -476,7 +476,7 @@ def test_import_reports_rejected_silences_and_adds_the_rest():
     assert len(held) == 31 and set(out.split()) == held and UNKNOWN not in held, (out, held)
 
 
-def test_preview_lists_muted_alerts_without_adding_silence():
+def test_silence_preview_lists_muted_alerts_and_adds_nothing():
     s = Session(TOCSINCTL, int(time.time()))
     before = get_json(s.server.port, "/api/v2/silences")
     code, out, _ = ctl(
@@ -489,7 +489,7 @@ def test_preview_lists_muted_alerts_without_adding_silence():
     assert get_json(s.server.port, "/api/v2/silences") == before
 
 
-def test_watch_reports_new_changed_and_removed_alerts():
+def test_tocsinctl_watch_reports_new_changed_and_removed_alerts():
     s = Session(TOCSINCTL, int(time.time()))
     log = os.path.join(s.directory, "watched")
     with open(log, "wb") as out:
@@ -555,7 +555,7 @@ def test_watch_reports_new_changed_and_removed_alerts():
     assert code == 1 and err, "a watch that cannot begin ends"
 
 
-def test_watch_fits_the_terminal():
+def test_tocsinctl_watch_fits_the_terminal():
     """A table that is longer than the terminal keeps its header and its last lines."""
     s = Session(TOCSINCTL, int(time.time()))
     post(
@@ -598,7 +598,7 @@ def test_watch_fits_the_terminal():
     ), drawn
 
 
-def test_cluster_watch_shows_members():
+def test_tocsinctl_cluster_watch_shows_members():
     s = Session(TOCSINCTL, int(time.time()))
     code, out, _ = ctl(s, "cluster", "watch", "--count=1", "-o", "json")
     status = get_json(s.server.port, "/api/v2/status")["cluster"]
@@ -607,7 +607,7 @@ def test_cluster_watch_shows_members():
     assert len(out.splitlines()) == 1 + len(status["peers"])
 
 
-def test_diff_lists_alerts_whose_routing_would_change():
+def test_config_diff_lists_alerts_whose_routing_would_change():
     s = Session(TOCSINCTL, int(time.time()))
     new = os.path.join(s.directory, "new.yml")
 
@@ -639,7 +639,7 @@ def test_diff_lists_alerts_whose_routing_would_change():
     assert ctl(s, "config", "diff")[0] == 1, "the file is required"
 
 
-def test_relative_times_are_human_readable():
+def test_tocsinctl_relative_times_are_human_readable():
     s = Session(TOCSINCTL, int(time.time()))
     _, out, _ = ctl(s, "--date.format=relative", "alert", "query", "Disk", "host=db1")
     assert re.search(r"\s1h30m ago\s", out), out
@@ -647,7 +647,7 @@ def test_relative_times_are_human_readable():
     assert re.search(r"\sin (59m|1h)", out), out
 
 
-def test_times_keep_their_original_zone():
+def test_tocsinctl_times_keep_their_original_zone():
     sink = Sink()
     code, _, err = run(
         [
@@ -672,7 +672,7 @@ def test_times_keep_their_original_zone():
         assert "2024-01-02 00:00:00 +0200  " in out, out
 
 
-def test_many_alerts_are_sorted_quickly():
+def test_tocsinctl_sorts_many_alerts_quickly():
     """Alerts are sorted by start time. Equal start times keep the order of the API."""
     server = Server(CONFIG)
     now = time.time()
@@ -692,7 +692,7 @@ def test_many_alerts_are_sorted_quickly():
     assert len(names) == 20000 and names == sorted(order, key=lambda name: -(int(name[1:]) % 7))
 
 
-def test_command_line_overrides_amtool_config_files():
+def test_tocsinctl_command_line_overrides_amtool_config_files():
     s = Session(TOCSINCTL, int(time.time()))
     home = scratch()
     os.makedirs(os.path.join(home, ".config", "amtool"))
@@ -715,7 +715,7 @@ def test_command_line_overrides_amtool_config_files():
     assert code == 1 and "required flag --alertmanager.url not provided" in err, err
 
 
-def test_invoked_as_amtool_behaves_as_amtool():
+def test_tocsinctl_invoked_as_amtool_behaves_as_amtool():
     directory = scratch()
     link = os.path.join(directory, "amtool")
     os.symlink(os.path.abspath(TOCSINCTL), link)
@@ -727,7 +727,7 @@ def test_invoked_as_amtool_behaves_as_amtool():
     assert code == 0 and out.startswith("usage: amtool "), out
 
 
-def test_every_command_supports_every_form_of_help():
+def test_every_tocsinctl_command_supports_every_form_of_help():
     def commands(path):
         code, text, err = run([TOCSINCTL, *path, "--help"])
         assert code == 0, err
@@ -745,7 +745,7 @@ def test_every_command_supports_every_form_of_help():
     assert run([TOCSINCTL, "help", "alert"])[1] != run([TOCSINCTL, "help"])[1]
 
 
-def test_shells_complete_commands_flags_and_choices():
+def test_shells_complete_tocsinctl_commands_flags_and_choices():
     def offered(*argv):
         return run([TOCSINCTL, "--completion-bash", *argv])[1].split()
 
@@ -780,7 +780,7 @@ echo completed
 """
 
 
-def test_zsh_completion_works_sourced_and_from_directory():
+def test_tocsinctl_zsh_completion_works_sourced_and_from_directory():
     require_program("zsh")
     directory = scratch()
     _, script, _ = run([TOCSINCTL, "--completion-script-zsh"])
@@ -799,7 +799,7 @@ def test_zsh_completion_works_sourced_and_from_directory():
         assert code == 0 and out.strip() == "completed", out + err
 
 
-def test_feature_flags_select_the_matcher_parser():
+def test_tocsinctl_feature_flags_select_the_matcher_parser():
     directory = directory_with_files()
     with open(os.path.join(directory, "quoted.yml"), "w", encoding="utf-8") as f:
         f.write(
@@ -822,7 +822,7 @@ def test_feature_flags_select_the_matcher_parser():
         assert code == 1 and why in err, err
 
 
-def test_version_mismatch_warns_once_for_other_releases():
+def test_tocsinctl_warns_once_of_server_version_mismatch():
     s = Session(TOCSINCTL, int(time.time()))
     assert ctl(s, "alert")[::2] == (0, "")
     if shutil.which("prometheus-alertmanager"):
@@ -838,7 +838,7 @@ def test_version_mismatch_warns_once_for_other_releases():
             ), err
 
 
-def test_password_in_both_file_and_url_is_rejected():
+def test_tocsinctl_password_in_both_file_and_url_is_rejected():
     directory = scratch()
     made = subprocess.run(
         [
@@ -871,7 +871,7 @@ def test_password_in_both_file_and_url_is_rejected():
     assert code == 1 and "mutually exclusive" in err, err
 
 
-def test_author_defaults_to_user_and_pasted_url_is_accepted():
+def test_silence_author_defaults_to_user_and_pasted_url_works():
     server = Server(CONFIG)
     program = [
         TOCSINCTL,
@@ -890,7 +890,7 @@ def test_author_defaults_to_user_and_pasted_url_is_accepted():
     assert run(program + ["expire", UNKNOWN])[2].endswith("deleteSilenceNotFound\n\n")
 
 
-def test_alert_lists_receivers_of_muted_groups():
+def test_tocsinctl_alert_query_lists_receivers_of_muted_groups():
     server = Server("""
 route: {receiver: day, group_wait: 0s, routes: [{receiver: day, continue: true}, {receiver: night, mute_time_intervals: [ever]}]}
 receivers: [{name: day}, {name: night}]
@@ -905,7 +905,7 @@ time_intervals: [{name: ever, time_intervals: [{years: ['2000:2999']}]}]
     ]
 
 
-def test_environment_proxy_applies_without_http_config():
+def test_tocsinctl_environment_proxy_applies_without_http_config():
     proxy, directory = Gate(respond=lambda _: (200, {}, b"[]")), scratch()
     env = {"HTTP_PROXY": proxy.url(), "NO_PROXY": "", "http_proxy": "", "no_proxy": ""}
     program = [TOCSINCTL, "--alertmanager.url=http://0.0.0.0:1//a/../b/", "silence"]
@@ -923,7 +923,7 @@ def test_environment_proxy_applies_without_http_config():
         assert code == 1 and output in err, err
 
 
-def test_non_api_response_is_an_error():
+def test_tocsinctl_non_api_response_is_an_error():
     assert responded("<html>Sign in</html>", "-o", "json", "alert")[:2] == (1, "")
     assert (
         "[GET /alerts] getAlerts (status 404): no page"
@@ -931,7 +931,7 @@ def test_non_api_response_is_an_error():
     )
 
 
-def test_tables_match_amtool_for_any_zone_and_bytes():
+def test_tocsinctl_tables_match_amtool_for_any_zone_and_bytes():
     alert = {
         "labels": {"a": "x\0y\fz"},
         "startsAt": "2024-07-01T12:00:00.000+02:00",
@@ -952,7 +952,7 @@ def test_tables_match_amtool_for_any_zone_and_bytes():
     assert out.splitlines()[3:] == ["Address       Name"] + [f"{a:14}n  " for a in order], out
 
 
-def test_config_file_is_read_as_amtool_and_not_by_promtool():
+def test_amtool_config_file_is_not_read_by_promtool_commands():
     s = Session(TOCSINCTL, int(time.time()))
     os.makedirs(s.directory + "/.config/amtool")
     path = write(
@@ -1018,7 +1018,7 @@ def test_silence_update_succeeds_despite_replication_lag():
         assert code == 0 and json.loads(out) == [dict(old, id=given, comment="new")], (out, err)
 
 
-def test_change_prints_one_line_for_any_label_value():
+def test_tocsinctl_watch_prints_one_line_for_any_label_value():
     _, out, _ = responded(
         [{"labels": {"a": "x\ny"}, "fingerprint": "1"}], "alert", "watch", "--count=1"
     )

@@ -29,7 +29,7 @@ def state_of(port, name):
     return states[0]
 
 
-def test_silence_and_its_expiry_show_immediately():
+def test_silence_and_its_expiry_show_in_api_immediately():
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"zone": "x"}))
     assert state_of(server.port, "A") == ("active", [], [])
@@ -55,7 +55,7 @@ def test_scheduled_silence_starts_and_ends_on_time():
             assert state == "suppressed", (requested - begins, silence_id)
 
 
-def test_inhibition_and_its_end_show_immediately():
+def test_inhibition_and_its_end_show_in_api_immediately():
     server = Server(CONFIG)
     post_alerts(server.port, alert("Target", {"kind": "target", "zone": "x"}))
     for i in range(20):
@@ -78,7 +78,7 @@ def test_inhibition_and_its_end_show_immediately():
     )
 
 
-def test_inhibit_rule_change_shows_when_reload_returns():
+def test_inhibit_rule_change_shows_in_api_when_reload_returns():
     server = Server(CONFIG)
     post_alerts(
         server.port,

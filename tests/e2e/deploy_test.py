@@ -170,7 +170,7 @@ def container_of(documents):
     return containers[0]
 
 
-def test_manifests_have_the_right_groups_and_fields():
+def test_kubernetes_manifests_have_the_right_groups_and_fields():
     def check(variant, documents):
         assert sorted(d["kind"] for d in documents) == sorted(list(KINDS) + ["Service"])
         for d in documents:
@@ -212,7 +212,7 @@ def test_manifests_have_the_right_groups_and_fields():
     for_each_variant(check)
 
 
-def test_selectors_select_the_pods():
+def test_kubernetes_selectors_select_the_pods():
     def check(_, documents):
         stateful = only(documents, "StatefulSet")["spec"]
         labels = stateful["template"]["metadata"]["labels"]
@@ -240,7 +240,7 @@ def test_selectors_select_the_pods():
     for_each_variant(check)
 
 
-def test_ports_probes_and_volumes_are_consistent():
+def test_kubernetes_ports_probes_and_volumes_are_consistent():
     def check(variant, documents):
         one = container_of(documents)
         ports = {p["name"]: (p["containerPort"], p.get("protocol", "TCP")) for p in one["ports"]}
@@ -342,7 +342,7 @@ def start_with(arguments, config, responses, keys=""):
     assert process.stop() == 0, process.output()[-2000:]
 
 
-def test_manifest_arguments_start_tocsin():
+def test_kubernetes_manifest_arguments_start_tocsin():
     def check(_, documents):
         one = container_of(documents)
         named = {p["name"]: p["containerPort"] for p in one["ports"]}
@@ -379,7 +379,7 @@ def test_systemd_unit_is_valid():
     assert code == 0, out[-300:] + err
 
 
-def test_unit_command_starts_and_notifies_systemd():
+def test_systemd_unit_command_starts_and_reports_readiness():
     assert re.search(r"^ExecStart=/usr/bin/tocsin \$ARGS$", unit_text(), re.M)
     places = dict(re.findall(r"(TOCSIN_\w+)=(\S+)", unit_text()))
     directory = scratch()
@@ -411,7 +411,7 @@ def test_unit_command_starts_and_notifies_systemd():
     assert {"alerts", "old"} <= set(os.listdir(directory))
 
 
-def test_package_contains_the_expected_files():
+def test_debian_package_contains_the_expected_files():
     for tool in ("cpack", "dpkg-deb", "dpkg-shlibdeps"):
         require_program(tool)
     directory = scratch()
@@ -507,7 +507,7 @@ def image_tree():
     return out
 
 
-def test_image_runs_without_files_from_the_host():
+def test_container_image_runs_without_files_from_the_host():
     """The tree that the Dockerfile copies into an empty image runs without any outside file."""
     if os.geteuid() != 0 or sanitized():
         pytest.skip("chroot needs root, sanitizers need /proc")
@@ -538,7 +538,7 @@ def test_image_runs_without_files_from_the_host():
         assert done.returncode == 0, f"{argv}: {done.stdout}{done.stderr}"
 
 
-def test_image_stays_within_its_size_limit():
+def test_container_image_stays_within_its_size_limit():
     """The Dockerfile's build includes neither the C++ runtime nor the extra dependencies of
     Debian's libcurl (LDAP, Kerberos, SSH and their OpenSSL), so they are not counted. The code that
     it links statically is smaller than the other libraries that it omits.
@@ -574,7 +574,7 @@ def test_image_stays_within_its_size_limit():
     print(f"     {sum(sizes.values()) / 1e6:.1f} MB")
 
 
-def test_mixin_is_valid_and_uses_existing_metrics():
+def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
     paths = [os.path.join(DEPLOY, "mixin", f) for f in ("alerts.yml", "rules.yml")]
     texts = []
     for path in paths:

@@ -148,7 +148,7 @@ def run_page(path, then=""):
 @pytest.mark.parametrize(
     "page", [os.path.relpath(path, ROOT) for path in pages()[1:] if blocks(path, "sh")]
 )
-def test_commands_of_page_succeed(page):
+def test_commands_in_documentation_page_succeed(page):
     run_page(os.path.join(ROOT, page))
 
 
@@ -159,7 +159,7 @@ def test_readme_example_sends_a_notification():
     )
 
 
-def test_commands_not_run_are_listed_with_a_reason():
+def test_untested_documented_commands_are_listed_with_a_reason():
     for path in pages():
         for body in blocks(path, "console"):
             lines = body.splitlines()
@@ -262,7 +262,7 @@ def root_pages():
     ]
 
 
-def test_api_page_lists_present_and_missing_paths_correctly():
+def test_api_documentation_lists_served_and_missing_paths():
     def named(text):
         """Expands a cell such as `/a/b`, `/c`. A later entry replaces the last component of the
         first one.
@@ -351,7 +351,7 @@ def test_documented_layout_matches_the_source_tree():
     assert len(threads) >= 6 and not missing, missing
 
 
-def test_documented_paths_exist():
+def test_documented_file_paths_exist():
     for path in pages() + root_pages():
         for name in re.findall(
             r"`((?:src|tests|tools|docs|deploy|config|bench)/[\w./*<>\[\]-]+)`", text_of(path)
@@ -360,7 +360,7 @@ def test_documented_paths_exist():
             assert glob.glob(os.path.join(ROOT, pattern)) or name == "src/x/x.h", f"{path}: {name}"
 
 
-def test_links_between_pages_resolve():
+def test_links_between_documentation_pages_resolve():
     for path in pages() + root_pages():
         for target in re.findall(r"\]\(([^)#\s]+)", text_of(path)):
             if not re.match(r"\w+:", target):
@@ -402,7 +402,7 @@ def test_demo_sends_each_notification_once():
     ), out + err
 
 
-def test_both_programs_have_a_man_page():
+def test_tocsin_and_tocsinctl_have_a_man_page():
     for program in (TOCSIN, TOCSINCTL):
         name = os.path.basename(program)
         code, page, errors = run([program, "--help-man"], env={"HOME": "/nonexistent"})

@@ -189,19 +189,19 @@ def life_of_a_cluster(workload):
         )
 
 
-def test_operator_alertmanager_pods_run():
+def test_prometheus_operator_alertmanager_pods_run_with_tocsin():
     life_of_a_cluster(OPERATOR)
 
 
-def test_chart_alertmanager_pods_run():
+def test_helm_chart_alertmanager_pods_run_with_tocsin():
     life_of_a_cluster(CHART)
 
 
-def test_compose_services_run():
+def test_docker_compose_services_run_with_tocsin_images():
     life_of_a_cluster(COMPOSE)
 
 
-def test_operator_and_chart_prometheus_pods_run():
+def test_operator_and_helm_prometheus_pods_run_with_tocsin():
     for workload in (PROMETHEUS_OF_OPERATOR, PROMETHEUS_OF_CHART):
         with running(workload) as kube:
             pod = kube.pods[0]
@@ -218,7 +218,7 @@ def test_operator_and_chart_prometheus_pods_run():
             pod.stop()
 
 
-def test_each_image_runs_standalone():
+def test_each_container_image_runs_standalone():
     for output, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
         version = run([TOCSIN, "--version"])[1].split()[2]
         assert f'image.version="{version}"' in output["LABEL"]

@@ -198,7 +198,7 @@ def all_is_written(server):
     post_silence(server.port, silence({"n": "barrier"}, comment="barrier", ends=FAR_FUTURE))
 
 
-def test_alerts_are_restored_unchanged():
+def test_alerts_are_restored_unchanged_after_restart():
     for end in (Process.stop, Process.kill):
         server = Server(QUIET)
         started = time.time() - 100
@@ -258,7 +258,7 @@ def test_restart_notifies_at_once_only_if_route_changed():
         server.kill()
 
 
-def test_resolution_during_downtime_is_notified():
+def test_alert_resolution_during_downtime_is_notified():
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = "global: {resolve_timeout: 2s}\n" + GROUPED % sink.url
@@ -401,7 +401,7 @@ def test_data_directory_round_trips_with_alertmanager():
 # ---- an alert flood ----
 
 
-def test_alert_flood_is_rejected_and_other_alerts_are_notified_across_a_restart():
+def test_alert_flood_is_rejected_while_other_alerts_are_notified():
     sink = Sink()
     config = GROUPED.replace("'...'", "alertname") % sink.url
     limit = ["--memory.limit=32MiB"]

@@ -183,7 +183,7 @@ def one_of_each(receivers, posts, deadline=20):
     return {k: p.mails[0] for k, p in posts.items()}
 
 
-def test_message_has_expected_parts_and_headers():
+def test_email_has_expected_parts_and_headers():
     post, html_only, text_only = Post(), Post(), Post()
     both = mail_to(
         post,
@@ -246,7 +246,7 @@ def test_message_has_expected_parts_and_headers():
     server.stop()
 
 
-def test_messages_of_a_group_share_a_thread():
+def test_emails_of_an_alert_group_share_a_thread():
     daily, never = Post(), Post()
     group = hashlib.sha256(b'{}/{}:{alertname="Mail"}').hexdigest()[:16]
     server = Server(
@@ -283,7 +283,7 @@ def test_messages_of_a_group_share_a_thread():
     server.stop()
 
 
-def test_plain_starttls_and_implicit_tls_work():
+def test_email_is_sent_in_plain_text_starttls_and_implicit_tls():
     ca = Authority("mail")
     context = server_tls(ca.issue("post"))
     trust = {"tls_config": {"ca_file": ca.crt}}
@@ -319,7 +319,7 @@ def test_plain_starttls_and_implicit_tls_work():
     assert [v.split(" ")[0] for v in sent["started"]["verbs"][:3]] == ["EHLO", "STARTTLS", "EHLO"]
 
 
-def test_client_certificate_is_presented():
+def test_smtp_client_certificate_is_presented():
     ca, clients = Authority("mail"), Authority("clients")
     post = Post(tls=server_tls(ca.issue("post"), client_ca=clients.crt))
     crt, key = clients.issue("tocsin")
@@ -335,7 +335,7 @@ def test_client_certificate_is_presented():
     )
 
 
-def test_each_auth_mechanism_works():
+def test_each_smtp_auth_mechanism_works():
     directory = scratch()
     password, secret = (
         write(os.path.join(directory, "password"), PASSWORD + "\n"),
@@ -383,7 +383,7 @@ def test_each_auth_mechanism_works():
     assert sent["plain"]["identity"] == "ident"
 
 
-def test_rejections_are_reported_and_retried_as_upstream():
+def test_smtp_rejections_are_reported_and_retried_as_upstream():
     ca = Authority("mail")
     posts = {
         "no starttls": Post(),
@@ -449,13 +449,13 @@ def test_rejections_are_reported_and_retried_as_upstream():
     server.stop()
 
 
-def test_helo_when_ehlo_is_unknown():
+def test_smtp_client_sends_helo_when_ehlo_is_unknown():
     post = Post(reject={"EHLO": "502 what"})
     sent = one_of_each({"old": mail_to(post)}, {"old": post})["old"]
     assert "HELO localhost" in sent["verbs"] and sent["from"] == "FROM:<am@example.org>", sent
 
 
-def test_aiosmtpd_accepts_the_message():
+def test_aiosmtpd_accepts_the_email():
     program = shutil.which("aiosmtpd", path="/usr/bin:/usr/local/bin")
     if not program:
         skip_missing("aiosmtpd")

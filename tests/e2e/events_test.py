@@ -35,7 +35,7 @@ def kind_of(event):
     return next(iter(event["data"]))
 
 
-def test_events_are_written_to_every_output():
+def test_event_recorder_writes_to_every_output():
     pager, hook = Sink(), Sink(respond=lambda n, path, body: 500 if n == 0 else 200)
     s = Server(
         CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"]
@@ -67,7 +67,7 @@ def test_events_are_written_to_every_output():
     assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
 
 
-def test_webhook_metric_labels_omit_secrets():
+def test_event_recorder_webhook_metric_labels_omit_secrets():
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
     s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
@@ -121,7 +121,7 @@ class Kafka:
         return got
 
 
-def test_events_are_published_to_kafka():
+def test_event_recorder_publishes_to_kafka():
     kafka = Kafka("alerts")
     s = Server(
         """

@@ -54,7 +54,7 @@ def send_request(querier, query, t, **more):
     )
 
 
-def test_pair_is_deduplicated_and_missing_store_reported():
+def test_querier_deduplicates_ha_pair_and_reports_missing_store():
     bucket = make_bucket(4, servers=("a", "b"))
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": bucket}})
     store = role("store", f"--objstore.config={config}", f"--data-dir={scratch()}")
@@ -99,7 +99,7 @@ def test_pair_is_deduplicated_and_missing_store_reported():
         assert process.stop() == 0, process.output()
 
 
-def test_timed_out_store_is_not_awaited_again():
+def test_querier_does_not_wait_again_for_timed_out_store():
     store = gateway()
     querier = role("query", f"--endpoint=127.0.0.1:{store.grpc}", "--store.unhealthy-timeout=3s")
     wait_for(
@@ -138,7 +138,7 @@ def test_empty_grpc_address_is_an_error():
     assert code == 1 and "listen tcp" in err, (code, out + err)
 
 
-def test_endpoint_group_accepts_a_lookup_scheme():
+def test_endpoint_group_flag_accepts_a_dns_lookup_prefix():
     querier = role("query", "--endpoint-group=dns+127.0.0.1:1", "--endpoint-group=127.0.0.1:2")
     assert sorted(
         e["name"] for e in get_json(querier.port, "/api/v1/stores")["data"]["unknown"]
@@ -180,7 +180,7 @@ def test_queriers_and_rulers_show_their_flags_without_secrets():
     assert shown["eval-interval"] == "1m0s" and "sesame" not in str(shown), shown
 
 
-def test_store_rejects_zero_interval_or_empty_time_range():
+def test_store_gateway_rejects_zero_interval_or_empty_time_range():
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": scratch()}})
     for flags in (["--sync-block-duration=0s"], ["--min-time=-1w", "--max-time=-2w"]):
         code, _, err = run(
@@ -233,7 +233,7 @@ def test_tenant_sees_only_its_own_series():
     )
 
 
-def test_request_over_the_limits_fails():
+def test_store_api_request_over_the_limits_fails():
     querier = querier_of(
         gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96")
     )
@@ -271,7 +271,7 @@ def certificate():
     return directory
 
 
-def test_tls_store_serves_only_trusted_clients():
+def test_tls_store_api_serves_only_trusted_clients():
     directory = certificate()
     cert, key = directory + "/public.crt", directory + "/private.key"
     store = gateway(
@@ -289,7 +289,7 @@ def test_tls_store_serves_only_trusted_clients():
     assert store.stop() == 0, store.output()
 
 
-def test_shards_partition_the_series():
+def test_query_shards_partition_the_series():
     querier = querier_of(gateway())
     shards = [
         send_request(
@@ -309,7 +309,7 @@ def test_shards_partition_the_series():
     ]
 
 
-def test_only_selected_stores_are_queried_and_none_may_fail():
+def test_store_match_parameter_selects_the_queried_stores():
     store = gateway()
     querier = role(
         "query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1"
@@ -329,7 +329,7 @@ def test_only_selected_stores_are_queried_and_none_may_fail():
         assert status >= 400 and why in body, (status, body)
 
 
-def test_relative_time_bound_advances():
+def test_relative_store_time_limit_advances_with_the_clock():
     store = gateway(
         f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s"
     )
@@ -358,7 +358,7 @@ def replica_with(name, points):
     return f"--endpoint=127.0.0.1:{grpc}"
 
 
-def test_interval_dedup_has_no_gap_and_keeps_resets():
+def test_interval_deduplication_has_no_gap_and_keeps_counter_resets():
     querier = role(
         "query",
         "--query.replica-label=replica",
@@ -375,7 +375,7 @@ def test_interval_dedup_has_no_gap_and_keeps_resets():
     )
 
 
-def test_ended_series_disappears_from_deduplicated_pair():
+def test_ended_series_disappears_from_deduplicated_ha_pair():
     (marker,) = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))
     querier = role(
         "query",
@@ -389,13 +389,13 @@ def test_ended_series_disappears_from_deduplicated_pair():
     )
 
 
-def test_regex_dot_matches_newline():
+def test_store_api_regex_dot_matches_newline():
     assert send_request(
         role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10
     )["data"]["result"]
 
 
-def test_external_prefix_follows_route_prefix():
+def test_querier_external_prefix_follows_route_prefix():
     assert (
         get_json(role("query", "--web.external-prefix=/t").port, "/t/api/v1/labels")["data"] == []
     )
@@ -416,7 +416,7 @@ def grpc_call(process, method, *messages, packed=False):
     )
 
 
-def test_snappy_compressed_request_is_accepted():
+def test_snappy_compressed_grpc_request_is_accepted():
     plain, packed = field(1, "__name__"), field(5, 1 << 60)
     pieces = (
         (0xFF, b"sNaPpY"),
@@ -429,7 +429,7 @@ def test_snappy_compressed_request_is_accepted():
     )
 
 
-def test_exemplars_of_a_pair_are_merged():
+def test_exemplars_of_an_ha_pair_are_merged():
     def found(querier, selector):
         data = get_json(querier.port, "/api/v1/query_exemplars?query=" + selector)["data"]
         return [(s["seriesLabels"], [x["timestamp"] - START for x in s["exemplars"]]) for s in data]
@@ -496,7 +496,7 @@ def test_querier_finishes_running_queries_at_sigterm():
     assert b'"42"' in response and querier.p.wait(20) == 0, (response, querier.output())
 
 
-def test_stopping_server_does_not_serve_freed_rules():
+def test_stopping_grpc_server_does_not_serve_freed_rules():
     rules, grpc, slow = (
         os.path.join(scratch(), "rules.yml"),
         free_port(),
@@ -520,7 +520,7 @@ def test_stopping_server_does_not_serve_freed_rules():
     assert process.p.wait(20) == 0, process.output()
 
 
-def test_stores_are_discovered_from_files():
+def test_querier_discovers_stores_from_files():
     directory = scratch()
 
     def write(name, text):
@@ -603,7 +603,7 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.po
         return max(b - a for a, b in zip(times, times[1:])) if len(times) > 1 else 1000
 
 
-def test_restarted_replica_shows_no_gap():
+def test_query_shows_no_gap_for_restarted_replica():
     ports = [free_port() for _ in range(3)]
     stays, goes = (
         Replica("a", "127.0.0.2", ports, "127.0.0.3"),

@@ -143,7 +143,7 @@ def agree(*nodes, count=None):
     return same
 
 
-def test_tocsin_joins_alertmanager():
+def test_tocsin_joins_alertmanager_cluster():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -152,7 +152,7 @@ def test_tocsin_joins_alertmanager():
     assert am.members()[peer.node] == f"127.0.0.1:{peer.port}"
 
 
-def test_alertmanager_joins_tocsin():
+def test_alertmanager_joins_tocsin_cluster():
     g = free_port()
     peer = Peer(free_port())
     am = Alertmanager(g, peers=[peer.port])
@@ -176,7 +176,7 @@ def test_silences_replicate_in_both_directions():
     assert am.silences()[uuid(1)]["status"]["state"] == "active"
 
 
-def test_oversized_message_is_sent_over_tcp():
+def test_oversized_gossip_message_is_sent_over_tcp():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -189,7 +189,7 @@ def test_oversized_message_is_sent_over_tcp():
     wait_for("our long silence there", lambda: uuid(2) in am.silences(), 3)
 
 
-def test_burst_arrives_completely_and_promptly():
+def test_gossip_burst_arrives_completely_and_promptly():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -263,7 +263,7 @@ def test_alertmanager_detects_killed_and_leaving_tocsin():
     assert 4.0 <= time.monotonic() - killed <= 28
 
 
-def test_alertmanager_leave_is_not_a_failure():
+def test_leaving_alertmanager_peer_is_not_counted_as_failed():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -286,7 +286,7 @@ def test_restarted_alertmanager_rejoins():
     wait_for("agreement again", agree(am, peer), 20)
 
 
-def test_alertmanager_has_no_queued_or_failed_messages():
+def test_alertmanager_has_no_queued_or_failed_gossip_messages():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -400,7 +400,7 @@ def test_gossip_works_over_tls():
     assert time.monotonic() - killed >= 4
 
 
-def test_tocsin_keys_are_sent_only_to_tocsin_peers():
+def test_tocsin_only_gossip_messages_skip_alertmanager_peers():
     a = Peer(free_port())
     b = Peer(free_port(), "--peer", f"127.0.0.1:{a.port}")
     g = free_port()
@@ -423,7 +423,7 @@ def test_tocsin_keys_are_sent_only_to_tocsin_peers():
     wait_for("the burst", lambda: len(b.delivered("tocsin.alert")) == 501, 5)
 
 
-def test_wrong_label_or_key_cannot_join():
+def test_peer_with_wrong_cluster_label_or_key_cannot_join():
     directory = scratch()
     keys = [base64.b64encode(bytes([n]) * 32).decode() for n in range(2)]
     for n, text in (("first", keys[0]), ("both", keys[1] + "\n" + keys[0]), ("other", keys[1])):
@@ -478,7 +478,7 @@ def test_wrong_label_or_key_cannot_join():
     assert rotating.p.poll() is None
 
 
-def test_join_works_over_ipv6_and_by_name():
+def test_cluster_join_works_over_ipv6_and_by_name():
     if (
         not socket.has_ipv6
         or "0000000000000001" not in open("/proc/net/if_inet6", encoding="ascii").read()
@@ -499,7 +499,7 @@ def test_join_works_over_ipv6_and_by_name():
     wait_for("agreement", agree(named, second), 10)
 
 
-def test_port_in_use_is_reported_immediately():
+def test_gossip_port_in_use_is_reported_immediately():
     port = free_port()
     with socket.socket() as s:
         s.bind(("127.0.0.1", port))

@@ -64,12 +64,12 @@ def rendered(shape, *more):
     return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
 
 
-def test_chart_is_valid_in_every_variant():
+def test_helm_chart_is_valid_in_every_variant():
     for shape, values in SHAPES.items():
         assert "0 chart(s) failed" in helm("lint", CHART, *values), shape
 
 
-def test_mounts_and_selectors_resolve():
+def test_helm_mounts_and_selectors_resolve():
     for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
         made = {(d["kind"], d["metadata"]["name"]) for d in documents}
@@ -103,7 +103,7 @@ def test_mounts_and_selectors_resolve():
             assert {p["targetPort"] for p in service["spec"]["ports"]} <= ports
 
 
-def test_defaults_are_not_merged_into_user_values():
+def test_helm_defaults_are_not_merged_into_user_values():
     documents = rendered("alerts", "--set", "config.route.receiver=r,config.receivers[0].name=r")
     assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {
         "route": {"receiver": "r"},
@@ -150,7 +150,7 @@ def start(container, files):
     assert process.stop() == 0, process.output()[-2000:]
 
 
-def test_every_container_starts_with_its_arguments():
+def test_every_helm_container_starts_with_its_arguments():
     bucket = scratch()
     for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
@@ -164,14 +164,14 @@ def test_every_container_starts_with_its_arguments():
             start(one["spec"]["template"]["spec"]["containers"][0], files)
 
 
-def test_notifications_link_to_the_external_web_ui_url():
+def test_helm_notifications_link_to_the_external_url():
     assert (
         "--web.external-url=https://ops.example.com/alerts"
         in deploy_test.container_of(rendered("single"))["args"]
     )
 
 
-def test_running_pods_are_scraped_by_annotation_and_name():
+def test_helm_running_pods_are_scraped_by_annotation_and_name():
     pods = [
         {
             "targets": [f"127.0.0.{n}"],

@@ -488,7 +488,7 @@ def talk(port, seed, count, problems, figures):
     talker.close()
 
 
-def test_mutated_requests_get_responses_and_change_nothing():
+def test_mutated_api_requests_get_responses_and_change_nothing():
     server = Server(QUIET, extra=["--web.get-concurrency=100"])
     canary = Canary(server.port)
     problems, figures = [], {}
@@ -566,7 +566,7 @@ def seconds_until_end(s, began):
     return time.monotonic() - began
 
 
-def test_misbehaving_clients_are_disconnected_within_20_s():
+def test_misbehaving_http_clients_are_disconnected_within_20_s():
     server = Server(
         QUIET, env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"}
     )
@@ -652,7 +652,7 @@ def test_misbehaving_clients_are_disconnected_within_20_s():
     no_sanitizer_spoke(server)
 
 
-def test_connection_resets_leak_nothing():
+def test_http_connection_resets_leak_nothing():
     server = Server(QUIET)
     canary = Canary(server.port)
     base = len(os.listdir(f"/proc/{server.pid}/fd"))

@@ -126,7 +126,7 @@ def drive(make_rows, env=None):
     server.stop()
 
 
-def test_each_credential_form_is_sent():
+def test_each_http_config_credential_form_is_sent():
     def rows(w):
         user, password, token = (
             w.file("user", " alice\n"),
@@ -186,7 +186,7 @@ def test_each_credential_form_is_sent():
     drive(rows)
 
 
-def test_each_tls_setting_is_applied():
+def test_each_http_config_tls_setting_is_applied():
     def rows(w):
         ca, pem = {"tls_config": {"ca_file": w.ca.crt}}, text_of(w.ca.crt)
         crt, key = w.client
@@ -253,7 +253,7 @@ def test_each_tls_setting_is_applied():
     drive(rows)
 
 
-def test_min_version_rejects_older_servers():
+def test_tls_min_version_rejects_older_servers():
     w = Fixture()
     gate = Gate(tls=server_tls(w.pair, max_version=ssl.TLSVersion.TLSv1_2))
     server = Server(
@@ -298,7 +298,7 @@ def test_http2_is_offered_unless_switched_off():
     server.stop()
 
 
-def test_requests_use_the_configured_proxy():
+def test_http_requests_use_the_configured_proxy():
     def rows(w):
         ca = {"tls_config": {"ca_file": w.ca.crt}}
         plain, auth, header = (Gate() for _ in range(3))
@@ -416,7 +416,7 @@ def test_requests_use_the_configured_proxy():
     drive(rows)
 
 
-def test_no_proxy_entry_with_other_port_does_not_match():
+def test_http_config_no_proxy_entry_with_other_port_does_not_match():
     target = Gate()
     proxy = Proxy(target)
     server = Server(
@@ -435,7 +435,7 @@ def test_no_proxy_entry_with_other_port_does_not_match():
     server.stop()
 
 
-def test_proxy_with_wrong_server_name_is_rejected():
+def test_http_config_proxy_with_wrong_server_name_is_rejected():
     w = Fixture()
     gate = Gate(tls=server_tls(w.inside))
     proxy = Proxy(gate, tls=server_tls(w.pair))
@@ -451,7 +451,7 @@ def test_proxy_with_wrong_server_name_is_rejected():
     server.stop()
 
 
-def test_proxy_is_read_from_the_environment():
+def test_http_proxy_is_read_from_the_environment():
     target = Gate()
     proxy, direct = Proxy(target), Gate()
 
@@ -499,7 +499,7 @@ def test_ca_certificates_are_read_from_the_environment():
         )
 
 
-def test_redirects_are_followed_unless_disabled():
+def test_http_redirects_are_followed_unless_disabled():
     def rows(_):
         target = Gate()
         first = Gate(respond=lambda r: (307, {"Location": target.url("127.0.0.1", r.path)}, b""))
@@ -533,7 +533,7 @@ def test_redirects_are_followed_unless_disabled():
     server.stop()
 
 
-def test_credentials_do_not_cross_hosts():
+def test_http_credentials_are_not_sent_to_another_host():
     w = Fixture()
     secret = w.file("secret", "topsecret")
     configs = {
@@ -768,7 +768,7 @@ def test_each_oauth2_grant_yields_a_bearer_token():
     drive(rows)
 
 
-def test_changed_files_are_used_by_the_next_notification():
+def test_changed_credential_files_are_used_by_the_next_notification():
     w = Fixture()
     expected = {"password": "one", "token": "one", "header": "one"}
     files = {k: w.file(k, v) for k, v in expected.items()}

@@ -137,7 +137,7 @@ def write_config(text):
 URL = f"--web.external-url=http://127.0.0.1{PREFIX}"
 
 
-def test_alertmanager_accepts_every_request_form():
+def test_alertmanager_accepts_every_http_request_form():
     config = "route: {receiver: r}\nreceivers: [{name: r}]\n"
     server = server_of(config, [URL])
     peer = peer_of(
@@ -164,7 +164,7 @@ def test_alertmanager_accepts_every_request_form():
         assert got[0] == status, (method, headers, body, got)
 
 
-def test_prometheus_accepts_every_request_form():
+def test_prometheus_accepts_every_http_request_form():
     flags = [URL, "--web.enable-lifecycle", "--web.enable-admin-api"]
     server = server_of("global: {}\n", [*flags, "--storage.tsdb.path=" + scratch()])
     peer = peer_of(
@@ -254,7 +254,7 @@ def test_unusual_request_headers_are_parsed_as_in_go():
             )
 
 
-def test_long_headers_on_reused_connection_force_a_new_one():
+def test_long_http_headers_on_reused_connection_force_a_new_one():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     bystanders = [
         http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)

@@ -14,7 +14,7 @@ from systems_lib import SUITES, System, fresh
 pytestmark = pytest.mark.release
 
 
-def test_two_users_build_on_one_machine():
+def test_two_users_can_build_tocsin_on_one_machine():
     """Each user runs the unmodified ./dev in a separate directory with an empty project."""
     need_own_mounts()
     tmp = scratch()
@@ -51,7 +51,7 @@ def test_two_users_build_on_one_machine():
         assert done.returncode == 0, done.stderr
 
 
-def test_host_with_only_public_address_gets_flag_hints():
+def test_host_with_only_public_ip_gets_cluster_flag_hints():
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
     if run(["unshare", "--net", "sh", "-c", network, "sh", "true"])[0] != 0:
         pytest.skip("no network namespaces here")
@@ -80,7 +80,7 @@ def test_host_with_only_public_address_gets_flag_hints():
 @pytest.mark.parametrize(
     "name", [pytest.param(s, marks=[] if s == "debian_12" else pytest.mark.long) for s in SUITES]
 )
-def test_package_installs_and_uninstalls(name):
+def test_debian_package_installs_and_uninstalls(name):
     system = fresh(name).copy()
     shutil.copy(package(), system.root + "/tocsin.deb")
     system.update()

@@ -166,7 +166,7 @@ def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
     assert [replica.stop(PATIENCE) for replica in replicas] == [0, 0, 0]
 
 
-def test_outage_stops_repeats_and_inhibition_but_resolves_nothing(hold_wal):
+def test_metrics_outage_resolves_nothing_but_stops_repeats_and_inhibition(hold_wal):
     sink = Sink()
     s = Replica(sink)
     wait_for_more(sink, "Scraped")
@@ -211,7 +211,7 @@ def test_outage_stops_repeats_and_inhibition_but_resolves_nothing(hold_wal):
     assert s.stop(PATIENCE) == 0
 
 
-def test_restarted_process_runs_the_committed_files():
+def test_restarted_metrics_process_runs_the_last_accepted_config():
     s = Replica(Sink())
     s.write_rules(RULES[:2])
     Path(s.config_path).write_text(s.config("second"))
@@ -239,7 +239,7 @@ def test_restarted_process_runs_the_committed_files():
     wait_for("the end of the metrics process", lambda: not is_running(pid))
 
 
-def test_startup_waits_for_replay_only_while_a_peer_is_ready(hold_wal):
+def test_startup_waits_for_wal_replay_only_while_a_peer_is_ready(hold_wal):
     sink, first, second = Sink(), f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
     seeds = [Replica(sink), Replica(sink)]
     assert [seed.stop(PATIENCE) for seed in seeds] == [0, 0]
@@ -271,7 +271,7 @@ def test_metrics_process_is_stopped_near_the_memory_limit():
     assert s.alive() and "close to the limit" in s.output()
 
 
-def test_forwarded_responses_stream_and_disconnects_cancel_queries():
+def test_metrics_process_proxy_streams_and_disconnect_cancels_query():
     s = Replica(Sink())
     s.wait_for_scrape()
     now = int(time.time())

@@ -86,7 +86,7 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
     assert [a["labels"]["alertname"] for a in get_json(again.port, "/api/v2/alerts")] == ["Late"]
 
 
-def test_attempt_in_flight_at_sigterm_completes_and_is_logged():
+def test_notification_in_flight_at_sigterm_completes_and_is_logged():
     sink = Sink(delay=1.5)
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Slow"))
@@ -101,7 +101,7 @@ def test_attempt_in_flight_at_sigterm_completes_and_is_logged():
     assert names.count("Slow") == 1, names
 
 
-def test_stalled_attempt_delays_exit_by_at_most_5_s():
+def test_stalled_notification_delays_exit_by_at_most_5_s():
     sink = Sink(delay=60)
     server = Server(
         CONFIG % sink.url,
@@ -144,7 +144,7 @@ def config_in_force(server):
     return get_json(server.port, "/api/v2/status")["config"]["original"]
 
 
-def test_sighup_reloads():
+def test_sighup_reloads_the_configuration():
     server = Server(QUIET)
     before = samples(server.port)["alertmanager_config_hash"]
     write(server.config_path, OTHER)
@@ -221,7 +221,7 @@ def test_reload_with_unusable_certificates_keeps_old_config():
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-def test_reload_and_check_reject_what_would_fail_at_start():
+def test_reload_and_config_check_reject_what_would_fail_at_start():
     """If the new query log cannot be opened, the old one is unchanged. Errors name the remote write
     endpoint.
     """
@@ -254,7 +254,7 @@ def test_reload_and_check_reject_what_would_fail_at_start():
     wait_for("the query log goes on", lambda: "vector(7)" in open(log, encoding="utf-8").read())
 
 
-def test_disk_percentage_limits_tsdb_size():
+def test_retention_percentage_limits_tsdb_size():
     directory = scratch()
     disk = os.statvfs(directory)
     server = Server(
@@ -276,7 +276,7 @@ def test_disk_percentage_limits_tsdb_size():
     )
 
 
-def test_default_15_day_retention_applies_only_to_flags():
+def test_default_15_day_retention_applies_only_if_none_is_set():
     for retention, flags, days in (
         ("null", [], 15),
         ("{time: 0s}", [], 0),
@@ -466,7 +466,7 @@ def test_inserted_alertmanager_section_leaks_no_credentials():
     assert server.stop() == 0, server.output()[-800:]
 
 
-def test_rapid_reloads_end_with_the_last_file():
+def test_rapid_reloads_end_with_the_last_config_file():
     server = Server(QUIET)
     for i in range(30):
         write(server.config_path, OTHER if i % 2 else QUIET)
@@ -509,7 +509,7 @@ def test_systemd_is_notified_of_ready_and_stopping():
     assert server.p.wait(20) == 0
 
 
-def test_inherited_listeners_are_served():
+def test_socket_activated_listeners_are_served():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     first, second = socket.create_server(("127.0.0.1", 0)), socket.create_server(("127.0.0.1", 0))
@@ -602,7 +602,7 @@ def need_ipv6():
         pytest.skip(f"no IPv6 loopback ({e})")
 
 
-def test_ipv6_and_both_families_are_served():
+def test_web_server_listens_on_ipv6_and_on_both_ip_versions():
     need_ipv6()
     _, (six, both) = listening(["[::1]:0", ":0"])
     host, _, port = six.rpartition(":")
@@ -788,7 +788,7 @@ def test_external_url_appears_in_notifications():
     )
 
 
-def test_gets_over_the_limit_are_rejected_as_upstream():
+def test_get_requests_over_the_limit_are_rejected_as_upstream():
     server = Server(QUIET, extra=["--web.get-concurrency=1"])
     post_alerts(server.port, *[alert(f"A{i}") for i in range(300)])
     rejections, stop = [], threading.Event()
@@ -818,7 +818,7 @@ def test_gets_over_the_limit_are_rejected_as_upstream():
     assert call(server.port, "GET", "/-/healthy")[0] == 200
 
 
-def test_half_closing_clients_all_get_responses():
+def test_half_closing_http_clients_all_get_responses():
     server = Server(QUIET)
     body = json.dumps([alert("A")])
     requests = [
@@ -857,7 +857,7 @@ def test_half_closing_clients_all_get_responses():
     }
 
 
-def test_paths_are_cleaned_as_upstream_does():
+def test_url_paths_are_cleaned_as_upstream_does():
     server = Server(QUIET)
     assert call(server.port, "GET", "/api/v2/alerts/")[0] == 200
     for dirty, clean in (
@@ -897,11 +897,11 @@ def test_query_log_has_ipv6_client_without_brackets():
     assert line["httpRequest"]["clientIP"] == "::1", line
 
 
-def test_maximum_timeout_does_not_overflow():
+def test_maximum_timeout_flag_does_not_overflow():
     assert Server(QUIET, extra=["--web.timeout=2562047h47m16.854775807s"]).stop() == 0
 
 
-def test_every_unknown_feature_is_detected():
+def test_every_unknown_feature_flag_is_detected():
     directory = scratch()
     write(f"{directory}/c.yml", QUIET)
     code, _, err = run(
@@ -1080,7 +1080,7 @@ def test_config_check_reports_files_of_another_user():
         )
 
 
-def test_other_users_files_allow_silences_and_keep_the_lock():
+def test_data_files_of_another_user_allow_silences_and_keep_the_lock():
     if os.getuid() != 0:
         return  # Only root can switch users.
     first, program = Server(QUIET, preexec=lambda: os.umask(0o022)), shutil.copy(TOCSIN, scratch())
@@ -1165,7 +1165,7 @@ remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
     assert code == 0 and f"password_file: open {directory}/lost" in err, err
 
 
-def test_invalid_setup_fails_start_and_check_with_one_line():
+def test_invalid_setup_fails_start_and_config_check_with_one_line():
     directory = scratch()
     os.symlink("nowhere/x", f"{directory}/link")
     write(f"{directory}/c.yml", QUIET + "scrape_configs: []\n")
@@ -1204,7 +1204,7 @@ def test_invalid_setup_fails_start_and_check_with_one_line():
             ), (flags, mode, err)
 
 
-def test_roles_check_directory_at_start_and_log_as_thanos():
+def test_thanos_components_check_data_directory_and_log_as_thanos():
     directory = scratch()
     for role in ("compact", "store"):
         code, _, err = run(

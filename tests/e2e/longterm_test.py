@@ -223,7 +223,7 @@ class Fixture:
             self.settle()
 
 
-def test_no_samples_are_lost_and_partial_results_warn():
+def test_long_term_storage_loses_nothing_and_warns_if_partial():
     need_own_mounts()
     w = Fixture()
     w.pass_hours(12)

@@ -111,7 +111,7 @@ class Node:
         )
 
 
-def test_overload_fails_only_its_cause():
+def test_memory_overload_fails_only_the_offending_client_or_target():
     scrapes = itertools.count()
     series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 1000) for i in range(2500))
     bomb = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 20 * 1024, 1)
@@ -188,7 +188,7 @@ def add_invalid_rule_file(node):
     node.add_rules("bad", {"record": "valid", "expr": "1"}, {"record": "typo", "expr": "sum(up"})
 
 
-def test_combined_mode_starts_despite_bad_files():
+def test_server_with_alertmanager_starts_despite_bad_files():
     node = Node()
     block = add_corrupt_block(node)
     add_invalid_rule_file(node)
@@ -208,7 +208,7 @@ def test_combined_mode_starts_despite_bad_files():
     assert node.process.stop() == 0
 
 
-def test_prometheus_mode_rejects_bad_files():
+def test_prometheus_only_server_rejects_bad_files():
     for damage, message in (add_corrupt_block, "corrupted block"), (add_invalid_rule_file, "typo"):
         node = Node(alerting=False)
         damage(node)

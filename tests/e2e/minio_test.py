@@ -105,22 +105,22 @@ def there_and_back(tls, **more):
     assert code == 1 and "SignatureDoesNotMatch" in output, output
 
 
-def test_plain_http_with_region_discovery():
+def test_minio_works_over_plain_http_with_region_discovery():
     there_and_back(False, put_user_metadata={"team": "a  b"})
 
 
-def test_sse_s3_with_list_objects_v1():
+def test_minio_works_with_sse_s3_and_list_objects_v1():
     there_and_back(True, sse_config={"type": "SSE-S3"}, list_objects_version="v1")
 
 
-def test_sse_kms_encryption():
+def test_minio_works_with_sse_kms_encryption():
     there_and_back(
         True,
         sse_config={"type": "SSE-KMS", "kms_key_id": "key", "kms_encryption_context": {"a": "b"}},
     )
 
 
-def test_sse_c_encryption():
+def test_minio_works_with_sse_c_encryption():
     key = os.path.join(scratch(), "key")
     with open(key, "wb") as f:
         f.write(bytes(range(32)))

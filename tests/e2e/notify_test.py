@@ -44,7 +44,7 @@ NAMES = "--enable-feature=receiver-name-in-metrics"
 # One notification for each state change
 
 
-def test_one_firing_and_one_resolved_call_with_complete_bodies():
+def test_webhook_gets_one_firing_and_one_resolved_notification():
     sink = Sink()
     server = Server(
         routed([("hook", '{url: "%s"}' % sink.url)]),
@@ -134,7 +134,7 @@ def test_one_firing_and_one_resolved_call_with_complete_bodies():
     ]
 
 
-def test_recovered_receiver_gets_a_group_once():
+def test_recovered_receiver_is_notified_once_per_group():
     sink = Sink(respond=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
@@ -330,7 +330,7 @@ def resident_mb(server):
         return next(int(l.split()[1]) // 1024 for l in f if l.startswith("VmRSS"))
 
 
-def test_each_response_kind_is_retried_and_counted_correctly():
+def test_each_receiver_response_is_retried_and_counted_correctly():
     sink = Scripted()
     receivers = [
         (receiver_of(p), '{url: "%s/%s"%s}' % (sink.url, p, more)) for p, more, _, _ in OUTCOMES
@@ -434,7 +434,7 @@ def test_dead_hosts_do_not_starve_other_receivers():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def test_failing_group_does_not_delay_others_of_its_receiver():
+def test_failing_alert_group_does_not_delay_others_of_its_receiver():
     sink = Sink(respond=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, alert("Bad", {"to": "hook"}))
@@ -453,7 +453,7 @@ def test_failing_group_does_not_delay_others_of_its_receiver():
     assert good() == sorted(f"Good{i}" for i in range(20)), good()
 
 
-def test_failed_notification_is_sent_by_the_next_flush():
+def test_failed_notification_is_sent_at_the_next_group_interval():
     """A failure that is not retried within a flush is still retried at the next group interval."""
     sink = Sink(respond=lambda n, path, body: 404 if n == 0 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])

@@ -282,7 +282,7 @@ def test_query_concurrency_limit_is_global():
     assert busy(server) == 0
 
 
-def test_limits_come_from_the_flags():
+def test_query_limits_come_from_the_flags():
     server = Store(
         few_series(),
         extra=["--query.max-samples=100", "--query.lookback-delta=10s", "--query.timeout=1s"],
@@ -352,7 +352,7 @@ def test_queries_are_logged_to_the_configured_file():
     assert len(open(log, encoding="utf-8").readlines()) == 3
 
 
-def test_sample_statistics_match_upstream_per_step():
+def test_query_sample_statistics_match_upstream_per_step():
     server = Store(few_series(), extra=["--enable-feature=promql-per-step-stats"])
     for query, each in (
         ("x", 200),

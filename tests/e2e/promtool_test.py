@@ -82,7 +82,7 @@ def ctl(at, *words):
     return send_request(TOCSINCTL, at, *words)
 
 
-def test_output_matches_debian_promtool():
+def test_tocsinctl_output_matches_debian_promtool():
     peer = require_program("promtool")
     at = directory()
     for line in COMMANDS.strip().splitlines():
@@ -98,7 +98,7 @@ def test_output_matches_debian_promtool():
         assert old == re.sub(r"^\n", "", got.stdout, flags=re.M), (line, old, got.stdout)
 
 
-def test_lint_failure_has_its_own_exit_code():
+def test_rule_lint_failure_has_its_own_exit_code():
     at = directory()
     assert ctl(at, "check", "rules", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "--lint=all,none", "--lint-fatal", "twice.yml").returncode == 3
@@ -118,7 +118,7 @@ def test_lint_failure_has_its_own_exit_code():
     assert ctl(at, "check", "rules", "--ignore-unknown-fields", "extra.yml").returncode == 0
 
 
-def test_failed_unit_tests_show_the_difference():
+def test_failed_rule_unit_tests_show_the_difference():
     at = directory()
     got = ctl(at, "test", "--junit=out.xml", "rules", "test.yml")
     assert got.returncode == 1
@@ -141,7 +141,7 @@ def test_failed_unit_tests_show_the_difference():
     ), got
 
 
-def test_input_series_are_read_as_promtool_reads_them():
+def test_rule_test_input_series_are_read_as_by_promtool():
     at = directory()
 
     def run_test(series, expected, *flags):
@@ -167,7 +167,7 @@ def test_input_series_are_read_as_promtool_reads_them():
 
 
 @pytest.mark.external_cases
-def test_recorded_unit_test_results_match_upstream():
+def test_rule_unit_test_results_match_recorded_promtool_output():
     data = os.path.join(CASES, "prometheus", "promtool_test")
     with open(os.path.join(data, "cases.jsonl"), encoding="utf-8") as f:
         cases = [json.loads(line) for line in f]
@@ -176,7 +176,7 @@ def test_recorded_unit_test_results_match_upstream():
         assert got.returncode == case["exit_code"], (case["file"], got.stdout, got.stderr)
 
 
-def test_metrics_are_linted_and_counted():
+def test_check_metrics_command_lints_and_counts_metrics():
     page = (
         '# TYPE reqs counter\nreqs{aB="x"} 1\n# HELP h x\n# TYPE h histogram\nh_bucket{le="+Inf"} 2\nh_sum 3\nh_count 2\n'
         "# HELP disk_kilobytes x\ndisk_kilobytes 5\n"
@@ -198,7 +198,7 @@ def test_metrics_are_linted_and_counted():
     ], got.stdout
 
 
-def test_exposition_is_parsed_as_by_pushgateway():
+def test_pushed_exposition_is_parsed_as_by_pushgateway():
     at = scratch()
     for page, messages in (
         ("a 1", "1: unexpected end of input stream"),
@@ -290,7 +290,7 @@ def test_query_results_are_formatted_as_by_promtool():
     )
 
 
-def test_backfill_may_exceed_the_request_timeout():
+def test_rule_backfill_may_exceed_the_request_timeout():
     class Slow(Api):
         result = []
 
@@ -314,7 +314,7 @@ def test_backfill_may_exceed_the_request_timeout():
     assert got.returncode == 0, got
 
 
-def test_discovery_shows_relabeling_results():
+def test_check_service_discovery_shows_relabeling_results():
     at = directory()
     with open(os.path.join(at, "sd.yml"), "w", encoding="utf-8") as f:
         f.write(
@@ -327,7 +327,7 @@ def test_discovery_shows_relabeling_results():
     assert "\ta\n" in ctl(at, "check", "service-discovery", "sd.yml", "b").stderr
 
 
-def test_push_is_retried_while_the_server_is_busy():
+def test_push_metrics_is_retried_while_the_server_is_busy():
     for first, code, calls in ((503, 0, 2), (429, 0, 2), (400, 1, 1)):
         sink = Sink(respond=lambda n, path, body, first=first: 200 if n else first)
         got = send_request(TOCSINCTL, scratch(), "push", "metrics", sink.url, stdin="a 1\n")
@@ -449,7 +449,7 @@ def test_pushed_samples_can_be_queried():
     assert len(ctl(at, "tsdb", "dump", "twice").stdout.splitlines()) == 4, got
 
 
-def test_dump_formats_match_promtool():
+def test_tsdb_dump_formats_match_promtool():
     at = scratch()
     with open(os.path.join(at, "in.txt"), "w", encoding="utf-8") as f:
         f.write('a 1 1000\nb{x="y"} 2 1000.5\nb{x="y"} 3 1001\n# EOF\n')
@@ -464,7 +464,7 @@ def test_dump_formats_match_promtool():
     )
 
 
-def test_query_label_matchers_can_be_edited():
+def test_promql_command_sets_and_deletes_label_matchers():
     at = scratch()
     assert ctl(at, "promql", "format", 'sum by(a)(x{b="c"})').stdout == 'sum by (a) (x{b="c"})\n'
     assert (
@@ -474,7 +474,7 @@ def test_query_label_matchers_can_be_edited():
     assert ctl(at, "promql", "label-matchers", "delete", 'x{b="c"}', "b").stdout == "x\n"
 
 
-def test_invoked_as_promtool_behaves_as_promtool():
+def test_tocsinctl_invoked_as_promtool_behaves_as_promtool():
     at = directory()
     os.symlink(os.path.abspath(TOCSINCTL), os.path.join(at, "promtool"))
     helps = send_request(os.path.join(at, "promtool"), at, "--help").stdout

@@ -158,7 +158,7 @@ def test_crash_dumps_no_core():
 # ---- the sandbox ----
 
 
-def test_sandboxed_reload_may_name_new_files():
+def test_sandboxed_config_reload_may_name_new_files():
     s, endpoint = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
     if "landlock=true seccomp=true" not in s.process.output():
         assert "so the sandbox does not" in s.process.output()
@@ -259,7 +259,7 @@ def test_discovery_response_controls_the_targets():
     assert set(inner.requested) == {("/admin", "Bearer hush")}
 
 
-def test_redirect_may_reach_any_address_but_only_by_http():
+def test_http_redirect_may_reach_any_address_but_only_by_http():
     s, inner = Both(), Site(lambda _: (200, {}, "private page\n"))
     places = {
         "http": f"http://{inner.address}/",

@@ -51,7 +51,7 @@ ENOUGH = {
 }
 
 
-def test_concurrent_load_has_no_data_races():
+def test_server_under_concurrent_load_has_no_data_races():
     soak.TARGETS, soak.SERIES, soak.ALERTS = 4, 100, 30
     directory, over = scratch(), threading.Event()
     with open(directory + "/rules.yml", "w", encoding="ascii") as f:

@@ -452,7 +452,7 @@ def difference(a, b, path=""):
     return f"{path}: tocsin {str(a)[max(0, at - 40) : at + 160]!r}, the peer {str(b)[max(0, at - 40) : at + 160]!r}"
 
 
-def test_every_integration_matches_debian_alertmanager():
+def test_every_receiver_integration_matches_debian_alertmanager():
     pair = Authority("capture").issue("any")
     own, peer = Side(None, "tocsin", pair), Side(PEER, "alertmanager", pair)
     now = int(time.time())
@@ -568,7 +568,7 @@ def metadata_service():
     return Gate(check=check, respond=respond)
 
 
-def test_sns_finds_host_credentials():
+def test_sns_receiver_finds_aws_credentials_of_the_host():
     directory = scratch()
     token = os.path.join(directory, "jwt")
     with open(token, "w", encoding="utf-8") as f:

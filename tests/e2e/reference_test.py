@@ -81,7 +81,7 @@ def start_cluster():
     return ports[0]
 
 
-def test_generated_pages_are_current():
+def test_generated_reference_pages_are_current():
     stale = [
         path.name
         for path, text in gen_reference.pages(BIN).items()
@@ -90,13 +90,13 @@ def test_generated_pages_are_current():
     assert not stale, f"{stale} in docs/reference are stale; run {gen_reference.COMMAND}"
 
 
-def test_metrics_page_has_every_metric_of_the_source():
+def test_metrics_reference_has_every_metric_of_the_source():
     sources = "".join(path.read_text(encoding="utf-8") for path in Path(ROOT, "src").rglob("*.c"))
     names = set(re.findall(r'"(tocsin_\w+)",', sources))
     assert len(names) > 50 and names == set(gen_reference.declared_metrics())
 
 
-def test_metrics_page_agrees_with_a_running_server():
+def test_metrics_reference_agrees_with_a_running_server():
     server = Server(
         "route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n",
         cluster=f"127.0.0.1:{free_port()}",

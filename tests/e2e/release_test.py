@@ -77,11 +77,11 @@ def unpacked():
 
 
 @pytest.mark.skipif(bool(DIST), reason="the archives were made outside this test")
-def test_packing_twice_gives_the_same_bytes():
+def test_packing_a_release_twice_gives_the_same_bytes():
     assert sums(release()) == sums(make())
 
 
-def test_each_archive_has_a_package_and_checksums_match():
+def test_each_release_archive_has_a_package_and_checksums_match():
     assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
     for architecture in unpacked():
         fields = run(
@@ -94,7 +94,7 @@ def test_each_archive_has_a_package_and_checksums_match():
         )
 
 
-def test_archive_needs_only_glibc_and_lists_its_contents():
+def test_release_archive_needs_only_glibc_and_lists_its_contents():
     for architecture, root in unpacked().items():
         headers = run(
             ["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")]
@@ -113,7 +113,7 @@ def test_archive_needs_only_glibc_and_lists_its_contents():
         assert "preact" in parts and f"arch={architecture}" in parts["librdkafka1"], parts
 
 
-def test_release_notifies_and_keeps_silence_after_kill():
+def test_release_binary_notifies_and_keeps_silence_after_kill():
     for architecture, root in unpacked().items():
         processor = PROCESSORS[architecture]
         through = (

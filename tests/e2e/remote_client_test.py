@@ -120,7 +120,7 @@ def signer(request):
     return key, *scope.split("/")[1:3]
 
 
-def test_assumed_role_is_cached_and_signs_every_request():
+def test_remote_write_caches_aws_role_and_signs_every_request():
     endpoint, sts = Played(), Played()
     sender = start(
         writing(endpoint, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}),
@@ -143,7 +143,7 @@ def test_assumed_role_is_cached_and_signs_every_request():
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
 
-def test_signed_request_survives_a_reload():
+def test_remote_write_sigv4_request_survives_a_reload():
     endpoint = Played()
     config = writing(endpoint, sigv4={"region": "r"})
     sender = start(
@@ -163,7 +163,7 @@ def test_signed_request_survives_a_reload():
     ends_well(sender)
 
 
-def test_authentication_errors_are_reported():
+def test_remote_write_authentication_errors_are_reported():
     endpoint, lost = Played(), scratch() + "/lost"
     ways = {
         "region not configured": {"sigv4": {}},
@@ -190,7 +190,7 @@ def entra(endpoint, secret="sesame", **more):
     )
 
 
-def test_shards_share_one_token_request_across_reload_and_stop():
+def test_remote_write_shards_share_one_oauth_token_request():
     endpoint, login = Played(), Played()
     shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
     sender = start(entra(endpoint, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
@@ -263,7 +263,7 @@ def test_token_endpoint_gets_no_remote_write_http_config():
         )
 
 
-def test_duplicate_entry_error_omits_the_password():
+def test_error_for_duplicate_remote_write_url_omits_the_password():
     path = write_file(
         scratch() + "/config.yml",
         json.dumps({"remote_write": [{"url": "http://me:sesame@h/"}] * 2}),
@@ -312,7 +312,7 @@ def test_remote_write_2_0_falls_back_to_1_0():
         assert sender.output().count("falling back to 1.0") == 1
 
 
-def test_metadata_is_batched_and_retried_like_samples():
+def test_remote_write_metadata_is_batched_and_retried_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
     endpoint, target = (
         Played(),
@@ -384,7 +384,7 @@ def test_remote_read_covers_times_before_local_storage():
     ends_well(reader)
 
 
-def test_remote_read_survives_removal_and_errors_are_warnings():
+def test_remote_read_survives_config_removal_and_errors_only_warn():
     endpoint, got = Played(), queue.Queue()
     config = {"remote_read": [{"url": endpoint.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)

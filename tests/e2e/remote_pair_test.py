@@ -27,7 +27,7 @@ FLAGS_OF_THE_TRACKER = [
 ]
 
 
-def test_failover_leaves_no_gaps_or_duplicates():
+def test_remote_write_ha_failover_leaves_no_gaps_or_duplicates():
     exporter, endpoint = free_port(), free_port()
     Process(
         [

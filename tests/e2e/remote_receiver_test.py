@@ -27,7 +27,7 @@ def stored(store):
     return [json.loads(labels) for labels in sorted(store.everything())]
 
 
-def test_histogram_may_lose_all_its_buckets():
+def test_remote_write_histogram_may_lose_all_its_buckets():
     store = Store(TOCSIN, scratch())
     assert (
         write(store.port, [({"__name__": "h"}, [(NOW, (0, 0.0, [0])), (NOW + 1, (0, 0.0, []))])])
@@ -36,7 +36,7 @@ def test_histogram_may_lose_all_its_buckets():
     assert [len(histograms) for _, histograms in store.everything().values()] == [2]
 
 
-def test_request_limit_counts_exemplars_and_histograms():
+def test_remote_write_limit_counts_exemplars_and_histograms():
     store = Store(TOCSIN, scratch())
     for status, text in (
         push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),
@@ -45,7 +45,7 @@ def test_request_limit_counts_exemplars_and_histograms():
         assert status == 400 and "request too large" in text, (status, text[:200])
 
 
-def test_oversized_series_is_dropped_and_the_rest_is_kept():
+def test_remote_write_receiver_drops_only_the_oversized_series():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     pair = {"cluster": "c", "__replica__": "a"}
     giants = [
@@ -68,7 +68,7 @@ def test_oversized_series_is_dropped_and_the_rest_is_kept():
     ], stored(store)
 
 
-def test_label_on_only_some_series_is_not_a_replica_label():
+def test_remote_write_ignores_replica_label_on_only_some_series():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     lags, other = (
         [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"],
@@ -80,7 +80,7 @@ def test_label_on_only_some_series_is_not_a_replica_label():
     assert "longer than" in push(store, [({**other, "replica": "x" * 2000}, ONE)])[1]
 
 
-def test_oversized_attribute_is_rejected_before_formatting():
+def test_oversized_otlp_attribute_is_rejected_before_formatting():
     store = Store(TOCSIN, scratch(), extra=["--web.enable-otlp-receiver"])
     point = {
         "timeUnixNano": str(NOW * 10**6),
@@ -105,7 +105,7 @@ def test_oversized_attribute_is_rejected_before_formatting():
     assert status == 400 and b"attribute too large" in text, (status, text[:200])
 
 
-def test_metadata_and_federation_skip_remote_read():
+def test_metadata_api_and_federation_skip_remote_read():
     sink = Sink(respond=lambda *_: 400)
     store = Store(TOCSIN, scratch(), f"remote_read: [{{url: '{sink.url}', read_recent: true}}]")
     assert [

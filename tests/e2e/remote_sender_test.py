@@ -44,7 +44,7 @@ def without_replica(found):
     }
 
 
-def test_every_sample_arrives_despite_outages_and_crashes():
+def test_remote_write_delivers_all_despite_outages_and_crashes():
     exporter, endpoint, theirs, ours = (
         free_port(),
         free_port(),
@@ -91,7 +91,7 @@ def test_every_sample_arrives_despite_outages_and_crashes():
     assert metric(tocsin.port, "prometheus_remote_storage_samples_failed_total") == 0
 
 
-def test_prometheus_sends_and_reads_through_outages_of_either_side():
+def test_prometheus_remote_write_and_read_survive_outages():
     exporter, endpoint, theirs, ours = (
         free_port(),
         free_port(),
@@ -132,7 +132,7 @@ def test_prometheus_sends_and_reads_through_outages_of_either_side():
     )
 
 
-def test_sending_continues_after_the_wal_was_removed():
+def test_remote_write_continues_after_the_wal_was_removed():
     receiver, data = Store(TOCSIN, scratch() + "/data"), scratch() + "/data"
     config = (
         "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]"
@@ -146,7 +146,7 @@ def test_sending_continues_after_the_wal_was_removed():
         shutil.rmtree(data + "/wal")
 
 
-def test_pending_samples_are_sent_after_entry_is_moved_or_named():
+def test_remote_write_keeps_backlog_when_config_entry_is_renamed():
     """Both entries have the same URL, as tenants do. The first sends nothing, so it is always at
     the end of the WAL.
     """
@@ -182,7 +182,7 @@ def test_pending_samples_are_sent_after_entry_is_moved_or_named():
     wait_for("all samples", lambda: all(receiver.everything(name) for name in cases), 30)
 
 
-def test_shards_stay_in_step_through_hours_of_backlog():
+def test_remote_write_shards_stay_in_step_through_hours_of_backlog():
     receiver, now = Store(TOCSIN, scratch()), int(time.time() * 1000)
     entry = {
         "url": f"http://127.0.0.1:{receiver.port}/api/v1/write",
@@ -202,7 +202,7 @@ def test_shards_stay_in_step_through_hours_of_backlog():
     )
 
 
-def test_shard_count_is_capped_so_progress_file_stays_readable():
+def test_remote_write_shard_count_is_capped_to_fit_progress_file():
     entry = {
         "url": f"http://127.0.0.1:{free_port()}/api/v1/write",
         "queue_config": {"min_shards": 10001, "max_shards": 20000},
@@ -214,7 +214,7 @@ def test_shard_count_is_capped_so_progress_file_stays_readable():
     assert metric(sender.port, "prometheus_remote_storage_shards") == 10000
 
 
-def test_keep_alive_does_not_change_requests_or_responses():
+def test_remote_write_is_the_same_with_and_without_keep_alive():
     """Each kind of response follows three accepted requests, after which requests use the
     keep-alive client (post_io.c, PO3). The endpoint serves one connection at a time.
     """
@@ -289,7 +289,7 @@ def test_keep_alive_does_not_change_requests_or_responses():
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
 
 
-def test_agent_scrapes_and_sends_but_rejects_queries():
+def test_agent_mode_scrapes_and_sends_but_rejects_queries():
     exporter, endpoint = free_port(), free_port()
     Process(
         [

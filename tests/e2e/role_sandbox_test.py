@@ -50,7 +50,7 @@ class Role(Process):
         return states
 
 
-def test_all_roles_work_in_the_sandbox():
+def test_all_thanos_components_work_in_the_sandbox():
     data, bucket, port = make_data(12), scratch(), free_port()
     prometheus = server(
         data,

@@ -312,7 +312,7 @@ def test_ruler_uploads_its_blocks():
     } == {("ruler", '{"replica": "x", "ruler": "r"}')}
 
 
-def test_ruler_with_remote_write_is_not_a_store():
+def test_ruler_with_remote_write_is_not_a_store_api_source():
     directory, querier, port = scratch(), Querier(), free_port()
     write_rules(directory, RULES)
     endpoint = server(scratch(), port, "--web.enable-remote-write-receiver")
@@ -344,7 +344,7 @@ def test_ruler_with_remote_write_is_not_a_store():
     assert second.stop() == 0, second.output()
 
 
-def test_invalid_flags_exit_with_error():
+def test_invalid_ruler_flags_exit_with_error():
     for flags, why in (
         (["--query=a:1", "--label=x"], "unrecognized label"),
         ([], "no query configuration"),

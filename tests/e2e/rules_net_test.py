@@ -73,7 +73,7 @@ def cluster(*flags, pending="5s"):
         c.end()
 
 
-def test_firing_and_resolution_are_notified_once_per_fault():
+def test_rule_alert_is_notified_once_under_each_cluster_fault():
     with cluster() as c:
         first = c.nodes[0]
         events = {  # Each fault, and the action that repairs it after the notification.
@@ -150,7 +150,7 @@ def test_suspended_replica_does_not_renotify_expired_alert():
         assert notified() == ["firing", "resolved"], notified()
 
 
-def test_rolling_restart_keeps_alert_firing_while_for_restarts():
+def test_alert_stays_firing_while_restarted_replicas_are_pending():
     """Alerts from the rules are valid for 16 s, and the rules are pending for 25 s. In production,
     the default validity is four minutes and `for` is often five.
     """
@@ -209,7 +209,7 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
         )
 
 
-def test_restarted_replica_learns_other_sources_of_an_alert(end=Replica.stop):
+def test_restarted_replica_learns_which_peers_fire_an_alert(end=Replica.stop):
     """The replica's own rule resolves, because it no longer sees the data. The other replicas would
     not resend for minutes.
     """
@@ -238,11 +238,11 @@ def test_restarted_replica_learns_other_sources_of_an_alert(end=Replica.stop):
         ), c.sink.bodies()
 
 
-def test_replica_learns_other_sources_after_undetected_kill():
-    test_restarted_replica_learns_other_sources_of_an_alert(end=Replica.kill)
+def test_replica_learns_which_peers_fire_after_undetected_kill():
+    test_restarted_replica_learns_which_peers_fire_an_alert(end=Replica.kill)
 
 
-def test_killed_source_is_removed_despite_quick_restart():
+def test_killed_replica_stops_firing_alert_despite_quick_restart():
     """The new process has never seen the alert and sends no resolution. The old process's alert
     would stay valid for four minutes.
     """
@@ -266,7 +266,7 @@ def test_killed_source_is_removed_despite_quick_restart():
         )
 
 
-def test_rule_removed_by_reload_is_no_longer_a_source():
+def test_rule_removed_by_reload_no_longer_keeps_alert_firing():
     """A rollout has reached two replicas when the alert ends. It renamed the group on one and the
     rule on the other.
     """

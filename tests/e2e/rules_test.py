@@ -148,7 +148,7 @@ def test_replica_without_data_does_not_resolve_peers_alert():
     wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
-def test_departed_source_is_removed_even_if_it_posted_by_http():
+def test_departed_replica_stops_firing_alert_it_posted_by_http():
     sink, gossip = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, gossip)
@@ -176,7 +176,7 @@ def test_departed_source_is_removed_even_if_it_posted_by_http():
     wait_for("the resolved notification", lambda: notified(sink)[-1] == "resolved", 30)
 
 
-def test_dangling_symlink_is_an_unreadable_file():
+def test_dangling_symlink_is_an_unreadable_rule_file():
     """If it counted as a missing file, rules would disappear without an error and file discovery
     would drop its targets.
     """

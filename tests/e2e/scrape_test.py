@@ -163,7 +163,7 @@ def resident(server):
         return next(int(line.split()[1]) for line in f if line.startswith("VmRSS")) / 1024
 
 
-def test_hostile_targets_do_not_affect_others():
+def test_hostile_scrape_targets_do_not_affect_others():
     exporter = Exporter({"good": good, "many": many, **HOSTILE})
     jobs = job("good", [f"127.0.0.1:{exporter.port}"], "metrics_path: /good\n  ")
     for name in HOSTILE:
@@ -208,7 +208,7 @@ def test_hostile_targets_do_not_affect_others():
     exporter.socket.close()
 
 
-def test_large_bodies_are_decompressed_and_endless_ones_rejected():
+def test_scrape_decompresses_large_body_and_rejects_endless_one():
     def gzipped(text):
         body = zlib.compress(text, 1, 31)
         return lambda c: respond(c, body, b"Content-Encoding: gzip\r\n")
@@ -240,7 +240,7 @@ def test_large_bodies_are_decompressed_and_endless_ones_rejected():
     exporter.socket.close()
 
 
-def test_dead_targets_do_not_delay_others():
+def test_dead_scrape_targets_do_not_delay_others():
     exporter = Exporter({"metrics": good})
     silent = socket.create_server(
         ("127.0.0.1", 0), backlog=1024
@@ -358,7 +358,7 @@ def test_hanging_targets_leave_descriptors_for_notifications():
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
 
 
-def test_stalled_lookups_use_no_threads_or_descriptors():
+def test_stalled_dns_lookups_use_no_threads_or_descriptors():
     need_own_mounts()
     exporter, address = (
         Exporter({"metrics": good}),
@@ -405,7 +405,7 @@ def test_more_healthy_targets_than_descriptors_are_all_up():
     )
 
 
-def test_name_servers_are_tried_in_order_in_any_notation():
+def test_dns_servers_are_tried_in_order_in_any_notation():
     """The first entry is not an address. The second is an IPv4-mapped IPv6 address whose server
     truncates its response and closes TCP connections. The third server responds.
     """
@@ -530,7 +530,7 @@ def expect_errors(cases):
     assert not wrong, wrong
 
 
-def test_certificates_are_verified_as_in_go():
+def test_scrape_certificates_are_verified_as_in_go():
     ca = Authority("exporters")
     plain, wild = ca.issue("plain"), server_tls(ca.issue("wild", "DNS:*.monitoring"))
     unnamed = server_tls(ca.issue("localhost", None))
@@ -578,7 +578,7 @@ def test_certificates_are_verified_as_in_go():
     )
 
 
-def test_responses_are_accepted_and_reported_as_in_go():
+def test_scrape_responses_are_accepted_and_reported_as_in_go():
     tls, unchecked = (
         server_tls(Authority("exporters").issue("plain")),
         {"tls_config": {"insecure_skip_verify": True}},

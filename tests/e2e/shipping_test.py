@@ -232,7 +232,7 @@ def oldest_first(directory):
     return sorted((m for m, _ in metas(directory)), key=lambda m: m["minTime"])
 
 
-def test_block_that_fails_to_upload_stays_and_hides_no_data():
+def test_block_that_fails_to_upload_is_kept_and_hides_no_data():
     data = make_data(12)
     stuck = oldest_first(data)[0]
     stuck["compaction"]["level"] = 2
@@ -249,7 +249,7 @@ def test_block_that_fails_to_upload_stays_and_hides_no_data():
     assert samples(port)["tocsin_shipper_blocks_pending"] == 1
 
 
-def test_long_step_queries_match_raw_samples():
+def test_downsampled_long_step_queries_match_raw_samples():
     bucket = make_bucket(2, step=60)
     meta = oldest_first(bucket)[0]
     with open(f"{bucket}/{meta['ulid']}/meta.json", "w", encoding="utf-8") as f:
@@ -271,7 +271,7 @@ def test_long_step_queries_match_raw_samples():
     assert len(get_json(reader_of(bucket, scratch()), "/api/v1/series?match[]=m")["data"]) == 3
 
 
-def test_corrupt_download_is_reported_and_fetched_again():
+def test_corrupt_block_download_is_reported_and_fetched_again():
     bucket = make_bucket(2)
     with open(f"{bucket}/{oldest_first(bucket)[0]['ulid']}/index", "r+b", buffering=0) as index:
         whole, port = index.read(), reader_of(bucket, scratch())

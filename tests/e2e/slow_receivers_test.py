@@ -93,7 +93,7 @@ def test_five_thousand_slow_receivers_do_not_delay_others():
     server.kill()
 
 
-def test_one_dead_host_leaves_half_of_the_sockets_free():
+def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
     files = 1024
     sink, silent = Sink(), Silent()
     server = Server(
@@ -129,7 +129,7 @@ def test_one_dead_host_leaves_half_of_the_sockets_free():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def test_dead_hosts_leave_quarter_of_sockets_to_responsive_ones():
+def test_dead_receiver_hosts_leave_a_quarter_of_the_sockets_free():
     sink, silent = Sink(), Silent()
     server = Server(
         CONFIG % (silent.port, sink.url),

@@ -191,7 +191,7 @@ def held_by(replica):
     return anonymous / 1024, descriptors
 
 
-def test_memory_and_descriptors_are_flat():
+def test_memory_and_descriptor_use_do_not_grow_under_long_load():
     seconds, directory = integer_setting("SECONDS", 3000), scratch()
     replicas, began, loaded, quarters, n = (
         cluster(directory),

@@ -264,7 +264,7 @@ class Flow:
         self.thread.join(30)
 
 
-def test_replicas_join_by_dns_and_notify_once():
+def test_statefulset_replicas_join_by_dns_and_notify_once():
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
@@ -286,7 +286,7 @@ def test_replicas_join_by_dns_and_notify_once():
         kube.end()
 
 
-def test_rolling_restart_has_no_loss_or_duplicates():
+def test_statefulset_restart_loses_and_duplicates_no_notification():
     """As the controller does, restart from the highest ordinal to the lowest, and wait for each pod
     to be ready.
     """

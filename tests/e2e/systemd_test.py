@@ -213,7 +213,7 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
 
 
 @each_system
-def test_unit_accepts_old_arguments_and_directory(name):
+def test_systemd_unit_accepts_old_arguments_and_data_directory(name):
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -231,7 +231,7 @@ def test_unit_accepts_old_arguments_and_directory(name):
 
 
 @each_system
-def test_alertmanager_takeover_can_be_reverted(name):
+def test_replacing_the_alertmanager_service_can_be_reverted(name):
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -265,7 +265,7 @@ def test_alertmanager_takeover_can_be_reverted(name):
 
 
 @each_system
-def test_prometheus_is_taken_over_until_the_package_is_removed(name):
+def test_prometheus_service_is_replaced_until_package_is_removed(name):
     with booted(name) as m:
 
         def scraped():

@@ -137,7 +137,7 @@ class Machine:
             os.kill(int(f.read()), signal.SIGTERM)
 
 
-def test_silences_survive_takeover_and_revert():
+def test_silences_survive_replacing_alertmanager_and_reverting():
     m = Machine()
     m.start()
     try:
@@ -160,7 +160,7 @@ def test_silences_survive_takeover_and_revert():
         m.stop()
 
 
-def test_takeover_that_would_fail_changes_nothing():
+def test_failing_alertmanager_service_replacement_changes_nothing():
     m = Machine()
     m.start()
     try:
@@ -173,7 +173,7 @@ def test_takeover_that_would_fail_changes_nothing():
         m.stop()
 
 
-def test_edited_unit_flags_are_kept_and_removal_reverts():
+def test_replaced_service_keeps_edited_flags_and_removal_reverts():
     m = Machine()
     dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
     os.mkdir(os.path.join(m.root, dropins))

@@ -49,7 +49,7 @@ def directories():
     return theirs, ours, printed
 
 
-def test_import_creates_the_same_blocks_as_promtool():
+def test_openmetrics_import_creates_the_same_blocks_as_promtool():
     theirs, ours, printed = directories()
     columns = [[re.split(r"  +", line) for line in out.splitlines()] for out in printed]
     # Older releases cut float chunks only by sample count, and newer ones also at 1 KiB. Block
@@ -59,7 +59,7 @@ def test_import_creates_the_same_blocks_as_promtool():
     assert dump(theirs) == dump(ours) and len(dump(ours)) == 300 * 10
 
 
-def test_list_and_dump_output_matches_promtool():
+def test_tsdb_list_and_dump_output_matches_promtool():
     theirs, _, _ = directories()
     for words in (
         ["list"],
@@ -72,7 +72,7 @@ def test_list_and_dump_output_matches_promtool():
         assert promtool(*words, theirs) == ctl(*words, theirs), words
 
 
-def test_analyze_counts_match_promtool():
+def test_tsdb_analyze_counts_match_promtool():
     theirs, _, _ = directories()
     for words in (["analyze"], ["analyze", "--limit=100"]):
         want, got = (
@@ -106,7 +106,7 @@ def test_openmetrics_import_and_dump_round_trip():
     assert dump(again) == dump(ours)
 
 
-def test_import_rejects_nanosecond_timestamps():
+def test_openmetrics_import_rejects_nanosecond_timestamps():
     path = scratch() + "/far.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1 1790000000000000000\n# EOF\n")
@@ -114,7 +114,7 @@ def test_import_rejects_nanosecond_timestamps():
     assert code == 1 and "invalid timestamp" in err, err
 
 
-def test_import_handles_distant_and_negative_times():
+def test_openmetrics_import_handles_distant_and_negative_times():
     directory = scratch()
     with open(directory + "/in.om", "w", encoding="utf-8") as f:
         f.write("a 1 -9e9\na 2 -5\na 3 9e15\nb 4 -6\n# EOF\n")
@@ -127,7 +127,7 @@ def test_import_handles_distant_and_negative_times():
     ]
 
 
-def test_import_error_names_the_line():
+def test_openmetrics_import_error_names_the_line():
     path = scratch() + "/in.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("# TYPE a gauge\na 1 1\na 2\n# EOF\n")
@@ -135,7 +135,7 @@ def test_import_error_names_the_line():
     assert code == 1 and "line 3: expected timestamp for series a" in err, err
 
 
-def test_import_has_no_size_limit():
+def test_openmetrics_import_has_no_size_limit():
     path = scratch() + "/large.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1\n")
@@ -148,7 +148,7 @@ def test_import_has_no_size_limit():
     assert "expected timestamp" in done.stderr, done.stderr
 
 
-def test_bench_write_reports_throughput():
+def test_tsdb_bench_write_reports_throughput():
     directory = scratch()
     with open(directory + "/metrics.json", "w", encoding="utf-8") as f:
         for i in range(300):

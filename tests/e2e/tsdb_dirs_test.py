@@ -83,7 +83,7 @@ def count(found):
     return sum(len(json.loads(floats)) + len(histograms) for floats, histograms in found.values())
 
 
-def test_prometheus_reads_what_tocsin_wrote():
+def test_prometheus_reads_tsdb_directory_written_by_tocsin():
     """Prometheus and promtool must read the same data after each step: ingestion, out-of-order
     samples, a kill, a restart, deletion and compaction.
     """
@@ -161,7 +161,7 @@ def test_prometheus_reads_what_tocsin_wrote():
     same(want, contents(peer), "clean stop")
 
 
-def test_prometheus_directory_round_trips_through_tocsin():
+def test_prometheus_tsdb_directory_round_trips_through_tocsin():
     data = scratch() + "/data"
     peer = Store("prometheus", data, LATE)
     send_hours(peer, 0, 3)

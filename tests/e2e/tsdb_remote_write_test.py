@@ -35,7 +35,7 @@ def scrapes_go_on(prometheus, count=8):
     wait_for(f"{count} more scrapes", scraped, 40, every=0.1)
 
 
-def test_both_stores_match_after_kills_and_restarts():
+def test_tsdb_matches_prometheus_after_kills_and_restarts():
     exporter, port, theirs, ours = (
         free_port(),
         free_port(),

@@ -134,7 +134,7 @@ def in_browser(test):
 
 
 @in_browser
-def test_notification_link_opens_the_group_for_acknowledgement(w, b):
+def test_ui_notification_link_opens_the_group_for_acknowledgement(w, b):
     notified = wait_for(
         "the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"]
     )[0]
@@ -167,7 +167,7 @@ def test_notification_link_opens_the_group_for_acknowledgement(w, b):
 
 
 @in_browser
-def test_group_silence_is_previewed_edited_and_expired(w, b):
+def test_ui_group_silence_is_previewed_edited_and_expired(w, b):
     b.open(w.port, "#/alerts?filter=" + quote('{alertname="ToNotify"}'))
     b.press(".row > .actions button", "Silence")
     b.see("Mutes now: 1 alert")
@@ -203,7 +203,7 @@ def test_group_silence_is_previewed_edited_and_expired(w, b):
 
 
 @in_browser
-def test_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
+def test_ui_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
     wanted = [("path", 'a"b\\c+d', False), ("größe", "1+1", False), ("host", "web.+[0-9]", True)]
     text = ", ".join(f'"{n}"{"=~" if r else "="}{json.dumps(v)}' for n, v, r in wanted)
     b.open(w.port, "#/silences/new?author=ann&comment=strange&filter=" + quote("{" + text + "}"))
@@ -221,7 +221,7 @@ def test_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
 
 
 @in_browser
-def test_explain_page_is_correct_on_both_replicas(w, b):
+def test_ui_alert_explanation_is_correct_on_both_replicas(w, b):
     for name, words in (
         ("Source", "pager/webhook[0] was notified"),
         ("Quiet", "being fixed"),
@@ -242,7 +242,7 @@ def test_explain_page_is_correct_on_both_replicas(w, b):
 
 
 @in_browser
-def test_upstream_link_formats_open_the_right_page(w, b):
+def test_ui_upstream_link_formats_open_the_right_page(w, b):
     for address, seen in (
         (
             "#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'),
@@ -300,7 +300,7 @@ def silences_of(w, name):
 
 
 @in_browser
-def test_ack_spares_other_teams_and_link_outlives_the_alert(w, b):
+def test_ui_acknowledges_only_the_alert_group_of_the_link(w, b):
     post_alerts(w.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
     link = wait_for(
         "the notification",
@@ -387,7 +387,7 @@ def texts_of(b, css):
 
 
 @in_browser
-def test_mixed_group_shows_names_and_only_shared_annotations(w, b):
+def test_ui_group_of_different_alerts_shows_shared_annotations(w, b):
     server = server_with_mixed_group()
     for phone in False, True:
         b.phone(phone)
@@ -415,7 +415,7 @@ def test_mixed_group_shows_names_and_only_shared_annotations(w, b):
 
 
 @in_browser
-def test_ack_dialog_covers_only_the_listed_alerts(w, b):
+def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(w, b):
     server = server_with_mixed_group()
     b.load(server.port, "#/alerts?filter=namespace%3Dshop")
     b.press(".members button", "Ack")
@@ -436,7 +436,7 @@ def test_ack_dialog_covers_only_the_listed_alerts(w, b):
 
 
 @in_browser
-def test_history_marks_notifications_of_mixed_groups(w, b):
+def test_ui_history_marks_notifications_with_several_alert_names(w, b):
     server = Server(BY_NAMESPACE % Sink().url)
     post_alerts(server.port, *[kubernetes_alert(f"Name{n}", "warning", {}) for n in range(14)])
     sent = lambda: get_json(server.port, "/api/v2/tocsin/events?kind=notification")["events"]
@@ -452,7 +452,7 @@ def test_history_marks_notifications_of_mixed_groups(w, b):
 
 
 @in_browser
-def test_graph_is_local_only_if_this_server_has_the_data(w, b):
+def test_ui_draws_alert_graph_only_if_this_server_has_the_data(w, b):
     def open_alert(name, expression):
         url = "http://other.example:9090/graph?g0.expr=" + quote(expression)
         post_alerts(w.port, {**alert(name, {"cluster": "other"}), "generatorURL": url})
@@ -476,7 +476,7 @@ def test_graph_is_local_only_if_this_server_has_the_data(w, b):
 
 
 @in_browser
-def test_link_shows_its_subject_regardless_of_other_state(w, b):
+def test_ui_link_shows_its_alerts_regardless_of_page_state(w, b):
     sink = Sink()
     s = Server(
         "route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
@@ -510,7 +510,7 @@ def test_link_shows_its_subject_regardless_of_other_state(w, b):
 
 
 @in_browser
-def test_unnamed_replica_is_shown_by_address(w, b):
+def test_ui_unnamed_replica_is_shown_by_address(w, b):
     gossip = f"127.0.0.1:{free_port()}"
     s = Server(
         BY_NAME, cluster=gossip, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
@@ -520,7 +520,7 @@ def test_unnamed_replica_is_shown_by_address(w, b):
 
 
 @in_browser
-def test_routing_tree_links_to_alerts_with_activity_bars(w, b):
+def test_ui_routing_tree_links_to_alerts_with_activity_bars(w, b):
     post_alerts(
         w.port,
         alert(
@@ -544,7 +544,7 @@ def test_routing_tree_links_to_alerts_with_activity_bars(w, b):
 
 
 @in_browser
-def test_silences_show_muted_alerts_and_expire_in_bulk(w, b):
+def test_ui_silences_show_muted_alerts_and_expire_in_bulk(w, b):
     post_alerts(w.port, alert("Bulk", {"n": "0"}))
     for n in "012":
         post_silence(
@@ -568,7 +568,7 @@ def test_silences_show_muted_alerts_and_expire_in_bulk(w, b):
 
 
 @in_browser
-def test_silence_is_created_once_using_the_server_clock(w, b):
+def test_ui_silence_is_created_once_using_the_server_clock(w, b):
     b.load(w.port, "#/help")
     b.see("Shortcuts")
     b.driver.execute_script(
@@ -592,7 +592,7 @@ def test_silence_is_created_once_using_the_server_clock(w, b):
 
 
 @in_browser
-def test_buttons_affect_only_the_displayed_silence_or_alert(w, b):
+def test_ui_buttons_affect_only_the_displayed_silence_or_alert(w, b):
     id = post_silence(w.port, silence({"alertname": "Stale"}))
     b.load(w.port, f"#/silences/{id}")
     end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
@@ -642,7 +642,7 @@ def test_buttons_affect_only_the_displayed_silence_or_alert(w, b):
 
 
 @in_browser
-def test_huge_labels_keep_buttons_visible_on_a_phone(w, b):
+def test_ui_huge_labels_keep_buttons_visible_on_a_phone(w, b):
     labels = {"huge": "yes", "text": "\u202e" + "W" * 1000}
     post_alerts(w.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
     b.phone(True)
@@ -655,7 +655,7 @@ def test_huge_labels_keep_buttons_visible_on_a_phone(w, b):
 
 
 @in_browser
-def test_query_is_typed_run_and_shared(w, b):
+def test_ui_query_is_typed_run_and_shared(w, b):
     b.open(w.port, "query")
     b.click(".editor:not([hidden])")
     assert (
@@ -699,7 +699,7 @@ def test_query_is_typed_run_and_shared(w, b):
 
 
 @in_browser
-def test_rule_shows_graph_and_dropped_target_shows_cause(w, b):
+def test_ui_rule_shows_graph_and_dropped_target_shows_cause(w, b):
     b.open(w.port, "rules")
     b.click("button.name", "TargetDown")
     b.find(".chart canvas")
@@ -712,7 +712,7 @@ def test_rule_shows_graph_and_dropped_target_shows_cause(w, b):
 
 
 @in_browser
-def test_native_histograms_and_exemplars_are_drawn(w, b):
+def test_ui_native_histograms_and_exemplars_are_drawn(w, b):
     now = int(time.time() * 1000)
     points = [
         (
@@ -734,7 +734,7 @@ def test_native_histograms_and_exemplars_are_drawn(w, b):
 
 
 @in_browser
-def test_every_graph_link_parameter_is_applied(w, b):
+def test_every_ui_graph_link_parameter_is_applied(w, b):
     now = int(time.time() * 1000)
     write(
         w.port,
@@ -774,7 +774,7 @@ def test_every_graph_link_parameter_is_applied(w, b):
 
 
 @in_browser
-def test_prefixed_ui_defers_new_rows_while_scrolled_down(w, b):
+def test_ui_defers_new_alert_rows_while_scrolled_down(w, b):
     s = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
     post = lambda names: (
         call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200
@@ -807,7 +807,7 @@ def test_prefixed_ui_defers_new_rows_while_scrolled_down(w, b):
 
 
 @in_browser
-def test_startup_shows_progress(w, b):
+def test_ui_startup_shows_progress(w, b):
     directory = scratch()
     os.mkdir(f"{directory}/wal")
     for segment in range(3):
@@ -831,7 +831,7 @@ def test_startup_shows_progress(w, b):
 
 
 @in_browser
-def test_user_of_prefixed_login_proxy_is_the_author(w, b):
+def test_ui_uses_login_proxy_user_as_silence_author(w, b):
     proxy = LoginProxy(w.port, "grace")
     b.open(
         proxy.port,
@@ -868,7 +868,7 @@ def test_user_of_prefixed_login_proxy_is_the_author(w, b):
 
 
 @in_browser
-def test_pages_are_accessible_responsive_and_self_contained(w, b):
+def test_ui_pages_are_accessible_responsive_and_self_contained(w, b):
     b.driver.get("about:blank")
     b.errors(), b.requested()
     problems = []
@@ -905,7 +905,7 @@ def test_pages_are_accessible_responsive_and_self_contained(w, b):
 
 
 @in_browser
-def test_dead_replica_is_reported_and_the_page_recovers(w, b):
+def test_ui_dead_replica_is_reported_and_the_page_recovers(w, b):
     b.open(w.port, "#/alerts")
     b.see("2 replicas in sync", "DiskFull")
     w.b.kill()
@@ -926,7 +926,7 @@ def test_dead_replica_is_reported_and_the_page_recovers(w, b):
 
 
 @in_browser
-def test_performance_budgets_are_met(w, b):
+def test_ui_performance_budgets_are_met(w, b):
     s, over = Server(BY_NAME + "global: {resolve_timeout: 1h}\n"), []
 
     def budget(what, n, most, unit="bytes"):

@@ -92,7 +92,7 @@ def native(more=b""):
     return field(1, 2) + field(12, field(2, 4)) + field(13, bytes([2, 1, 0, 2])) + more
 
 
-def test_target_with_only_a_port_means_localhost():
+def test_scrape_target_with_only_a_port_means_localhost():
     Scraped(b"a 1\n", host="").finds("a")
 
 
@@ -104,11 +104,11 @@ def test_exposition_may_end_with_a_nul_byte():
     Scraped(b"a 1\n\0").finds("a")
 
 
-def test_zero_bucket_bound_has_no_sign():
+def test_scraped_zero_bucket_bound_has_no_sign():
     Scraped(b'# TYPE h histogram\nh_bucket{le="-0"} 1\n').finds('h_bucket{le="0.0"}')
 
 
-def test_type_and_unit_become_labels():
+def test_metric_type_and_unit_become_labels():
     head = b'plain{__type__="own"} 1\n# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes{__type__="own"} 1\n'
     s = Scraped(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
     s.finds('a_bytes{__type__="gauge",__unit__="bytes"} and on() plain{__type__="own",__unit__=""}')
@@ -118,7 +118,7 @@ def test_type_and_unit_become_labels():
     s.finds('h_count{__type__="histogram",__unit__="seconds"}')
 
 
-def test_metadata_is_reparsed_after_format_change():
+def test_scrape_metadata_is_reparsed_after_format_change():
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
     s = Scraped(page)
     s.finds("a_bytes")
@@ -128,7 +128,7 @@ def test_metadata_is_reparsed_after_format_change():
     )
 
 
-def test_converted_histogram_keeps_its_timestamp():
+def test_classic_histogram_converted_to_native_keeps_timestamp():
     t = int(time.time()) - 10
     s = Scraped(
         b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t,
@@ -149,7 +149,7 @@ def test_native_histogram_gets_classic_bucket_exemplars():
     assert found[0]["exemplars"][0]["labels"] == {"trace": "x"}, found
 
 
-def test_empty_buckets_and_families_do_not_count():
+def test_empty_buckets_and_families_do_not_count_toward_limits():
     s = Scraped(
         family("none") + family("h", native()),
         PROTOBUF,
@@ -159,7 +159,7 @@ def test_empty_buckets_and_families_do_not_count():
     assert list(s.send_request("metadata")) == ["h"]
 
 
-def test_extra_metrics_end_when_they_are_switched_off():
+def test_extra_scrape_metrics_end_when_they_are_switched_off():
     s = Scraped(b"a 1\n", job="extra_scrape_metrics: true")
     s.finds("scrape_timeout_seconds")
     with open(s.server.config_path, "w", encoding="utf-8") as f:
@@ -168,7 +168,7 @@ def test_extra_metrics_end_when_they_are_switched_off():
     s.finds("a unless scrape_timeout_seconds")
 
 
-def test_config_without_jobs_is_valid():
+def test_config_without_scrape_jobs_is_valid():
     server = Server(
         "global: {scrape_interval: 5s}",
         extra=["--web.enable-lifecycle"],
@@ -179,7 +179,7 @@ def test_config_without_jobs_is_valid():
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-def test_huge_limit_values_are_harmless():
+def test_huge_scrape_limit_values_are_harmless():
     server = Server(
         "scrape_configs: []",
         extra=[
@@ -195,7 +195,7 @@ def test_huge_limit_values_are_harmless():
     assert status == 500 and b"max_exemplars must be at most" in body, body
 
 
-def test_default_regex_is_not_shown():
+def test_default_relabel_regex_is_not_shown():
     s = Scraped(
         b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
     )

@@ -39,7 +39,7 @@ def ctl(tmp_path):
     return invoke
 
 
-def test_every_command_takes_the_server_from_url_or_environment(ctl, tmp_path):
+def test_tocsinctl_takes_the_server_from_flag_or_environment(ctl, tmp_path):
     server = Server(CONFIG, extra=["--web.enable-remote-write-receiver", "--memory.limit=4Gi"])
     url = f"http://127.0.0.1:{server.port}"
     (tmp_path / "samples.txt").write_text("pushed 7\n")
@@ -62,7 +62,7 @@ def test_every_command_takes_the_server_from_url_or_environment(ctl, tmp_path):
         assert code == 1 and "set TOCSIN_URL" in errors, errors
 
 
-def test_history_lists_failures_and_amtool_ignores_extensions(ctl):
+def test_alert_history_lists_failures_and_amtool_mode_is_unchanged(ctl):
     server = Server(CONFIG)
     url = f"--alertmanager.url=http://127.0.0.1:{server.port}"
     post_alerts(server.port, alert("history"), alert("DiskFull"))
@@ -85,7 +85,7 @@ def test_history_lists_failures_and_amtool_ignores_extensions(ctl):
     assert ctl("alert", name="amtool", url=f"127.0.0.1:{server.port}")[0] == 1
 
 
-def test_typos_get_a_suggestion(ctl, tmp_path):
+def test_command_line_typos_get_a_suggestion(ctl, tmp_path):
     (tmp_path / "tocsin.yml").write_text("route: {receiver: r, group_wiat: 1s}\n")
     (tmp_path / "rules.yml").write_text("groups: [{name: g, rules: [{alert: A, exp: up}]}]\n")
     assert 'Did you mean "silence"?' in ctl("silense")[2]
@@ -105,7 +105,7 @@ def test_typos_get_a_suggestion(ctl, tmp_path):
     assert "level=ERROR" in line and "did you mean group_wait?" in line
 
 
-def test_common_errors_get_a_hint(ctl):
+def test_common_command_line_errors_get_a_hint(ctl):
     server = Server(CONFIG.replace("scrape_configs: []", ""))
     url = f"127.0.0.1:{server.port}"
     for command, hint in (
@@ -135,7 +135,7 @@ def test_invalid_rule_file_fails_even_if_no_test_runs(ctl, tmp_path):
     assert code == 1 and "SUCCESS" not in out and "could not parse expression" in errors
 
 
-def test_peers_are_named_by_host(ctl):
+def test_cluster_peers_are_shown_by_host_name(ctl):
     first, second = (f"127.0.0.1:{free_port()}" for _ in range(2))
     fast = "--cluster.settle-timeout=0s"
     a = Server(CONFIG, cluster=first, extra=[f"--cluster.peer={second}", fast])

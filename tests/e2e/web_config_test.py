@@ -92,7 +92,7 @@ def handshake_fails(*args, **kw):
 TLS = "tls_server_config: {cert_file: server_crt, key_file: server_key}\n"
 
 
-def test_tls_is_served_and_plain_http_is_not():
+def test_web_tls_is_served_and_plain_http_is_not():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(TLS, server_crt=crt, server_key=key)
@@ -108,7 +108,7 @@ def test_tls_is_served_and_plain_http_is_not():
     assert web.server.stop() == 0
 
 
-def test_tls_versions_outside_the_range_are_rejected():
+def test_web_tls_versions_outside_the_range_are_rejected():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(
@@ -127,7 +127,7 @@ def test_tls_versions_outside_the_range_are_rejected():
     assert handshake_fails(web.port, ca.crt, minimum=ssl.TLSVersion.TLSv1_3)
 
 
-def test_client_certificates_are_requested_as_configured():
+def test_web_client_certificates_are_requested_as_configured():
     ca, untrusted = Authority("one"), Authority("two")
     crt, key = ca.issue("server")
     known, unknown = ca.issue("client"), untrusted.issue("client")
@@ -167,7 +167,7 @@ def test_client_certificates_are_requested_as_configured():
         web.server.kill()
 
 
-def test_certificate_key_usage_is_ignored():
+def test_web_config_certificate_key_usage_is_ignored():
     ca = Authority("one")
     server, client = (
         ca.issue(name, usage="keyEncipherment,dataEncipherment") for name in ("server", "client")
@@ -181,7 +181,7 @@ def test_certificate_key_usage_is_ignored():
     assert handshake(web.port, ca.crt, client=client)[0] == 200
 
 
-def test_certificates_change_without_a_restart():
+def test_web_config_certificates_change_without_a_restart():
     ca = Authority("one")
     first, second = ca.issue("first"), ca.issue("second")
     web = Web(TLS, server_crt=first[0], server_key=first[1])
@@ -196,7 +196,7 @@ def test_certificates_change_without_a_restart():
     wait_for("the new certificate", changed)
 
 
-def test_invalid_key_rejects_requests_until_fixed():
+def test_invalid_web_tls_key_rejects_requests_until_fixed():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(TLS, server_crt=crt, server_key=key)
@@ -216,7 +216,7 @@ def test_invalid_key_rejects_requests_until_fixed():
     wait_for("service again", lambda: handshake(web.port, ca.crt)[0] == 200)
 
 
-def test_users_need_their_password_on_every_path():
+def test_basic_auth_users_need_their_password_on_every_path():
     web = Web(f"basic_auth_users: {{ann: '{SECRET}'}}\n")
     for path in ("/-/healthy", "/-/ready", "/metrics", "/api/v2/alerts", "/", "/nowhere"):
         status, headers, body = web.get(path)
@@ -237,7 +237,7 @@ def test_users_need_their_password_on_every_path():
     assert status == 401, (status, body)
 
 
-def test_users_change_without_a_restart():
+def test_basic_auth_users_change_without_a_restart():
     web = Web(f"basic_auth_users: {{ann: '{SECRET}'}}\n")
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
     web.rewrite(f"basic_auth_users: {{bob: '{SECRET}'}}\n")
@@ -247,7 +247,7 @@ def test_users_change_without_a_restart():
     wait_for("everybody comes in", lambda: web.get("/-/healthy")[0] == 200)
 
 
-def test_headers_are_sent_with_every_response():
+def test_web_config_headers_are_sent_with_every_response():
     web = Web(
         "http_server_config:\n  headers:\n    X-Frame-Options: deny\n    X-Content-Type-Options: nosniff\n"
         "    Content-Security-Policy: default-src 'self'\n    Strict-Transport-Security: max-age=60\n"
@@ -270,7 +270,7 @@ def test_headers_are_sent_with_every_response():
             assert headers.get(name) == value, (args, name, headers)
 
 
-def test_requests_over_the_rate_limit_are_rejected():
+def test_http_requests_over_the_rate_limit_are_rejected():
     web = Web("rate_limit: {interval: 1h, burst: 5}\n")
     responses = [web.get() for _ in range(8)]
     statuses = [a[0] for a in responses]
@@ -280,7 +280,7 @@ def test_requests_over_the_rate_limit_are_rejected():
     wait_for("no limit any more", lambda: all(web.get()[0] == 200 for _ in range(20)))
 
 
-def test_invalid_file_returns_500_until_fixed():
+def test_invalid_web_config_returns_500_until_fixed():
     good = f"basic_auth_users: {{ann: '{SECRET}'}}\n"
     web = Web(good)
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
@@ -300,7 +300,7 @@ def test_invalid_file_returns_500_until_fixed():
     wait_for("service again", lambda: web.get("/-/healthy", "ann", "secret")[0] == 200)
 
 
-def test_invalid_file_at_start_exits_with_error():
+def test_invalid_web_config_at_start_exits_with_error():
     ca = Authority("one")
     crt, key = ca.issue("server")
     for text in (

@@ -84,7 +84,7 @@ def events(port, query):
     return get_json(port, "/api/v2/tocsin/events?" + query)["events"]
 
 
-def test_each_outcome_has_the_right_reason_also_after_kill():
+def test_alert_explanation_has_right_reason_also_after_kill():
     sink = strict_sink()
     s = Server(config(sink))
     post_silence(s.port, silence({"alertname": "Silenced"}, comment="being fixed"))
@@ -155,7 +155,7 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
     assert re.search(r"rule has matched since \w+ ago and ", out), out
 
 
-def test_missing_notification_has_a_reason():
+def test_missing_notification_is_explained_with_a_reason():
     s = Server(config(strict_sink()))
     id = post_silence(s.port, silence({"alertname": "Rare"}, author="ann"))
     post_alerts(s.port, alert("Rare"), alert("Waits"))
@@ -174,7 +174,7 @@ def test_missing_notification_has_a_reason():
     )
 
 
-def test_events_are_listed_newest_first():
+def test_alert_history_events_are_listed_newest_first():
     sink = strict_sink()
     s = Server(config(sink))
     post_alerts(s.port, alert("ToNotify", {"host": "a"}), alert("Dead"))
@@ -193,7 +193,7 @@ def test_events_are_listed_newest_first():
     assert call(s.port, "GET", "/api/v2/tocsin/events?limit=0")[0] == 400
 
 
-def test_recent_changes_and_due_groups_are_reported():
+def test_alert_history_reports_changes_and_groups_due_to_notify():
     s = Server(config(strict_sink()))
     texts = lambda query: [e["text"] for e in reversed(events(s.port, query))]
     for value in range(20):
@@ -236,7 +236,7 @@ def test_recent_changes_and_due_groups_are_reported():
     )
 
 
-def test_unchanged_data_is_not_sent_again():
+def test_alert_groups_api_returns_304_for_matching_etag():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Waits"))
     send_request = lambda tag: call(
@@ -252,7 +252,7 @@ def sent(port, name):
     return [step["text"] for step in why(port, name)["steps"] if step["step"] == "sent"]
 
 
-def test_notified_group_does_not_imply_notified_alert():
+def test_alert_is_not_shown_as_notified_just_because_its_group_was():
     s = Server(config(strict_sink()))
     post_silence(s.port, silence({"host": "quiet"}))
     post_alerts(
@@ -280,7 +280,7 @@ def test_notified_group_does_not_imply_notified_alert():
     true_reason(s.port, "Target", "would be muted by an inhibition rule")
 
 
-def test_history_keeps_muting_and_expiry_of_a_past_alert():
+def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
     s = Server(config(strict_sink()))
     id = post_silence(s.port, silence({"alertname": "Silenced"}, author="ann"))
     post_alerts(s.port, alert("Silenced"))
@@ -305,7 +305,7 @@ def host(name, **times):
     return alert("ToNotify", {"host": name}, **times)
 
 
-def test_history_is_not_explained_by_current_routes():
+def test_past_notifications_are_not_explained_by_current_routes():
     text = config(strict_sink())
     s = Server(text.replace("[alertname]", "[dc]"))
     post_alerts(s.port, host("over"), host("on"))
@@ -348,7 +348,7 @@ def test_each_alert_of_a_group_has_its_own_history():
     true_reason(s.port, "ToNotify", "it was notified of this alert earlier", "c")
 
 
-def test_truncated_or_unlisted_alert_is_not_shown_as_notified():
+def test_alert_omitted_from_notification_is_not_shown_as_notified():
     s = Server(config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}'))
     post_alerts(
         s.port,
@@ -366,7 +366,7 @@ def test_truncated_or_unlisted_alert_is_not_shown_as_notified():
     true_reason(s.port, "ToNotify", "unknown whether this one was included", "h129")
 
 
-def test_flap_between_flushes_is_not_a_new_notification():
+def test_alert_flap_within_group_interval_is_not_a_notification():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Rare"))
     true_reason(s.port, "Rare", OUTCOMES["ToNotify"])
@@ -407,7 +407,7 @@ def test_restarted_replica_knows_when_an_alert_ended():
     assert "resolved" not in sent(away.port, "ToNotify")[0]
 
 
-def test_replica_rejoining_with_same_name_gets_missed_events():
+def test_replica_rejoining_with_same_name_gets_missed_history():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = c.nodes
     away.more.append("--cluster.peer-name=away")
@@ -435,7 +435,7 @@ def test_hanging_receiver_is_reported_as_not_reached():
         )
 
 
-def test_torn_history_file_loses_no_later_events():
+def test_torn_alert_history_file_loses_no_later_events():
     s = Server(config(strict_sink()))
     for host in ("before", "after"):
         post_alerts(s.port, alert("Waits", {"host": host}))
@@ -451,7 +451,7 @@ def test_torn_history_file_loses_no_later_events():
         assert len(events(s.port, f"filter=host%3D{host}")) == 2, host
 
 
-def test_labels_cannot_inject_escapes_or_hide_groups():
+def test_labels_cannot_inject_escapes_into_alert_explanation():
     s = Server(config(strict_sink()))
     name = 'a:{"b\x1b[2J\n'
     post_alerts(s.port, alert(name, {"host": "odd"}))
@@ -464,7 +464,7 @@ def test_labels_cannot_inject_escapes_or_hide_groups():
     assert "\x1b" not in out and "\\u001b[2J\\u000a" in out, out
 
 
-def test_duplicate_is_explained_by_partitioned_replicas():
+def test_duplicate_notification_is_explained_by_a_partition():
     text, addresses = config(strict_sink()), [f"127.0.0.1:{free_port()}" for _ in range(3)]
     for address in addresses[:2]:
         s = Server(text, cluster=address, extra=["--cluster.settle-timeout=0s"])
@@ -479,7 +479,7 @@ def test_duplicate_is_explained_by_partitioned_replicas():
     )
 
 
-def test_alerts_are_counted_by_hour_route_and_mute_source():
+def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
     s = Server(config(strict_sink()))
     own = lambda path: get_json(s.port, "/api/v2/tocsin/" + path)
     id = post_silence(s.port, silence({"alertname": "Both"}))
@@ -510,7 +510,7 @@ def test_alerts_are_counted_by_hour_route_and_mute_source():
     assert own("mutes") == {id: 1}
 
 
-def test_every_replica_knows_the_actions_of_its_peers():
+def test_alert_history_includes_the_actions_of_peers():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     post_silence(c.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
     post_alerts(
@@ -585,7 +585,7 @@ def test_inconsistent_or_missing_replicas_are_reported():
     )
 
 
-def test_why_names_an_acknowledgement_until_the_alert_resolves():
+def test_explanation_names_acknowledgement_until_alert_resolves():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("ToNotify"))
     true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"])

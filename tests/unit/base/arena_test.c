@@ -19,7 +19,7 @@ static bool all_zero(const void *p, size_t n)
     return true;
 }
 
-static void memory_is_aligned_and_zeroed_after_reset(void **state)
+static void arena_memory_is_aligned_and_zeroed_after_reset(void **state)
 {
     (void)state;
     struct arena a;
@@ -56,7 +56,7 @@ static void *recycle_blocks(void *arg)
     }
     return NULL;
 }
-static void recycled_memory_is_zeroed_across_threads(void **state)
+static void arena_recycled_memory_is_zeroed_across_threads(void **state)
 {
     (void)state;
     pthread_t other;
@@ -68,7 +68,7 @@ static void recycled_memory_is_zeroed_across_threads(void **state)
     assert_true(theirs);
 }
 
-static void byte_limit_is_enforced(void **state)
+static void arena_byte_limit_is_enforced(void **state)
 {
     (void)state;
     struct arena a;
@@ -83,7 +83,7 @@ static void byte_limit_is_enforced(void **state)
     arena_deinit(&a);
 }
 
-static void overflowing_sizes_are_rejected(void **state)
+static void arena_overflowing_sizes_are_rejected(void **state)
 {
     (void)state;
     struct arena a;
@@ -111,7 +111,7 @@ static void reused_arena_does_not_call_malloc(void **state)
     arena_deinit(&a);
 }
 
-static void strings_are_copies_with_a_nul(void **state)
+static void arena_strings_are_nul_terminated_copies(void **state)
 {
     (void)state;
     struct arena a;
@@ -129,7 +129,7 @@ static void strings_are_copies_with_a_nul(void **state)
     arena_deinit(&a);
 }
 
-static void large_requests_get_their_own_block(void **state)
+static void large_arena_allocations_get_their_own_block(void **state)
 {
     (void)state;
     struct arena a;
@@ -149,7 +149,7 @@ static void large_requests_get_their_own_block(void **state)
     arena_deinit(&a);
 }
 
-static void array_growth_preserves_elements(void **state)
+static void arena_array_growth_preserves_elements(void **state)
 {
     (void)state;
     struct arena a;
@@ -167,7 +167,7 @@ static void array_growth_preserves_elements(void **state)
 
 enum { MIB = 1 << 20 };
 
-static void block_size_doubles_to_1_mib_and_restarts_after_reset(void **state)
+static void arena_block_size_doubles_to_1_mib_and_restarts_after_reset(void **state)
 {
     (void)state;
     struct arena a;
@@ -202,7 +202,7 @@ static uint64_t fresh_blocks(struct arena *a, size_t blocks, size_t bytes)
     return alloc_count() - before;
 }
 
-static void pool_keeps_ten_full_size_blocks_for_recycled_arenas(void **state)
+static void arena_pool_keeps_ten_full_size_blocks_for_reuse(void **state)
 {
     (void)state;
     struct arena a, plain;
@@ -223,7 +223,7 @@ static void pool_keeps_ten_full_size_blocks_for_recycled_arenas(void **state)
     arena_deinit(&holder);
 }
 
-static void string_copy_uses_length_plus_nul_rounded_up(void **state)
+static void arena_string_copy_uses_length_plus_nul_rounded_up(void **state)
 {
     (void)state;
     struct arena a;
@@ -246,17 +246,17 @@ static void string_copy_uses_length_plus_nul_rounded_up(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(array_growth_preserves_elements),
-        cmocka_unit_test(memory_is_aligned_and_zeroed_after_reset),
-        cmocka_unit_test(recycled_memory_is_zeroed_across_threads),
-        cmocka_unit_test(byte_limit_is_enforced),
-        cmocka_unit_test(overflowing_sizes_are_rejected),
+        cmocka_unit_test(arena_array_growth_preserves_elements),
+        cmocka_unit_test(arena_memory_is_aligned_and_zeroed_after_reset),
+        cmocka_unit_test(arena_recycled_memory_is_zeroed_across_threads),
+        cmocka_unit_test(arena_byte_limit_is_enforced),
+        cmocka_unit_test(arena_overflowing_sizes_are_rejected),
         cmocka_unit_test(reused_arena_does_not_call_malloc),
-        cmocka_unit_test(strings_are_copies_with_a_nul),
-        cmocka_unit_test(large_requests_get_their_own_block),
-        cmocka_unit_test(block_size_doubles_to_1_mib_and_restarts_after_reset),
-        cmocka_unit_test(pool_keeps_ten_full_size_blocks_for_recycled_arenas),
-        cmocka_unit_test(string_copy_uses_length_plus_nul_rounded_up),
+        cmocka_unit_test(arena_strings_are_nul_terminated_copies),
+        cmocka_unit_test(large_arena_allocations_get_their_own_block),
+        cmocka_unit_test(arena_block_size_doubles_to_1_mib_and_restarts_after_reset),
+        cmocka_unit_test(arena_pool_keeps_ten_full_size_blocks_for_reuse),
+        cmocka_unit_test(arena_string_copy_uses_length_plus_nul_rounded_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 
-static void encoding_matches_rfc_4648_vectors(void **state)
+static void base64_encoding_matches_rfc_4648_vectors(void **state)
 {
     (void)state;
     static const char *const pairs[][2] = { { "", "" },
@@ -27,7 +27,7 @@ static void encoding_matches_rfc_4648_vectors(void **state)
     }
 }
 
-static void every_variant_round_trips(void **state)
+static void every_base64_variant_round_trips(void **state)
 {
     (void)state;
     struct rng rng;
@@ -46,7 +46,7 @@ static void every_variant_round_trips(void **state)
     }
 }
 
-static void alphabets_differ_in_two_characters(void **state)
+static void base64_alphabets_differ_in_two_characters(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -57,7 +57,7 @@ static void alphabets_differ_in_two_characters(void **state)
     buf_deinit(&b);
 }
 
-static void decoder_rejects_the_same_input_as_go(void **state)
+static void base64_decoder_rejects_the_same_input_as_go(void **state)
 {
     (void)state;
     static const struct {
@@ -93,7 +93,7 @@ static void decoder_rejects_the_same_input_as_go(void **state)
     }
 }
 
-static void hex_reads_either_case(void **state)
+static void hex_decoder_reads_either_case(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -109,7 +109,7 @@ static void hex_reads_either_case(void **state)
     buf_deinit(&b);
 }
 
-static void partial_decode_reports_offset_and_keeps_prefix(void **state)
+static void base64_partial_decode_reports_offset_and_keeps_prefix(void **state)
 {
     (void)state;
     static const struct {
@@ -157,12 +157,12 @@ static void hex_decode_requires_two_digits_per_byte(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(encoding_matches_rfc_4648_vectors),
-        cmocka_unit_test(every_variant_round_trips),
-        cmocka_unit_test(alphabets_differ_in_two_characters),
-        cmocka_unit_test(decoder_rejects_the_same_input_as_go),
-        cmocka_unit_test(hex_reads_either_case),
-        cmocka_unit_test(partial_decode_reports_offset_and_keeps_prefix),
+        cmocka_unit_test(base64_encoding_matches_rfc_4648_vectors),
+        cmocka_unit_test(every_base64_variant_round_trips),
+        cmocka_unit_test(base64_alphabets_differ_in_two_characters),
+        cmocka_unit_test(base64_decoder_rejects_the_same_input_as_go),
+        cmocka_unit_test(hex_decoder_reads_either_case),
+        cmocka_unit_test(base64_partial_decode_reports_offset_and_keeps_prefix),
         cmocka_unit_test(hex_decode_requires_two_digits_per_byte),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 
-static void content_is_always_nul_terminated(void **state)
+static void buffer_content_is_always_nul_terminated(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -29,7 +29,7 @@ static void content_is_always_nul_terminated(void **state)
     buf_deinit(&b);
 }
 
-static void limit_is_exact_and_overflow_persists(void **state)
+static void buffer_limit_is_exact_and_overflow_persists(void **state)
 {
     (void)state;
     struct buf b = { .limit_bytes = 8 };
@@ -48,7 +48,7 @@ static void limit_is_exact_and_overflow_persists(void **state)
     buf_deinit(&b);
 }
 
-static void append_over_the_limit_is_dropped_entirely(void **state)
+static void buffer_append_over_the_limit_is_dropped_entirely(void **state)
 {
     (void)state;
     struct buf b = { .limit_bytes = 4 };
@@ -59,7 +59,7 @@ static void append_over_the_limit_is_dropped_entirely(void **state)
     buf_deinit(&b);
 }
 
-static void printf_handles_output_of_any_length(void **state)
+static void buffer_printf_handles_output_of_any_length(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -69,7 +69,7 @@ static void printf_handles_output_of_any_length(void **state)
     buf_deinit(&b);
 }
 
-static void integers_print_in_full_range(void **state)
+static void buffer_integers_print_in_full_range(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -82,7 +82,7 @@ static void integers_print_in_full_range(void **state)
     buf_deinit(&b);
 }
 
-static void fixed_width_integers_have_their_byte_order(void **state)
+static void buffer_fixed_width_integers_have_their_byte_order(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -102,7 +102,7 @@ static void fixed_width_integers_have_their_byte_order(void **state)
     buf_deinit(&b);
 }
 
-static void erasing_the_front_keeps_the_rest(void **state)
+static void erasing_the_front_of_a_buffer_keeps_the_rest(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -145,7 +145,7 @@ static void buffer_over_caller_array_overflows_without_growing(void **state)
     assert_true(b.overflow);
 }
 
-static void growth_at_least_doubles(void **state)
+static void buffer_growth_at_least_doubles(void **state)
 {
     (void)state;
     assert_int_equal(mem_grow(0, 1), 8);
@@ -155,7 +155,7 @@ static void growth_at_least_doubles(void **state)
     assert_true(mem_grow(SIZE_MAX / 2 + 1, SIZE_MAX) == SIZE_MAX);
 }
 
-static void random_appends_match_a_reference_array(void **state)
+static void buffer_random_appends_match_a_reference_array(void **state)
 {
     (void)state;
     char piece[300], want[2000];
@@ -194,7 +194,7 @@ static void random_appends_match_a_reference_array(void **state)
     }
 }
 
-static void capacity_grows_only_when_needed(void **state)
+static void buffer_capacity_grows_only_when_needed(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -220,18 +220,18 @@ static void capacity_grows_only_when_needed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(content_is_always_nul_terminated),
-        cmocka_unit_test(limit_is_exact_and_overflow_persists),
-        cmocka_unit_test(append_over_the_limit_is_dropped_entirely),
-        cmocka_unit_test(printf_handles_output_of_any_length),
-        cmocka_unit_test(integers_print_in_full_range),
-        cmocka_unit_test(fixed_width_integers_have_their_byte_order),
-        cmocka_unit_test(erasing_the_front_keeps_the_rest),
+        cmocka_unit_test(buffer_content_is_always_nul_terminated),
+        cmocka_unit_test(buffer_limit_is_exact_and_overflow_persists),
+        cmocka_unit_test(buffer_append_over_the_limit_is_dropped_entirely),
+        cmocka_unit_test(buffer_printf_handles_output_of_any_length),
+        cmocka_unit_test(buffer_integers_print_in_full_range),
+        cmocka_unit_test(buffer_fixed_width_integers_have_their_byte_order),
+        cmocka_unit_test(erasing_the_front_of_a_buffer_keeps_the_rest),
         cmocka_unit_test(detaching_contents_leaves_an_empty_buffer),
         cmocka_unit_test(buffer_over_caller_array_overflows_without_growing),
-        cmocka_unit_test(growth_at_least_doubles),
-        cmocka_unit_test(random_appends_match_a_reference_array),
-        cmocka_unit_test(capacity_grows_only_when_needed),
+        cmocka_unit_test(buffer_growth_at_least_doubles),
+        cmocka_unit_test(buffer_random_appends_match_a_reference_array),
+        cmocka_unit_test(buffer_capacity_grows_only_when_needed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

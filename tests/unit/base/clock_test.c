@@ -17,7 +17,7 @@ static const char *nano(struct wire_time t, int32_t offset_s)
     return b.p;
 }
 
-static void civil_dates_agree_with_a_day_by_day_walk(void **state)
+static void calendar_dates_agree_with_a_day_by_day_walk(void **state)
 {
     (void)state;
     static const int lengths[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
@@ -44,7 +44,7 @@ static void civil_dates_agree_with_a_day_by_day_walk(void **state)
     }
 }
 
-static void out_of_range_fields_carry_over(void **state)
+static void out_of_range_date_fields_carry_over(void **state)
 {
     (void)state;
     struct civil c = { .year = 2023, .month = 14, .day = 0 }, got;
@@ -58,7 +58,7 @@ static void out_of_range_fields_carry_over(void **state)
     assert_int_equal(got.month, 12);
 }
 
-static void offsets_move_the_civil_time_only(void **state)
+static void utc_offset_changes_only_the_local_date_and_time(void **state)
 {
     (void)state;
     struct civil c;
@@ -141,7 +141,7 @@ static void rfc3339_is_read_as_go_does(void **state)
     }
 }
 
-static void milliseconds_floor_and_saturate(void **state)
+static void time_in_milliseconds_rounds_down_and_saturates(void **state)
 {
     (void)state;
     assert_true(wire_time_to_ms((struct wire_time){ -1, 999999999 }) == -1);
@@ -172,7 +172,7 @@ static void time_addition_and_subtraction_are_inverse(void **state)
     assert_true(mono_add(MONO_NEVER, 5).ms == INT64_MAX);
 }
 
-static void years_of_any_length_are_written(void **state)
+static void years_of_any_length_are_formatted(void **state)
 {
     (void)state;
     static const struct {
@@ -244,14 +244,14 @@ static void time_addition_carries_and_saturates(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(civil_dates_agree_with_a_day_by_day_walk),
-        cmocka_unit_test(out_of_range_fields_carry_over),
-        cmocka_unit_test(offsets_move_the_civil_time_only),
+        cmocka_unit_test(calendar_dates_agree_with_a_day_by_day_walk),
+        cmocka_unit_test(out_of_range_date_fields_carry_over),
+        cmocka_unit_test(utc_offset_changes_only_the_local_date_and_time),
         cmocka_unit_test(rfc3339_is_written_as_go_does),
         cmocka_unit_test(rfc3339_is_read_as_go_does),
-        cmocka_unit_test(milliseconds_floor_and_saturate),
+        cmocka_unit_test(time_in_milliseconds_rounds_down_and_saturates),
         cmocka_unit_test(time_addition_and_subtraction_are_inverse),
-        cmocka_unit_test(years_of_any_length_are_written),
+        cmocka_unit_test(years_of_any_length_are_formatted),
         cmocka_unit_test(rfc3339_truncated_or_altered_text_is_rejected),
         cmocka_unit_test(month_lengths_match_the_calendar),
         cmocka_unit_test(time_addition_carries_and_saturates),

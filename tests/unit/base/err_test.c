@@ -10,7 +10,7 @@
 
 #include <errno.h>
 
-static void wrapped_message_lists_outer_context_first(void **state)
+static void wrapped_error_message_lists_outer_context_first(void **state)
 {
     (void)state;
     struct err err;
@@ -21,7 +21,7 @@ static void wrapped_message_lists_outer_context_first(void **state)
     assert_int_equal(err.code, ERR_INVALID);
 }
 
-static void position_survives_wrap_and_is_cleared_by_set(void **state)
+static void error_position_survives_wrapping_and_is_cleared_by_set(void **state)
 {
     (void)state;
     struct err err;
@@ -51,7 +51,7 @@ static void system_errors_use_go_wording(void **state)
     assert_string_equal(err.text, "x: errno 9999");
 }
 
-static void long_message_is_truncated_at_rune_boundary(void **state)
+static void long_error_message_is_truncated_at_rune_boundary(void **state)
 {
     (void)state;
     for (int shift = 0; shift < 4; shift++) {
@@ -73,7 +73,7 @@ static void long_message_is_truncated_at_rune_boundary(void **state)
     }
 }
 
-static void truncation_drops_only_an_incomplete_rune(void **state)
+static void error_truncation_drops_only_an_incomplete_rune(void **state)
 {
     (void)state;
     static const char *const runes[] = { "a", "\xc2\x80", "\xe0\xa0\x80", "\xf0\x90\x80\x80" };
@@ -92,7 +92,7 @@ static void truncation_drops_only_an_incomplete_rune(void **state)
         }
 }
 
-static void errno_maps_to_code_and_prefix_is_optional(void **state)
+static void errno_maps_to_error_code_and_prefix_is_optional(void **state)
 {
     (void)state;
     static const int cases[][2] = { { EDQUOT, ERR_LIMIT },
@@ -114,12 +114,12 @@ static void errno_maps_to_code_and_prefix_is_optional(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(wrapped_message_lists_outer_context_first),
-        cmocka_unit_test(position_survives_wrap_and_is_cleared_by_set),
+        cmocka_unit_test(wrapped_error_message_lists_outer_context_first),
+        cmocka_unit_test(error_position_survives_wrapping_and_is_cleared_by_set),
         cmocka_unit_test(system_errors_use_go_wording),
-        cmocka_unit_test(long_message_is_truncated_at_rune_boundary),
-        cmocka_unit_test(truncation_drops_only_an_incomplete_rune),
-        cmocka_unit_test(errno_maps_to_code_and_prefix_is_optional),
+        cmocka_unit_test(long_error_message_is_truncated_at_rune_boundary),
+        cmocka_unit_test(error_truncation_drops_only_an_incomplete_rune),
+        cmocka_unit_test(errno_maps_to_error_code_and_prefix_is_optional),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

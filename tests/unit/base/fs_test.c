@@ -40,7 +40,7 @@ static void a_file_is_read_whole(void **state)
     buf_deinit(&b);
 }
 
-static void reading_past_the_limit_fails_and_leaves_the_buffer(void **state)
+static void reading_file_over_size_limit_fails_and_keeps_the_buffer(void **state)
 {
     struct memfs *m = *state;
     struct err err;
@@ -82,7 +82,7 @@ static void replace_file_is_atomic_at_every_crash_point(void **state)
     }
 }
 
-static void a_full_disk_keeps_the_old_file(void **state)
+static void replacing_a_file_on_a_full_disk_keeps_the_old_one(void **state)
 {
     struct memfs *m = *state;
     struct memfs_faults faults = { .capacity_bytes = 10 };
@@ -97,7 +97,7 @@ static void a_full_disk_keeps_the_old_file(void **state)
     assert_true(holds(m, "data/file", STR("0123456789")));
 }
 
-static void trees_are_made_and_removed(void **state)
+static void directory_trees_are_made_and_removed(void **state)
 {
     struct memfs *m = *state;
     struct fs *fs = memfs_fs(m);
@@ -115,7 +115,7 @@ static void trees_are_made_and_removed(void **state)
     assert_false(fs_mkdir_all(fs, STR("data/file/x"), &err));
 }
 
-static void unsynced_changes_are_lost_in_a_crash(void **state)
+static void unsynced_file_changes_are_lost_in_a_crash(void **state)
 {
     struct memfs *m = *state;
     struct fs *fs = memfs_fs(m);
@@ -240,7 +240,7 @@ static bool no_list(struct fs *fs, struct str path, struct buf *out, struct err 
     return err_set(err, ERR_IO, "no list");
 }
 
-static void read_and_list_errors_are_reported_without_changes(void **state)
+static void file_read_and_list_errors_are_reported_without_changes(void **state)
 {
     struct memfs *m = memfs_new();
     struct fs *fs = memfs_fs(m);
@@ -268,17 +268,18 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(path_splits_into_directory_and_name),
         cmocka_unit_test_setup_teardown(a_file_is_read_whole, setup, teardown),
-        cmocka_unit_test_setup_teardown(reading_past_the_limit_fails_and_leaves_the_buffer, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(reading_file_over_size_limit_fails_and_keeps_the_buffer,
+                                        setup, teardown),
         cmocka_unit_test(replace_file_is_atomic_at_every_crash_point),
-        cmocka_unit_test_setup_teardown(a_full_disk_keeps_the_old_file, setup, teardown),
-        cmocka_unit_test_setup_teardown(trees_are_made_and_removed, setup, teardown),
-        cmocka_unit_test_setup_teardown(unsynced_changes_are_lost_in_a_crash, setup, teardown),
+        cmocka_unit_test_setup_teardown(replacing_a_file_on_a_full_disk_keeps_the_old_one, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(directory_trees_are_made_and_removed, setup, teardown),
+        cmocka_unit_test_setup_teardown(unsynced_file_changes_are_lost_in_a_crash, setup, teardown),
         cmocka_unit_test_setup_teardown(second_lock_on_a_file_fails, setup, teardown),
         cmocka_unit_test(file_without_size_is_read_to_end_within_limit),
         cmocka_unit_test(replace_file_succeeds_with_leftover_temp_file),
         cmocka_unit_test(remove_tree_limits_depth_and_reports_errors),
-        cmocka_unit_test(read_and_list_errors_are_reported_without_changes),
+        cmocka_unit_test(file_read_and_list_errors_are_reported_without_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -58,7 +58,7 @@ static void expect_paths(void **state, const char *pattern, const char *expected
     buf_deinit(&paths);
 }
 
-static void wildcards_match_within_one_component(void **state)
+static void glob_wildcards_match_within_one_component(void **state)
 {
     expect_paths(state, "rules/*.yml",
                  "rules/.old.yml rules/db.yml rules/größe.yml rules/web1.yml ");
@@ -69,7 +69,7 @@ static void wildcards_match_within_one_component(void **state)
     expect_paths(state, "rules?db.yml", "");
 }
 
-static void sets_support_ranges_negation_and_escapes(void **state)
+static void glob_character_sets_support_ranges_negation_and_escapes(void **state)
 {
     expect_paths(state, "odd/[a-y]", "odd/a ");
     expect_paths(state, "odd/[^!-a]", "odd/z ");
@@ -80,7 +80,7 @@ static void sets_support_ranges_negation_and_escapes(void **state)
     expect_paths(state, "\\odd/\\*", "odd/* ");
 }
 
-static void directories_expand_in_sorted_order(void **state)
+static void glob_directories_expand_in_sorted_order(void **state)
 {
     expect_paths(state, "teams/*/main.tmpl", "teams/a/main.tmpl teams/b/main.tmpl ");
     expect_paths(state, "t*/[bc]/*", "teams/b/main.tmpl teams/c/other.tmpl ");
@@ -91,14 +91,14 @@ static void directories_expand_in_sorted_order(void **state)
     expect_paths(state, "missing/*", "");
 }
 
-static void literal_path_is_returned_unchanged_if_it_exists(void **state)
+static void glob_literal_path_is_returned_unchanged_if_it_exists(void **state)
 {
     expect_paths(state, "rules//db.yml", "rules//db.yml ");
     expect_paths(state, "rules/missing.yml", "");
     expect_paths(state, "", "");
 }
 
-static void malformed_pattern_is_rejected_without_a_file_system(void **state)
+static void malformed_glob_is_rejected_without_a_file_system(void **state)
 {
     static const char *const patterns[] = {
         "rules/[0-9", "x*[^",    "web[].yml", "[^]",   "[0-]",        "[-9]",
@@ -122,7 +122,7 @@ static void malformed_pattern_is_rejected_without_a_file_system(void **state)
     assert_int_equal(paths.n, 0);
 }
 
-static void pattern_depth_and_length_are_limited(void **state)
+static void glob_pattern_depth_and_length_are_limited(void **state)
 {
     struct buf pattern = { 0 }, paths = { 0 };
     struct err err = { 0 };
@@ -143,12 +143,12 @@ static void pattern_depth_and_length_are_limited(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(wildcards_match_within_one_component),
-        cmocka_unit_test(sets_support_ranges_negation_and_escapes),
-        cmocka_unit_test(directories_expand_in_sorted_order),
-        cmocka_unit_test(literal_path_is_returned_unchanged_if_it_exists),
-        cmocka_unit_test(malformed_pattern_is_rejected_without_a_file_system),
-        cmocka_unit_test(pattern_depth_and_length_are_limited),
+        cmocka_unit_test(glob_wildcards_match_within_one_component),
+        cmocka_unit_test(glob_character_sets_support_ranges_negation_and_escapes),
+        cmocka_unit_test(glob_directories_expand_in_sorted_order),
+        cmocka_unit_test(glob_literal_path_is_returned_unchanged_if_it_exists),
+        cmocka_unit_test(malformed_glob_is_rejected_without_a_file_system),
+        cmocka_unit_test(glob_pattern_depth_and_length_are_limited),
     };
     return cmocka_run_group_tests(tests, create_files, free_files);
 }

@@ -22,7 +22,7 @@ static enum go_duration_fault read_exactly(const char *text, bool long_units, in
     return fault;
 }
 
-static void formatted_duration_round_trips(void **state)
+static void formatted_go_duration_round_trips(void **state)
 {
     static const struct {
         int64_t ns;
@@ -55,7 +55,7 @@ static void formatted_duration_round_trips(void **state)
     }
 }
 
-static void all_units_parse_and_fractions_are_truncated(void **state)
+static void all_duration_units_parse_and_fractions_are_truncated(void **state)
 {
     static const struct {
         const char *text;
@@ -83,7 +83,7 @@ static void all_units_parse_and_fractions_are_truncated(void **state)
     }
 }
 
-static void parse_errors_are_distinguished(void **state)
+static void duration_parse_errors_have_distinct_causes(void **state)
 {
     static const char *const invalid[] = {
         "",
@@ -112,9 +112,9 @@ static void parse_errors_are_distinguished(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(formatted_duration_round_trips),
-        cmocka_unit_test(all_units_parse_and_fractions_are_truncated),
-        cmocka_unit_test(parse_errors_are_distinguished),
+        cmocka_unit_test(formatted_go_duration_round_trips),
+        cmocka_unit_test(all_duration_units_parse_and_fractions_are_truncated),
+        cmocka_unit_test(duration_parse_errors_have_distinct_causes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

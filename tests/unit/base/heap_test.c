@@ -17,7 +17,7 @@ static mono_ms at(int64_t ms)
     return (mono_ms){ ms };
 }
 
-static void equal_deadlines_fire_in_order_of_arming(void **state)
+static void timers_with_equal_deadlines_fire_in_order_of_arming(void **state)
 {
     (void)state;
     struct timer_heap h = { 0 };
@@ -47,7 +47,7 @@ static void timer_does_not_fire_before_its_deadline(void **state)
     timer_heap_deinit(&h);
 }
 
-static void random_arming_keeps_the_order(void **state)
+static void randomly_armed_timers_fire_in_deadline_order(void **state)
 {
     (void)state;
     struct timer_heap h = { 0 };
@@ -81,7 +81,7 @@ static void random_arming_keeps_the_order(void **state)
         assert_false(timer_is_armed(&t[i]));
 }
 
-static void heap_is_reusable_after_deinit(void **state)
+static void timer_heap_is_reusable_after_deinit(void **state)
 {
     (void)state;
     struct timer_heap h = { 0 };
@@ -98,10 +98,10 @@ static void heap_is_reusable_after_deinit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(equal_deadlines_fire_in_order_of_arming),
+        cmocka_unit_test(timers_with_equal_deadlines_fire_in_order_of_arming),
         cmocka_unit_test(timer_does_not_fire_before_its_deadline),
-        cmocka_unit_test(random_arming_keeps_the_order),
-        cmocka_unit_test(heap_is_reusable_after_deinit),
+        cmocka_unit_test(randomly_armed_timers_fire_in_deadline_order),
+        cmocka_unit_test(timer_heap_is_reusable_after_deinit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

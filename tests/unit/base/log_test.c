@@ -86,7 +86,7 @@ static void logfmt_output_matches_slog(void **state)
         "del=\x7f\n");
 }
 
-static void json_output_matches_slog(void **state)
+static void json_log_output_matches_slog(void **state)
 {
     (void)state;
     log_configure(LOG_DEBUG, LOG_JSON);
@@ -107,7 +107,7 @@ static void json_output_matches_slog(void **state)
                                    "\"d\":\"1.5s\",\"t\":\"1970-01-01T00:00:00.000000005Z\"}\n");
 }
 
-static void disabled_levels_do_not_evaluate_fields(void **state)
+static void disabled_log_levels_do_not_evaluate_fields(void **state)
 {
     (void)state;
     log_configure(LOG_WARN, LOG_LOGFMT);
@@ -124,7 +124,7 @@ static void disabled_levels_do_not_evaluate_fields(void **state)
     assert_non_null(strstr(written(), "msg=bare\n"));
 }
 
-static void long_line_is_bounded_and_well_formed(void **state)
+static void long_log_line_is_bounded_and_well_formed(void **state)
 {
     (void)state;
     enum { LONG = 10000 };
@@ -156,7 +156,7 @@ static void logging_allocates_nothing(void **state)
     written();
 }
 
-static void level_and_format_flags_parse(void **state)
+static void log_level_and_format_flags_parse(void **state)
 {
     (void)state;
     enum log_level level;
@@ -170,7 +170,7 @@ static void level_and_format_flags_parse(void **state)
     assert_false(log_format_parse(STR("xml"), &format));
 }
 
-static void journal_output_has_priority_prefix(void **state)
+static void systemd_journal_log_lines_have_priority_prefix(void **state)
 {
     (void)state;
     struct stat st;
@@ -192,7 +192,7 @@ static void journal_output_has_priority_prefix(void **state)
     unsetenv("JOURNAL_STREAM");
 }
 
-static void full_nonblocking_pipe_loses_no_lines(void **state)
+static void full_nonblocking_pipe_loses_no_log_lines(void **state)
 {
     (void)state;
     size_t full = 0;
@@ -222,7 +222,7 @@ static const char *value_of(enum log_format format, struct log_field field)
     return format == LOG_JSON ? strstr(line, "\"k\":") + 4 : strstr(line, " k=") + 3;
 }
 
-static void edge_case_values_match_slog(void **state)
+static void edge_case_log_values_match_slog(void **state)
 {
     (void)state;
     const struct {
@@ -249,7 +249,7 @@ static void edge_case_values_match_slog(void **state)
     }
 }
 
-static void value_is_truncated_to_4096_bytes_at_rune_boundary(void **state)
+static void log_value_is_truncated_to_4096_bytes_at_rune_boundary(void **state)
 {
     (void)state;
     char text[4200];
@@ -265,7 +265,7 @@ static void value_is_truncated_to_4096_bytes_at_rune_boundary(void **state)
                      4090 + strlen("\"\\x80\\x80\""));
 }
 
-static void field_is_omitted_if_line_would_exceed_16_kib(void **state)
+static void log_field_is_omitted_if_line_would_exceed_16_kib(void **state)
 {
     (void)state;
     char text[4096];
@@ -282,7 +282,7 @@ static void field_is_omitted_if_line_would_exceed_16_kib(void **state)
     assert_int_equal(longest + strlen("<6>"), 16383);
 }
 
-static void write_failure_has_no_side_effects(void **state)
+static void log_write_failure_has_no_side_effects(void **state)
 {
     (void)state;
     enum log_format format = LOG_JSON;
@@ -314,7 +314,7 @@ ssize_t write(int fd, const void *p, size_t n)
     return mishap == 'i' ? -1 : syscall(SYS_write, fd, p, mishap ? (size_t)(mishap - '0') : n);
 }
 
-static void short_write_is_resumed_unless_it_wrote_nothing(void **state)
+static void short_log_write_is_resumed_unless_it_wrote_nothing(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -330,7 +330,7 @@ static void short_write_is_resumed_unless_it_wrote_nothing(void **state)
 }
 
 /* This test must run last, because the mode cannot be switched off. */
-static void go_kit_mode_uses_thanos_line_prefix(void **state)
+static void go_kit_log_format_uses_thanos_line_prefix(void **state)
 {
     (void)state;
     log_as_go_kit();
@@ -344,19 +344,19 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(logfmt_output_matches_slog),
-        cmocka_unit_test(journal_output_has_priority_prefix),
-        cmocka_unit_test(json_output_matches_slog),
-        cmocka_unit_test(disabled_levels_do_not_evaluate_fields),
-        cmocka_unit_test(long_line_is_bounded_and_well_formed),
+        cmocka_unit_test(systemd_journal_log_lines_have_priority_prefix),
+        cmocka_unit_test(json_log_output_matches_slog),
+        cmocka_unit_test(disabled_log_levels_do_not_evaluate_fields),
+        cmocka_unit_test(long_log_line_is_bounded_and_well_formed),
         cmocka_unit_test(logging_allocates_nothing),
-        cmocka_unit_test(level_and_format_flags_parse),
-        cmocka_unit_test(full_nonblocking_pipe_loses_no_lines),
-        cmocka_unit_test(edge_case_values_match_slog),
-        cmocka_unit_test(value_is_truncated_to_4096_bytes_at_rune_boundary),
-        cmocka_unit_test(field_is_omitted_if_line_would_exceed_16_kib),
-        cmocka_unit_test(write_failure_has_no_side_effects),
-        cmocka_unit_test(short_write_is_resumed_unless_it_wrote_nothing),
-        cmocka_unit_test(go_kit_mode_uses_thanos_line_prefix),
+        cmocka_unit_test(log_level_and_format_flags_parse),
+        cmocka_unit_test(full_nonblocking_pipe_loses_no_log_lines),
+        cmocka_unit_test(edge_case_log_values_match_slog),
+        cmocka_unit_test(log_value_is_truncated_to_4096_bytes_at_rune_boundary),
+        cmocka_unit_test(log_field_is_omitted_if_line_would_exceed_16_kib),
+        cmocka_unit_test(log_write_failure_has_no_side_effects),
+        cmocka_unit_test(short_log_write_is_resumed_unless_it_wrote_nothing),
+        cmocka_unit_test(go_kit_log_format_uses_thanos_line_prefix),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

@@ -22,7 +22,7 @@ static struct str key_of(size_t i)
 }
 
 /* Applies the same random insertions and removals to a table and an array. */
-static void random_operations_match_a_reference_array(void **state)
+static void random_hash_map_operations_match_a_reference_array(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -57,7 +57,7 @@ static void random_operations_match_a_reference_array(void **state)
     map64_deinit(&m64);
 }
 
-static void iteration_visits_each_entry_once(void **state)
+static void hash_map_iteration_visits_each_entry_once(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -90,7 +90,7 @@ static void iteration_visits_each_entry_once(void **state)
     map64_deinit(&m64);
 }
 
-static void empty_map_supports_lookups(void **state)
+static void empty_hash_map_supports_lookups(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -103,7 +103,7 @@ static void empty_map_supports_lookups(void **state)
     map64_deinit(&m64);
 }
 
-static void empty_string_and_zero_are_valid_keys(void **state)
+static void empty_string_and_zero_are_valid_hash_map_keys(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -117,7 +117,7 @@ static void empty_string_and_zero_are_valid_keys(void **state)
     map64_deinit(&m64);
 }
 
-static void capacity_doubles_above_three_quarters_load(void **state)
+static void hash_map_capacity_doubles_above_three_quarters_load(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -146,11 +146,11 @@ static void capacity_doubles_above_three_quarters_load(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(random_operations_match_a_reference_array),
-        cmocka_unit_test(iteration_visits_each_entry_once),
-        cmocka_unit_test(empty_map_supports_lookups),
-        cmocka_unit_test(empty_string_and_zero_are_valid_keys),
-        cmocka_unit_test(capacity_doubles_above_three_quarters_load),
+        cmocka_unit_test(random_hash_map_operations_match_a_reference_array),
+        cmocka_unit_test(hash_map_iteration_visits_each_entry_once),
+        cmocka_unit_test(empty_hash_map_supports_lookups),
+        cmocka_unit_test(empty_string_and_zero_are_valid_hash_map_keys),
+        cmocka_unit_test(hash_map_capacity_doubles_above_three_quarters_load),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static void memory_is_zeroed_and_never_null(void **state)
+static void allocated_memory_is_zeroed_and_never_null(void **state)
 {
     (void)state;
     unsigned char *p = mem_alloc_array(100, 3);
@@ -64,7 +64,7 @@ static void overflow_array(void)
     mem_free(mem_alloc_array(SIZE_MAX / 2, 3));
 }
 
-static void out_of_range_size_aborts(void **state)
+static void out_of_range_size_conversion_aborts(void **state)
 {
     (void)state;
     assert_true(aborts(narrow_too_much));
@@ -72,7 +72,7 @@ static void out_of_range_size_aborts(void **state)
     assert_true(aborts(overflow_array));
 }
 
-static void in_range_size_is_converted(void **state)
+static void in_range_size_conversion_keeps_the_value(void **state)
 {
     (void)state;
     assert_int_equal(u32_from_size(UINT32_MAX), UINT32_MAX);
@@ -93,7 +93,7 @@ static void a_stopwatch_never_runs_backwards(void **state)
     }
 }
 
-static void array_growth_preserves_elements(void **state)
+static void heap_array_growth_preserves_elements(void **state)
 {
     (void)state;
     size_t *v = NULL, capacity = 0;
@@ -112,7 +112,7 @@ static int by_byte(const void *a, const void *b)
     return *(const char *)a - *(const char *)b;
 }
 
-static void sort_align_and_grow_handle_extreme_sizes(void **state)
+static void sort_align_and_grow_helpers_handle_extreme_sizes(void **state)
 {
     (void)state;
     char two[] = "ba";
@@ -129,12 +129,12 @@ static void sort_align_and_grow_handle_extreme_sizes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(array_growth_preserves_elements),
-        cmocka_unit_test(memory_is_zeroed_and_never_null),
-        cmocka_unit_test(out_of_range_size_aborts),
-        cmocka_unit_test(in_range_size_is_converted),
+        cmocka_unit_test(heap_array_growth_preserves_elements),
+        cmocka_unit_test(allocated_memory_is_zeroed_and_never_null),
+        cmocka_unit_test(out_of_range_size_conversion_aborts),
+        cmocka_unit_test(in_range_size_conversion_keeps_the_value),
         cmocka_unit_test(a_stopwatch_never_runs_backwards),
-        cmocka_unit_test(sort_align_and_grow_handle_extreme_sizes),
+        cmocka_unit_test(sort_align_and_grow_helpers_handle_extreme_sizes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -58,7 +58,7 @@ static void collect(void *stats, void *arg)
     gauge_set(&((struct stats *)stats)->expired, *(double *)arg);
 }
 
-static void registry_lists_families_by_name(void **state)
+static void metric_registry_lists_families_by_name(void **state)
 {
     (void)state;
     struct stats stats = { 0 };
@@ -100,7 +100,7 @@ static void registry_lists_families_by_name(void **state)
     assert_null(stats.failures);
 }
 
-static void families_of_several_groups_are_contiguous(void **state)
+static void metric_families_registered_in_parts_are_contiguous(void **state)
 {
     (void)state;
     struct stats one = { 0 }, two = { 0 };
@@ -118,7 +118,7 @@ static void families_of_several_groups_are_contiguous(void **state)
     metric_registry_free(r);
 }
 
-static void child_pointers_are_stable_until_removed(void **state)
+static void metric_vector_child_pointers_are_stable_until_removed(void **state)
 {
     (void)state;
     struct stats stats = { 0 };
@@ -153,7 +153,7 @@ static void *hammer(void *arg)
     return NULL;
 }
 
-static void concurrent_updates_are_not_lost(void **state)
+static void concurrent_metric_updates_are_not_lost(void **state)
 {
     (void)state;
     struct stats stats = { 0 };
@@ -173,7 +173,7 @@ static void concurrent_updates_are_not_lost(void **state)
     metric_stats_deinit(descs, ARRAY_LEN(descs), &stats);
 }
 
-static void summary_reports_quantiles(void **state)
+static void summary_metric_reports_quantiles(void **state)
 {
     (void)state;
     static const double quantiles[] = { 0.5, 0.99 };
@@ -206,7 +206,7 @@ static const struct metric_desc summaries[] = {
       .vec_labels = "name" },
 };
 
-static void quantile_is_the_midpoint_of_its_bucket(void **state)
+static void summary_quantile_is_the_midpoint_of_its_bucket(void **state)
 {
     (void)state;
     static const double cases[][2] = {
@@ -231,7 +231,7 @@ static void quantile_is_the_midpoint_of_its_bucket(void **state)
     metric_registry_free(NULL);
 }
 
-static void quantiles_cover_two_five_minute_windows(void **state)
+static void summary_quantiles_cover_two_five_minute_windows(void **state)
 {
     (void)state;
     static const struct {
@@ -261,7 +261,7 @@ static void quantiles_cover_two_five_minute_windows(void **state)
     metric_stats_deinit(summaries, 1, &stats);
 }
 
-static void children_stay_sorted_after_additions_and_removals(void **state)
+static void metric_vector_stays_sorted_after_additions_and_removals(void **state)
 {
     (void)state;
     static const struct metric_desc rows[] = {
@@ -291,14 +291,14 @@ static void children_stay_sorted_after_additions_and_removals(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(registry_lists_families_by_name),
-        cmocka_unit_test(families_of_several_groups_are_contiguous),
-        cmocka_unit_test(child_pointers_are_stable_until_removed),
-        cmocka_unit_test(concurrent_updates_are_not_lost),
-        cmocka_unit_test(summary_reports_quantiles),
-        cmocka_unit_test(quantile_is_the_midpoint_of_its_bucket),
-        cmocka_unit_test(quantiles_cover_two_five_minute_windows),
-        cmocka_unit_test(children_stay_sorted_after_additions_and_removals),
+        cmocka_unit_test(metric_registry_lists_families_by_name),
+        cmocka_unit_test(metric_families_registered_in_parts_are_contiguous),
+        cmocka_unit_test(metric_vector_child_pointers_are_stable_until_removed),
+        cmocka_unit_test(concurrent_metric_updates_are_not_lost),
+        cmocka_unit_test(summary_metric_reports_quantiles),
+        cmocka_unit_test(summary_quantile_is_the_midpoint_of_its_bucket),
+        cmocka_unit_test(summary_quantiles_cover_two_five_minute_windows),
+        cmocka_unit_test(metric_vector_stays_sorted_after_additions_and_removals),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,7 +34,7 @@ static void check_form(double v, char fmt, int precision, const char *want)
     buf_deinit(&b);
 }
 
-static void shortest_format_matches_go(void **state)
+static void shortest_float_format_matches_go(void **state)
 {
     (void)state;
     static const struct {
@@ -74,7 +74,7 @@ static void shortest_format_matches_go(void **state)
     check_form(1e-7, 'G', -1, "1E-07");
 }
 
-static void given_precisions_round_half_to_even(void **state)
+static void float_format_with_precision_rounds_half_to_even(void **state)
 {
     (void)state;
     check_form(2.5, 'f', 0, "2");
@@ -107,7 +107,7 @@ static void json_float_notation_matches_go(void **state)
     }
 }
 
-static void plain_format_is_fixed_for_mid_range_values(void **state)
+static void plain_float_format_has_no_exponent_in_mid_range(void **state)
 {
     (void)state;
     struct rng rng;
@@ -129,7 +129,7 @@ static void plain_format_is_fixed_for_mid_range_values(void **state)
 
 /* The values drift like samples and change their length. Occasionally one is of a different kind.
  */
-static void batch_formatting_matches_formatting_each_value(void **state)
+static void batch_float_formatting_matches_formatting_each_value(void **state)
 {
     (void)state;
     static const double odd[] = { 0,    -0.0, -7,     -0.25,   0.5, 1e-6, 9e-7,     1e15,
@@ -161,7 +161,7 @@ static void batch_formatting_matches_formatting_each_value(void **state)
 }
 
 /* The text parses back to the same bits, and no shorter text does. */
-static void shortest_format_round_trips_and_is_minimal(void **state)
+static void shortest_float_format_round_trips_and_is_minimal(void **state)
 {
     (void)state;
     struct rng rng;
@@ -284,7 +284,7 @@ static void integers_parse_in_full_range_and_not_beyond(void **state)
     assert_false(num_parse_u64(STR("+1"), 10, &u));
 }
 
-static void base_zero_reads_go_literals(void **state)
+static void integer_parser_with_base_zero_reads_go_literals(void **state)
 {
     (void)state;
     static const struct {
@@ -334,7 +334,7 @@ static void check_shortest(double v)
     buf_deinit(&b);
 }
 
-static void shortest_format_is_correct_near_powers_of_two(void **state)
+static void shortest_float_format_is_correct_near_powers_of_two(void **state)
 {
     (void)state;
     struct rng rng;
@@ -359,7 +359,7 @@ static void integers_of_every_length_match_printf(void **state)
         }
 }
 
-static void upper_case_and_uncommon_bases_match_go(void **state)
+static void number_upper_case_and_uncommon_bases_match_go(void **state)
 {
     (void)state;
     int64_t v;
@@ -383,21 +383,21 @@ static void upper_case_and_uncommon_bases_match_go(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shortest_format_matches_go),
-        cmocka_unit_test(given_precisions_round_half_to_even),
+        cmocka_unit_test(shortest_float_format_matches_go),
+        cmocka_unit_test(float_format_with_precision_rounds_half_to_even),
         cmocka_unit_test(json_float_notation_matches_go),
-        cmocka_unit_test(plain_format_is_fixed_for_mid_range_values),
-        cmocka_unit_test(batch_formatting_matches_formatting_each_value),
-        cmocka_unit_test(shortest_format_round_trips_and_is_minimal),
+        cmocka_unit_test(plain_float_format_has_no_exponent_in_mid_range),
+        cmocka_unit_test(batch_float_formatting_matches_formatting_each_value),
+        cmocka_unit_test(shortest_float_format_round_trips_and_is_minimal),
         cmocka_unit_test(floats_parse_to_the_nearest_double),
         cmocka_unit_test(malformed_floats_are_rejected),
         cmocka_unit_test(float_overflow_returns_infinity_and_range_error),
         cmocka_unit_test(integers_parse_in_full_range_and_not_beyond),
-        cmocka_unit_test(base_zero_reads_go_literals),
+        cmocka_unit_test(integer_parser_with_base_zero_reads_go_literals),
         cmocka_unit_test(booleans_parse_as_in_strconv),
-        cmocka_unit_test(shortest_format_is_correct_near_powers_of_two),
+        cmocka_unit_test(shortest_float_format_is_correct_near_powers_of_two),
         cmocka_unit_test(integers_of_every_length_match_printf),
-        cmocka_unit_test(upper_case_and_uncommon_bases_match_go),
+        cmocka_unit_test(number_upper_case_and_uncommon_bases_match_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 #include <string.h>
 
-static void output_matches_reference_xoshiro256(void **state)
+static void prng_output_matches_reference_xoshiro256(void **state)
 {
     (void)state;
     /* xoshiro256** from the state 1, 2, 3, 4 */
@@ -19,7 +19,7 @@ static void output_matches_reference_xoshiro256(void **state)
         assert_true(rng_u64(&r) == want[i]);
 }
 
-static void equal_seeds_replay_and_others_differ(void **state)
+static void equal_prng_seeds_repeat_the_sequence_and_others_differ(void **state)
 {
     (void)state;
     struct rng a, b, c;
@@ -35,7 +35,7 @@ static void equal_seeds_replay_and_others_differ(void **state)
     assert_int_equal(same, 0);
 }
 
-static void bounded_integers_are_uniform(void **state)
+static void bounded_random_integers_are_uniform(void **state)
 {
     (void)state;
     struct rng r;
@@ -53,7 +53,7 @@ static void bounded_integers_are_uniform(void **state)
         assert_true(rng_below(&r, UINT64_MAX) < UINT64_MAX);
 }
 
-static void unit_value_is_below_one(void **state)
+static void random_fraction_is_below_one(void **state)
 {
     (void)state;
     struct rng r;
@@ -79,7 +79,7 @@ static void random_bytes_fill_exactly_the_buffer(void **state)
     assert_memory_not_equal(out, zero, 20);
 }
 
-static void seed_expands_by_splitmix64_and_whole_state_is_used(void **state)
+static void prng_seed_expands_by_splitmix64_and_whole_state_is_used(void **state)
 {
     (void)state;
     const struct rng want = { { 0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F,
@@ -93,7 +93,7 @@ static void seed_expands_by_splitmix64_and_whole_state_is_used(void **state)
     assert_true(rng_u64(&r) == 2904607092377533576);
 }
 
-static void derived_values_come_from_the_same_sequence(void **state)
+static void prng_derived_values_come_from_the_same_sequence(void **state)
 {
     (void)state;
 
@@ -121,13 +121,13 @@ static void derived_values_come_from_the_same_sequence(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(output_matches_reference_xoshiro256),
-        cmocka_unit_test(equal_seeds_replay_and_others_differ),
-        cmocka_unit_test(bounded_integers_are_uniform),
-        cmocka_unit_test(unit_value_is_below_one),
+        cmocka_unit_test(prng_output_matches_reference_xoshiro256),
+        cmocka_unit_test(equal_prng_seeds_repeat_the_sequence_and_others_differ),
+        cmocka_unit_test(bounded_random_integers_are_uniform),
+        cmocka_unit_test(random_fraction_is_below_one),
         cmocka_unit_test(random_bytes_fill_exactly_the_buffer),
-        cmocka_unit_test(seed_expands_by_splitmix64_and_whole_state_is_used),
-        cmocka_unit_test(derived_values_come_from_the_same_sequence),
+        cmocka_unit_test(prng_seed_expands_by_splitmix64_and_whole_state_is_used),
+        cmocka_unit_test(prng_derived_values_come_from_the_same_sequence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

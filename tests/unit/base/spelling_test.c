@@ -13,7 +13,7 @@ static bool matches(const char *word, const char *name, size_t edits_max)
                              str_c(name));
 }
 
-static void each_kind_of_edit_counts_once(void **state)
+static void edit_distance_counts_each_kind_of_edit_once(void **state)
 {
     (void)state;
     assert_true(matches("silnce", "silence", 1));
@@ -24,14 +24,14 @@ static void each_kind_of_edit_counts_once(void **state)
     assert_true(matches("sielnse", "silence", 2));
 }
 
-static void replacing_the_whole_word_is_no_match(void **state)
+static void entirely_different_word_gets_no_spelling_suggestion(void **state)
 {
     (void)state;
     assert_false(matches("ab", "xy", 2));
     assert_false(matches("", "x", 2));
 }
 
-static void first_of_the_closest_names_wins(void **state)
+static void spelling_suggestion_is_first_of_the_closest_names(void **state)
 {
     (void)state;
     struct spelling s = { .word = STR("rout"), .edits_max = 2 };
@@ -44,9 +44,9 @@ static void first_of_the_closest_names_wins(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_kind_of_edit_counts_once),
-        cmocka_unit_test(replacing_the_whole_word_is_no_match),
-        cmocka_unit_test(first_of_the_closest_names_wins),
+        cmocka_unit_test(edit_distance_counts_each_kind_of_edit_once),
+        cmocka_unit_test(entirely_different_word_gets_no_spelling_suggestion),
+        cmocka_unit_test(spelling_suggestion_is_first_of_the_closest_names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 static const struct str nothing = { NULL, 0 };
 
-static void empty_slice_may_have_null_pointer(void **state)
+static void empty_string_slice_may_have_null_pointer(void **state)
 {
     (void)state;
     assert_true(str_eq(nothing, STR("")));
@@ -23,7 +23,7 @@ static void empty_slice_may_have_null_pointer(void **state)
     assert_int_equal(str_hash(nothing, 1), str_hash(STR(""), 1));
 }
 
-static void comparison_is_bytewise_and_shorter_first(void **state)
+static void string_comparison_is_bytewise_and_shorter_first(void **state)
 {
     (void)state;
     assert_int_equal(str_cmp(STR("a"), STR("b")), -1);
@@ -33,7 +33,7 @@ static void comparison_is_bytewise_and_shorter_first(void **state)
     assert_int_equal(str_cmp(STR("a\0b"), STR("a\0c")), -1);
 }
 
-static void split_returns_every_field_and_terminates(void **state)
+static void string_split_returns_every_field_and_terminates(void **state)
 {
     (void)state;
     struct str rest = STR("a,,b,"), piece;
@@ -48,7 +48,7 @@ static void split_returns_every_field_and_terminates(void **state)
     assert_false(str_split(&rest, ',', &piece));
 }
 
-static void slices_are_clipped(void **state)
+static void substring_bounds_are_clipped(void **state)
 {
     (void)state;
     assert_true(str_eq(str_sub(STR("hello"), 1, 3), STR("ell")));
@@ -58,7 +58,7 @@ static void slices_are_clipped(void **state)
     assert_int_equal(str_from(STR("hello"), 5).n, 0);
 }
 
-static void trimming_stops_at_the_first_other_byte(void **state)
+static void string_trimming_stops_at_the_first_other_byte(void **state)
 {
     (void)state;
     assert_true(str_eq(str_trim(STR(" \t\v\f\r\n a b \n")), STR("a b")));
@@ -66,7 +66,7 @@ static void trimming_stops_at_the_first_other_byte(void **state)
     assert_true(str_eq(str_trim_set(STR("--a-b--"), STR("-")), STR("a-b")));
 }
 
-static void finding_works_from_both_ends(void **state)
+static void string_search_works_from_both_ends(void **state)
 {
     (void)state;
     assert_int_equal(str_find(STR("abcabc"), STR("ca")), 2);
@@ -80,7 +80,7 @@ static void finding_works_from_both_ends(void **state)
     assert_false(str_ends(STR("bc"), STR("abc")));
 }
 
-static void case_is_ascii_only(void **state)
+static void string_case_conversion_is_ascii_only(void **state)
 {
     (void)state;
     assert_true(str_eq_nocase(STR("AbC"), STR("aBc")));
@@ -108,7 +108,7 @@ static void ascii_classes_are_correct_for_every_byte(void **state)
     assert_int_equal(ascii_xdigit_value('A'), 10);
 }
 
-static void hash_depends_on_every_byte_and_the_length(void **state)
+static void string_hash_depends_on_every_byte_and_the_length(void **state)
 {
     (void)state;
     char text[67] = { 0 };
@@ -125,7 +125,7 @@ static void hash_depends_on_every_byte_and_the_length(void **state)
     }
 }
 
-static void list_search_finds_first_and_sort_removes_duplicates(void **state)
+static void string_list_search_finds_first_and_sort_removes_duplicates(void **state)
 {
     (void)state;
     static const char *const words[] = { "a", "", NULL };
@@ -141,7 +141,7 @@ static void list_search_finds_first_and_sort_removes_duplicates(void **state)
     assert_int_equal(str_sort_unique(v, 5, 2), 2);
 }
 
-static void case_and_hex_values_are_correct_for_every_byte(void **state)
+static void ascii_case_and_hex_values_are_correct_for_every_byte(void **state)
 {
     (void)state;
     for (int i = 0; i < 256; i++) {
@@ -175,17 +175,17 @@ static void one_byte_strings_and_two_element_lists_work(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(empty_slice_may_have_null_pointer),
-        cmocka_unit_test(comparison_is_bytewise_and_shorter_first),
-        cmocka_unit_test(split_returns_every_field_and_terminates),
-        cmocka_unit_test(slices_are_clipped),
-        cmocka_unit_test(trimming_stops_at_the_first_other_byte),
-        cmocka_unit_test(finding_works_from_both_ends),
-        cmocka_unit_test(case_is_ascii_only),
+        cmocka_unit_test(empty_string_slice_may_have_null_pointer),
+        cmocka_unit_test(string_comparison_is_bytewise_and_shorter_first),
+        cmocka_unit_test(string_split_returns_every_field_and_terminates),
+        cmocka_unit_test(substring_bounds_are_clipped),
+        cmocka_unit_test(string_trimming_stops_at_the_first_other_byte),
+        cmocka_unit_test(string_search_works_from_both_ends),
+        cmocka_unit_test(string_case_conversion_is_ascii_only),
         cmocka_unit_test(ascii_classes_are_correct_for_every_byte),
-        cmocka_unit_test(hash_depends_on_every_byte_and_the_length),
-        cmocka_unit_test(list_search_finds_first_and_sort_removes_duplicates),
-        cmocka_unit_test(case_and_hex_values_are_correct_for_every_byte),
+        cmocka_unit_test(string_hash_depends_on_every_byte_and_the_length),
+        cmocka_unit_test(string_list_search_finds_first_and_sort_removes_duplicates),
+        cmocka_unit_test(ascii_case_and_hex_values_are_correct_for_every_byte),
         cmocka_unit_test(one_byte_strings_and_two_element_lists_work),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -10,7 +10,7 @@
 
 #include <stdio.h>
 
-static void equal_strings_have_equal_symbols(void **state)
+static void equal_interned_strings_have_equal_symbols(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -24,7 +24,7 @@ static void equal_strings_have_equal_symbols(void **state)
     symtab_free(t);
 }
 
-static void empty_string_is_symbol_zero_without_refcount(void **state)
+static void interned_empty_string_is_symbol_zero_without_refcount(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -36,7 +36,7 @@ static void empty_string_is_symbol_zero_without_refcount(void **state)
     symtab_free(t);
 }
 
-static void last_release_frees_symbol_for_reuse(void **state)
+static void last_release_frees_interned_string_for_reuse(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -50,7 +50,7 @@ static void last_release_frees_symbol_for_reuse(void **state)
     symtab_free(t);
 }
 
-static void random_operations_match_reference_counts(void **state)
+static void random_symbol_table_operations_match_reference_counts(void **state)
 {
     (void)state;
     enum { NAMES = 300 };
@@ -80,7 +80,7 @@ static void random_operations_match_reference_counts(void **state)
     symtab_free(t);
 }
 
-static void free_symbols_are_reused_first_and_counts_are_exposed(void **state)
+static void symbol_table_reuses_free_ids_first_and_reports_counts(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -104,11 +104,11 @@ static void free_symbols_are_reused_first_and_counts_are_exposed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(equal_strings_have_equal_symbols),
-        cmocka_unit_test(empty_string_is_symbol_zero_without_refcount),
-        cmocka_unit_test(last_release_frees_symbol_for_reuse),
-        cmocka_unit_test(random_operations_match_reference_counts),
-        cmocka_unit_test(free_symbols_are_reused_first_and_counts_are_exposed),
+        cmocka_unit_test(equal_interned_strings_have_equal_symbols),
+        cmocka_unit_test(interned_empty_string_is_symbol_zero_without_refcount),
+        cmocka_unit_test(last_release_frees_interned_string_for_reuse),
+        cmocka_unit_test(random_symbol_table_operations_match_reference_counts),
+        cmocka_unit_test(symbol_table_reuses_free_ids_first_and_reports_counts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

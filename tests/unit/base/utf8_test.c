@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/utf8.h"
 
-static void every_rune_round_trips(void **state)
+static void every_code_point_round_trips_through_utf8(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -35,7 +35,7 @@ static void invalid_code_point_encodes_as_replacement_char(void **state)
     buf_deinit(&b);
 }
 
-static void invalid_bytes_decode_one_at_a_time(void **state)
+static void invalid_utf8_bytes_decode_one_at_a_time(void **state)
 {
     (void)state;
     static const struct {
@@ -67,7 +67,7 @@ static void invalid_bytes_decode_one_at_a_time(void **state)
     assert_int_equal(size, 1);
 }
 
-static void replacing_invalid_bytes_keeps_valid_text(void **state)
+static void replacing_invalid_utf8_bytes_keeps_valid_text(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -78,7 +78,7 @@ static void replacing_invalid_bytes_keeps_valid_text(void **state)
     buf_deinit(&b);
 }
 
-static void prefixes_count_runes(void **state)
+static void utf8_prefix_length_is_counted_in_code_points(void **state)
 {
     (void)state;
     assert_true(str_eq(utf8_prefix(STR("aé☃z"), 3), STR("aé☃")));
@@ -111,7 +111,7 @@ static void white_space_matches_unicode_property(void **state)
     assert_false(rune_is_white_space(0x200B));
 }
 
-static void quoting_matches_strconv(void **state)
+static void string_quoting_matches_go_strconv(void **state)
 {
     (void)state;
     static const struct {
@@ -138,7 +138,7 @@ static void quoting_matches_strconv(void **state)
     }
 }
 
-static void unquoting_reads_every_escape(void **state)
+static void string_unquoting_reads_every_escape(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -153,7 +153,7 @@ static void unquoting_reads_every_escape(void **state)
     buf_deinit(&b);
 }
 
-static void malformed_literal_is_rejected(void **state)
+static void malformed_quoted_string_is_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -172,7 +172,7 @@ static void malformed_literal_is_rejected(void **state)
     buf_deinit(&b);
 }
 
-static void truncated_or_corrupt_rune_is_invalid_at_any_offset(void **state)
+static void truncated_or_corrupt_utf8_is_invalid_at_any_offset(void **state)
 {
     (void)state;
     static const char *const runes[] = { "é", "☃", "\U0001F600" };
@@ -204,7 +204,7 @@ static void printable_rune_count_matches_unicode_15(void **state)
     assert_int_equal(count, 149014 - 16); /* graphic characters, without the spaces beyond ASCII */
 }
 
-static void trim_handles_wide_spaces_and_u_fffd_is_valid(void **state)
+static void utf8_trim_handles_wide_spaces_and_u_fffd_is_valid(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -216,7 +216,7 @@ static void trim_handles_wide_spaces_and_u_fffd_is_valid(void **state)
     buf_deinit(&b);
 }
 
-static void rune_uses_single_quotes_and_long_text_is_truncated(void **state)
+static void quoted_rune_uses_single_quotes_and_long_text_is_cut(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -243,20 +243,20 @@ static void rune_uses_single_quotes_and_long_text_is_truncated(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_rune_round_trips),
+        cmocka_unit_test(every_code_point_round_trips_through_utf8),
         cmocka_unit_test(invalid_code_point_encodes_as_replacement_char),
-        cmocka_unit_test(invalid_bytes_decode_one_at_a_time),
-        cmocka_unit_test(replacing_invalid_bytes_keeps_valid_text),
-        cmocka_unit_test(prefixes_count_runes),
+        cmocka_unit_test(invalid_utf8_bytes_decode_one_at_a_time),
+        cmocka_unit_test(replacing_invalid_utf8_bytes_keeps_valid_text),
+        cmocka_unit_test(utf8_prefix_length_is_counted_in_code_points),
         cmocka_unit_test(printable_runes_match_go),
         cmocka_unit_test(white_space_matches_unicode_property),
-        cmocka_unit_test(quoting_matches_strconv),
-        cmocka_unit_test(unquoting_reads_every_escape),
-        cmocka_unit_test(malformed_literal_is_rejected),
-        cmocka_unit_test(truncated_or_corrupt_rune_is_invalid_at_any_offset),
+        cmocka_unit_test(string_quoting_matches_go_strconv),
+        cmocka_unit_test(string_unquoting_reads_every_escape),
+        cmocka_unit_test(malformed_quoted_string_is_rejected),
+        cmocka_unit_test(truncated_or_corrupt_utf8_is_invalid_at_any_offset),
         cmocka_unit_test(printable_rune_count_matches_unicode_15),
-        cmocka_unit_test(trim_handles_wide_spaces_and_u_fffd_is_valid),
-        cmocka_unit_test(rune_uses_single_quotes_and_long_text_is_truncated),
+        cmocka_unit_test(utf8_trim_handles_wide_spaces_and_u_fffd_is_valid),
+        cmocka_unit_test(quoted_rune_uses_single_quotes_and_long_text_is_cut),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -65,7 +65,7 @@ static void prints(const char *text, const char *want)
     done(&f);
 }
 
-static void null_sections_are_rejected(void **state)
+static void null_sd_config_sections_are_rejected(void **state)
 {
     (void)state;
     assert_rejected("static_configs: [null]", "empty or null section in static_configs");
@@ -74,7 +74,7 @@ static void null_sections_are_rejected(void **state)
     assert_rejected("consul_sd_configs: [~]", "empty or null section in consul_sd_configs");
 }
 
-static void provider_validation_matches_prometheus(void **state)
+static void sd_config_validation_matches_prometheus(void **state)
 {
     static const char *const cases[][2] = {
         { "static_configs: [{targets: [a], x: 1}]",
@@ -118,7 +118,7 @@ static void provider_validation_matches_prometheus(void **state)
         assert_rejected(cases[i][0], cases[i][1]);
 }
 
-static void file_names_resolve_against_base_directory(void **state)
+static void sd_config_file_names_resolve_against_base_directory(void **state)
 {
     (void)state;
     prints(
@@ -131,7 +131,7 @@ static void file_names_resolve_against_base_directory(void **state)
 }
 
 /* No two table entries share a slot, and each entry reads its own struct. */
-static void provider_table_entries_do_not_overlap(void **state)
+static void sd_provider_table_entries_do_not_overlap(void **state)
 {
     struct fixture f;
     (void)state;
@@ -157,7 +157,7 @@ static void provider_table_entries_do_not_overlap(void **state)
     }
 }
 
-static void unimplemented_provider_is_reported_with_line(void **state)
+static void unimplemented_sd_provider_is_reported_with_line(void **state)
 {
     struct fixture f;
     (void)state;
@@ -171,7 +171,7 @@ static void unimplemented_provider_is_reported_with_line(void **state)
     done(&f);
 }
 
-static void target_files_are_listed(void **state)
+static void file_sd_files_of_a_config_are_listed(void **state)
 {
     struct fixture f;
     (void)state;
@@ -189,7 +189,7 @@ static void note_kind(void *arg, struct str name, bool built)
     buf_printf(arg, "%s%.*s ", built ? "" : "no ", STR_ARG(name));
 }
 
-static void providers_are_listed_by_short_name(void **state)
+static void sd_providers_are_listed_by_short_name(void **state)
 {
     struct buf all = { 0 };
     (void)state;
@@ -200,7 +200,7 @@ static void providers_are_listed_by_short_name(void **state)
     buf_deinit(&all);
 }
 
-static void null_section_error_has_line_number(void **state)
+static void null_sd_config_section_error_has_line_number(void **state)
 {
     struct fixture f;
     (void)state;
@@ -212,14 +212,14 @@ static void null_section_error_has_line_number(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(null_sections_are_rejected),
-        cmocka_unit_test(provider_validation_matches_prometheus),
-        cmocka_unit_test(file_names_resolve_against_base_directory),
-        cmocka_unit_test(provider_table_entries_do_not_overlap),
-        cmocka_unit_test(unimplemented_provider_is_reported_with_line),
-        cmocka_unit_test(target_files_are_listed),
-        cmocka_unit_test(providers_are_listed_by_short_name),
-        cmocka_unit_test(null_section_error_has_line_number),
+        cmocka_unit_test(null_sd_config_sections_are_rejected),
+        cmocka_unit_test(sd_config_validation_matches_prometheus),
+        cmocka_unit_test(sd_config_file_names_resolve_against_base_directory),
+        cmocka_unit_test(sd_provider_table_entries_do_not_overlap),
+        cmocka_unit_test(unimplemented_sd_provider_is_reported_with_line),
+        cmocka_unit_test(file_sd_files_of_a_config_are_listed),
+        cmocka_unit_test(sd_providers_are_listed_by_short_name),
+        cmocka_unit_test(null_sd_config_section_error_has_line_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

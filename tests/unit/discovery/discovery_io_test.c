@@ -97,7 +97,7 @@ static void end(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-static void equal_configurations_run_once_and_survive_a_reload(void **state)
+static void equal_sd_configs_share_a_provider_and_survive_a_reload(void **state)
 {
     static const char file[] =
         "{file_sd_configs: [{files: [/t/a.json]}], static_configs: [{targets: ['s:1']}]}";
@@ -122,7 +122,7 @@ static void equal_configurations_run_once_and_survive_a_reload(void **state)
     end(&f);
 }
 
-static void consumer_without_targets_receives_empty_set(void **state)
+static void discovery_sends_empty_set_to_job_without_targets(void **state)
 {
     struct fixture f;
     (void)state;
@@ -141,8 +141,8 @@ static void consumer_without_targets_receives_empty_set(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(equal_configurations_run_once_and_survive_a_reload),
-        cmocka_unit_test(consumer_without_targets_receives_empty_set),
+        cmocka_unit_test(equal_sd_configs_share_a_provider_and_survive_a_reload),
+        cmocka_unit_test(discovery_sends_empty_set_to_job_without_targets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void labels_are_sorted_empty_ones_dropped_and_the_last_wins(void **state)
+static void target_group_labels_are_sorted_non_empty_and_last_wins(void **state)
 {
     struct arena a;
     struct group_builder g;
@@ -33,7 +33,7 @@ static void labels_are_sorted_empty_ones_dropped_and_the_last_wins(void **state)
     target_group_release(made);
 }
 
-static void too_many_targets_are_rejected(void **state)
+static void target_group_with_too_many_targets_is_rejected(void **state)
 {
     struct arena a;
     struct group_builder g;
@@ -49,7 +49,7 @@ static void too_many_targets_are_rejected(void **state)
 }
 
 /* The builder never reads the oversized value. */
-static void byte_limit_covers_names_values_and_source(void **state)
+static void target_group_byte_limit_covers_names_values_and_source(void **state)
 {
     struct arena a;
     struct group_builder g;
@@ -70,9 +70,9 @@ static void byte_limit_covers_names_values_and_source(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(labels_are_sorted_empty_ones_dropped_and_the_last_wins),
-        cmocka_unit_test(too_many_targets_are_rejected),
-        cmocka_unit_test(byte_limit_covers_names_values_and_source),
+        cmocka_unit_test(target_group_labels_are_sorted_non_empty_and_last_wins),
+        cmocka_unit_test(target_group_with_too_many_targets_is_rejected),
+        cmocka_unit_test(target_group_byte_limit_covers_names_values_and_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,14 +33,14 @@ static void splits(enum split_mode mode, const char *text, const char *values, c
     }
 }
 
-static void value_boundaries_are_found(void **state)
+static void json_stream_value_boundaries_are_found(void **state)
 {
     (void)state;
     splits(SPLIT_VALUES, "{\"a\":\"}\\\"{\"}\n{\"b\":[{},{}]} \n [1]",
            "<{\"a\":\"}\\\"{\"}><{\"b\":[{},{}]}><[1]>", NULL);
 }
 
-static void list_mode_extracts_only_items(void **state)
+static void json_stream_splitter_extracts_only_list_items(void **state)
 {
     (void)state;
     splits(SPLIT_ITEMS,
@@ -52,7 +52,7 @@ static void list_mode_extracts_only_items(void **state)
     splits(SPLIT_ITEMS, "{\"items\":null}", "", "{\"items\":null}");
 }
 
-static void callback_can_stop_the_stream(void **state)
+static void callback_can_stop_json_stream_splitter(void **state)
 {
     struct json_split s = { 0 };
     struct buf got = { 0 };
@@ -65,7 +65,7 @@ static void callback_can_stop_the_stream(void **state)
     json_split_deinit(&s);
 }
 
-static void only_top_level_items_array_is_split(void **state)
+static void json_stream_splitter_splits_only_top_level_items_array(void **state)
 {
     (void)state;
     splits(SPLIT_ITEMS, "{\"items\" :\n[[1],{\"a\":\"\\\\\"}] ,\"b\":[{}]}",
@@ -76,7 +76,7 @@ static void only_top_level_items_array_is_split(void **state)
     splits(SPLIT_VALUES, "{\"items\":[{},{}]}", "<{\"items\":[{},{}]}>", NULL);
 }
 
-static void reset_clears_stream_state(void **state)
+static void reset_clears_json_stream_splitter_state(void **state)
 {
     struct json_split s = { 0 };
     struct buf got = { 0 };
@@ -91,7 +91,7 @@ static void reset_clears_stream_state(void **state)
     json_split_deinit(&s);
 }
 
-static void oversized_value_stops_the_stream(void **state)
+static void oversized_value_stops_json_stream_splitter(void **state)
 {
     struct json_split s = { 0 };
     struct buf text = { 0 }, got = { 0 };
@@ -111,12 +111,12 @@ static void oversized_value_stops_the_stream(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(value_boundaries_are_found),
-        cmocka_unit_test(list_mode_extracts_only_items),
-        cmocka_unit_test(callback_can_stop_the_stream),
-        cmocka_unit_test(only_top_level_items_array_is_split),
-        cmocka_unit_test(reset_clears_stream_state),
-        cmocka_unit_test(oversized_value_stops_the_stream),
+        cmocka_unit_test(json_stream_value_boundaries_are_found),
+        cmocka_unit_test(json_stream_splitter_extracts_only_list_items),
+        cmocka_unit_test(callback_can_stop_json_stream_splitter),
+        cmocka_unit_test(json_stream_splitter_splits_only_top_level_items_array),
+        cmocka_unit_test(reset_clears_json_stream_splitter_state),
+        cmocka_unit_test(oversized_value_stops_json_stream_splitter),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 
-static void invalid_utf8_does_not_reject_document(void **state)
+static void invalid_utf8_does_not_reject_discovery_json(void **state)
 {
     struct err err = { 0 };
     (void)state;
@@ -23,7 +23,7 @@ static void invalid_utf8_does_not_reject_document(void **state)
 }
 
 /* The estimate counts 210 bytes for each object. */
-static void document_over_memory_limit_is_rejected(void **state)
+static void discovery_json_over_memory_limit_is_rejected(void **state)
 {
     const size_t most = ((size_t)512 << 20) / 210;
     (void)state;
@@ -42,8 +42,8 @@ static void document_over_memory_limit_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(invalid_utf8_does_not_reject_document),
-        cmocka_unit_test(document_over_memory_limit_is_rejected),
+        cmocka_unit_test(invalid_utf8_does_not_reject_discovery_json),
+        cmocka_unit_test(discovery_json_over_memory_limit_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

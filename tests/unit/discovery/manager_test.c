@@ -106,7 +106,7 @@ static void end(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-static void reload_keeps_targets_until_new_provider_responds(void **state)
+static void reload_keeps_targets_until_new_sd_provider_responds(void **state)
 {
     struct fixture f;
     (void)state;
@@ -136,7 +136,7 @@ static void reload_keeps_targets_until_new_provider_responds(void **state)
     end(&f);
 }
 
-static void unchanged_provider_survives_reload(void **state)
+static void unchanged_sd_provider_survives_reload(void **state)
 {
     struct fixture f;
     (void)state;
@@ -151,7 +151,7 @@ static void unchanged_provider_survives_reload(void **state)
     end(&f);
 }
 
-static void frequent_changes_increase_update_delay(void **state)
+static void frequent_target_changes_increase_discovery_update_delay(void **state)
 {
     struct fixture f;
     (void)state;
@@ -173,9 +173,9 @@ static void frequent_changes_increase_update_delay(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(reload_keeps_targets_until_new_provider_responds),
-        cmocka_unit_test(unchanged_provider_survives_reload),
-        cmocka_unit_test(frequent_changes_increase_update_delay),
+        cmocka_unit_test(reload_keeps_targets_until_new_sd_provider_responds),
+        cmocka_unit_test(unchanged_sd_provider_survives_reload),
+        cmocka_unit_test(frequent_target_changes_increase_discovery_update_delay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

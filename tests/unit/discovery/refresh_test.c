@@ -40,7 +40,7 @@ static enum refresh_next request_many(struct refresh *r, struct err *err)
     return r->round < 2 ? REFRESH_PENDING : REFRESH_DONE;
 }
 
-static void sixteen_requests_run_concurrently_in_order(void **state)
+static void sd_refresh_runs_sixteen_requests_concurrently_in_order(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -56,7 +56,7 @@ static void sixteen_requests_run_concurrently_in_order(void **state)
     sd_fixture_end(&h);
 }
 
-static void refresh_with_too_many_requests_fails(void **state)
+static void sd_refresh_with_too_many_requests_fails(void **state)
 {
     (void)state;
     for (size_t more = 0; more < 2; more++) {
@@ -80,7 +80,7 @@ static void respond_with(struct sd_fixture *h, const char *part, size_t bytes)
     h->m->type->on_response(sd_fixture_enter(h), a);
 }
 
-static void byte_limit_covers_all_responses_of_a_refresh(void **state)
+static void byte_limit_covers_all_responses_of_an_sd_refresh(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -107,7 +107,7 @@ static enum refresh_next keep_many(struct refresh *r, struct err *err)
     return REFRESH_DONE;
 }
 
-static void full_cache_replaces_last_entry(void **state)
+static void full_sd_refresh_cache_replaces_last_entry(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -123,7 +123,7 @@ static enum refresh_next find_too_much(struct refresh *r, struct err *err)
     return REFRESH_DONE;
 }
 
-static void refresh_with_too_many_targets_fails(void **state)
+static void sd_refresh_with_too_many_targets_fails(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -132,7 +132,7 @@ static void refresh_with_too_many_targets_fails(void **state)
     sd_fixture_end(&h);
 }
 
-static void free_functions_accept_null(void **state)
+static void sd_refresh_free_functions_accept_null(void **state)
 {
     (void)state;
     sd_request_free(NULL);
@@ -143,12 +143,12 @@ static void free_functions_accept_null(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sixteen_requests_run_concurrently_in_order),
-        cmocka_unit_test(refresh_with_too_many_requests_fails),
-        cmocka_unit_test(byte_limit_covers_all_responses_of_a_refresh),
-        cmocka_unit_test(full_cache_replaces_last_entry),
-        cmocka_unit_test(refresh_with_too_many_targets_fails),
-        cmocka_unit_test(free_functions_accept_null),
+        cmocka_unit_test(sd_refresh_runs_sixteen_requests_concurrently_in_order),
+        cmocka_unit_test(sd_refresh_with_too_many_requests_fails),
+        cmocka_unit_test(byte_limit_covers_all_responses_of_an_sd_refresh),
+        cmocka_unit_test(full_sd_refresh_cache_replaces_last_entry),
+        cmocka_unit_test(sd_refresh_with_too_many_targets_fails),
+        cmocka_unit_test(sd_refresh_free_functions_accept_null),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

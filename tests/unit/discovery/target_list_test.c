@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void json_and_yaml_give_the_same_targets(void **state)
+static void json_and_yaml_target_lists_give_the_same_targets(void **state)
 {
     const char json[] =
         "[{\"targets\": [\"a:1\", \"b\"], \"labels\": {\"x\": \"y\"}}, {\"targets\": []}]";
@@ -33,7 +33,7 @@ static void json_and_yaml_give_the_same_targets(void **state)
     arena_deinit(&a);
 }
 
-static void one_invalid_item_rejects_the_list(void **state)
+static void one_invalid_item_rejects_the_target_list(void **state)
 {
     static const char *const bad[] = { "[null]",
                                        "[{\"targets\": [\"a\"], \"port\": 1}]",
@@ -57,8 +57,8 @@ static void one_invalid_item_rejects_the_list(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(json_and_yaml_give_the_same_targets),
-        cmocka_unit_test(one_invalid_item_rejects_the_list),
+        cmocka_unit_test(json_and_yaml_target_lists_give_the_same_targets),
+        cmocka_unit_test(one_invalid_item_rejects_the_target_list),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,7 +82,7 @@ static void failing_receiver_gets_twenty_attempts_per_second(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void recovered_receiver_gets_all_groups_within_a_second(void **state)
+static void recovered_receiver_gets_all_alert_groups_within_a_second(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -98,7 +98,7 @@ static void recovered_receiver_gets_all_groups_within_a_second(void **state)
 }
 
 /* A group that becomes due while the receiver is down enters its backoff and is not lost. */
-static void skipped_group_is_sent_when_receiver_recovers(void **state)
+static void skipped_alert_group_is_sent_when_receiver_recovers(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -115,7 +115,7 @@ static void skipped_group_is_sent_when_receiver_recovers(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void always_rejected_group_is_tried_at_most_twice_as_often(void **state)
+static void rejected_notification_is_tried_at_most_twice_as_often(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -134,7 +134,7 @@ static void always_rejected_group_is_tried_at_most_twice_as_often(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void new_group_does_not_wait_behind_those_that_keep_failing(void **state)
+static void new_alert_group_does_not_wait_behind_failing_ones(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -149,7 +149,7 @@ static void new_group_does_not_wait_behind_those_that_keep_failing(void **state)
 }
 
 /* The failing groups are constantly due and use every probe that they are allowed. */
-static void new_group_is_tried_at_once_whenever_it_is_due(void **state)
+static void new_alert_group_is_tried_at_once_on_failing_receiver(void **state)
 {
     (void)state;
     for (int64_t later_ms = 0; later_ms < 50; later_ms += 10) {
@@ -165,7 +165,7 @@ static void new_group_is_tried_at_once_whenever_it_is_due(void **state)
     }
 }
 
-static void reload_does_not_wait_for_stalled_attempt(void **state)
+static void reload_does_not_wait_for_stalled_notification(void **state)
 {
     (void)state;
     static const int64_t reload_ms[] = { 3000, 19000 }; /* Before and after the attempt stalls. */
@@ -185,7 +185,7 @@ static void reload_does_not_wait_for_stalled_attempt(void **state)
     }
 }
 
-static void reload_resets_circuit_breaker(void **state)
+static void reload_resets_receiver_circuit_breaker(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -206,13 +206,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(failing_receiver_gets_twenty_attempts_per_second),
-        cmocka_unit_test(recovered_receiver_gets_all_groups_within_a_second),
-        cmocka_unit_test(skipped_group_is_sent_when_receiver_recovers),
-        cmocka_unit_test(always_rejected_group_is_tried_at_most_twice_as_often),
-        cmocka_unit_test(new_group_does_not_wait_behind_those_that_keep_failing),
-        cmocka_unit_test(new_group_is_tried_at_once_whenever_it_is_due),
-        cmocka_unit_test(reload_does_not_wait_for_stalled_attempt),
-        cmocka_unit_test(reload_resets_circuit_breaker),
+        cmocka_unit_test(recovered_receiver_gets_all_alert_groups_within_a_second),
+        cmocka_unit_test(skipped_alert_group_is_sent_when_receiver_recovers),
+        cmocka_unit_test(rejected_notification_is_tried_at_most_twice_as_often),
+        cmocka_unit_test(new_alert_group_does_not_wait_behind_failing_ones),
+        cmocka_unit_test(new_alert_group_is_tried_at_once_on_failing_receiver),
+        cmocka_unit_test(reload_does_not_wait_for_stalled_notification),
+        cmocka_unit_test(reload_resets_receiver_circuit_breaker),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

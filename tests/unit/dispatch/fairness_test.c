@@ -82,7 +82,7 @@ static void expect_prompt_probe(struct alert_fixture *w)
     }
 }
 
-static void flush_against_many_silences_lets_other_groups_pass(void **state)
+static void alert_group_checked_against_many_silences_delays_no_others(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -103,7 +103,7 @@ static void flush_against_many_silences_lets_other_groups_pass(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void view_is_prepared_in_slices(void **state)
+static void alert_snapshot_for_api_is_built_in_bounded_steps(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -124,7 +124,7 @@ static void view_is_prepared_in_slices(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void route_with_many_due_groups_lets_other_routes_pass(void **state)
+static void route_with_many_due_groups_does_not_delay_other_routes(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -141,7 +141,7 @@ static void route_with_many_due_groups_lets_other_routes_pass(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void expensive_routing_of_a_request_is_deferred(void **state)
+static void expensive_routing_of_posted_alerts_is_deferred(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -188,10 +188,10 @@ static void previous_routes_notify_while_a_reload_is_prepared(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(flush_against_many_silences_lets_other_groups_pass),
-        cmocka_unit_test(view_is_prepared_in_slices),
-        cmocka_unit_test(route_with_many_due_groups_lets_other_routes_pass),
-        cmocka_unit_test(expensive_routing_of_a_request_is_deferred),
+        cmocka_unit_test(alert_group_checked_against_many_silences_delays_no_others),
+        cmocka_unit_test(alert_snapshot_for_api_is_built_in_bounded_steps),
+        cmocka_unit_test(route_with_many_due_groups_does_not_delay_other_routes),
+        cmocka_unit_test(expensive_routing_of_posted_alerts_is_deferred),
         cmocka_unit_test(previous_routes_notify_while_a_reload_is_prepared),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -61,7 +61,7 @@ static const char *found(struct fixture *f, int64_t ms)
     return text;
 }
 
-static void due_event_is_recorded_only_if_group_gained_alerts(void **state)
+static void history_records_due_group_only_if_it_gained_alerts(void **state)
 {
     (void)state;
     struct fixture f;
@@ -76,7 +76,7 @@ static void due_event_is_recorded_only_if_group_gained_alerts(void **state)
     end(&f);
 }
 
-static void end_over_one_second_after_update_counts_as_expiry(void **state)
+static void history_treats_end_over_1_s_after_update_as_alert_expiry(void **state)
 {
     (void)state;
     struct fixture f;
@@ -106,7 +106,7 @@ static void alert_resent_after_expiry_fires_again(void **state)
     end(&f);
 }
 
-static void mute_cause_is_recorded_once(void **state)
+static void history_records_once_why_an_alert_is_muted(void **state)
 {
     (void)state;
     struct fixture f;
@@ -130,7 +130,7 @@ static void mute_cause_is_recorded_once(void **state)
     end(&f);
 }
 
-static void mute_events_are_limited_to_1000_per_flush(void **state)
+static void history_records_at_most_1000_muted_alerts_per_flush(void **state)
 {
     (void)state;
     struct fixture f;
@@ -143,7 +143,7 @@ static void mute_events_are_limited_to_1000_per_flush(void **state)
     end(&f);
 }
 
-static void events_have_full_alert_age_and_one_silence(void **state)
+static void history_events_have_full_alert_age_and_one_silence(void **state)
 {
     (void)state;
     struct fixture f;
@@ -170,7 +170,7 @@ static void resolved_alert_is_not_recorded_as_muted(void **state)
     end(&f);
 }
 
-static void unconfirmed_alert_is_not_recorded_as_firing(void **state)
+static void alert_restored_from_disk_is_not_recorded_as_firing(void **state)
 {
     (void)state;
     struct fixture f;
@@ -185,14 +185,14 @@ static void unconfirmed_alert_is_not_recorded_as_firing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(due_event_is_recorded_only_if_group_gained_alerts),
-        cmocka_unit_test(end_over_one_second_after_update_counts_as_expiry),
+        cmocka_unit_test(history_records_due_group_only_if_it_gained_alerts),
+        cmocka_unit_test(history_treats_end_over_1_s_after_update_as_alert_expiry),
         cmocka_unit_test(alert_resent_after_expiry_fires_again),
-        cmocka_unit_test(mute_cause_is_recorded_once),
-        cmocka_unit_test(mute_events_are_limited_to_1000_per_flush),
-        cmocka_unit_test(events_have_full_alert_age_and_one_silence),
+        cmocka_unit_test(history_records_once_why_an_alert_is_muted),
+        cmocka_unit_test(history_records_at_most_1000_muted_alerts_per_flush),
+        cmocka_unit_test(history_events_have_full_alert_age_and_one_silence),
         cmocka_unit_test(resolved_alert_is_not_recorded_as_muted),
-        cmocka_unit_test(unconfirmed_alert_is_not_recorded_as_firing),
+        cmocka_unit_test(alert_restored_from_disk_is_not_recorded_as_firing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

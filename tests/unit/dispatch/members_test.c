@@ -24,7 +24,7 @@ static struct alert_slot *put(struct alert_store *st, const char *name, const ch
     return s;
 }
 
-static void members_sort_by_job_then_instance_missing_last(void **state)
+static void group_alerts_sort_by_job_then_instance_missing_last(void **state)
 {
     (void)state;
     struct alert_store_options o = { 0 };
@@ -45,7 +45,7 @@ static void members_sort_by_job_then_instance_missing_last(void **state)
     alert_store_free(st);
 }
 
-static void members_stay_sorted_under_churn(void **state)
+static void group_alerts_stay_sorted_under_churn(void **state)
 {
     (void)state;
     enum { SLOTS = 3000 };
@@ -93,7 +93,7 @@ static void members_stay_sorted_under_churn(void **state)
     alert_store_free(st);
 }
 
-static void alert_with_changed_sort_key_can_be_removed(void **state)
+static void alert_with_changed_sort_key_can_be_removed_from_its_group(void **state)
 {
     (void)state;
     struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
@@ -119,9 +119,9 @@ static void alert_with_changed_sort_key_can_be_removed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(members_sort_by_job_then_instance_missing_last),
-        cmocka_unit_test(members_stay_sorted_under_churn),
-        cmocka_unit_test(alert_with_changed_sort_key_can_be_removed),
+        cmocka_unit_test(group_alerts_sort_by_job_then_instance_missing_last),
+        cmocka_unit_test(group_alerts_stay_sorted_under_churn),
+        cmocka_unit_test(alert_with_changed_sort_key_can_be_removed_from_its_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -37,7 +37,7 @@ static void unload(struct loaded *l)
     config_release(l->config);
 }
 
-static void settings_are_inherited_and_overridden(void **state)
+static void route_settings_are_inherited_and_overridden(void **state)
 {
     (void)state;
     struct loaded l;
@@ -105,7 +105,7 @@ static void group_key_is_route_key_and_label_set(void **state)
     unload(&l);
 }
 
-static void unknown_names_are_errors(void **state)
+static void route_with_unknown_receiver_or_time_interval_is_an_error(void **state)
 {
     (void)state;
     struct loaded l;
@@ -162,7 +162,7 @@ static void random_routes(struct buf *b, struct rng *rng, int depth, int indent)
     }
 }
 
-static void compiled_tree_matches_reference_implementation(void **state)
+static void compiled_routing_tree_matches_reference_implementation(void **state)
 {
     (void)state;
     struct rng rng;
@@ -199,7 +199,7 @@ static void compiled_tree_matches_reference_implementation(void **state)
     }
 }
 
-static void cached_match_does_not_allocate(void **state)
+static void cached_route_match_does_not_allocate(void **state)
 {
     (void)state;
     struct loaded l;
@@ -217,7 +217,7 @@ static void cached_match_does_not_allocate(void **state)
     unload(&l);
 }
 
-static void tree_is_printed_in_amtool_format(void **state)
+static void routing_tree_is_printed_in_amtool_format(void **state)
 {
     (void)state;
     struct loaded l;
@@ -252,7 +252,7 @@ static void tree_is_printed_in_amtool_format(void **state)
     unload(&l);
 }
 
-static void child_inherits_settings_and_merges_labels(void **state)
+static void child_route_inherits_settings_and_merges_labels(void **state)
 {
     (void)state;
     struct loaded l;
@@ -274,7 +274,7 @@ static void child_inherits_settings_and_merges_labels(void **state)
 }
 
 /* The expected routes come from testing every child in order. */
-static void index_finds_the_same_routes_as_a_scan(void **state)
+static void route_index_finds_the_same_routes_as_a_scan(void **state)
 {
     (void)state;
     static const char *const matchers[] = {
@@ -341,7 +341,7 @@ static void route_errors_match_alertmanager(void **state)
     }
 }
 
-static void eight_or_more_children_are_indexed(void **state)
+static void eight_or_more_child_routes_are_indexed(void **state)
 {
     (void)state;
     static const struct {
@@ -373,7 +373,7 @@ static void eight_or_more_children_are_indexed(void **state)
     }
 }
 
-static void tree_outlives_its_configuration_and_environment(void **state)
+static void routing_tree_outlives_its_configuration(void **state)
 {
     (void)state;
     struct loaded l;
@@ -420,7 +420,7 @@ static void empty_group_by_overrides_merged_wildcard(void **state)
     unload(&l);
 }
 
-static void tree_error_has_route_line_and_no_column(void **state)
+static void routing_tree_error_has_route_line_and_no_column(void **state)
 {
     (void)state;
     static const char *const routes[] = { "group_wait: 1s", "receiver: x",
@@ -445,20 +445,20 @@ static void tree_error_has_route_line_and_no_column(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(settings_are_inherited_and_overridden),
+        cmocka_unit_test(route_settings_are_inherited_and_overridden),
         cmocka_unit_test(group_key_is_route_key_and_label_set),
-        cmocka_unit_test(unknown_names_are_errors),
-        cmocka_unit_test(compiled_tree_matches_reference_implementation),
-        cmocka_unit_test(cached_match_does_not_allocate),
-        cmocka_unit_test(tree_is_printed_in_amtool_format),
-        cmocka_unit_test(child_inherits_settings_and_merges_labels),
-        cmocka_unit_test(index_finds_the_same_routes_as_a_scan),
+        cmocka_unit_test(route_with_unknown_receiver_or_time_interval_is_an_error),
+        cmocka_unit_test(compiled_routing_tree_matches_reference_implementation),
+        cmocka_unit_test(cached_route_match_does_not_allocate),
+        cmocka_unit_test(routing_tree_is_printed_in_amtool_format),
+        cmocka_unit_test(child_route_inherits_settings_and_merges_labels),
+        cmocka_unit_test(route_index_finds_the_same_routes_as_a_scan),
         cmocka_unit_test(route_errors_match_alertmanager),
-        cmocka_unit_test(eight_or_more_children_are_indexed),
-        cmocka_unit_test(tree_outlives_its_configuration_and_environment),
+        cmocka_unit_test(eight_or_more_child_routes_are_indexed),
+        cmocka_unit_test(routing_tree_outlives_its_configuration),
         cmocka_unit_test(more_than_a_million_routes_are_rejected),
         cmocka_unit_test(empty_group_by_overrides_merged_wildcard),
-        cmocka_unit_test(tree_error_has_route_line_and_no_column),
+        cmocka_unit_test(routing_tree_error_has_route_line_and_no_column),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -63,7 +63,7 @@ static void prometheus_duration_error_quotes_input(void **state)
     }
 }
 
-static void signed_duration_accepts_minus(void **state)
+static void signed_duration_accepts_minus_sign(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -128,7 +128,7 @@ static void go_duration_errors_match_go(void **state)
     }
 }
 
-static void flag_duration_accepts_days_and_weeks(void **state)
+static void duration_flag_accepts_days_and_weeks(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -142,10 +142,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(prometheus_duration_round_trips),
         cmocka_unit_test(prometheus_duration_error_quotes_input),
-        cmocka_unit_test(signed_duration_accepts_minus),
+        cmocka_unit_test(signed_duration_accepts_minus_sign),
         cmocka_unit_test(go_duration_round_trips),
         cmocka_unit_test(go_duration_errors_match_go),
-        cmocka_unit_test(flag_duration_accepts_days_and_weeks),
+        cmocka_unit_test(duration_flag_accepts_days_and_weeks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,7 +18,7 @@ static void format_is(const struct go_time *t, const char *layout, const char *w
     buf_deinit(&b);
 }
 
-static void every_element_formats(void **state)
+static void every_go_time_layout_element_is_formatted(void **state)
 {
     (void)state;
     struct go_time t = {
@@ -39,7 +39,7 @@ static void every_element_formats(void **state)
         format_is(&t, cases[i][0], cases[i][1]);
 }
 
-static void unnamed_zone_formats_as_offset(void **state)
+static void unnamed_time_zone_formats_as_offset(void **state)
 {
     (void)state;
     struct go_time t = { .t = moment, .fixed = true, .offset_s = 7200 };
@@ -64,7 +64,7 @@ static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns
     format_is(&t, "2006-01-02 15:04:05.999999999 -0700 MST", printed);
 }
 
-static void parse_follows_layout(void **state)
+static void time_parser_follows_go_layout(void **state)
 {
     (void)state;
     parse_is("2006-01-02", "2024-02-29", 1709164800, 0, "2024-02-29 00:00:00 +0000 UTC");
@@ -79,7 +79,7 @@ static void parse_follows_layout(void **state)
     parse_is("15:04 MST", "10:00 GMT+3", -62167183200, 0, "0000-01-01 13:00:00 +0300 GMT+3");
 }
 
-static void parse_errors_match_go(void **state)
+static void time_parse_errors_match_go(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -105,7 +105,7 @@ static void parse_errors_match_go(void **state)
     }
 }
 
-static void long_layout_is_rejected(void **state)
+static void long_go_time_layout_is_rejected(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -117,7 +117,7 @@ static void long_layout_is_rejected(void **state)
     buf_deinit(&b);
 }
 
-static void length_limit_and_invalid_month_or_day_are_handled(void **state)
+static void time_layout_handles_length_limit_and_invalid_month_or_day(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -136,12 +136,12 @@ static void length_limit_and_invalid_month_or_day_are_handled(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_element_formats),
-        cmocka_unit_test(unnamed_zone_formats_as_offset),
-        cmocka_unit_test(parse_follows_layout),
-        cmocka_unit_test(parse_errors_match_go),
-        cmocka_unit_test(long_layout_is_rejected),
-        cmocka_unit_test(length_limit_and_invalid_month_or_day_are_handled),
+        cmocka_unit_test(every_go_time_layout_element_is_formatted),
+        cmocka_unit_test(unnamed_time_zone_formats_as_offset),
+        cmocka_unit_test(time_parser_follows_go_layout),
+        cmocka_unit_test(time_parse_errors_match_go),
+        cmocka_unit_test(long_go_time_layout_is_rejected),
+        cmocka_unit_test(time_layout_handles_length_limit_and_invalid_month_or_day),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

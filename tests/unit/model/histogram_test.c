@@ -56,7 +56,7 @@ static void text_is(const struct float_histogram *h, const char *want)
     buf_deinit(&b);
 }
 
-static void bucket_bounds_match_prometheus(void **state)
+static void histogram_bucket_bounds_match_prometheus(void **state)
 {
     (void)state;
     assert_true(histogram_bound(0, 0, NULL, 0) == 1);
@@ -89,7 +89,7 @@ static struct float_histogram two_sided(void)
     };
 }
 
-static void iteration_in_both_directions_clips_at_zero_bucket(void **state)
+static void histogram_iteration_clips_at_zero_bucket_both_ways(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
@@ -114,7 +114,7 @@ static void iteration_in_both_directions_clips_at_zero_bucket(void **state)
     }
 }
 
-static void underflowing_bucket_bound_is_zero(void **state)
+static void underflowing_histogram_bucket_bound_is_zero(void **state)
 {
     (void)state;
     struct histogram_span span = { -5000, 1 };
@@ -130,7 +130,7 @@ static void underflowing_bucket_bound_is_zero(void **state)
         assert_true(histogram_walk_next(&w, &b) && b.lower == 0 && b.upper == 0);
 }
 
-static void text_shows_populated_buckets(void **state)
+static void histogram_text_shows_populated_buckets(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
@@ -145,7 +145,7 @@ static void text_shows_populated_buckets(void **state)
     text_is(&custom, "{count:6, sum:1e+21, [-Inf,-1]:1, (-1,5]:2, (5,+Inf]:3}");
 }
 
-static void equal_layouts_add_in_place(void **state)
+static void histograms_with_equal_buckets_add_in_place(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided(), other = two_sided();
@@ -158,7 +158,7 @@ static void equal_layouts_add_in_place(void **state)
     assert_true(float_histogram_eq(&h, &other));
 }
 
-static void different_layouts_add_at_lower_schema(void **state)
+static void histograms_with_different_buckets_add_at_lower_schema(void **state)
 {
     (void)state;
     struct float_histogram h = {
@@ -175,7 +175,7 @@ static void different_layouts_add_at_lower_schema(void **state)
     assert_int_equal(h.positive.spans[1].length, 2);
 }
 
-static void zero_thresholds_are_raised_past_populated_buckets(void **state)
+static void histogram_zero_threshold_is_raised_past_populated_buckets(void **state)
 {
     (void)state;
     struct float_histogram h = { .zero_threshold = 1e-3,
@@ -196,7 +196,7 @@ static void zero_thresholds_are_raised_past_populated_buckets(void **state)
     assert_true(empty.zero_threshold == 0.6);
 }
 
-static void custom_bounds_are_intersected(void **state)
+static void histogram_custom_bounds_are_intersected(void **state)
 {
     (void)state;
     const double x[] = { 1, 2, 3, 5 }, y[] = { 2, 4, 5 };
@@ -222,7 +222,7 @@ static void custom_bounds_are_intersected(void **state)
     assert_true(before.count == 15);
 }
 
-static void addition_combines_counter_reset_hints(void **state)
+static void histogram_addition_combines_counter_reset_hints(void **state)
 {
     (void)state;
     static const struct {
@@ -245,7 +245,7 @@ static void addition_combines_counter_reset_hints(void **state)
     }
 }
 
-static void kahan_sum_preserves_rounding_error(void **state)
+static void histogram_kahan_sum_preserves_rounding_error(void **state)
 {
     (void)state;
     struct float_histogram h = { .zero_threshold = 0.001,
@@ -269,7 +269,7 @@ static void kahan_sum_preserves_rounding_error(void **state)
                 "(1,2]:1.000000000000001e+16, (2,4]:10}");
 }
 
-static void scaling_by_a_negative_number_makes_a_gauge(void **state)
+static void histogram_scaled_by_a_negative_number_becomes_a_gauge(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
@@ -283,7 +283,7 @@ static void scaling_by_a_negative_number_makes_a_gauge(void **state)
     assert_int_equal(h.positive.buckets_count + h.negative.spans_count, 0);
 }
 
-static void compacting_drops_empty_buckets_and_joins_spans(void **state)
+static void histogram_compacting_drops_empty_buckets_and_joins_spans(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
@@ -297,7 +297,7 @@ static void compacting_drops_empty_buckets_and_joins_spans(void **state)
     assert_int_equal(h.positive.buckets_count, 3);
 }
 
-static void int_and_float_forms_reduce_alike(void **state)
+static void int_and_float_histograms_reduce_resolution_alike(void **state)
 {
     (void)state;
     struct rng rng;
@@ -340,7 +340,7 @@ static bool is_reset(struct float_histogram cur, struct float_histogram prev)
     return float_histogram_is_reset(&arena, &cur, &prev);
 }
 
-static void counter_resets_are_detected(void **state)
+static void histogram_counter_resets_are_detected(void **state)
 {
     (void)state;
     struct float_histogram base = {
@@ -381,7 +381,7 @@ static void counter_resets_are_detected(void **state)
     assert_true(is_reset(cur, base));
 }
 
-static void resets_of_custom_buckets_compare_common_bounds(void **state)
+static void histogram_resets_of_custom_buckets_compare_common_bounds(void **state)
 {
     (void)state;
     const double x[] = { 1, 2 }, y[] = { 2, 3 };
@@ -462,7 +462,7 @@ static void invalid_histograms_are_rejected(void **state)
     assert_true(int_histogram_check(&ints, &err));
 }
 
-static void stale_marker_is_stored_in_sum(void **state)
+static void histogram_stale_marker_is_stored_in_sum(void **state)
 {
     (void)state;
     struct float_histogram h = { .sum = stale_nan() };
@@ -471,14 +471,14 @@ static void stale_marker_is_stored_in_sum(void **state)
     assert_false(float_histogram_is_stale(&h));
 }
 
-static void size_matches_prometheus(void **state)
+static void histogram_size_matches_prometheus(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
     assert_int_equal(float_histogram_size(&h), 168 + 8 * (3 + 3 + 2 + 2));
 }
 
-static void nan_threshold_is_left_unchanged(void **state)
+static void histogram_nan_threshold_is_left_unchanged(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided(), corrupted = { .zero_threshold = NAN, .zero_count = 1 };
@@ -488,7 +488,7 @@ static void nan_threshold_is_left_unchanged(void **state)
     assert_true(isnan(corrupted.zero_threshold) && corrupted.zero_count == 4);
 }
 
-static void iteration_stops_at_shorter_of_spans_and_buckets(void **state)
+static void histogram_iteration_stops_at_shorter_of_spans_and_buckets(void **state)
 {
     (void)state;
     for (size_t buckets = 1; buckets <= 3; buckets += 2)
@@ -507,7 +507,7 @@ static void iteration_stops_at_shorter_of_spans_and_buckets(void **state)
         }
 }
 
-static void copy_shares_no_arrays(void **state)
+static void histogram_copy_shares_no_arrays(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided(), copy;
@@ -522,27 +522,27 @@ static void copy_shares_no_arrays(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bucket_bounds_match_prometheus),
-        cmocka_unit_test(iteration_in_both_directions_clips_at_zero_bucket),
-        cmocka_unit_test(underflowing_bucket_bound_is_zero),
-        cmocka_unit_test(text_shows_populated_buckets),
-        cmocka_unit_test(equal_layouts_add_in_place),
-        cmocka_unit_test(different_layouts_add_at_lower_schema),
-        cmocka_unit_test(zero_thresholds_are_raised_past_populated_buckets),
-        cmocka_unit_test(custom_bounds_are_intersected),
-        cmocka_unit_test(addition_combines_counter_reset_hints),
-        cmocka_unit_test(kahan_sum_preserves_rounding_error),
-        cmocka_unit_test(scaling_by_a_negative_number_makes_a_gauge),
-        cmocka_unit_test(compacting_drops_empty_buckets_and_joins_spans),
-        cmocka_unit_test(int_and_float_forms_reduce_alike),
-        cmocka_unit_test(counter_resets_are_detected),
-        cmocka_unit_test(resets_of_custom_buckets_compare_common_bounds),
+        cmocka_unit_test(histogram_bucket_bounds_match_prometheus),
+        cmocka_unit_test(histogram_iteration_clips_at_zero_bucket_both_ways),
+        cmocka_unit_test(underflowing_histogram_bucket_bound_is_zero),
+        cmocka_unit_test(histogram_text_shows_populated_buckets),
+        cmocka_unit_test(histograms_with_equal_buckets_add_in_place),
+        cmocka_unit_test(histograms_with_different_buckets_add_at_lower_schema),
+        cmocka_unit_test(histogram_zero_threshold_is_raised_past_populated_buckets),
+        cmocka_unit_test(histogram_custom_bounds_are_intersected),
+        cmocka_unit_test(histogram_addition_combines_counter_reset_hints),
+        cmocka_unit_test(histogram_kahan_sum_preserves_rounding_error),
+        cmocka_unit_test(histogram_scaled_by_a_negative_number_becomes_a_gauge),
+        cmocka_unit_test(histogram_compacting_drops_empty_buckets_and_joins_spans),
+        cmocka_unit_test(int_and_float_histograms_reduce_resolution_alike),
+        cmocka_unit_test(histogram_counter_resets_are_detected),
+        cmocka_unit_test(histogram_resets_of_custom_buckets_compare_common_bounds),
         cmocka_unit_test(invalid_histograms_are_rejected),
-        cmocka_unit_test(stale_marker_is_stored_in_sum),
-        cmocka_unit_test(size_matches_prometheus),
-        cmocka_unit_test(nan_threshold_is_left_unchanged),
-        cmocka_unit_test(iteration_stops_at_shorter_of_spans_and_buckets),
-        cmocka_unit_test(copy_shares_no_arrays),
+        cmocka_unit_test(histogram_stale_marker_is_stored_in_sum),
+        cmocka_unit_test(histogram_size_matches_prometheus),
+        cmocka_unit_test(histogram_nan_threshold_is_left_unchanged),
+        cmocka_unit_test(histogram_iteration_stops_at_shorter_of_spans_and_buckets),
+        cmocka_unit_test(histogram_copy_shares_no_arrays),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

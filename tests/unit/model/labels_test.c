@@ -13,7 +13,7 @@
 
 #define L(name, value) { STR_INIT(name), STR_INIT(value) }
 
-static void normal_form_is_sorted_unique_and_without_empty_values(void **state)
+static void normalized_labels_are_sorted_unique_and_non_empty(void **state)
 {
     (void)state;
     struct label v[] = { L("b", "1"),   L("a", "old"), L("c", ""),
@@ -25,7 +25,7 @@ static void normal_form_is_sorted_unique_and_without_empty_values(void **state)
     assert_true(str_eq(ls.v[1].name, STR("d")));
 }
 
-static void large_sets_sort_as_small_ones(void **state)
+static void large_label_sets_sort_as_small_ones(void **state)
 {
     (void)state;
     enum { N = 500 };
@@ -54,7 +54,7 @@ static void large_sets_sort_as_small_ones(void **state)
     }
 }
 
-static void order_puts_fewer_labels_first(void **state)
+static void label_set_order_puts_fewer_labels_first(void **state)
 {
     (void)state;
     struct label a[] = { L("z", "9") }, b[] = { L("a", "1"), L("b", "1") },
@@ -70,7 +70,7 @@ static void order_puts_fewer_labels_first(void **state)
     assert_true(labels_cmp_prometheus((struct labels){ e, 1 }, lb) < 0);
 }
 
-static void hashes_match_upstream(void **state)
+static void label_set_hashes_match_upstream(void **state)
 {
     (void)state;
     struct label v[] = { L("a", "b") };
@@ -83,7 +83,7 @@ static void hashes_match_upstream(void **state)
     buf_deinit(&b);
 }
 
-static void copies_share_no_memory(void **state)
+static void label_set_copies_share_no_memory(void **state)
 {
     (void)state;
     char value[] = "one";
@@ -101,7 +101,7 @@ static void copies_share_no_memory(void **state)
     arena_deinit(&a);
 }
 
-static void text_quotes_values_and_odd_names(void **state)
+static void label_set_text_quotes_values_and_odd_names(void **state)
 {
     (void)state;
     struct label v[] = { L("a", "x\n\"y\""), L("b.c", "é") };
@@ -115,7 +115,7 @@ static void text_quotes_values_and_odd_names(void **state)
     buf_deinit(&b);
 }
 
-static void json_is_an_object_of_strings(void **state)
+static void label_set_json_is_an_object_of_strings(void **state)
 {
     (void)state;
     struct label v[] = { L("a", "x\"y"), L("b.c", "é") };
@@ -130,7 +130,7 @@ static void json_is_an_object_of_strings(void **state)
     buf_deinit(&b);
 }
 
-static void classic_and_utf8_names_are_validated(void **state)
+static void classic_and_utf8_label_names_are_validated(void **state)
 {
     (void)state;
     assert_true(label_name_is_classic(STR("_a9")));
@@ -143,7 +143,7 @@ static void classic_and_utf8_names_are_validated(void **state)
     assert_false(label_name_is_utf8(STR_EMPTY));
 }
 
-static void sets_of_every_size_keep_the_last_value_of_each_name(void **state)
+static void label_sets_of_every_size_keep_last_value_of_each_name(void **state)
 {
     (void)state;
     static const char letters[] =
@@ -203,7 +203,7 @@ static void prometheus_and_alertmanager_label_orders_are_total(void **state)
         }
 }
 
-static void protobuf_has_a_message_for_each_label(void **state)
+static void label_set_protobuf_has_a_message_for_each_label(void **state)
 {
     (void)state;
     const struct label v[] = { L("a", "1"), L("bb", "22") };
@@ -215,7 +215,7 @@ static void protobuf_has_a_message_for_each_label(void **state)
     buf_deinit(&b);
 }
 
-static void json_input_is_normalized_and_limited(void **state)
+static void label_set_json_input_is_normalized_and_limited(void **state)
 {
     (void)state;
     struct arena a;
@@ -245,18 +245,18 @@ static void json_input_is_normalized_and_limited(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(normal_form_is_sorted_unique_and_without_empty_values),
-        cmocka_unit_test(large_sets_sort_as_small_ones),
-        cmocka_unit_test(order_puts_fewer_labels_first),
-        cmocka_unit_test(hashes_match_upstream),
-        cmocka_unit_test(copies_share_no_memory),
-        cmocka_unit_test(text_quotes_values_and_odd_names),
-        cmocka_unit_test(json_is_an_object_of_strings),
-        cmocka_unit_test(classic_and_utf8_names_are_validated),
-        cmocka_unit_test(sets_of_every_size_keep_the_last_value_of_each_name),
+        cmocka_unit_test(normalized_labels_are_sorted_unique_and_non_empty),
+        cmocka_unit_test(large_label_sets_sort_as_small_ones),
+        cmocka_unit_test(label_set_order_puts_fewer_labels_first),
+        cmocka_unit_test(label_set_hashes_match_upstream),
+        cmocka_unit_test(label_set_copies_share_no_memory),
+        cmocka_unit_test(label_set_text_quotes_values_and_odd_names),
+        cmocka_unit_test(label_set_json_is_an_object_of_strings),
+        cmocka_unit_test(classic_and_utf8_label_names_are_validated),
+        cmocka_unit_test(label_sets_of_every_size_keep_last_value_of_each_name),
         cmocka_unit_test(prometheus_and_alertmanager_label_orders_are_total),
-        cmocka_unit_test(protobuf_has_a_message_for_each_label),
-        cmocka_unit_test(json_input_is_normalized_and_limited),
+        cmocka_unit_test(label_set_protobuf_has_a_message_for_each_label),
+        cmocka_unit_test(label_set_json_input_is_normalized_and_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

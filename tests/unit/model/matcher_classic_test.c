@@ -27,7 +27,7 @@ static void outcome_is(const char *text, size_t n, const char *want)
 }
 #define OUTCOME(text, want) outcome_is(text, sizeof(text) - 1, want)
 
-static void each_brace_is_optional(void **state)
+static void each_brace_is_optional_in_classic_matchers(void **state)
 {
     (void)state;
     OUTCOME("", "{}");
@@ -39,7 +39,7 @@ static void each_brace_is_optional(void **state)
     OUTCOME(",a=b", "bad matcher format: ");
 }
 
-static void first_matching_operator_is_used(void **state)
+static void classic_matcher_uses_first_operator_found(void **state)
 {
     (void)state;
     OUTCOME("a==b", "{a=\"=b\"}");
@@ -53,7 +53,7 @@ static void first_matching_operator_is_used(void **state)
     OUTCOME("a=~(", "error parsing regexp: missing closing ): `^(?:()$`");
 }
 
-static void quoted_comma_does_not_split_list(void **state)
+static void quoted_comma_does_not_split_classic_matcher_list(void **state)
 {
     (void)state;
     OUTCOME("a=\"b,c\",d=e", "{a=\"b,c\",d=\"e\"}");
@@ -61,7 +61,7 @@ static void quoted_comma_does_not_split_list(void **state)
     OUTCOME("a=b\\,c=d", "{a=\"b\\\\\",c=\"d\"}");
 }
 
-static void only_three_escapes_are_decoded(void **state)
+static void classic_matcher_decodes_only_three_escapes(void **state)
 {
     (void)state;
     OUTCOME("a=\\n\\\"\\\\\\x\\", "{a=\"\\n\\\"\\\\\\\\x\\\\\"}");
@@ -72,7 +72,7 @@ static void only_three_escapes_are_decoded(void **state)
     OUTCOME("a=\xFF", "{a=\"\xEF\xBF\xBD\"}");
 }
 
-static void single_matcher_rejects_invalid_utf8(void **state)
+static void single_classic_matcher_rejects_invalid_utf8(void **state)
 {
     (void)state;
     struct arena a;
@@ -89,11 +89,11 @@ static void single_matcher_rejects_invalid_utf8(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_brace_is_optional),
-        cmocka_unit_test(first_matching_operator_is_used),
-        cmocka_unit_test(quoted_comma_does_not_split_list),
-        cmocka_unit_test(only_three_escapes_are_decoded),
-        cmocka_unit_test(single_matcher_rejects_invalid_utf8),
+        cmocka_unit_test(each_brace_is_optional_in_classic_matchers),
+        cmocka_unit_test(classic_matcher_uses_first_operator_found),
+        cmocka_unit_test(quoted_comma_does_not_split_classic_matcher_list),
+        cmocka_unit_test(classic_matcher_decodes_only_three_escapes),
+        cmocka_unit_test(single_classic_matcher_rejects_invalid_utf8),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

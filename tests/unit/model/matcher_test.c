@@ -46,7 +46,7 @@ static void error_is(enum matcher_mode mode, const char *text, const char *want)
     assert_int_equal(ms.n, 0);
 }
 
-static void missing_label_matches_empty_value(void **state)
+static void matcher_treats_missing_label_as_empty_value(void **state)
 {
     (void)state;
     struct label v[] = { { STR_INIT("a"), STR_INIT("xy") } };
@@ -67,7 +67,7 @@ static void missing_label_matches_empty_value(void **state)
     }
 }
 
-static void regex_dot_does_not_match_newline(void **state)
+static void matcher_regex_dot_does_not_match_newline(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=~\".*\"", NULL);
@@ -75,7 +75,7 @@ static void regex_dot_does_not_match_newline(void **state)
     matchers_deinit(&ms);
 }
 
-static void names_with_reserved_runes_are_printed_quoted(void **state)
+static void matcher_names_with_reserved_characters_are_quoted(void **state)
 {
     (void)state;
     struct matchers ms =
@@ -87,7 +87,7 @@ static void names_with_reserved_runes_are_printed_quoted(void **state)
     matchers_deinit(&ms);
 }
 
-static void fallback_uses_classic_result_with_notice(void **state)
+static void matcher_parser_falls_back_to_classic_syntax_and_warns(void **state)
 {
     (void)state;
     struct matcher_notice notice;
@@ -106,7 +106,7 @@ static void fallback_uses_classic_result_with_notice(void **state)
     matchers_deinit(&ms);
 }
 
-static void failed_parse_retains_no_regex(void **state)
+static void failed_matcher_parse_retains_no_regex(void **state)
 {
     (void)state; /* The leak sanitizer performs the check. */
     error_is(MATCHER_UTF8, "a=~\"x|.y\",b=~\"(\"",
@@ -115,7 +115,7 @@ static void failed_parse_retains_no_regex(void **state)
     error_is(MATCHER_FALLBACK, "a=~\"x|.y\",b", "bad matcher format: b");
 }
 
-static void copy_outlives_source(void **state)
+static void matcher_copy_outlives_source(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "b=~\"x.*|y.*\",a!=c", NULL);
@@ -130,7 +130,7 @@ static void copy_outlives_source(void **state)
     assert_null(copy.v);
 }
 
-static void order_is_name_value_operator(void **state)
+static void matcher_order_is_name_value_operator(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "b=a,a!~b,a=~b,a!=b,a=b,a!~a", NULL);
@@ -142,7 +142,7 @@ static void order_is_name_value_operator(void **state)
     matchers_deinit(&ms);
 }
 
-static void list_equality_compares_order_operator_name_value(void **state)
+static void matcher_list_equality_compares_order_operator_name_value(void **state)
 {
     (void)state;
     struct matcher v[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") },
@@ -160,7 +160,7 @@ static void list_equality_compares_order_operator_name_value(void **state)
     }
 }
 
-static void list_over_step_budget_never_matches(void **state)
+static void matcher_list_over_regex_cost_limit_never_matches(void **state)
 {
     (void)state;
     const struct label l = { STR("a"), STR("abc") };
@@ -177,7 +177,7 @@ static void list_over_step_budget_never_matches(void **state)
     matchers_deinit(&ms);
 }
 
-static void json_has_two_flags_for_the_operator(void **state)
+static void matcher_json_has_two_flags_for_the_operator(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=1,b!=2,c=~3,d!~4", NULL);
@@ -194,7 +194,7 @@ static void json_has_two_flags_for_the_operator(void **state)
     matchers_deinit(&ms);
 }
 
-static void protobuf_round_trips_and_dot_matches_newline(void **state)
+static void matcher_protobuf_round_trips_and_dot_matches_newline(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=.,a!=.,a=~.,a!~.", NULL);
@@ -222,7 +222,7 @@ static void protobuf_round_trips_and_dot_matches_newline(void **state)
     matchers_deinit(&ms);
 }
 
-static void notice_is_reset_by_each_parse(void **state)
+static void matcher_syntax_warning_is_reset_by_each_parse(void **state)
 {
     (void)state;
     struct matcher_notice notice = { .disagreement = true, .classic_used = true };
@@ -234,18 +234,18 @@ static void notice_is_reset_by_each_parse(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(list_equality_compares_order_operator_name_value),
-        cmocka_unit_test(missing_label_matches_empty_value),
-        cmocka_unit_test(regex_dot_does_not_match_newline),
-        cmocka_unit_test(names_with_reserved_runes_are_printed_quoted),
-        cmocka_unit_test(fallback_uses_classic_result_with_notice),
-        cmocka_unit_test(failed_parse_retains_no_regex),
-        cmocka_unit_test(copy_outlives_source),
-        cmocka_unit_test(order_is_name_value_operator),
-        cmocka_unit_test(list_over_step_budget_never_matches),
-        cmocka_unit_test(json_has_two_flags_for_the_operator),
-        cmocka_unit_test(protobuf_round_trips_and_dot_matches_newline),
-        cmocka_unit_test(notice_is_reset_by_each_parse),
+        cmocka_unit_test(matcher_list_equality_compares_order_operator_name_value),
+        cmocka_unit_test(matcher_treats_missing_label_as_empty_value),
+        cmocka_unit_test(matcher_regex_dot_does_not_match_newline),
+        cmocka_unit_test(matcher_names_with_reserved_characters_are_quoted),
+        cmocka_unit_test(matcher_parser_falls_back_to_classic_syntax_and_warns),
+        cmocka_unit_test(failed_matcher_parse_retains_no_regex),
+        cmocka_unit_test(matcher_copy_outlives_source),
+        cmocka_unit_test(matcher_order_is_name_value_operator),
+        cmocka_unit_test(matcher_list_over_regex_cost_limit_never_matches),
+        cmocka_unit_test(matcher_json_has_two_flags_for_the_operator),
+        cmocka_unit_test(matcher_protobuf_round_trips_and_dot_matches_newline),
+        cmocka_unit_test(matcher_syntax_warning_is_reset_by_each_parse),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -36,7 +36,7 @@ static void printed_is(const char *text, const char *want)
     arena_deinit(&a);
 }
 
-static void valid_lists_are_accepted(void **state)
+static void valid_utf8_matcher_lists_are_accepted(void **state)
 {
     (void)state;
     printed_is("", "{}");
@@ -47,7 +47,7 @@ static void valid_lists_are_accepted(void **state)
                "{\xC3\xA9=\"\xC3\xA9\"}"); /* an em space ends the value */
 }
 
-static void errors_include_position_and_cause(void **state)
+static void utf8_matcher_errors_include_position_and_cause(void **state)
 {
     (void)state;
     error_is("=", "0:1: unexpected =: expected label name");
@@ -71,7 +71,7 @@ static void errors_include_position_and_cause(void **state)
     error_is("{", "0:1: end of input: expected close brace");
 }
 
-static void single_matcher_requires_exactly_one(void **state)
+static void parsing_a_single_matcher_rejects_none_or_several(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -93,9 +93,9 @@ static void single_matcher_requires_exactly_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(valid_lists_are_accepted),
-        cmocka_unit_test(errors_include_position_and_cause),
-        cmocka_unit_test(single_matcher_requires_exactly_one),
+        cmocka_unit_test(valid_utf8_matcher_lists_are_accepted),
+        cmocka_unit_test(utf8_matcher_errors_include_position_and_cause),
+        cmocka_unit_test(parsing_a_single_matcher_rejects_none_or_several),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -31,7 +31,7 @@ static const struct str one_source[] = { STR_INIT("a") };
 #define REPLACEMENT(text) .replacement = STR_INIT(text), .has_replacement = true
 #define TARGET(text)      .target_label = STR_INIT(text)
 
-static void invalid_rules_fail_with_prometheus_messages(void **state)
+static void invalid_relabel_rules_fail_with_prometheus_messages(void **state)
 {
     (void)state;
     static const struct {
@@ -85,7 +85,7 @@ static void invalid_rules_fail_with_prometheus_messages(void **state)
     }
 }
 
-static void legacy_names_may_hold_variables(void **state)
+static void relabel_legacy_label_names_may_hold_variables(void **state)
 {
     (void)state;
     struct relabel_rule rule = { TARGET("x_${1}_$name") };
@@ -118,7 +118,7 @@ static struct label input_v[] = { { STR_INIT("a"), STR_INIT("x") },
                                   { STR_INIT("c"), STR_INIT("x") } };
 static const struct labels input = { input_v, 2 };
 
-static void unchanged_set_is_returned_without_copy(void **state)
+static void relabeling_returns_unchanged_labels_without_copy(void **state)
 {
     (void)state;
     bool kept;
@@ -130,7 +130,7 @@ static void unchanged_set_is_returned_without_copy(void **state)
     assert_ptr_equal(out.v, input.v); /* Setting the same value does not copy. */
 }
 
-static void input_is_not_modified(void **state)
+static void relabel_input_is_not_modified(void **state)
 {
     (void)state;
     bool kept;
@@ -144,7 +144,7 @@ static void input_is_not_modified(void **state)
     text_is(input, "{a=\"x\", c=\"x\"}");
 }
 
-static void invalid_expanded_target_is_skipped(void **state)
+static void relabeling_skips_invalid_expanded_target_label(void **state)
 {
     (void)state;
     bool kept;
@@ -169,7 +169,7 @@ static void relabel_regex_may_exceed_query_regex_limit(void **state)
     buf_deinit(&names);
 }
 
-static void hashmod_uses_last_eight_md5_bytes(void **state)
+static void relabel_hashmod_uses_last_eight_md5_bytes(void **state)
 {
     (void)state;
     bool kept;
@@ -178,7 +178,7 @@ static void hashmod_uses_last_eight_md5_bytes(void **state)
     text_is(apply(rule, NAMES_UTF8, input, &kept), "{a=\"x\", c=\"x\", h=\"726\"}");
 }
 
-static void case_changes_by_character(void **state)
+static void relabel_case_actions_convert_each_character(void **state)
 {
     (void)state;
     bool kept;
@@ -195,7 +195,7 @@ static void case_changes_by_character(void **state)
             "e i\xC7\x86\"}");
 }
 
-static void first_drop_stops_processing(void **state)
+static void relabeling_stops_at_first_drop(void **state)
 {
     (void)state;
     struct relabel_rule rules[] = { { ACTION("drop"), FROM_A, REGEX("x") },
@@ -214,15 +214,15 @@ static void first_drop_stops_processing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(invalid_rules_fail_with_prometheus_messages),
-        cmocka_unit_test(legacy_names_may_hold_variables),
-        cmocka_unit_test(unchanged_set_is_returned_without_copy),
-        cmocka_unit_test(input_is_not_modified),
-        cmocka_unit_test(invalid_expanded_target_is_skipped),
+        cmocka_unit_test(invalid_relabel_rules_fail_with_prometheus_messages),
+        cmocka_unit_test(relabel_legacy_label_names_may_hold_variables),
+        cmocka_unit_test(relabeling_returns_unchanged_labels_without_copy),
+        cmocka_unit_test(relabel_input_is_not_modified),
+        cmocka_unit_test(relabeling_skips_invalid_expanded_target_label),
         cmocka_unit_test(relabel_regex_may_exceed_query_regex_limit),
-        cmocka_unit_test(hashmod_uses_last_eight_md5_bytes),
-        cmocka_unit_test(case_changes_by_character),
-        cmocka_unit_test(first_drop_stops_processing),
+        cmocka_unit_test(relabel_hashmod_uses_last_eight_md5_bytes),
+        cmocka_unit_test(relabel_case_actions_convert_each_character),
+        cmocka_unit_test(relabeling_stops_at_first_drop),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

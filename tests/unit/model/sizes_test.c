@@ -29,7 +29,7 @@ static void assert_rejected(const char *text, const char *want)
     assert_string_equal(err.text, want);
 }
 
-static void units_are_powers_of_1024(void **state)
+static void byte_size_units_are_powers_of_1024(void **state)
 {
     (void)state;
     is("0", 0, "0B");
@@ -51,7 +51,7 @@ static void kubernetes_quantities_keep_their_meaning(void **state)
 
 #define VALID_UNITS " (use a unit such as B, KiB, MiB, GiB, MB, GB, Mi or Gi)"
 
-static void bare_numbers_need_a_unit(void **state)
+static void byte_size_without_unit_is_rejected(void **state)
 {
     (void)state;
     assert_rejected("5", "units: unknown unit  in 5" VALID_UNITS);
@@ -64,9 +64,9 @@ static void bare_numbers_need_a_unit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(units_are_powers_of_1024),
+        cmocka_unit_test(byte_size_units_are_powers_of_1024),
         cmocka_unit_test(kubernetes_quantities_keep_their_meaning),
-        cmocka_unit_test(bare_numbers_need_a_unit),
+        cmocka_unit_test(byte_size_without_unit_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

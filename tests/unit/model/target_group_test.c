@@ -20,7 +20,7 @@ static const struct target_group *group_of(const char *source, const char *first
     return target_group_new(&g);
 }
 
-static void new_group_is_deep_copy(void **state)
+static void new_target_group_is_deep_copy(void **state)
 {
     char address[] = "a:1";
     (void)state;
@@ -38,7 +38,7 @@ static void new_group_is_deep_copy(void **state)
     target_group_release(g);
 }
 
-static void set_sorts_groups_by_source(void **state)
+static void target_groups_are_sorted_by_source(void **state)
 {
     const struct target_group *groups[] = { group_of("z", "a:1", "b:1"),
                                             group_of("b", "c:1", "d:1") };
@@ -56,7 +56,7 @@ static void set_sorts_groups_by_source(void **state)
     target_set_release(NULL);
 }
 
-static void group_equality_checks_every_field(void **state)
+static void target_group_equality_checks_every_field(void **state)
 {
     const struct label a = { STR("a"), STR("1") }, b = { STR("a"), STR("2") };
     const struct labels ab[] = { { &a, 1 }, { &b, 1 } }, bb[] = { ab[1], ab[1] };
@@ -76,7 +76,7 @@ static void group_equality_checks_every_field(void **state)
     target_group_release(NULL);
 }
 
-static void repeated_label_name_is_stored_once(void **state)
+static void target_group_stores_repeated_label_name_once(void **state)
 {
     const char *name = "abc";
     const struct label first[] = { { { name, 1 }, STR("1") } },
@@ -96,10 +96,10 @@ static void repeated_label_name_is_stored_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(new_group_is_deep_copy),
-        cmocka_unit_test(set_sorts_groups_by_source),
-        cmocka_unit_test(group_equality_checks_every_field),
-        cmocka_unit_test(repeated_label_name_is_stored_once),
+        cmocka_unit_test(new_target_group_is_deep_copy),
+        cmocka_unit_test(target_groups_are_sorted_by_source),
+        cmocka_unit_test(target_group_equality_checks_every_field),
+        cmocka_unit_test(target_group_stores_repeated_label_name_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -17,7 +17,7 @@ static void error_is(parse_text *parse, const char *text, const char *want)
     assert_string_equal(err.text, want);
 }
 
-static void errors_match_alertmanager(void **state)
+static void time_interval_errors_match_alertmanager(void **state)
 {
     (void)state;
     error_is(interval_parse_weekdays, "Funday", "funday is not a valid weekday");
@@ -50,7 +50,7 @@ static void errors_match_alertmanager(void **state)
     assert_string_equal(err.text, "both start and end times must be provided");
 }
 
-static void weekday_month_and_day_ranges_round_trip(void **state)
+static void time_interval_weekday_month_and_day_ranges_round_trip(void **state)
 {
     (void)state;
     struct interval_range r;
@@ -76,7 +76,7 @@ static void weekday_month_and_day_ranges_round_trip(void **state)
     buf_deinit(&b);
 }
 
-static void absent_allows_all_and_empty_allows_none(void **state)
+static void time_interval_field_allows_all_if_absent_none_if_empty(void **state)
 {
     (void)state;
     struct time_interval iv = { 0 };
@@ -91,7 +91,7 @@ static bool on_day(struct interval_range r, int64_t unix_s)
     return time_interval_contains(&iv, unix_s);
 }
 
-static void days_count_from_both_ends_of_the_month(void **state)
+static void time_interval_days_count_from_both_ends_of_the_month(void **state)
 {
     (void)state;
     const int64_t feb_28 = 1709078400, feb_29 = 1709164800, mar_1 = 1709251200; /* 2024 */
@@ -104,7 +104,7 @@ static void days_count_from_both_ends_of_the_month(void **state)
     assert_false(on_day((struct interval_range){ -31, -30 }, feb_28 - 27 * 86400));
 }
 
-static void zone_determines_day(void **state)
+static void time_interval_location_determines_the_day(void **state)
 {
     (void)state;
     const struct str an_hour_east = STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
@@ -125,11 +125,11 @@ static void zone_determines_day(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(errors_match_alertmanager),
-        cmocka_unit_test(weekday_month_and_day_ranges_round_trip),
-        cmocka_unit_test(absent_allows_all_and_empty_allows_none),
-        cmocka_unit_test(days_count_from_both_ends_of_the_month),
-        cmocka_unit_test(zone_determines_day),
+        cmocka_unit_test(time_interval_errors_match_alertmanager),
+        cmocka_unit_test(time_interval_weekday_month_and_day_ranges_round_trip),
+        cmocka_unit_test(time_interval_field_allows_all_if_absent_none_if_empty),
+        cmocka_unit_test(time_interval_days_count_from_both_ends_of_the_month),
+        cmocka_unit_test(time_interval_location_determines_the_day),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -88,7 +88,7 @@ static void offset_is(const struct zone *z, int64_t unix_s, int32_t offset_s,
     assert_true(str_eq(o.abbreviation, str_c(abbreviation)));
 }
 
-static void offset_comes_from_transitions_then_rule(void **state)
+static void time_zone_offset_comes_from_transitions_then_rule(void **state)
 {
     (void)state;
     struct zone *z = berlin("CET-1CEST,M3.5.0,M10.5.0/3");
@@ -104,7 +104,7 @@ static void offset_comes_from_transitions_then_rule(void **state)
     zone_release(z);
 }
 
-static void version_1_ends_with_its_last_transition(void **state)
+static void tzif_version_1_file_ends_with_its_last_transition(void **state)
 {
     (void)state;
     struct zone *z = berlin(NULL);
@@ -113,7 +113,7 @@ static void version_1_ends_with_its_last_transition(void **state)
     zone_release(z);
 }
 
-static void southern_dst_spans_new_year(void **state)
+static void southern_hemisphere_dst_spans_new_year(void **state)
 {
     (void)state;
     struct zone *z = berlin("AEST-10AEDT,M10.1.0,M4.1.0/3");
@@ -123,7 +123,7 @@ static void southern_dst_spans_new_year(void **state)
     zone_release(z);
 }
 
-static void unusual_rules_are_parsed(void **state)
+static void unusual_posix_tz_rules_are_parsed(void **state)
 {
     (void)state;
     struct zone *z = berlin("<+0330>-3:30<+0430>,J79/24,J263/24");
@@ -138,7 +138,7 @@ static void unusual_rules_are_parsed(void **state)
     zone_release(z);
 }
 
-static void civil_times_in_gaps_and_overlaps_follow_go(void **state)
+static void local_times_in_dst_gaps_and_overlaps_follow_go(void **state)
 {
     (void)state;
     struct zone *z = berlin("CET-1CEST,M3.5.0,M10.5.0/3");
@@ -154,7 +154,7 @@ static void civil_times_in_gaps_and_overlaps_follow_go(void **state)
     zone_release(z);
 }
 
-static void truncated_or_corrupt_file_is_rejected(void **state)
+static void truncated_or_corrupt_time_zone_file_is_rejected(void **state)
 {
     (void)state;
     struct shape shape = { berlin_times, berlin_types, 3, "CET-1" };
@@ -219,7 +219,7 @@ static bool one_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, siz
     return true;
 }
 
-static void names_are_looked_up_as_go_does(void **state)
+static void time_zone_names_are_looked_up_as_go_does(void **state)
 {
     (void)state;
     struct shape shape = { berlin_times, berlin_types, 3, "CET-1CEST,M3.5.0,M10.5.0/3" };
@@ -249,14 +249,14 @@ static void names_are_looked_up_as_go_does(void **state)
     buf_deinit(&b);
 }
 
-static void null_zone_is_utc(void **state)
+static void null_time_zone_is_utc(void **state)
 {
     (void)state;
     offset_is(NULL, 0, 0, "UTC");
     assert_true(str_eq(zone_name(NULL), STR("UTC")));
 }
 
-static void inconsistent_file_is_rejected(void **state)
+static void inconsistent_time_zone_file_is_rejected(void **state)
 {
     (void)state;
     enum { HEADER = 44 + 10, TIMES = HEADER + 44, TYPES = TIMES + 3 * 9, NAMES = TYPES + 3 * 6 };
@@ -290,7 +290,7 @@ static void inconsistent_file_is_rejected(void **state)
     }
 }
 
-static void footer_needs_newlines_and_file_size_is_limited(void **state)
+static void tzif_footer_needs_newlines_and_file_size_is_limited(void **state)
 {
     (void)state;
     static const struct {
@@ -312,7 +312,7 @@ static void footer_needs_newlines_and_file_size_is_limited(void **state)
     buf_deinit(&b);
 }
 
-static void local_zone_follows_tz_or_defaults_to_utc(void **state)
+static void local_time_zone_follows_tz_or_defaults_to_utc(void **state)
 {
     (void)state;
     static const struct {
@@ -343,7 +343,7 @@ static void local_zone_follows_tz_or_defaults_to_utc(void **state)
     buf_deinit(&b);
 }
 
-static void load_failure_reports_cause(void **state)
+static void time_zone_load_failure_reports_cause(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -369,18 +369,18 @@ static void load_failure_reports_cause(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(offset_comes_from_transitions_then_rule),
-        cmocka_unit_test(version_1_ends_with_its_last_transition),
-        cmocka_unit_test(southern_dst_spans_new_year),
-        cmocka_unit_test(unusual_rules_are_parsed),
-        cmocka_unit_test(civil_times_in_gaps_and_overlaps_follow_go),
-        cmocka_unit_test(truncated_or_corrupt_file_is_rejected),
-        cmocka_unit_test(names_are_looked_up_as_go_does),
-        cmocka_unit_test(null_zone_is_utc),
-        cmocka_unit_test(inconsistent_file_is_rejected),
-        cmocka_unit_test(footer_needs_newlines_and_file_size_is_limited),
-        cmocka_unit_test(local_zone_follows_tz_or_defaults_to_utc),
-        cmocka_unit_test(load_failure_reports_cause),
+        cmocka_unit_test(time_zone_offset_comes_from_transitions_then_rule),
+        cmocka_unit_test(tzif_version_1_file_ends_with_its_last_transition),
+        cmocka_unit_test(southern_hemisphere_dst_spans_new_year),
+        cmocka_unit_test(unusual_posix_tz_rules_are_parsed),
+        cmocka_unit_test(local_times_in_dst_gaps_and_overlaps_follow_go),
+        cmocka_unit_test(truncated_or_corrupt_time_zone_file_is_rejected),
+        cmocka_unit_test(time_zone_names_are_looked_up_as_go_does),
+        cmocka_unit_test(null_time_zone_is_utc),
+        cmocka_unit_test(inconsistent_time_zone_file_is_rejected),
+        cmocka_unit_test(tzif_footer_needs_newlines_and_file_size_is_limited),
+        cmocka_unit_test(local_time_zone_follows_tz_or_defaults_to_utc),
+        cmocka_unit_test(time_zone_load_failure_reports_cause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

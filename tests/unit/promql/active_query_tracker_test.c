@@ -38,7 +38,7 @@ static void unfinished_queries_are_reported_at_next_start(void **state)
     memfs_free(m);
 }
 
-static void long_query_is_halved_until_it_fits_its_slot(void **state)
+static void long_query_is_shortened_to_fit_the_active_query_log(void **state)
 {
     enum { AROUND = sizeof "{\"query\":\"\",\"timestamp_sec\":1000}," - 1 };
     static const size_t rows[][2] = { { 999 - AROUND, 999 - AROUND },
@@ -75,7 +75,7 @@ static void long_query_is_halved_until_it_fits_its_slot(void **state)
     memfs_free(m);
 }
 
-static void unwritable_file_still_reports_unfinished_queries(void **state)
+static void unwritable_active_query_log_still_reports_old_queries(void **state)
 {
     struct memfs *m = memfs_new();
     struct active_query_tracker *l = NULL;
@@ -101,8 +101,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(unfinished_queries_are_reported_at_next_start),
-        cmocka_unit_test(long_query_is_halved_until_it_fits_its_slot),
-        cmocka_unit_test(unwritable_file_still_reports_unfinished_queries),
+        cmocka_unit_test(long_query_is_shortened_to_fit_the_active_query_log),
+        cmocka_unit_test(unwritable_active_query_log_still_reports_old_queries),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static void end(struct eval *ev)
     arena_deinit(&arena);
 }
 
-static void annotations_at_limit_still_update_positions(void **state)
+static void query_warnings_at_limit_still_update_positions(void **state)
 {
     struct eval ev = begin();
     struct str_list warnings, infos;
@@ -40,7 +40,7 @@ static void annotations_at_limit_still_update_positions(void **state)
     end(&ev);
 }
 
-static void forced_monotonicity_reports_merged_extremes(void **state)
+static void histogram_monotonicity_warning_reports_merged_extremes(void **state)
 {
     struct eval ev = begin();
     struct str_list infos;
@@ -69,8 +69,8 @@ static void forced_monotonicity_reports_merged_extremes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(annotations_at_limit_still_update_positions),
-        cmocka_unit_test(forced_monotonicity_reports_merged_extremes),
+        cmocka_unit_test(query_warnings_at_limit_still_update_positions),
+        cmocka_unit_test(histogram_monotonicity_warning_reports_merged_extremes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -19,7 +19,7 @@ static struct eval begin(size_t memory_max, struct promql_budget *budget)
     return (struct eval){ .run = &run, .a = &arena, .err = &err, .memory_max = memory_max };
 }
 
-static void label_key_terminates_each_name_and_value(void **state)
+static void promql_grouping_key_terminates_each_label_name_and_value(void **state)
 {
     const struct label v[] = { { STR("__name__"), STR("x") },
                                { STR("ab"), STR("cde") },
@@ -50,7 +50,7 @@ static struct labels subset(const struct label *all, size_t count, unsigned bits
     return (struct labels){ v, n };
 }
 
-static void labels_set_and_drop_work_on_every_subset(void **state)
+static void promql_label_set_and_drop_work_on_every_subset(void **state)
 {
     const struct label all[] = { { STR("A"), STR("1") },         { STR("__name__"), STR("2") },
                                  { STR("__other__"), STR("3") }, { STR("__type__"), STR("4") },
@@ -73,7 +73,7 @@ static void labels_set_and_drop_work_on_every_subset(void **state)
     arena_deinit(&arena);
 }
 
-static void allocation_succeeds_up_to_exact_memory_limit(void **state)
+static void promql_allocation_succeeds_up_to_exact_memory_limit(void **state)
 {
     struct eval ev = begin(160, NULL);
     (void)state;
@@ -88,7 +88,7 @@ static void allocation_succeeds_up_to_exact_memory_limit(void **state)
     arena_deinit(&arena);
 }
 
-static void vector_growth_preserves_columns(void **state)
+static void promql_vector_growth_preserves_series(void **state)
 {
     struct column columns[100];
     struct vector vec = { 0 };
@@ -103,7 +103,7 @@ static void vector_growth_preserves_columns(void **state)
     arena_deinit(&arena);
 }
 
-static void allocation_reserves_budget_with_one_mib_spare(void **state)
+static void query_reserves_memory_budget_with_one_mib_spare(void **state)
 {
     const size_t mib = 1 << 20;
     struct promql_budget b = { .max_bytes = 30 * mib, .used_bytes = 10 * mib };
@@ -125,7 +125,7 @@ static void allocation_reserves_budget_with_one_mib_spare(void **state)
     arena_deinit(&arena);
 }
 
-static void small_query_is_accepted_when_budget_is_full(void **state)
+static void small_query_is_accepted_when_memory_budget_is_full(void **state)
 {
     (void)state;
     for (size_t over = 0; over < 2; over++) {
@@ -138,12 +138,12 @@ static void small_query_is_accepted_when_budget_is_full(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(label_key_terminates_each_name_and_value),
-        cmocka_unit_test(labels_set_and_drop_work_on_every_subset),
-        cmocka_unit_test(allocation_succeeds_up_to_exact_memory_limit),
-        cmocka_unit_test(vector_growth_preserves_columns),
-        cmocka_unit_test(allocation_reserves_budget_with_one_mib_spare),
-        cmocka_unit_test(small_query_is_accepted_when_budget_is_full),
+        cmocka_unit_test(promql_grouping_key_terminates_each_label_name_and_value),
+        cmocka_unit_test(promql_label_set_and_drop_work_on_every_subset),
+        cmocka_unit_test(promql_allocation_succeeds_up_to_exact_memory_limit),
+        cmocka_unit_test(promql_vector_growth_preserves_series),
+        cmocka_unit_test(query_reserves_memory_budget_with_one_mib_spare),
+        cmocka_unit_test(small_query_is_accepted_when_memory_budget_is_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

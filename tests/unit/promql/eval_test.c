@@ -29,7 +29,7 @@ static void script(const char *text)
     buf_deinit(&report);
 }
 
-static void range_excludes_its_start(void **state)
+static void range_selector_excludes_its_start(void **state)
 {
     (void)state;
     script("load 1m\n  x_total 0+60x10\n\n"
@@ -44,14 +44,14 @@ static void rate_extrapolates_to_edge_within_threshold(void **state)
            "eval range from 63s to 63s500ms step 500ms increase(x_total[61s])\n  {} 61 61\n\n"
            "eval range from 63s to 63s500ms step 500ms increase(x_total[63s])\n  {} 50 50.5\n");
 }
-static void start_timestamps_act_as_zero_samples(void **state)
+static void promql_start_timestamps_act_as_zero_samples(void **state)
 {
     (void)state;
     script("load 1m\n  x_total@st -30s -90s -150s\n  x_total 10 20 30\n\n"
            "eval instant at 2m increase(x_total[3m])\n  {} 30\n\n"
            "eval instant at 1m start_timestamp(x_total)\n  {} -30\n");
 }
-static void anchored_range_uses_samples_at_edges(void **state)
+static void promql_anchored_range_uses_samples_at_edges(void **state)
 {
     (void)state;
     script("load 15s\n  x 1+1x4 _x9 9+1x4\n\n"
@@ -59,14 +59,14 @@ static void anchored_range_uses_samples_at_edges(void **state)
            "eval instant at 30s increase(x[30s] anchored)\n  {} 2\n\n"
            "eval instant at 40s x smoothed\n  x 3.6666666666666665\n");
 }
-static void fill_modifier_replaces_missing_series(void **state)
+static void promql_fill_modifier_replaces_missing_series(void **state)
 {
     (void)state;
     script("load 5m\n  a{l=\"1\"} 1\n  a{l=\"2\"} 2\n  b{l=\"2\"} 20\n  b{l=\"3\"} 30\n\n"
            "eval instant at 0 a + fill(0) b\n  {l=\"1\"} 1\n  {l=\"2\"} 22\n  {l=\"3\"} 30\n\n"
            "eval instant at 0 a + fill_left(5) b\n  {l=\"2\"} 22\n  {l=\"3\"} 35\n");
 }
-static void info_joins_on_identifying_labels(void **state)
+static void info_function_joins_on_identifying_labels(void **state)
 {
     (void)state;
     script("load 5m\n  m{instance=\"a\",job=\"1\"} 0 1 2\n  "
@@ -75,7 +75,7 @@ static void info_joins_on_identifying_labels(void **state)
            "0 1 2\n\n"
            "eval instant at 5m info(m, {nothing=\"x\"})\n");
 }
-static void duration_expressions_evaluate_to_seconds(void **state)
+static void promql_duration_expressions_evaluate_to_seconds(void **state)
 {
     (void)state;
     script("load 5m\n  x 0+1x10\n\n"
@@ -97,7 +97,7 @@ static void absent_omits_labels_with_negative_matchers(void **state)
            "eval instant at 0 absent_over_time(x{j!=\"b\",j=\"a\"}[5m])\n  {} 1\n\n"
            "eval instant at 0 absent(x{j!=\"\",j=\"a\"})\n  {j=\"a\"} 1\n");
 }
-static void expected_warning_matches_with_or_without_position(void **state)
+static void promql_test_matches_warning_with_or_without_position(void **state)
 {
     (void)state;
     script("eval instant at 0 quantile(2, vector(1))\n"
@@ -105,7 +105,7 @@ static void expected_warning_matches_with_or_without_position(void **state)
            "  expect warn msg: PromQL warning: quantile value should be between 0 and 1, got 2 "
            "(1:10)\n  {} +Inf\n");
 }
-static void script_reports_wrong_expectations(void **state)
+static void promql_test_script_reports_wrong_expectations(void **state)
 {
     (void)state;
     struct buf report = { 0 };
@@ -161,7 +161,7 @@ static enum err_code run_code(struct storage *st, const char *text, size_t sampl
     promql_expr_free(e);
     return ok ? ERR_NONE : err.code;
 }
-static void query_over_limit_fails(void **state)
+static void query_over_resource_limit_fails(void **state)
 {
     (void)state;
     struct storage *st = filled_storage(100, 100);
@@ -193,7 +193,7 @@ static enum err_code run_within(struct storage *st, const char *text, struct pro
     return ok ? ERR_NONE : err.code;
 }
 
-static void shared_budget_limits_all_but_small_queries(void **state)
+static void shared_memory_budget_limits_all_but_small_queries(void **state)
 {
     (void)state;
     struct storage *st = filled_storage(500, 100);
@@ -351,7 +351,7 @@ static double sorted_quantile(double q, double *v, size_t n)
     size_t lo = (size_t)low, hi = lo + 1 < n ? lo + 1 : n - 1;
     return v[lo] * (1 - (rank - low)) + v[hi] * (rank - low);
 }
-static void quantile_selection_matches_sorting(void **state)
+static void promql_quantile_by_selection_matches_sorting(void **state)
 {
     (void)state;
     struct rng rng;
@@ -368,7 +368,7 @@ static void quantile_selection_matches_sorting(void **state)
     }
 }
 
-static void scans_find_decreases_and_nans_at_any_position(void **state)
+static void sample_scans_find_decreases_and_nans_at_any_position(void **state)
 {
     (void)state;
     double v[40] = { 0 };
@@ -389,7 +389,7 @@ static void scans_find_decreases_and_nans_at_any_position(void **state)
     }
 }
 
-static void anchored_and_smoothed_ranges_detect_resets(void **state)
+static void promql_anchored_and_smoothed_ranges_detect_resets(void **state)
 {
     (void)state;
     script(
@@ -444,7 +444,7 @@ static const char *error_with_label_size(const char *query, size_t bytes)
     return ok ? "" : err.text;
 }
 
-static void oversized_label_values_are_rejected(void **state)
+static void promql_rejects_oversized_label_values(void **state)
 {
     (void)state;
     assert_string_equal(
@@ -455,7 +455,7 @@ static void oversized_label_values_are_rejected(void **state)
         "a label value of 1048576 bytes is too long for the regular expression of label_replace()");
 }
 
-static void result_holds_reservation_and_reports_timings(void **state)
+static void query_result_holds_reserved_memory_and_reports_timings(void **state)
 {
     struct storage *st = filled_storage(1, 1);
     struct promql_budget b = { .max_bytes = PROMQL_MEMORY_MAX };
@@ -474,7 +474,7 @@ static void result_holds_reservation_and_reports_timings(void **state)
     memory_storage_free(st);
 }
 
-static void eval_block_is_limited_to_64_expectations(void **state)
+static void promql_test_eval_is_limited_to_64_expectations(void **state)
 {
     struct buf text = { 0 }, report = { 0 };
     struct testscript_counts counts = { 0 };
@@ -494,26 +494,26 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rate_extrapolates_to_edge_within_threshold),
-        cmocka_unit_test(range_excludes_its_start),
-        cmocka_unit_test(start_timestamps_act_as_zero_samples),
-        cmocka_unit_test(anchored_range_uses_samples_at_edges),
-        cmocka_unit_test(fill_modifier_replaces_missing_series),
-        cmocka_unit_test(info_joins_on_identifying_labels),
-        cmocka_unit_test(duration_expressions_evaluate_to_seconds),
+        cmocka_unit_test(range_selector_excludes_its_start),
+        cmocka_unit_test(promql_start_timestamps_act_as_zero_samples),
+        cmocka_unit_test(promql_anchored_range_uses_samples_at_edges),
+        cmocka_unit_test(promql_fill_modifier_replaces_missing_series),
+        cmocka_unit_test(info_function_joins_on_identifying_labels),
+        cmocka_unit_test(promql_duration_expressions_evaluate_to_seconds),
         cmocka_unit_test(duplicate_label_sets_fail_the_query),
-        cmocka_unit_test(script_reports_wrong_expectations),
-        cmocka_unit_test(expected_warning_matches_with_or_without_position),
+        cmocka_unit_test(promql_test_script_reports_wrong_expectations),
+        cmocka_unit_test(promql_test_matches_warning_with_or_without_position),
         cmocka_unit_test(absent_omits_labels_with_negative_matchers),
-        cmocka_unit_test(shared_budget_limits_all_but_small_queries),
+        cmocka_unit_test(shared_memory_budget_limits_all_but_small_queries),
         cmocka_unit_test(query_with_growing_labels_stops_when_cancelled),
-        cmocka_unit_test(query_over_limit_fails),
+        cmocka_unit_test(query_over_resource_limit_fails),
         cmocka_unit_test(range_query_steps_equal_instant_queries),
-        cmocka_unit_test(quantile_selection_matches_sorting),
-        cmocka_unit_test(scans_find_decreases_and_nans_at_any_position),
-        cmocka_unit_test(anchored_and_smoothed_ranges_detect_resets),
-        cmocka_unit_test(oversized_label_values_are_rejected),
-        cmocka_unit_test(result_holds_reservation_and_reports_timings),
-        cmocka_unit_test(eval_block_is_limited_to_64_expectations),
+        cmocka_unit_test(promql_quantile_by_selection_matches_sorting),
+        cmocka_unit_test(sample_scans_find_decreases_and_nans_at_any_position),
+        cmocka_unit_test(promql_anchored_and_smoothed_ranges_detect_resets),
+        cmocka_unit_test(promql_rejects_oversized_label_values),
+        cmocka_unit_test(query_result_holds_reserved_memory_and_reports_timings),
+        cmocka_unit_test(promql_test_eval_is_limited_to_64_expectations),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -14,7 +14,7 @@ static void collect_enabled(void *arg, const char *category, struct str name, bo
         buf_printf(arg, "%s.%.*s\n", category, STR_ARG(name));
 }
 
-static void feature_flag_enables_only_its_own_elements(void **state)
+static void feature_flag_enables_only_its_own_promql_syntax(void **state)
 {
     static const char *const rows[][2] = {
         { "promql-delayed-name-removal", " promql.delayed_name_removal" },
@@ -41,7 +41,7 @@ static void feature_flag_enables_only_its_own_elements(void **state)
     buf_deinit(&opened);
 }
 
-static void default_list_is_complete_with_experiments_disabled(void **state)
+static void default_promql_feature_list_is_complete_without_experiments(void **state)
 {
     static const struct {
         const char *line;
@@ -69,8 +69,8 @@ static void default_list_is_complete_with_experiments_disabled(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(feature_flag_enables_only_its_own_elements),
-        cmocka_unit_test(default_list_is_complete_with_experiments_disabled),
+        cmocka_unit_test(feature_flag_enables_only_its_own_promql_syntax),
+        cmocka_unit_test(default_promql_feature_list_is_complete_without_experiments),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

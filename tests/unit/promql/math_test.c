@@ -11,7 +11,7 @@
 #include <float.h>
 #include <math.h>
 
-static void tolerance_is_relative_except_at_zero(void **state)
+static void float_comparison_tolerance_is_relative_except_at_zero(void **state)
 {
     const struct {
         double a, b, eps;
@@ -43,7 +43,7 @@ static void tolerance_is_relative_except_at_zero(void **state)
     }
 }
 
-static void min_max_prefer_infinity_to_nan_and_order_zeros(void **state)
+static void promql_min_max_prefer_infinity_to_nan_and_order_zeros(void **state)
 {
     const double ascending[] = { -F64_INF, -1, -0.0, 0.0, 0.5, F64_INF };
     (void)state;
@@ -72,7 +72,7 @@ static void fill_against_pivots(double *v, size_t n)
     }
 }
 
-static void quantile_is_correct_for_adversarial_order(void **state)
+static void promql_quantile_is_correct_for_adversarial_order(void **state)
 {
     enum { N = 512 };
     double v[N];
@@ -87,7 +87,7 @@ static void quantile_is_correct_for_adversarial_order(void **state)
     }
 }
 
-static void average_keeps_compensation_after_overflow(void **state)
+static void average_keeps_kahan_compensation_after_overflow(void **state)
 {
     struct average a = { .k = { 0x1p1023, 24 }, .n = 3 };
     (void)state;
@@ -100,10 +100,10 @@ static void average_keeps_compensation_after_overflow(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(tolerance_is_relative_except_at_zero),
-        cmocka_unit_test(min_max_prefer_infinity_to_nan_and_order_zeros),
-        cmocka_unit_test(quantile_is_correct_for_adversarial_order),
-        cmocka_unit_test(average_keeps_compensation_after_overflow),
+        cmocka_unit_test(float_comparison_tolerance_is_relative_except_at_zero),
+        cmocka_unit_test(promql_min_max_prefer_infinity_to_nan_and_order_zeros),
+        cmocka_unit_test(promql_quantile_is_correct_for_adversarial_order),
+        cmocka_unit_test(average_keeps_kahan_compensation_after_overflow),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

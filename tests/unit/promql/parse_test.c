@@ -31,7 +31,7 @@ static void fails_with(const char *text, unsigned features, const char *want)
     assert_string_equal(err.text, want);
 }
 
-static void operator_precedence_matches_prometheus(void **state)
+static void promql_operator_precedence_matches_prometheus(void **state)
 {
     (void)state;
     prints_as("-1 ^ 2", "-1 ^ 2");
@@ -40,7 +40,7 @@ static void operator_precedence_matches_prometheus(void **state)
     prints_as("x offset -2 ^ 2", "x offset -2s ^ 2");
     prints_as("x offset (1) + 2", "x offset (1) + 2");
 }
-static void canonical_text_is_sorted_and_quoted(void **state)
+static void printed_promql_is_sorted_and_quoted(void **state)
 {
     (void)state;
     prints_as("x{b=\"2\",a='1'}", "x{a=\"1\",b=\"2\"}");
@@ -51,7 +51,7 @@ static void canonical_text_is_sorted_and_quoted(void **state)
     prints_as("a + fill(1) b", "a + fill (1) b");
     prints_as("x[5m:]", "x[5m:]");
 }
-static void number_literals_parse_in_all_forms(void **state)
+static void promql_number_literals_parse_in_all_forms(void **state)
 {
     (void)state;
     prints_as("0x1F", "31");
@@ -61,7 +61,7 @@ static void number_literals_parse_in_all_forms(void **state)
     prints_as("5m", "5m");
     prints_as("9223372036854775808", "9223372036854776000");
 }
-static void parse_errors_include_position(void **state)
+static void promql_parse_errors_include_position(void **state)
 {
     (void)state;
     fails_with("", ALL, "unknown position: parse error: no expression found in input");
@@ -76,7 +76,7 @@ static void parse_errors_include_position(void **state)
     fails_with("\n  nosuch(x)", ALL, "2:3: parse error: unknown function with name \"nosuch\"");
     fails_with("x[1/0]", ALL, "1:4: parse error: division by zero");
 }
-static void experimental_syntax_requires_its_feature(void **state)
+static void experimental_promql_syntax_requires_its_feature(void **state)
 {
     (void)state;
     fails_with("mad_over_time(x[5m])", 0,
@@ -87,7 +87,7 @@ static void experimental_syntax_requires_its_feature(void **state)
     fails_with("a + fill(1) b", 0,
                "1:1: parse error: binop fill modifiers are experimental and not enabled");
 }
-static void excessive_nesting_is_rejected(void **state)
+static void excessive_promql_nesting_is_rejected(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -108,7 +108,7 @@ static void *parse_deep(void *arg)
 
 /* A request must not overflow the stack of the thread that parses it. The stack in this test is
  * smaller than that of any such thread. */
-static void calls_at_maximum_depth_fit_the_stack(void **state)
+static void promql_calls_at_maximum_depth_fit_the_stack(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -129,7 +129,7 @@ static void calls_at_maximum_depth_fit_the_stack(void **state)
 }
 
 /* The expected output is that of Prometheus 3.14. */
-static void durations_are_printed_with_their_expressions(void **state)
+static void promql_durations_are_printed_with_their_expressions(void **state)
 {
     static const char *const rows[][2] = {
         { "m[5m] offset -(2m)",
@@ -174,7 +174,7 @@ static const char *error_of_repeated(const char *const parts[5], size_t times)
     return text;
 }
 
-static void limits_accept_maximum_and_reject_one_more(void **state)
+static void promql_limits_accept_maximum_and_reject_one_more(void **state)
 {
 #define TOO_DEEP "expression is nested too deeply, more than 1000 levels"
     static const struct {
@@ -203,7 +203,7 @@ static void limits_accept_maximum_and_reject_one_more(void **state)
     }
 }
 
-static void oversized_selector_or_metric_is_rejected(void **state)
+static void oversized_promql_selector_or_metric_is_rejected(void **state)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -215,7 +215,7 @@ static void oversized_selector_or_metric_is_rejected(void **state)
     buf_deinit(&b);
 }
 
-static void expression_is_limited_to_100000_nodes(void **state)
+static void promql_expression_is_limited_to_100000_nodes(void **state)
 {
     struct buf call = { 0 };
     (void)state;
@@ -229,7 +229,7 @@ static void expression_is_limited_to_100000_nodes(void **state)
     buf_deinit(&call);
 }
 
-static void regex_effort_limit_is_shared_between_queries(void **state)
+static void regex_compile_cost_limit_is_shared_between_queries(void **state)
 {
     struct err err = { 0 };
     size_t effort = 0;
@@ -244,7 +244,7 @@ static void regex_effort_limit_is_shared_between_queries(void **state)
     assert_int_equal(err.column, 30);
 }
 
-static void invalid_bytes_are_rejected(void **state)
+static void promql_parser_rejects_invalid_bytes(void **state)
 {
     (void)state;
     fails_with("\"\x80\"", ALL, "1:1: parse error: invalid UTF-8 rune");
@@ -272,19 +272,19 @@ static void more_than_64_matchers_are_printed_unsorted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(calls_at_maximum_depth_fit_the_stack),
-        cmocka_unit_test(operator_precedence_matches_prometheus),
-        cmocka_unit_test(canonical_text_is_sorted_and_quoted),
-        cmocka_unit_test(number_literals_parse_in_all_forms),
-        cmocka_unit_test(parse_errors_include_position),
-        cmocka_unit_test(experimental_syntax_requires_its_feature),
-        cmocka_unit_test(excessive_nesting_is_rejected),
-        cmocka_unit_test(durations_are_printed_with_their_expressions),
-        cmocka_unit_test(limits_accept_maximum_and_reject_one_more),
-        cmocka_unit_test(oversized_selector_or_metric_is_rejected),
-        cmocka_unit_test(expression_is_limited_to_100000_nodes),
-        cmocka_unit_test(regex_effort_limit_is_shared_between_queries),
-        cmocka_unit_test(invalid_bytes_are_rejected),
+        cmocka_unit_test(promql_calls_at_maximum_depth_fit_the_stack),
+        cmocka_unit_test(promql_operator_precedence_matches_prometheus),
+        cmocka_unit_test(printed_promql_is_sorted_and_quoted),
+        cmocka_unit_test(promql_number_literals_parse_in_all_forms),
+        cmocka_unit_test(promql_parse_errors_include_position),
+        cmocka_unit_test(experimental_promql_syntax_requires_its_feature),
+        cmocka_unit_test(excessive_promql_nesting_is_rejected),
+        cmocka_unit_test(promql_durations_are_printed_with_their_expressions),
+        cmocka_unit_test(promql_limits_accept_maximum_and_reject_one_more),
+        cmocka_unit_test(oversized_promql_selector_or_metric_is_rejected),
+        cmocka_unit_test(promql_expression_is_limited_to_100000_nodes),
+        cmocka_unit_test(regex_compile_cost_limit_is_shared_between_queries),
+        cmocka_unit_test(promql_parser_rejects_invalid_bytes),
         cmocka_unit_test(more_than_64_matchers_are_printed_unsorted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

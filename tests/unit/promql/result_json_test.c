@@ -9,7 +9,7 @@
 #include "promql/promql.h"
 #include "promql/testscript.h"
 
-static void buckets_report_which_bounds_are_inclusive(void **state)
+static void histogram_json_reports_which_bucket_bounds_are_inclusive(void **state)
 {
     static const char *const rows[][2] = {
         { "x {{count:1e21 sum:1e-7 buckets:[0]}}", "{\"count\":\"1e+21\",\"sum\":\"1e-07\"}" },
@@ -37,7 +37,7 @@ static void buckets_report_which_bounds_are_inclusive(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(buckets_report_which_bounds_are_inclusive),
+        cmocka_unit_test(histogram_json_reports_which_bucket_bounds_are_inclusive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,7 +8,7 @@
 
 #include "promql/testscript_int.h"
 
-static void read_returns_only_samples_in_closed_range(void **state)
+static void promql_test_storage_returns_only_samples_in_closed_range(void **state)
 {
     const struct labels ls = { &(struct label){ STR("a"), STR("b") }, 1 };
     struct script_store *store = script_store_new();
@@ -47,6 +47,6 @@ static void read_returns_only_samples_in_closed_range(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(
-        read_returns_only_samples_in_closed_range) };
+        promql_test_storage_returns_only_samples_in_closed_range) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -55,7 +55,7 @@ static void expect(const struct api_groups *g, const char *space, const char *na
     assert_true(text ? x && str_eq(x->text, str_c(text)) : !x);
 }
 
-static void merge_keeps_newest_version_of_each_group(void **state)
+static void ruler_api_merge_keeps_newest_version_of_each_rule_group(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     (void)state;
@@ -77,7 +77,7 @@ static void merge_keeps_newest_version_of_each_group(void **state)
     api_groups_deinit(&y);
 }
 
-static void deleted_group_is_not_restored_by_peer(void **state)
+static void deleted_rule_group_is_not_restored_by_peer(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 }, late = { 0 };
     (void)state;
@@ -101,7 +101,7 @@ static void deleted_group_is_not_restored_by_peer(void **state)
     api_groups_deinit(&late);
 }
 
-static void change_after_clock_rollback_still_wins(void **state)
+static void ruler_api_change_after_clock_rollback_still_wins(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     (void)state;
@@ -114,7 +114,7 @@ static void change_after_clock_rollback_still_wins(void **state)
     api_groups_deinit(&y);
 }
 
-static void namespace_is_saved_as_one_file(void **state)
+static void ruler_api_namespace_is_saved_as_one_file(void **state)
 {
     struct api_groups x = { 0 };
     struct buf out = { 0 };
@@ -135,7 +135,7 @@ static void namespace_is_saved_as_one_file(void **state)
     api_groups_deinit(&x);
 }
 
-static void invalid_names_and_times_are_rejected(void **state)
+static void ruler_api_rejects_invalid_names_and_times(void **state)
 {
     struct api_groups x = { 0 }, far = { 0 };
     struct buf updates = { 0 }, response = { 0 };
@@ -173,7 +173,7 @@ static const char *rejection_text(struct api_groups *g, struct str space, struct
     return ok ? "" : err.text;
 }
 
-static void limits_can_be_reached_but_not_exceeded(void **state)
+static void ruler_api_limits_can_be_reached_but_not_exceeded(void **state)
 {
     static const char too_many[] =
         "there are too many groups (at most 10000, of 67108864 bytes together)";
@@ -228,7 +228,7 @@ static void restart(const struct api_groups *from, struct api_groups *to, wall_m
     buf_deinit(&file);
 }
 
-static void tombstones_are_kept_for_a_week_and_until_saved(void **state)
+static void ruler_api_tombstones_are_kept_for_a_week_and_until_saved(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     struct buf out = { 0 };
@@ -257,7 +257,7 @@ static void tombstones_are_kept_for_a_week_and_until_saved(void **state)
     api_groups_deinit(&y);
 }
 
-static void peer_receives_only_missing_groups(void **state)
+static void peer_receives_only_missing_rule_groups(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 }, listener = { 0 };
     struct buf summary = { 0 }, listing = { 0 }, reported = { 0 }, nothing = { 0 };
@@ -285,7 +285,7 @@ static void peer_receives_only_missing_groups(void **state)
     api_groups_deinit(&listener);
 }
 
-static void repeated_update_changes_nothing(void **state)
+static void repeated_rule_group_update_changes_nothing(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     struct buf file = { 0 }, response = { 0 };
@@ -308,7 +308,7 @@ static void repeated_update_changes_nothing(void **state)
     api_groups_deinit(&y);
 }
 
-static void large_difference_is_sent_in_several_rounds(void **state)
+static void many_rule_groups_are_sent_to_peer_in_several_rounds(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     struct buf text = { 0 };
@@ -329,16 +329,16 @@ static void large_difference_is_sent_in_several_rounds(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(merge_keeps_newest_version_of_each_group),
-        cmocka_unit_test(deleted_group_is_not_restored_by_peer),
-        cmocka_unit_test(change_after_clock_rollback_still_wins),
-        cmocka_unit_test(namespace_is_saved_as_one_file),
-        cmocka_unit_test(invalid_names_and_times_are_rejected),
-        cmocka_unit_test(limits_can_be_reached_but_not_exceeded),
-        cmocka_unit_test(tombstones_are_kept_for_a_week_and_until_saved),
-        cmocka_unit_test(peer_receives_only_missing_groups),
-        cmocka_unit_test(repeated_update_changes_nothing),
-        cmocka_unit_test(large_difference_is_sent_in_several_rounds),
+        cmocka_unit_test(ruler_api_merge_keeps_newest_version_of_each_rule_group),
+        cmocka_unit_test(deleted_rule_group_is_not_restored_by_peer),
+        cmocka_unit_test(ruler_api_change_after_clock_rollback_still_wins),
+        cmocka_unit_test(ruler_api_namespace_is_saved_as_one_file),
+        cmocka_unit_test(ruler_api_rejects_invalid_names_and_times),
+        cmocka_unit_test(ruler_api_limits_can_be_reached_but_not_exceeded),
+        cmocka_unit_test(ruler_api_tombstones_are_kept_for_a_week_and_until_saved),
+        cmocka_unit_test(peer_receives_only_missing_rule_groups),
+        cmocka_unit_test(repeated_rule_group_update_changes_nothing),
+        cmocka_unit_test(many_rule_groups_are_sent_to_peer_in_several_rounds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -61,7 +61,7 @@ static void only_independent_rules_run_concurrently(void **state)
     check(rules, 5, "[y;x;]a;b;[a + c;]");
 }
 
-static void rules_selecting_alerts_wait_for_alerting_rules(void **state)
+static void rules_selecting_alerts_metric_wait_for_alerting_rules(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { ALERT("One", "x"), ALERT("Two", "y"),
@@ -69,14 +69,14 @@ static void rules_selecting_alerts_wait_for_alerting_rules(void **state)
     check(rules, 3, "[y;x;][ALERTS{alertname=\"One\"};]");
 }
 
-static void nameless_selector_forces_sequential_order(void **state)
+static void selector_without_metric_name_makes_rules_sequential(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "{job=\"j\"}") };
     check(rules, 2, "[]x;{job=\"j\"};[]");
 }
 
-static void rule_waits_only_for_matching_alerts(void **state)
+static void rule_depends_only_on_alerting_rules_that_it_selects(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { ALERT("One", "x"),
@@ -89,7 +89,7 @@ static void rule_waits_only_for_matching_alerts(void **state)
     check((struct rule_spec[]){ ALERT("One", "x"), RECORD("r", "ALERTS") }, 2, "[x;][ALERTS;]");
 }
 
-static void rule_does_not_wait_for_itself_or_later_rules(void **state)
+static void rule_does_not_depend_on_itself_or_later_rules(void **state)
 {
     (void)state;
     check((struct rule_spec[]){ RECORD("a", "a + b"), RECORD("b", "x") }, 2, "[x;a + b;][]");
@@ -99,10 +99,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_independent_rules_run_concurrently),
-        cmocka_unit_test(rules_selecting_alerts_wait_for_alerting_rules),
-        cmocka_unit_test(nameless_selector_forces_sequential_order),
-        cmocka_unit_test(rule_waits_only_for_matching_alerts),
-        cmocka_unit_test(rule_does_not_wait_for_itself_or_later_rules),
+        cmocka_unit_test(rules_selecting_alerts_metric_wait_for_alerting_rules),
+        cmocka_unit_test(selector_without_metric_name_makes_rules_sequential),
+        cmocka_unit_test(rule_depends_only_on_alerting_rules_that_it_selects),
+        cmocka_unit_test(rule_does_not_depend_on_itself_or_later_rules),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,7 +18,7 @@ static struct rule_group *group_of(const struct rule_group_spec *spec)
     return g;
 }
 
-static void groups_are_equal_only_if_all_settings_match(void **state)
+static void rule_groups_are_equal_only_if_all_settings_match(void **state)
 {
     (void)state;
     struct label a[] = { { STR("a"), STR("1") } }, b[] = { { STR("a"), STR("2") } };
@@ -111,7 +111,7 @@ static void turns_give(struct rule_env w, bool of_api, const char *const *texts,
 #define PLAIN "{{ if $value }}ok{{ end }}"
 #define LOOP  "{{ range 10000 }}{{ end }}ok"
 
-static void api_group_templates_share_one_step_limit(void **state)
+static void templates_of_ruler_api_group_share_one_step_limit(void **state)
 {
     (void)state;
 
@@ -141,7 +141,7 @@ static size_t renew(void *arg, struct str query)
     return 0;
 }
 
-static void interrupted_templates_create_no_new_alert(void **state)
+static void interrupted_rule_templates_create_no_new_alert(void **state)
 {
     (void)state;
     const char *const texts[] = { PLAIN, LOOP };
@@ -167,7 +167,7 @@ static void template_query_counts_toward_step_limit(void **state)
     turns_give((struct rule_env){ 0 }, true, texts, "keke");
 }
 
-static void group_with_invalid_expression_is_rejected(void **state)
+static void rule_group_with_invalid_expression_is_rejected(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("x") },
@@ -238,11 +238,11 @@ static void rule_sees_all_or_none_of_a_scrape(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(groups_are_equal_only_if_all_settings_match),
-        cmocka_unit_test(api_group_templates_share_one_step_limit),
-        cmocka_unit_test(interrupted_templates_create_no_new_alert),
+        cmocka_unit_test(rule_groups_are_equal_only_if_all_settings_match),
+        cmocka_unit_test(templates_of_ruler_api_group_share_one_step_limit),
+        cmocka_unit_test(interrupted_rule_templates_create_no_new_alert),
         cmocka_unit_test(template_query_counts_toward_step_limit),
-        cmocka_unit_test(group_with_invalid_expression_is_rejected),
+        cmocka_unit_test(rule_group_with_invalid_expression_is_rejected),
         cmocka_unit_test(rule_sees_all_or_none_of_a_scrape),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -133,7 +133,7 @@ static double value(struct fixture *w, const char *query, rule_time at)
     return v;
 }
 
-static void evaluations_have_a_fixed_offset(void **state)
+static void rule_evaluations_have_a_fixed_offset(void **state)
 {
     struct fixture a, b;
     const struct shape one = RECORDS("g", "r", "1");
@@ -150,7 +150,7 @@ static void evaluations_have_a_fixed_offset(void **state)
     end(&b);
 }
 
-static void missed_evaluations_are_skipped(void **state)
+static void missed_rule_evaluations_are_skipped(void **state)
 {
     struct fixture w;
     struct rule_work work;
@@ -170,7 +170,7 @@ static void missed_evaluations_are_skipped(void **state)
     end(&w);
 }
 
-static void schedule_follows_clock_rollback(void **state)
+static void rule_schedule_follows_clock_rollback(void **state)
 {
     struct fixture w;
     struct rule_work work;
@@ -184,7 +184,7 @@ static void schedule_follows_clock_rollback(void **state)
     end(&w);
 }
 
-static void changed_group_inherits_state(void **state)
+static void changed_rule_group_inherits_alert_state(void **state)
 {
     struct fixture w;
     const struct shape before[] = { { "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true } };
@@ -200,7 +200,7 @@ static void changed_group_inherits_state(void **state)
     end(&w);
 }
 
-static void successor_waits_for_running_predecessor(void **state)
+static void reloaded_rule_group_waits_for_running_old_version(void **state)
 {
     struct fixture w;
     struct rule_work work, other;
@@ -220,7 +220,7 @@ static void successor_waits_for_running_predecessor(void **state)
     end(&w);
 }
 
-static void removed_group_series_become_stale(void **state)
+static void removed_rule_group_series_become_stale(void **state)
 {
     struct fixture w;
     (void)state;
@@ -249,7 +249,7 @@ static void put(struct fixture *w, const char *name, rule_time at, double v)
 }
 
 /* Prometheus does not restore such an alert. */
-static void kept_firing_alert_survives_restart(void **state)
+static void alert_in_keep_firing_for_survives_restart(void **state)
 {
     struct fixture w;
     const struct shape rule = {
@@ -280,7 +280,7 @@ static void kept_firing_alert_survives_restart(void **state)
     end(&w);
 }
 
-static void longer_for_makes_firing_alert_pending(void **state)
+static void longer_for_duration_makes_firing_alert_pending(void **state)
 {
     (void)state;
     struct fixture w;
@@ -305,7 +305,7 @@ static double iterations_of(struct fixture *w, const char *group)
     return metric_seen_in(w->registry, "prometheus_rule_group_iterations_total", group);
 }
 
-static void shared_metrics_remain_until_last_group_is_removed(void **state)
+static void shared_rule_metrics_remain_until_last_group_is_removed(void **state)
 {
     (void)state;
     const struct shape both[] = { { "b;c", "r", "1", .file = "a" },
@@ -331,7 +331,7 @@ static void shared_metrics_remain_until_last_group_is_removed(void **state)
     end(&w);
 }
 
-static void offset_matches_prometheus_group_hash(void **state)
+static void rule_group_offset_matches_prometheus_group_hash(void **state)
 {
     (void)state;
     static const struct {
@@ -389,7 +389,7 @@ static rule_time turn_after(const char *group, rule_time now)
     return rule_tick_before(&g, now) + 10 * SECOND;
 }
 
-static void deadline_is_earliest_evaluation_of_an_idle_group(void **state)
+static void rule_scheduler_wakes_at_earliest_idle_group_evaluation(void **state)
 {
     (void)state;
     const struct shape shapes[] = { RECORDS("a", "r", "1"), RECORDS("b", "s", "1"),
@@ -421,7 +421,7 @@ static void note_seconds(void *arg, const struct rule_group_view *g)
     ((double *)arg)[0] = g->evaluation_s;
 }
 
-static void clustered_group_waits_once_after_suspension(void **state)
+static void rule_group_in_cluster_waits_once_after_process_suspension(void **state)
 {
     (void)state;
     struct fixture w;
@@ -452,7 +452,7 @@ static void clustered_group_waits_once_after_suspension(void **state)
     end(&w);
 }
 
-static void clustered_startup_delays_evaluation_but_reload_does_not(void **state)
+static void cluster_startup_delays_rules_but_reload_does_not(void **state)
 {
     (void)state;
     const rule_time turn = turn_after("g", START);
@@ -482,7 +482,7 @@ static void clustered_startup_delays_evaluation_but_reload_does_not(void **state
     }
 }
 
-static void iteration_count_includes_missed_evaluations(void **state)
+static void iteration_count_includes_missed_rule_evaluations(void **state)
 {
     (void)state;
     struct fixture w;
@@ -518,7 +518,7 @@ static void expect_list(struct rule_list *l, const char *want)
     rule_list_release(l);
 }
 
-static void group_list_is_sorted_and_retains_its_groups(void **state)
+static void rule_group_list_is_sorted_and_retains_its_groups(void **state)
 {
     (void)state;
     const struct shape shapes[] = { { "a", "r", "1", .file = "y" },
@@ -536,7 +536,7 @@ static void group_list_is_sorted_and_retains_its_groups(void **state)
     rule_manager_free(NULL);
 }
 
-static void unchanged_group_keeps_its_schedule(void **state)
+static void unchanged_rule_group_keeps_its_schedule(void **state)
 {
     (void)state;
     const struct shape shapes[] = { { "b", "r", "1", .of_api = true },
@@ -558,7 +558,7 @@ static void unchanged_group_keeps_its_schedule(void **state)
     end(&w);
 }
 
-static void successor_starts_at_first_slot_after_predecessor(void **state)
+static void reloaded_rule_group_starts_at_next_slot_after_old_version(void **state)
 {
     (void)state;
     for (int of_api = 0; of_api < 2; of_api++) {
@@ -584,7 +584,7 @@ static void successor_starts_at_first_slot_after_predecessor(void **state)
     }
 }
 
-static void removed_group_is_retired_once_after_two_intervals(void **state)
+static void removed_rule_group_is_cleaned_up_once_after_two_intervals(void **state)
 {
     (void)state;
     const struct shape shapes[] = { RECORDS("b", "r", "1"), RECORDS("a", "s", "1") };
@@ -615,7 +615,7 @@ static void removed_group_is_retired_once_after_two_intervals(void **state)
     end(&w);
 }
 
-static void uninherited_alerts_are_withdrawn_once(void **state)
+static void alerts_of_rule_removed_by_reload_are_withdrawn_once(void **state)
 {
     static const struct {
         const char *group, *name;
@@ -653,7 +653,7 @@ static void uninherited_alerts_are_withdrawn_once(void **state)
     }
 }
 
-static void stalled_group_withdraws_alerts_and_waits_for_samples(void **state)
+static void stalled_rule_group_withdraws_alerts_and_waits_for_samples(void **state)
 {
     (void)state;
     for (int has_peers = 0; has_peers < 2; has_peers++) {
@@ -684,7 +684,7 @@ static void stalled_group_withdraws_alerts_and_waits_for_samples(void **state)
     }
 }
 
-static void stalled_replaced_group_withdraws_its_alerts(void **state)
+static void stalled_replaced_rule_group_withdraws_its_alerts(void **state)
 {
     struct fixture w;
     struct rule_work work, none;
@@ -707,7 +707,7 @@ static void stalled_replaced_group_withdraws_its_alerts(void **state)
     end(&w);
 }
 
-static void suspension_counts_toward_keep_firing_for(void **state)
+static void process_suspension_counts_toward_keep_firing_for(void **state)
 {
     (void)state;
     for (int has_peers = 0; has_peers < 2; has_peers++) {
@@ -737,28 +737,28 @@ static void suspension_counts_toward_keep_firing_for(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(longer_for_makes_firing_alert_pending),
-        cmocka_unit_test(evaluations_have_a_fixed_offset),
-        cmocka_unit_test(missed_evaluations_are_skipped),
-        cmocka_unit_test(schedule_follows_clock_rollback),
-        cmocka_unit_test(changed_group_inherits_state),
-        cmocka_unit_test(successor_waits_for_running_predecessor),
-        cmocka_unit_test(removed_group_series_become_stale),
-        cmocka_unit_test(kept_firing_alert_survives_restart),
-        cmocka_unit_test(shared_metrics_remain_until_last_group_is_removed),
-        cmocka_unit_test(offset_matches_prometheus_group_hash),
-        cmocka_unit_test(deadline_is_earliest_evaluation_of_an_idle_group),
-        cmocka_unit_test(clustered_group_waits_once_after_suspension),
-        cmocka_unit_test(clustered_startup_delays_evaluation_but_reload_does_not),
-        cmocka_unit_test(iteration_count_includes_missed_evaluations),
-        cmocka_unit_test(group_list_is_sorted_and_retains_its_groups),
-        cmocka_unit_test(unchanged_group_keeps_its_schedule),
-        cmocka_unit_test(successor_starts_at_first_slot_after_predecessor),
-        cmocka_unit_test(removed_group_is_retired_once_after_two_intervals),
-        cmocka_unit_test(uninherited_alerts_are_withdrawn_once),
-        cmocka_unit_test(stalled_group_withdraws_alerts_and_waits_for_samples),
-        cmocka_unit_test(stalled_replaced_group_withdraws_its_alerts),
-        cmocka_unit_test(suspension_counts_toward_keep_firing_for),
+        cmocka_unit_test(longer_for_duration_makes_firing_alert_pending),
+        cmocka_unit_test(rule_evaluations_have_a_fixed_offset),
+        cmocka_unit_test(missed_rule_evaluations_are_skipped),
+        cmocka_unit_test(rule_schedule_follows_clock_rollback),
+        cmocka_unit_test(changed_rule_group_inherits_alert_state),
+        cmocka_unit_test(reloaded_rule_group_waits_for_running_old_version),
+        cmocka_unit_test(removed_rule_group_series_become_stale),
+        cmocka_unit_test(alert_in_keep_firing_for_survives_restart),
+        cmocka_unit_test(shared_rule_metrics_remain_until_last_group_is_removed),
+        cmocka_unit_test(rule_group_offset_matches_prometheus_group_hash),
+        cmocka_unit_test(rule_scheduler_wakes_at_earliest_idle_group_evaluation),
+        cmocka_unit_test(rule_group_in_cluster_waits_once_after_process_suspension),
+        cmocka_unit_test(cluster_startup_delays_rules_but_reload_does_not),
+        cmocka_unit_test(iteration_count_includes_missed_rule_evaluations),
+        cmocka_unit_test(rule_group_list_is_sorted_and_retains_its_groups),
+        cmocka_unit_test(unchanged_rule_group_keeps_its_schedule),
+        cmocka_unit_test(reloaded_rule_group_starts_at_next_slot_after_old_version),
+        cmocka_unit_test(removed_rule_group_is_cleaned_up_once_after_two_intervals),
+        cmocka_unit_test(alerts_of_rule_removed_by_reload_are_withdrawn_once),
+        cmocka_unit_test(stalled_rule_group_withdraws_alerts_and_waits_for_samples),
+        cmocka_unit_test(stalled_replaced_rule_group_withdraws_its_alerts),
+        cmocka_unit_test(process_suspension_counts_toward_keep_firing_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

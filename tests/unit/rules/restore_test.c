@@ -132,7 +132,7 @@ static void restored_alert_fires_until_keep_firing_for_ends(void **state)
     end(&s);
 }
 
-static void restore_waits_for_successful_remote_query(void **state)
+static void for_state_restore_waits_for_successful_remote_query(void **state)
 {
     struct stores s;
     (void)state;
@@ -149,7 +149,7 @@ static void restore_waits_for_successful_remote_query(void **state)
     end(&s);
 }
 
-static void early_reload_does_not_prevent_restore(void **state)
+static void early_reload_does_not_prevent_for_state_restore(void **state)
 {
     (void)state;
     for (int64_t before = 0; before < 2; before++) { /* evaluations between start and reload */
@@ -170,7 +170,7 @@ static void early_reload_does_not_prevent_restore(void **state)
     }
 }
 
-static void cancelled_evaluation_defers_restore(void **state)
+static void cancelled_evaluation_defers_for_state_restore(void **state)
 {
     struct stores s;
     const _Atomic int stop = PROMQL_CANCELLED;
@@ -191,9 +191,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(restored_alert_fires_until_keep_firing_for_ends),
-        cmocka_unit_test(restore_waits_for_successful_remote_query),
-        cmocka_unit_test(early_reload_does_not_prevent_restore),
-        cmocka_unit_test(cancelled_evaluation_defers_restore),
+        cmocka_unit_test(for_state_restore_waits_for_successful_remote_query),
+        cmocka_unit_test(early_reload_does_not_prevent_for_state_restore),
+        cmocka_unit_test(cancelled_evaluation_defers_for_state_restore),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -24,7 +24,7 @@ static void rejects(const char *text, const char *want)
     rule_file_deinit(&f);
 }
 
-static void parsed_groups_convert_to_specs(void **state)
+static void parsed_rule_file_converts_to_rule_group_definitions(void **state)
 {
     (void)state;
     static const char text[] =
@@ -81,7 +81,7 @@ static void ruler_groups_accept_partial_response_strategy(void **state)
     arena_deinit(&a);
 }
 
-static void every_error_is_reported_with_its_position(void **state)
+static void every_rule_file_error_is_reported_with_its_position(void **state)
 {
     (void)state;
     rejects("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, "
@@ -103,14 +103,14 @@ static void every_error_is_reported_with_its_position(void **state)
                                    "rulefmt.RuleGroup (did you mean name?)");
 }
 
-static void error_in_both_passes_is_reported_twice(void **state)
+static void rule_file_error_in_both_parser_passes_is_reported_twice(void **state)
 {
     (void)state;
     rejects("groups:\n- name: a\n  interval: 5\n",
             "not a valid duration string: \"5\"|not a valid duration string: \"5\"");
 }
 
-static void nulls_are_ignored_and_extra_documents_detected(void **state)
+static void rule_file_nulls_are_ignored_and_extra_documents_detected(void **state)
 {
     (void)state;
     struct rule_file f;
@@ -123,7 +123,7 @@ static void nulls_are_ignored_and_extra_documents_detected(void **state)
     rule_file_deinit(&f);
 }
 
-static void unknown_fields_can_be_ignored(void **state)
+static void unknown_rule_file_fields_can_be_ignored(void **state)
 {
     (void)state;
     struct rule_file f;
@@ -133,7 +133,7 @@ static void unknown_fields_can_be_ignored(void **state)
     rule_file_deinit(&f);
 }
 
-static void group_labels_merge_and_negative_limit_is_ignored(void **state)
+static void rule_group_labels_merge_and_negative_limit_is_ignored(void **state)
 {
     (void)state;
     struct rule_file f;
@@ -172,7 +172,7 @@ static size_t errors_of(const char *head, const char *rule, size_t rules,
     return n;
 }
 
-static void errors_are_bounded(void **state)
+static void rule_file_errors_are_bounded(void **state)
 {
     (void)state;
     assert_int_equal(
@@ -181,7 +181,7 @@ static void errors_are_bounded(void **state)
 }
 
 /* An expression that fails to compile uses an eighth of the total budget. */
-static void api_group_regexes_share_one_limit(void **state)
+static void regexes_of_ruler_api_group_share_one_cost_limit(void **state)
 {
     (void)state;
     const char *rule = "{alert: A, expr: 'x{a=~\"(\"}'}";
@@ -194,15 +194,15 @@ static void api_group_regexes_share_one_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(parsed_groups_convert_to_specs),
+        cmocka_unit_test(parsed_rule_file_converts_to_rule_group_definitions),
         cmocka_unit_test(ruler_groups_accept_partial_response_strategy),
-        cmocka_unit_test(every_error_is_reported_with_its_position),
-        cmocka_unit_test(error_in_both_passes_is_reported_twice),
-        cmocka_unit_test(nulls_are_ignored_and_extra_documents_detected),
-        cmocka_unit_test(unknown_fields_can_be_ignored),
-        cmocka_unit_test(group_labels_merge_and_negative_limit_is_ignored),
-        cmocka_unit_test(errors_are_bounded),
-        cmocka_unit_test(api_group_regexes_share_one_limit),
+        cmocka_unit_test(every_rule_file_error_is_reported_with_its_position),
+        cmocka_unit_test(rule_file_error_in_both_parser_passes_is_reported_twice),
+        cmocka_unit_test(rule_file_nulls_are_ignored_and_extra_documents_detected),
+        cmocka_unit_test(unknown_rule_file_fields_can_be_ignored),
+        cmocka_unit_test(rule_group_labels_merge_and_negative_limit_is_ignored),
+        cmocka_unit_test(rule_file_errors_are_bounded),
+        cmocka_unit_test(regexes_of_ruler_api_group_share_one_cost_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

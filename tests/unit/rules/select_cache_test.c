@@ -95,7 +95,7 @@ static bool frugal_querier(struct storage *st, struct arena *a, int64_t mint, in
     return true;
 }
 
-static void repeated_selection_is_read_once(void **state)
+static void selector_repeated_in_a_rule_group_is_read_once(void **state)
 {
     struct storage *st = memory_storage_new();
     struct rule_select_cache r;
@@ -132,7 +132,7 @@ static void rule_sees_output_of_previous_rule(void **state)
     memory_storage_free(st);
 }
 
-static void entries_are_per_range_and_survive_unrelated_writes(void **state)
+static void rule_query_cache_is_per_range_and_survives_other_writes(void **state)
 {
     struct storage *st = memory_storage_new();
     struct rule_select_cache r;
@@ -159,7 +159,7 @@ static void entries_are_per_range_and_survive_unrelated_writes(void **state)
     memory_storage_free(st);
 }
 
-static void histograms_bypass_cache_and_other_calls_delegate(void **state)
+static void rule_query_cache_passes_histograms_and_other_calls_on(void **state)
 {
     struct storage *st = memory_storage_new();
     const struct labels ls = { &(struct label){ STR("__name__"), STR("h") }, 1 };
@@ -197,7 +197,7 @@ static void histograms_bypass_cache_and_other_calls_delegate(void **state)
     memory_storage_free(st);
 }
 
-static void each_selector_gets_its_own_time_range(void **state)
+static void rule_query_cache_gives_each_selector_its_own_time_range(void **state)
 {
     static const struct {
         const char *query;
@@ -246,7 +246,7 @@ static struct series *select_one(struct rule_select_cache *r, struct arena *a, c
     return s;
 }
 
-static void cached_series_has_samples_but_no_chunks(void **state)
+static void rule_query_cache_has_samples_but_no_chunks(void **state)
 {
     struct storage *st = memory_storage_new();
     struct rule_select_cache r;
@@ -279,7 +279,7 @@ static void cached_series_has_samples_but_no_chunks(void **state)
     memory_storage_free(st);
 }
 
-static void caching_depends_on_last_evaluation_and_size_limit(void **state)
+static void rule_query_cache_depends_on_last_evaluation_and_size(void **state)
 {
     static const struct {
         int times;
@@ -312,7 +312,7 @@ static void caching_depends_on_last_evaluation_and_size_limit(void **state)
     memory_storage_free(st);
 }
 
-static void aggregates_are_not_shared_between_functions(void **state)
+static void rule_query_cache_separates_downsampled_aggregates(void **state)
 {
     struct storage st = { &(const struct storage_ops){ .querier = frugal_querier } };
     struct rule_select_cache r;
@@ -330,14 +330,14 @@ static void aggregates_are_not_shared_between_functions(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(repeated_selection_is_read_once),
+        cmocka_unit_test(selector_repeated_in_a_rule_group_is_read_once),
         cmocka_unit_test(rule_sees_output_of_previous_rule),
-        cmocka_unit_test(entries_are_per_range_and_survive_unrelated_writes),
-        cmocka_unit_test(histograms_bypass_cache_and_other_calls_delegate),
-        cmocka_unit_test(each_selector_gets_its_own_time_range),
-        cmocka_unit_test(aggregates_are_not_shared_between_functions),
-        cmocka_unit_test(cached_series_has_samples_but_no_chunks),
-        cmocka_unit_test(caching_depends_on_last_evaluation_and_size_limit),
+        cmocka_unit_test(rule_query_cache_is_per_range_and_survives_other_writes),
+        cmocka_unit_test(rule_query_cache_passes_histograms_and_other_calls_on),
+        cmocka_unit_test(rule_query_cache_gives_each_selector_its_own_time_range),
+        cmocka_unit_test(rule_query_cache_separates_downsampled_aggregates),
+        cmocka_unit_test(rule_query_cache_has_samples_but_no_chunks),
+        cmocka_unit_test(rule_query_cache_depends_on_last_evaluation_and_size),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

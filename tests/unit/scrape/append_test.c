@@ -141,7 +141,7 @@ static void expect(struct fixture *w, const char *log)
 
 /* ---- Tests ---- */
 
-static void series_get_the_targets_labels(void **state)
+static void scraped_series_get_the_targets_labels(void **state)
 {
     struct fixture *w = *state;
     assert_true(scrape(w, "a{x=\"1\"} 2\nb{job=\"theirs\"} 3 500\n"));
@@ -149,7 +149,7 @@ static void series_get_the_targets_labels(void **state)
               "job=\"j\"} 3@500\n");
 }
 
-static void missing_series_gets_staleness_marker(void **state)
+static void series_missing_from_scrape_gets_staleness_marker(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a 1\nb 1\nc 1\n");
@@ -180,7 +180,7 @@ static void failed_scrape_marks_all_series_stale_once(void **state)
 
 /* Observed in Prometheus 3.14: series before the line that fails the scrape get no staleness
  * marker. */
-static void parse_error_marks_only_unreached_series_stale(void **state)
+static void scrape_parse_error_marks_only_unreached_series_stale(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a 1\nb 1\nc 1\n");
@@ -205,7 +205,7 @@ static void reordered_labels_do_not_make_series_stale(void **state)
         "{__name__=\"b\", job=\"j\"} 3@3\n{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} ended@3\n");
 }
 
-static void a_repeated_line_counts_once(void **state)
+static void repeated_exposition_line_counts_once(void **state)
 {
     struct fixture *w = *state;
     for (int i = 0; i < 3; i++) {
@@ -226,7 +226,7 @@ static void a_repeated_line_counts_once(void **state)
     expect(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
 }
 
-static void series_unknown_to_storage_is_recreated(void **state)
+static void scraped_series_unknown_to_storage_is_recreated(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a{x=\"y\"} 1\n");
@@ -246,7 +246,7 @@ static void sample_limit_fails_scrape_after_reading_it(void **state)
     assert_int_equal(counter_get(&w->stats.exceeded_samples), 1);
 }
 
-static void series_limit_keeps_existing_series(void **state)
+static void scrape_series_limit_keeps_existing_series(void **state)
 {
     struct fixture *w = *state;
     w->config.limits.series = 2;
@@ -273,7 +273,7 @@ static void metadata_is_kept_for_ten_scrapes(void **state)
 }
 
 /* A linear search for each free slot would take minutes. */
-static void many_families_allocate_and_reuse_slots_quickly(void **state)
+static void scrape_of_many_metric_families_reuses_metadata_slots(void **state)
 {
     enum { MANY = 200000 };
     struct fixture *w = *state;
@@ -291,7 +291,7 @@ static void many_families_allocate_and_reuse_slots_quickly(void **state)
     buf_deinit(&page);
 }
 
-static void types_are_known_in_repeated_responses(void **state)
+static void metric_types_are_known_in_repeated_scrapes(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
@@ -300,7 +300,7 @@ static void types_are_known_in_repeated_responses(void **state)
               "job=\"j\", le=\"2.0\"} 1@2\n");
 }
 
-static void unchanged_response_allocates_nothing(void **state)
+static void unchanged_scrape_response_allocates_nothing(void **state)
 {
     struct fixture *w = *state;
     struct buf pages[2] = { { 0 }, { 0 } };
@@ -335,7 +335,7 @@ static enum scrape_append_state read_some(struct fixture *w, enum expfmt_syntax 
 
 #define ROOM "# enough room behind the last sample for it to be read by the short way\n"
 
-static void response_is_processed_in_slices(void **state)
+static void scrape_response_is_processed_in_bounded_steps(void **state)
 {
     struct fixture *w = *state;
     for (int page = 0; page < 2; page++) {
@@ -349,7 +349,7 @@ static void response_is_processed_in_slices(void **state)
     }
 }
 
-static void fast_path_lines_count_towards_limit_and_stay_fresh(void **state)
+static void cached_scrape_lines_count_towards_limit_and_stay_fresh(void **state)
 {
     struct fixture *w = *state;
     static const char page[] = "a 1\nb 1\nb 2\nc 1\nd 1\n" ROOM;
@@ -366,7 +366,7 @@ static void fast_path_lines_count_towards_limit_and_stay_fresh(void **state)
     }
 }
 
-static void comments_that_move_keep_their_families_and_types(void **state)
+static void moved_help_and_type_lines_keep_their_metric_families(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "# TYPE h histogram\n# any\n# HELP g text\n");
@@ -395,7 +395,7 @@ static void lines_cached_from_last_scrape_are_not_parsed_again(void **state)
     }
 }
 
-static void dropped_line_is_not_a_series_and_survives_flush(void **state)
+static void scrape_line_dropped_by_relabeling_survives_cache_flush(void **state)
 {
     struct fixture *w = *state;
     struct relabel_rule rule = { .has_regex = true,
@@ -419,7 +419,7 @@ static void dropped_line_is_not_a_series_and_survives_flush(void **state)
     relabel_rule_deinit(&rule);
 }
 
-static void scratch_memory_is_bounded_by_one_series(void **state)
+static void scrape_scratch_memory_is_bounded_by_one_series(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "a 1\n");
@@ -433,25 +433,25 @@ static void scratch_memory_is_bounded_by_one_series(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(series_get_the_targets_labels),
-        FIXTURE_TEST(missing_series_gets_staleness_marker),
+        FIXTURE_TEST(scraped_series_get_the_targets_labels),
+        FIXTURE_TEST(series_missing_from_scrape_gets_staleness_marker),
         FIXTURE_TEST(failed_scrape_marks_all_series_stale_once),
-        FIXTURE_TEST(parse_error_marks_only_unreached_series_stale),
+        FIXTURE_TEST(scrape_parse_error_marks_only_unreached_series_stale),
         FIXTURE_TEST(reordered_labels_do_not_make_series_stale),
-        FIXTURE_TEST(a_repeated_line_counts_once),
-        FIXTURE_TEST(series_unknown_to_storage_is_recreated),
+        FIXTURE_TEST(repeated_exposition_line_counts_once),
+        FIXTURE_TEST(scraped_series_unknown_to_storage_is_recreated),
         FIXTURE_TEST(sample_limit_fails_scrape_after_reading_it),
-        FIXTURE_TEST(series_limit_keeps_existing_series),
+        FIXTURE_TEST(scrape_series_limit_keeps_existing_series),
         FIXTURE_TEST(metadata_is_kept_for_ten_scrapes),
-        FIXTURE_TEST(many_families_allocate_and_reuse_slots_quickly),
-        FIXTURE_TEST(types_are_known_in_repeated_responses),
-        FIXTURE_TEST(unchanged_response_allocates_nothing),
-        FIXTURE_TEST(response_is_processed_in_slices),
-        FIXTURE_TEST(fast_path_lines_count_towards_limit_and_stay_fresh),
-        FIXTURE_TEST(comments_that_move_keep_their_families_and_types),
+        FIXTURE_TEST(scrape_of_many_metric_families_reuses_metadata_slots),
+        FIXTURE_TEST(metric_types_are_known_in_repeated_scrapes),
+        FIXTURE_TEST(unchanged_scrape_response_allocates_nothing),
+        FIXTURE_TEST(scrape_response_is_processed_in_bounded_steps),
+        FIXTURE_TEST(cached_scrape_lines_count_towards_limit_and_stay_fresh),
+        FIXTURE_TEST(moved_help_and_type_lines_keep_their_metric_families),
         FIXTURE_TEST(lines_cached_from_last_scrape_are_not_parsed_again),
-        FIXTURE_TEST(dropped_line_is_not_a_series_and_survives_flush),
-        FIXTURE_TEST(scratch_memory_is_bounded_by_one_series),
+        FIXTURE_TEST(scrape_line_dropped_by_relabeling_survives_cache_flush),
+        FIXTURE_TEST(scrape_scratch_memory_is_bounded_by_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void largest_target_fails_first(void **state)
+static void largest_target_fails_first_at_scrape_memory_limit(void **state)
 {
     struct scrape_budget b = { .max_bytes = 1600 };
     struct scrape_reservation large = { 0 }, medium = { 0 };
@@ -23,7 +23,7 @@ static void largest_target_fails_first(void **state)
     assert_int_equal(b.used_bytes, 300);
 }
 
-static void small_and_declared_targets_overdraw_up_to_twice(void **state)
+static void small_or_exempt_scrapes_may_use_twice_the_memory_budget(void **state)
 {
     struct scrape_budget b = { .max_bytes = 1600 };
     struct scrape_reservation declared = { .may_overdraw = true }, small = { 0 }, other = { 0 };
@@ -38,8 +38,8 @@ static void small_and_declared_targets_overdraw_up_to_twice(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(largest_target_fails_first),
-        cmocka_unit_test(small_and_declared_targets_overdraw_up_to_twice),
+        cmocka_unit_test(largest_target_fails_first_at_scrape_memory_limit),
+        cmocka_unit_test(small_or_exempt_scrapes_may_use_twice_the_memory_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -88,7 +88,7 @@ static const char *run_round(const char *lines)
     return buf_view(&w.trace).p;
 }
 
-static void cache_predicts_next_line_from_previous_scrape(void **state)
+static void scrape_cache_predicts_next_line_from_previous_scrape(void **state)
 {
     (void)state;
     static const char *const pages[][2] = {
@@ -105,7 +105,7 @@ static void cache_predicts_next_line_from_previous_scrape(void **state)
             fail_msg("page %zu, %s: %s", i, pages[i][0], w.trace.p);
 }
 
-static void repeated_lines_resynchronize_within_16_lines(void **state)
+static void scrape_cache_resynchronizes_within_16_repeated_lines(void **state)
 {
     (void)state;
     run_round("aabcdefghijklmnopq");
@@ -116,7 +116,7 @@ static void repeated_lines_resynchronize_within_16_lines(void **state)
     assert_string_equal(run_round("abba"), "===?");
 }
 
-static void repeated_response_is_fully_predicted(void **state)
+static void scrape_cache_predicts_every_line_of_repeated_response(void **state)
 {
     (void)state;
     struct rng r;
@@ -157,7 +157,7 @@ static void many_lines(uint32_t from, uint32_t n, enum scrape_cache_entry_kind k
     }
 }
 
-static void memory_shrinks_with_a_much_smaller_response(void **state)
+static void scrape_cache_memory_shrinks_with_a_much_smaller_response(void **state)
 {
     (void)state;
     many_lines(0, 200, CACHE_ENTRY_SERIES);
@@ -196,7 +196,7 @@ static const char *families(void)
     return buf_view(&w.trace).p;
 }
 
-static void metadata_line_changes_only_its_own_field(void **state)
+static void scrape_cache_metadata_line_changes_only_its_own_field(void **state)
 {
     (void)state;
     static const struct {
@@ -218,7 +218,7 @@ static void metadata_line_changes_only_its_own_field(void **state)
     }
 }
 
-static void family_lives_while_seen_and_its_slot_is_reused(void **state)
+static void scrape_cache_keeps_metadata_while_seen_and_reuses_slot(void **state)
 {
     (void)state;
     for (const char *name = "a\0b\0c\0d\0"; *name; name += 2)
@@ -245,7 +245,7 @@ static void family_lives_while_seen_and_its_slot_is_reused(void **state)
 }
 
 /* The cache held two lines and two families, so it may grow to 1008 entries. */
-static void failed_scrapes_grow_cache_to_double_plus_1000(void **state)
+static void failed_scrapes_grow_scrape_cache_to_double_plus_1000(void **state)
 {
     (void)state;
     emit(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
@@ -266,13 +266,13 @@ static void failed_scrapes_grow_cache_to_double_plus_1000(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(cache_predicts_next_line_from_previous_scrape),
-        FIXTURE_TEST(repeated_lines_resynchronize_within_16_lines),
-        FIXTURE_TEST(repeated_response_is_fully_predicted),
-        FIXTURE_TEST(memory_shrinks_with_a_much_smaller_response),
-        FIXTURE_TEST(metadata_line_changes_only_its_own_field),
-        FIXTURE_TEST(family_lives_while_seen_and_its_slot_is_reused),
-        FIXTURE_TEST(failed_scrapes_grow_cache_to_double_plus_1000),
+        FIXTURE_TEST(scrape_cache_predicts_next_line_from_previous_scrape),
+        FIXTURE_TEST(scrape_cache_resynchronizes_within_16_repeated_lines),
+        FIXTURE_TEST(scrape_cache_predicts_every_line_of_repeated_response),
+        FIXTURE_TEST(scrape_cache_memory_shrinks_with_a_much_smaller_response),
+        FIXTURE_TEST(scrape_cache_metadata_line_changes_only_its_own_field),
+        FIXTURE_TEST(scrape_cache_keeps_metadata_while_seen_and_reuses_slot),
+        FIXTURE_TEST(failed_scrapes_grow_scrape_cache_to_double_plus_1000),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

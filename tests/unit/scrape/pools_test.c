@@ -100,7 +100,7 @@ static void expect(struct fixture *w, const char *reported)
     buf_reset(&w->reported);
 }
 
-static void only_changed_targets_trigger_callbacks(void **state)
+static void only_changed_scrape_targets_trigger_callbacks(void **state)
 {
     struct fixture *w = *state;
     static const char *const first[] = { "a:1", "b:1", "a:1" }, *const second[] = { "c:1", "b:1" };
@@ -180,7 +180,7 @@ static void look(void *arg, const struct scrape_pool_view *v)
                    STR_ARG(v->active[i].target->forced_error));
 }
 
-static void targets_are_relabeled_limited_and_shown(void **state)
+static void scrape_targets_are_relabeled_limited_and_shown(void **state)
 {
     struct fixture *w = *state;
     static const char *const addresses[] = { "a:1", "b:1", "drop1:1", "drop2:1", "with/path" };
@@ -226,7 +226,7 @@ static void report_places(void *arg, const struct scrape_pool_view *v)
         buf_printf(&w->reported, " %u.%u", v->dropped[i].group, v->dropped[i].at);
 }
 
-static void fully_dropped_group_is_not_relabeled_again(void **state)
+static void fully_dropped_target_group_is_not_relabeled_again(void **state)
 {
     struct fixture *w = *state;
     static const struct str source = STR_INIT("__address__");
@@ -273,11 +273,11 @@ static void fully_dropped_group_is_not_relabeled_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(only_changed_targets_trigger_callbacks),
+        FIXTURE_TEST(only_changed_scrape_targets_trigger_callbacks),
         FIXTURE_TEST(dropped_target_is_rechecked_when_it_or_job_changes),
         FIXTURE_TEST(reload_keeps_unchanged_targets_running),
-        FIXTURE_TEST(targets_are_relabeled_limited_and_shown),
-        FIXTURE_TEST(fully_dropped_group_is_not_relabeled_again),
+        FIXTURE_TEST(scrape_targets_are_relabeled_limited_and_shown),
+        FIXTURE_TEST(fully_dropped_target_group_is_not_relabeled_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

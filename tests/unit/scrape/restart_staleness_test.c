@@ -82,7 +82,7 @@ static void check(bool honor_labels, const struct row *rows)
 #define ROW(text, ...)    { .labels = text, .t = __VA_ARGS__ }
 #define CHECK(honor, ...) check(honor, (const struct row[]){ __VA_ARGS__, { 0 } })
 
-static void only_series_missing_since_last_scrape_become_stale(void **state)
+static void restart_marks_only_series_missing_since_last_scrape_stale(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, LAST - 1000), ROW(UP, LAST), ROW(UP, NOW),
@@ -95,7 +95,7 @@ static void only_series_missing_since_last_scrape_become_stale(void **state)
           ROW("__name__=later" OWN, LAST + 1), ROW("__name__=gone,instance=i,job=j,zone=b", LAST));
 }
 
-static void honored_labels_may_differ_except_job_and_instance(void **state)
+static void restart_staleness_with_honor_labels_uses_job_and_instance(void **state)
 {
     (void)state;
     CHECK(true, ROW(UP, LAST), ROW(UP, NOW),
@@ -104,7 +104,7 @@ static void honored_labels_may_differ_except_job_and_instance(void **state)
           ROW("__name__=m,instance=i,job=other,zone=a", LAST));
 }
 
-static void last_scrape_must_precede_start_within_five_minutes(void **state)
+static void restart_staleness_needs_a_scrape_in_last_five_minutes(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, NOW), ROW("__name__=m" OWN, LAST));
@@ -114,7 +114,7 @@ static void last_scrape_must_precede_start_within_five_minutes(void **state)
     CHECK(false, ROW(UP, NOW - 300001), ROW("__name__=m" OWN, NOW - 300001));
 }
 
-static void series_of_target_with_extra_labels_are_not_marked_stale(void **state)
+static void restart_does_not_mark_series_of_similar_target_stale(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST), ROW("__name__=m,k=1" OWN, LAST));
@@ -125,10 +125,10 @@ static void series_of_target_with_extra_labels_are_not_marked_stale(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_series_missing_since_last_scrape_become_stale),
-        cmocka_unit_test(honored_labels_may_differ_except_job_and_instance),
-        cmocka_unit_test(last_scrape_must_precede_start_within_five_minutes),
-        cmocka_unit_test(series_of_target_with_extra_labels_are_not_marked_stale),
+        cmocka_unit_test(restart_marks_only_series_missing_since_last_scrape_stale),
+        cmocka_unit_test(restart_staleness_with_honor_labels_uses_job_and_instance),
+        cmocka_unit_test(restart_staleness_needs_a_scrape_in_last_five_minutes),
+        cmocka_unit_test(restart_does_not_mark_series_of_similar_target_stale),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,7 @@ static mono_ms at(int64_t ms)
     return (mono_ms){ ms };
 }
 
-static void target_offset_is_stable_across_restarts(void **state)
+static void scrape_offset_is_stable_across_restarts(void **state)
 {
     (void)state;
     struct time_slots beats = { 0 };
@@ -26,7 +26,7 @@ static void target_offset_is_stable_across_restarts(void **state)
     assert_true(a.due.ms - 500 <= 15000);
 }
 
-static void times_are_aligned_within_the_tolerance(void **state)
+static void scrape_times_are_aligned_within_the_tolerance(void **state)
 {
     (void)state;
     struct time_slots beats = { 0 };
@@ -60,7 +60,7 @@ static void slow_scrape_skips_all_but_one_missed_scrape(void **state)
     assert_int_equal(schedule_next(&s, at(t0 + 5800)).ms, t0 + 6000);
 }
 
-static void full_time_slot_leaves_other_targets_spread(void **state)
+static void full_scrape_time_slot_leaves_other_targets_spread_out(void **state)
 {
     (void)state;
     struct time_slots beats = { 0 };
@@ -86,7 +86,7 @@ static void late_first_scrape_keeps_later_ones_aligned(void **state)
     assert_int_equal(schedule_start_scrape(&s, at(2001), 7002001, 2), 7002000);
 }
 
-static void target_joins_nearest_time_slot_and_is_counted(void **state)
+static void target_joins_nearest_scrape_time_slot_and_is_counted(void **state)
 {
     (void)state;
     static const struct {
@@ -112,7 +112,7 @@ static void target_joins_nearest_time_slot_and_is_counted(void **state)
     }
 }
 
-static void clock_offset_ignores_one_millisecond_change(void **state)
+static void scrape_schedule_ignores_one_millisecond_clock_change(void **state)
 {
     (void)state;
     static const int64_t cases[][2] = { { 7000001, 7000000 - 50 },
@@ -156,13 +156,13 @@ static void scrape_aligns_within_one_percent_and_skips_missed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(target_offset_is_stable_across_restarts),
-        cmocka_unit_test(times_are_aligned_within_the_tolerance),
+        cmocka_unit_test(scrape_offset_is_stable_across_restarts),
+        cmocka_unit_test(scrape_times_are_aligned_within_the_tolerance),
         cmocka_unit_test(slow_scrape_skips_all_but_one_missed_scrape),
-        cmocka_unit_test(full_time_slot_leaves_other_targets_spread),
+        cmocka_unit_test(full_scrape_time_slot_leaves_other_targets_spread_out),
         cmocka_unit_test(late_first_scrape_keeps_later_ones_aligned),
-        cmocka_unit_test(target_joins_nearest_time_slot_and_is_counted),
-        cmocka_unit_test(clock_offset_ignores_one_millisecond_change),
+        cmocka_unit_test(target_joins_nearest_scrape_time_slot_and_is_counted),
+        cmocka_unit_test(scrape_schedule_ignores_one_millisecond_clock_change),
         cmocka_unit_test(scrape_aligns_within_one_percent_and_skips_missed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -71,7 +71,7 @@ static void expect(const char *const (*cases)[3], size_t n)
     ", convert_classic_histograms_to_nhcb: " #v ", extra_scrape_metrics: " #v
 #define LEGACY "metric_name_validation_scheme: legacy"
 
-static void job_inherits_omitted_settings(void **state)
+static void scrape_job_inherits_omitted_settings(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -110,7 +110,7 @@ static void job_inherits_omitted_settings(void **state)
     " name escaping method specified, must be one of 'allow-utf-8', 'underscores', 'dots', or "    \
     "'values', got \"x\""
 
-static void invalid_job_is_rejected_with_line_number(void **state)
+static void invalid_scrape_job_is_rejected_with_line_number(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -144,8 +144,8 @@ static void invalid_job_is_rejected_with_line_number(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(job_inherits_omitted_settings),
-        cmocka_unit_test(invalid_job_is_rejected_with_line_number),
+        cmocka_unit_test(scrape_job_inherits_omitted_settings),
+        cmocka_unit_test(invalid_scrape_job_is_rejected_with_line_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

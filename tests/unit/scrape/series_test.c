@@ -45,7 +45,7 @@ static void expect(struct scrape_config config, const char *target, const char *
 
 #define NAME "__name__=m"
 
-static void label_conflicts_follow_honor_labels(void **state)
+static void scraped_label_conflicts_follow_honor_labels(void **state)
 {
     (void)state;
     static const char *const cases[][4] = {
@@ -78,7 +78,7 @@ static void label_conflicts_follow_honor_labels(void **state)
 #define INVALID "refused: invalid metric name or label names: "
 #define TEN     "0123456789"
 
-static void first_and_last_labels_are_validated(void **state)
+static void first_and_last_labels_of_scraped_series_are_validated(void **state)
 {
     (void)state;
     const struct scrape_config any = { .validation = NAMES_UTF8 };
@@ -105,8 +105,8 @@ static void first_and_last_labels_are_validated(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(label_conflicts_follow_honor_labels),
-        cmocka_unit_test(first_and_last_labels_are_validated),
+        cmocka_unit_test(scraped_label_conflicts_follow_honor_labels),
+        cmocka_unit_test(first_and_last_labels_of_scraped_series_are_validated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

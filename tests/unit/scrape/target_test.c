@@ -21,7 +21,7 @@ static struct target *bare_target(void)
     return target_new(&job, (struct labels){ v, ARRAY_LEN(v) });
 }
 
-static void unset_target_settings_come_from_job(void **state)
+static void unset_scrape_target_settings_come_from_job(void **state)
 {
     (void)state;
     struct target *t = bare_target();
@@ -33,7 +33,7 @@ static void unset_target_settings_come_from_job(void **state)
     target_release(t);
 }
 
-static void latest_report_replaces_status(void **state)
+static void latest_scrape_result_replaces_target_status(void **state)
 {
     (void)state;
     struct target *t = bare_target();
@@ -55,7 +55,7 @@ static void latest_report_replaces_status(void **state)
     target_release(t);
 }
 
-static void empty_label_uses_job_default_and_values_must_be_utf8(void **state)
+static void empty_target_label_uses_job_default_and_must_be_utf8(void **state)
 {
     (void)state;
     struct label own[] = { { STR("__address__"), STR("h") },
@@ -82,9 +82,9 @@ static void empty_label_uses_job_default_and_values_must_be_utf8(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(unset_target_settings_come_from_job),
-        cmocka_unit_test(latest_report_replaces_status),
-        cmocka_unit_test(empty_label_uses_job_default_and_values_must_be_utf8),
+        cmocka_unit_test(unset_scrape_target_settings_come_from_job),
+        cmocka_unit_test(latest_scrape_result_replaces_target_status),
+        cmocka_unit_test(empty_target_label_uses_job_default_and_must_be_utf8),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -14,7 +14,7 @@
 #define SELF     "/proc/self/cgroup"
 #define ROOT     "/sys/fs/cgroup"
 
-static void limit_comes_from_flag_cgroup_or_machine(void **state)
+static void memory_limit_comes_from_flag_cgroup_or_machine(void **state)
 {
     static const struct {
         int64_t flag;
@@ -74,7 +74,7 @@ static void limit_comes_from_flag_cgroup_or_machine(void **state)
     }
 }
 
-static void shares_follow_the_mode(void **state)
+static void memory_budget_shares_depend_on_the_enabled_components(void **state)
 {
     static const uint64_t gib = UINT64_C(1) << 30;
     const struct {
@@ -97,8 +97,8 @@ static void shares_follow_the_mode(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(limit_comes_from_flag_cgroup_or_machine),
-        cmocka_unit_test(shares_follow_the_mode),
+        cmocka_unit_test(memory_limit_comes_from_flag_cgroup_or_machine),
+        cmocka_unit_test(memory_budget_shares_depend_on_the_enabled_components),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,7 +82,7 @@ static bool is_covered(struct labels labels, int64_t started, int64_t now)
     return covered;
 }
 
-static void ack_covers_only_listed_alerts(void **state)
+static void acknowledgement_covers_only_listed_alerts(void **state)
 {
     (void)state;
     store(ack_of(ACK_ALERTS_MAX, 100, 200), 100);
@@ -94,7 +94,7 @@ static void ack_covers_only_listed_alerts(void **state)
     assert_false(is_covered((struct labels){ superset, 2 }, 50, 150));
 }
 
-static void ack_covers_only_firings_that_had_started(void **state)
+static void acknowledgement_covers_only_alerts_that_already_fired(void **state)
 {
     (void)state;
     store(ack_of(1, 100, 200), 100);
@@ -110,7 +110,7 @@ static void ack_covers_only_firings_that_had_started(void **state)
     assert_false(is_covered(labels_of(0), 101, 160));
 }
 
-static void edited_silence_does_not_widen_coverage(void **state)
+static void editing_its_silence_does_not_widen_an_acknowledgement(void **state)
 {
     (void)state;
     struct silence_spec spec = ack_of(1, 100, 200);
@@ -126,7 +126,7 @@ static void edited_silence_does_not_widen_coverage(void **state)
     assert_false(is_covered(labels_of(0), 120, 199));
 }
 
-static void malformed_record_covers_nothing(void **state)
+static void malformed_acknowledgement_covers_no_alert(void **state)
 {
     (void)state;
     for (size_t i = 0; i < 3; i++) {
@@ -141,7 +141,7 @@ static void malformed_record_covers_nothing(void **state)
     assert_false(is_covered(labels_of(0), 50, 150));
 }
 
-static void record_mutes_no_alert(void **state)
+static void silence_that_stores_an_acknowledgement_mutes_no_alert(void **state)
 {
     (void)state;
     store(ack_of(1, 100, 200), 100);
@@ -157,11 +157,14 @@ static void record_mutes_no_alert(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(ack_covers_only_listed_alerts, setup, teardown),
-        cmocka_unit_test_setup_teardown(ack_covers_only_firings_that_had_started, setup, teardown),
-        cmocka_unit_test_setup_teardown(edited_silence_does_not_widen_coverage, setup, teardown),
-        cmocka_unit_test_setup_teardown(malformed_record_covers_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(record_mutes_no_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(acknowledgement_covers_only_listed_alerts, setup, teardown),
+        cmocka_unit_test_setup_teardown(acknowledgement_covers_only_alerts_that_already_fired,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(editing_its_silence_does_not_widen_an_acknowledgement,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(malformed_acknowledgement_covers_no_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(silence_that_stores_an_acknowledgement_mutes_no_alert,
+                                        setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

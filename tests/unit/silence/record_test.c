@@ -50,7 +50,7 @@ static void expect_bytes(struct str got, struct str want)
     assert_memory_equal(got.p, want.p, want.n);
 }
 
-static void encoding_matches_upstream_and_size_omits_legacy_matchers(void **state)
+static void silence_encoding_matches_upstream_and_size_omits_legacy(void **state)
 {
     (void)state;
     struct matcher v[] = { { MATCH_EQ, STR("a"), STR("x"), NULL },
@@ -102,7 +102,7 @@ static void encoding_matches_upstream_and_size_omits_legacy_matchers(void **stat
         }
 }
 
-static void every_field_is_read(void **state)
+static void every_field_of_a_silence_record_is_read(void **state)
 {
     (void)state;
     struct fixture w;
@@ -134,7 +134,7 @@ static void every_field_is_read(void **state)
     end(&w);
 }
 
-static void record_is_rewritten_only_for_legacy_matchers_and_comments(void **state)
+static void silence_is_reencoded_only_for_legacy_matchers_and_comments(void **state)
 {
     (void)state;
 #define UNKNOWN "6'six' 12=1 13#2 14%3 "
@@ -162,7 +162,7 @@ static void record_is_rewritten_only_for_legacy_matchers_and_comments(void **sta
     }
 }
 
-static void expiry_preserves_all_fields(void **state)
+static void silence_expiry_preserves_all_fields(void **state)
 {
     (void)state;
     struct fixture w;
@@ -180,7 +180,7 @@ static void expiry_preserves_all_fields(void **state)
     end(&w);
 }
 
-static void corruption_anywhere_rejects_record(void **state)
+static void corruption_anywhere_rejects_silence_record(void **state)
 {
     (void)state;
     static const char *const corrupted[] = {
@@ -226,7 +226,7 @@ static void corruption_anywhere_rejects_record(void **state)
     end(&w);
 }
 
-static void record_limits_are_exact(void **state)
+static void silence_record_limits_are_exact(void **state)
 {
     (void)state;
     static const struct {
@@ -260,7 +260,7 @@ static void record_limits_are_exact(void **state)
     end(&w);
 }
 
-static void one_bad_matcher_hides_silence(void **state)
+static void silence_with_one_invalid_matcher_is_hidden(void **state)
 {
     (void)state;
     static const char *const bad[] = { "2{1=4 2'a'} 2" A, "11{1{1=1 2'a' 3'('} 1" A "} 11{1" A "}",
@@ -278,7 +278,7 @@ static void one_bad_matcher_hides_silence(void **state)
     }
 }
 
-static void peer_record_needs_valid_id_and_times(void **state)
+static void silence_from_peer_needs_valid_id_and_times(void **state)
 {
     (void)state;
     static const struct {
@@ -304,7 +304,7 @@ static void peer_record_needs_valid_id_and_times(void **state)
     }
 }
 
-static void merge_slices_are_limited_by_record_weight(void **state)
+static void silences_from_peer_are_merged_in_batches_of_limited_cost(void **state)
 {
     (void)state;
     struct fixture w;
@@ -341,15 +341,15 @@ static void merge_slices_are_limited_by_record_weight(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(encoding_matches_upstream_and_size_omits_legacy_matchers),
-        cmocka_unit_test(every_field_is_read),
-        cmocka_unit_test(record_is_rewritten_only_for_legacy_matchers_and_comments),
-        cmocka_unit_test(expiry_preserves_all_fields),
-        cmocka_unit_test(corruption_anywhere_rejects_record),
-        cmocka_unit_test(record_limits_are_exact),
-        cmocka_unit_test(one_bad_matcher_hides_silence),
-        cmocka_unit_test(peer_record_needs_valid_id_and_times),
-        cmocka_unit_test(merge_slices_are_limited_by_record_weight),
+        cmocka_unit_test(silence_encoding_matches_upstream_and_size_omits_legacy),
+        cmocka_unit_test(every_field_of_a_silence_record_is_read),
+        cmocka_unit_test(silence_is_reencoded_only_for_legacy_matchers_and_comments),
+        cmocka_unit_test(silence_expiry_preserves_all_fields),
+        cmocka_unit_test(corruption_anywhere_rejects_silence_record),
+        cmocka_unit_test(silence_record_limits_are_exact),
+        cmocka_unit_test(silence_with_one_invalid_matcher_is_hidden),
+        cmocka_unit_test(silence_from_peer_needs_valid_id_and_times),
+        cmocka_unit_test(silences_from_peer_are_merged_in_batches_of_limited_cost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

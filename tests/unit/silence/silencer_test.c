@@ -117,7 +117,7 @@ static void pending_silence_takes_effect_by_the_clock_alone(void **state)
     end(&w);
 }
 
-static void expiring_unmutes_at_once(void **state)
+static void expiring_a_silence_unmutes_at_once(void **state)
 {
     (void)state;
     struct fixture w;
@@ -133,7 +133,7 @@ static void expiring_unmutes_at_once(void **state)
     end(&w);
 }
 
-static void cached_result_needs_no_search_or_allocation(void **state)
+static void cached_silence_match_needs_no_search_or_allocation(void **state)
 {
     (void)state;
     struct fixture w;
@@ -151,7 +151,7 @@ static void cached_result_needs_no_search_or_allocation(void **state)
     end(&w);
 }
 
-static void ids_are_ordered_and_capped(void **state)
+static void silence_ids_of_an_alert_are_ordered_and_capped(void **state)
 {
     (void)state;
     struct fixture w;
@@ -166,7 +166,7 @@ static void ids_are_ordered_and_capped(void **state)
     end(&w);
 }
 
-static void matching_runs_in_slices(void **state)
+static void silence_matching_runs_in_bounded_steps(void **state)
 {
     (void)state;
     struct fixture w;
@@ -254,7 +254,7 @@ static void random_change(struct fixture *w, int64_t now)
     silence_view_release(v);
 }
 
-static void results_match_linear_search_under_random_changes(void **state)
+static void silence_matches_equal_linear_search_under_random_changes(void **state)
 {
     (void)state;
     struct fixture w;
@@ -290,7 +290,7 @@ static size_t steps_of(struct fixture *w, size_t slots_max)
     return steps;
 }
 
-static void silence_with_up_to_4096_candidates_matches_in_one_step(void **state)
+static void silence_with_up_to_4096_candidate_alerts_matches_at_once(void **state)
 {
     (void)state;
     struct fixture w;
@@ -312,7 +312,7 @@ static void silence_with_up_to_4096_candidates_matches_in_one_step(void **state)
     end(&w);
 }
 
-static void matcher_set_is_looked_up_by_its_rarest_value(void **state)
+static void silence_is_looked_up_by_its_rarest_label_value(void **state)
 {
     (void)state;
     struct fixture w;
@@ -336,7 +336,7 @@ static void matcher_set_is_looked_up_by_its_rarest_value(void **state)
     end(&w);
 }
 
-static void over_eight_queued_silences_use_the_index(void **state)
+static void over_eight_new_silences_are_matched_through_the_index(void **state)
 {
     (void)state;
     struct fixture w;
@@ -352,7 +352,7 @@ static void over_eight_queued_silences_use_the_index(void **state)
 }
 
 /* The cached silences have expired or are pending, and one that is not cached is active. */
-static void alert_is_muted_by_silence_beyond_cache_limit(void **state)
+static void alert_is_muted_by_silence_beyond_match_cache_limit(void **state)
 {
     (void)state;
     for (int queried_before = 0; queried_before < 2; queried_before++) {
@@ -406,7 +406,7 @@ static void extending_either_expired_silence_mutes_new_alert(void **state)
     }
 }
 
-static void silence_changed_by_peer_reaches_cached_alerts(void **state)
+static void silence_changed_by_peer_updates_cached_alert_matches(void **state)
 {
     (void)state;
     static const char *const later[] = { "2{2'instance' 3'i1'} 4{1=1767226500}",
@@ -438,7 +438,7 @@ static void silence_changed_by_peer_reaches_cached_alerts(void **state)
 }
 
 /* An unknown matcher type decodes like `=`, so the two records appear to have the same matchers. */
-static void a_silence_mutes_only_while_its_latest_record_compiles(void **state)
+static void silence_mutes_only_while_its_latest_matchers_compile(void **state)
 {
     (void)state;
     struct fixture w;
@@ -467,7 +467,7 @@ static uint64_t searches(struct fixture *w)
     return counter_get(&silence_store_stats(w->silences)->queries);
 }
 
-static void cache_holds_256_silences_and_prefers_active_ones(void **state)
+static void alert_caches_256_silences_and_prefers_active_ones(void **state)
 {
     (void)state;
     for (size_t more = 0; more < 2; more++) {
@@ -489,7 +489,7 @@ static void cache_holds_256_silences_and_prefers_active_ones(void **state)
     }
 }
 
-static void only_extended_silences_are_matched_again(void **state)
+static void only_silences_with_a_later_end_are_matched_again(void **state)
 {
     (void)state;
     static const struct {
@@ -524,7 +524,7 @@ static void only_extended_silences_are_matched_again(void **state)
     silencer_free(NULL);
 }
 
-static void candidate_limit_covers_all_sets_and_literals(void **state)
+static void silence_candidate_alert_limit_covers_all_matcher_sets(void **state)
 {
     (void)state;
     struct fixture w;
@@ -547,7 +547,7 @@ static void candidate_limit_covers_all_sets_and_literals(void **state)
     end(&w);
 }
 
-static void queued_silences_are_matched_in_order(void **state)
+static void new_silences_are_matched_against_alerts_in_order(void **state)
 {
     (void)state;
     struct fixture w;
@@ -572,22 +572,22 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(new_silence_mutes_before_background_matching_runs),
         cmocka_unit_test(pending_silence_takes_effect_by_the_clock_alone),
-        cmocka_unit_test(expiring_unmutes_at_once),
-        cmocka_unit_test(cached_result_needs_no_search_or_allocation),
-        cmocka_unit_test(ids_are_ordered_and_capped),
-        cmocka_unit_test(matching_runs_in_slices),
-        cmocka_unit_test(results_match_linear_search_under_random_changes),
-        cmocka_unit_test(silence_with_up_to_4096_candidates_matches_in_one_step),
-        cmocka_unit_test(matcher_set_is_looked_up_by_its_rarest_value),
-        cmocka_unit_test(over_eight_queued_silences_use_the_index),
+        cmocka_unit_test(expiring_a_silence_unmutes_at_once),
+        cmocka_unit_test(cached_silence_match_needs_no_search_or_allocation),
+        cmocka_unit_test(silence_ids_of_an_alert_are_ordered_and_capped),
+        cmocka_unit_test(silence_matching_runs_in_bounded_steps),
+        cmocka_unit_test(silence_matches_equal_linear_search_under_random_changes),
+        cmocka_unit_test(silence_with_up_to_4096_candidate_alerts_matches_at_once),
+        cmocka_unit_test(silence_is_looked_up_by_its_rarest_label_value),
+        cmocka_unit_test(over_eight_new_silences_are_matched_through_the_index),
         cmocka_unit_test(extending_either_expired_silence_mutes_new_alert),
-        cmocka_unit_test(alert_is_muted_by_silence_beyond_cache_limit),
-        cmocka_unit_test(silence_changed_by_peer_reaches_cached_alerts),
-        cmocka_unit_test(a_silence_mutes_only_while_its_latest_record_compiles),
-        cmocka_unit_test(cache_holds_256_silences_and_prefers_active_ones),
-        cmocka_unit_test(only_extended_silences_are_matched_again),
-        cmocka_unit_test(candidate_limit_covers_all_sets_and_literals),
-        cmocka_unit_test(queued_silences_are_matched_in_order),
+        cmocka_unit_test(alert_is_muted_by_silence_beyond_match_cache_limit),
+        cmocka_unit_test(silence_changed_by_peer_updates_cached_alert_matches),
+        cmocka_unit_test(silence_mutes_only_while_its_latest_matchers_compile),
+        cmocka_unit_test(alert_caches_256_silences_and_prefers_active_ones),
+        cmocka_unit_test(only_silences_with_a_later_end_are_matched_again),
+        cmocka_unit_test(silence_candidate_alert_limit_covers_all_matcher_sets),
+        cmocka_unit_test(new_silences_are_matched_against_alerts_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -77,7 +77,7 @@ static void corrupt_block_error_names_block_and_cause(void **state)
     memfs_free(w.fs);
 }
 
-static void retention_is_counted_once_for_the_exceeded_limit(void **state)
+static void block_retention_is_counted_once_for_the_exceeded_limit(void **state)
 {
     (void)state;
     for (int by_size = 0; by_size < 2; by_size++) {
@@ -126,7 +126,7 @@ static void end(struct fixture *w)
     memfs_free(w->fs);
 }
 
-static void max_block_is_tenth_of_retention_up_to_31_days(void **state)
+static void max_block_range_is_tenth_of_retention_up_to_31_days(void **state)
 {
     const int64_t most = 31 * 24 * 60 * MINUTE;
     const int64_t cases[][2] = {
@@ -151,7 +151,7 @@ static void block_ulids_ascend_when_clock_stalls_or_goes_back(void **state)
     end(&w);
 }
 
-static void exhausted_appenders_and_series_ids_are_rejected(void **state)
+static void tsdb_fails_when_appenders_or_series_ids_are_exhausted(void **state)
 {
     struct fixture w = begin_empty();
     struct label name = { STR("__name__"), STR("m") };
@@ -196,7 +196,7 @@ static void label_hash_collision_creates_separate_series(void **state)
     end(&w);
 }
 
-static void series_beyond_first_huge_page_are_distinct(void **state)
+static void head_series_beyond_first_huge_page_are_distinct(void **state)
 {
     struct fixture w = begin_empty();
     struct head *h = &w.db->head;
@@ -250,7 +250,7 @@ static void reused_appender_allocates_nothing_and_frees_large_buffers(void **sta
     memfs_free(fs);
 }
 
-static void select_cache_is_cleared_at_its_limit(void **state)
+static void head_selector_cache_is_cleared_at_its_limit(void **state)
 {
     struct fixture w = begin_empty();
     struct select_cache *s = &w.db->head.select_cache;
@@ -277,15 +277,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(corrupt_block_error_names_block_and_cause),
-        cmocka_unit_test(retention_is_counted_once_for_the_exceeded_limit),
+        cmocka_unit_test(block_retention_is_counted_once_for_the_exceeded_limit),
         cmocka_unit_test(overlapping_compaction_is_counted_as_vertical),
-        cmocka_unit_test(max_block_is_tenth_of_retention_up_to_31_days),
+        cmocka_unit_test(max_block_range_is_tenth_of_retention_up_to_31_days),
         cmocka_unit_test(block_ulids_ascend_when_clock_stalls_or_goes_back),
-        cmocka_unit_test(exhausted_appenders_and_series_ids_are_rejected),
+        cmocka_unit_test(tsdb_fails_when_appenders_or_series_ids_are_exhausted),
         cmocka_unit_test(label_hash_collision_creates_separate_series),
-        cmocka_unit_test(series_beyond_first_huge_page_are_distinct),
+        cmocka_unit_test(head_series_beyond_first_huge_page_are_distinct),
         cmocka_unit_test(reused_appender_allocates_nothing_and_frees_large_buffers),
-        cmocka_unit_test(select_cache_is_cleared_at_its_limit),
+        cmocka_unit_test(head_selector_cache_is_cleared_at_its_limit),
     };
     static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn",
                                          NULL };

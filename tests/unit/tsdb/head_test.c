@@ -170,7 +170,7 @@ static void *maintains(void *arg)
     return NULL;
 }
 
-static void readers_see_whole_batches_during_writes_and_maintenance(void **state)
+static void head_readers_see_whole_commits_during_maintenance(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -264,7 +264,7 @@ static uint64_t digest(struct tsdb *db, size_t *samples)
     return sum;
 }
 
-static void replay_gives_same_data_with_and_without_workers(void **state)
+static void wal_replay_gives_same_data_with_and_without_workers(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -292,7 +292,7 @@ static void replay_gives_same_data_with_and_without_workers(void **state)
 }
 
 /* Chunks of every length up to several buffer pieces are cut, stored and read. */
-static void noisy_chunks_survive_growth_and_restart(void **state)
+static void head_chunks_of_noisy_values_survive_growth_and_restart(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -387,7 +387,7 @@ static void log_marker(struct wal *w, uint64_t chunk_ref)
 
 /* A crash loses chunks_head, and the chunks written afterwards get the references of the lost ones.
  */
-static void ooo_samples_survive_loss_of_marked_chunks(void **state)
+static void out_of_order_samples_survive_loss_of_head_chunk_files(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -417,7 +417,7 @@ static void ooo_samples_survive_loss_of_marked_chunks(void **state)
 
 /* ---- time boundaries ---- */
 
-static void ooo_sample_at_block_start_is_kept(void **state)
+static void out_of_order_sample_at_block_start_is_kept(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -431,7 +431,7 @@ static void ooo_sample_at_block_start_is_kept(void **state)
     memfs_free(m);
 }
 
-static void ooo_window_includes_its_lower_bound(void **state)
+static void out_of_order_window_includes_its_lower_bound(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -547,7 +547,7 @@ static size_t samples_with_snapshot(struct memfs *m, bool killed)
     return n;
 }
 
-static void power_failure_after_snapshot_loses_nothing(void **state)
+static void power_failure_after_memory_snapshot_loses_nothing(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -581,7 +581,7 @@ static void corrupt_chunks_are_restored_from_wal_despite_snapshot(void **state)
     }
 }
 
-static void snapshot_is_loaded_without_wal(void **state)
+static void memory_snapshot_is_loaded_without_wal(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -695,7 +695,7 @@ static void deleted_wal_and_chunks_are_rewritten(void **state)
 }
 
 /* The WAL still has the samples of a block that is emptied by deletion and cleaning. */
-static void deleted_and_cleaned_samples_stay_deleted(void **state)
+static void deleted_samples_stay_deleted_after_cleaning_tombstones(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -769,7 +769,7 @@ static void harm(struct memfs *m, const char *path, enum harm how)
 
 /* The corrupt segment is the current one, or was when it was corrupted. Most out-of-order samples
  * are in chunk files, which are removed too. */
-static void crash_after_wal_or_wbl_check_loses_nothing(void **state)
+static void crash_after_wal_or_wbl_integrity_check_loses_nothing(void **state)
 {
     (void)state;
     for (int way = 0; way < HARMS * 4; way++) {
@@ -796,7 +796,7 @@ static void crash_after_wal_or_wbl_check_loses_nothing(void **state)
     }
 }
 
-static void corrupt_checkpoint_is_rewritten_when_disk_has_space(void **state)
+static void corrupt_wal_checkpoint_is_rewritten_when_disk_has_space(void **state)
 {
     (void)state;
     static const char *const files[] = { "d/wal/checkpoint.00000000/00000000", "d/wal/00000001" };
@@ -1062,26 +1062,26 @@ int main(void)
         log_set_fd(null);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(first_sample_at_minimum_time_does_not_stop_compaction),
-        cmocka_unit_test(readers_see_whole_batches_during_writes_and_maintenance),
-        cmocka_unit_test(replay_gives_same_data_with_and_without_workers),
-        cmocka_unit_test(noisy_chunks_survive_growth_and_restart),
-        cmocka_unit_test(ooo_sample_at_block_start_is_kept),
-        cmocka_unit_test(ooo_window_includes_its_lower_bound),
+        cmocka_unit_test(head_readers_see_whole_commits_during_maintenance),
+        cmocka_unit_test(wal_replay_gives_same_data_with_and_without_workers),
+        cmocka_unit_test(head_chunks_of_noisy_values_survive_growth_and_restart),
+        cmocka_unit_test(out_of_order_sample_at_block_start_is_kept),
+        cmocka_unit_test(out_of_order_window_includes_its_lower_bound),
         cmocka_unit_test(query_starting_at_last_block_sample_finds_it),
-        cmocka_unit_test(ooo_samples_survive_loss_of_marked_chunks),
+        cmocka_unit_test(out_of_order_samples_survive_loss_of_head_chunk_files),
 #ifndef __SANITIZE_THREAD__
         cmocka_unit_test(power_failure_leaves_no_torn_chunk_file),
 #endif
-        cmocka_unit_test(power_failure_after_snapshot_loses_nothing),
+        cmocka_unit_test(power_failure_after_memory_snapshot_loses_nothing),
         cmocka_unit_test(corrupt_wal_loses_nothing_that_is_in_memory),
         cmocka_unit_test(deleted_wal_is_rewritten),
         cmocka_unit_test(deleted_wal_and_chunks_are_rewritten),
         cmocka_unit_test(corrupt_chunks_are_restored_from_wal_despite_snapshot),
-        cmocka_unit_test(snapshot_is_loaded_without_wal),
-        cmocka_unit_test(deleted_and_cleaned_samples_stay_deleted),
+        cmocka_unit_test(memory_snapshot_is_loaded_without_wal),
+        cmocka_unit_test(deleted_samples_stay_deleted_after_cleaning_tombstones),
         cmocka_unit_test(shutdown_repairs_corrupt_wal),
-        cmocka_unit_test(crash_after_wal_or_wbl_check_loses_nothing),
-        cmocka_unit_test(corrupt_checkpoint_is_rewritten_when_disk_has_space),
+        cmocka_unit_test(crash_after_wal_or_wbl_integrity_check_loses_nothing),
+        cmocka_unit_test(corrupt_wal_checkpoint_is_rewritten_when_disk_has_space),
         cmocka_unit_test(rewritten_wal_has_exemplars_and_int_histograms),
         cmocka_unit_test(rewritten_wal_includes_concurrent_commit),
         cmocka_unit_test(incomplete_chunk_file_hides_no_wal_samples),

@@ -93,7 +93,7 @@ static void check_users(struct model *m, uint64_t epoch, int64_t mint)
     assert_int_equal(isolation_appenders_count(&m->iso), appenders);
 }
 
-static void reader_sees_completed_commits_across_wraparound(void **state)
+static void head_reader_sees_completed_commits_across_id_wraparound(void **state)
 {
     static struct model m;
     struct rng r;
@@ -125,7 +125,7 @@ static void reader_sees_completed_commits_across_wraparound(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(reader_sees_completed_commits_across_wraparound),
+        cmocka_unit_test(head_reader_sees_completed_commits_across_id_wraparound),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

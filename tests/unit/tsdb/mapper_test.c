@@ -137,7 +137,7 @@ static void note(void *arg, const struct mapped_chunk *c)
                (unsigned long long)c->ref, c->encoding, c->out_of_order ? ", late" : "");
 }
 
-static void file_has_header_and_checksummed_chunks(void **state)
+static void head_chunk_file_has_header_and_checksummed_chunks(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -154,7 +154,7 @@ static void file_has_header_and_checksummed_chunks(void **state)
     assert_true(str_eq(buf_view(&text), buf_view(&scratch)));
 }
 
-static void walk_stops_at_zeros_and_reports_corruption(void **state)
+static void head_chunk_scan_stops_at_zeros_and_reports_corruption(void **state)
 {
     static const char *const cases[][3] = {
         { HEADER, "", "" },
@@ -196,7 +196,7 @@ static void walk_stops_at_zeros_and_reports_corruption(void **state)
     assert_non_null(strstr(err.text, "c/000002: checksum mismatch expected:1, actual:"));
 }
 
-static void open_removes_temporary_files_and_rejects_torn_ones(void **state)
+static void opening_head_chunks_removes_temp_files_and_rejects_torn(void **state)
 {
     static const struct {
         const char *name, *hex, *files, *error, *read_only_error;
@@ -232,7 +232,7 @@ static void open_removes_temporary_files_and_rejects_torn_ones(void **state)
     }
 }
 
-static void chunk_is_read_from_buffer_open_file_and_mapping(void **state)
+static void head_chunk_is_read_from_buffer_open_file_and_mapping(void **state)
 {
     static const size_t sizes[] = { 3, 992, 993, 994, 5000, 4 };
     uint64_t refs[ARRAY_LEN(sizes)];
@@ -265,7 +265,7 @@ static bool no_mapping(struct fs *fs, struct fs_file *f, struct fs_map *map, str
     return err_set(why, ERR_IO, "no mapping");
 }
 
-static void chunk_longer_than_its_file_is_rejected(void **state)
+static void head_chunk_longer_than_its_file_is_rejected(void **state)
 {
     (void)state;
     give_file("c/000001", HEADER CHUNK "#" PLACE "01 80808040" PLACE "01 81808040" CHUNK "000000");
@@ -280,7 +280,7 @@ static void chunk_longer_than_its_file_is_rejected(void **state)
     assert_unreadable(at(1, 8), "memfs read: input/output error");
 }
 
-static void file_is_synced_before_next_is_created(void **state)
+static void head_chunk_file_is_synced_before_next_is_created(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -301,7 +301,7 @@ static void file_is_synced_before_next_is_created(void **state)
     assert_int_equal(put(3), at(4, 8));
 }
 
-static void failed_buffer_write_is_retried_every_257th_chunk(void **state)
+static void failed_head_chunk_write_is_retried_every_257th_chunk(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -322,7 +322,7 @@ static void failed_buffer_write_is_retried_every_257th_chunk(void **state)
     assert_int_equal(put(3), at(2, 8));
 }
 
-static void failed_file_creation_cleans_up_and_buffers_chunks(void **state)
+static void failed_head_chunk_file_creation_cleans_up_and_buffers(void **state)
 {
     static const struct memfs_faults faults[] = { { .fail_write_at = 1, .fail_writes = 2 },
                                                   { .fail_sync_at = 1 } };
@@ -341,7 +341,7 @@ static void failed_file_creation_cleans_up_and_buffers_chunks(void **state)
     }
 }
 
-static void failed_rotation_keeps_using_open_file(void **state)
+static void failed_head_chunk_file_rotation_keeps_using_open_file(void **state)
 {
     static const struct memfs_faults faults[] = {
         { .fail_sync_at = 1 }, { .fail_sync_at = 2 }, { .fail_write_at = 2 }, { .fail_write_at = 1 }
@@ -359,7 +359,7 @@ static void failed_rotation_keeps_using_open_file(void **state)
     assert_files("000001:173 000002:8");
 }
 
-static void removed_chunk_files_stay_readable_until_freed(void **state)
+static void removed_head_chunk_files_stay_readable_until_freed(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -381,7 +381,7 @@ static void removed_chunk_files_stay_readable_until_freed(void **state)
     assert_chunk(at(4, 8), 3);
 }
 
-static void files_are_removed_newest_first_unless_read_only(void **state)
+static void head_chunk_files_are_removed_newest_first_unless_read_only(void **state)
 {
     (void)state;
     for (int i = 1; i <= 4; i++)
@@ -400,7 +400,7 @@ static void files_are_removed_newest_first_unless_read_only(void **state)
     assert_files("000001:8 000002:8");
 }
 
-static void removed_or_truncated_file_is_marked_corrupt_once(void **state)
+static void missing_or_short_head_chunk_file_is_marked_corrupt_once(void **state)
 {
     (void)state;
     for (int i = 1; i <= 3; i++)
@@ -426,26 +426,30 @@ static void removed_or_truncated_file_is_marked_corrupt_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(file_has_header_and_checksummed_chunks, setup, teardown),
-        cmocka_unit_test_setup_teardown(walk_stops_at_zeros_and_reports_corruption, setup,
+        cmocka_unit_test_setup_teardown(head_chunk_file_has_header_and_checksummed_chunks, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(open_removes_temporary_files_and_rejects_torn_ones, setup,
+        cmocka_unit_test_setup_teardown(head_chunk_scan_stops_at_zeros_and_reports_corruption,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(opening_head_chunks_removes_temp_files_and_rejects_torn,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(head_chunk_is_read_from_buffer_open_file_and_mapping, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(chunk_is_read_from_buffer_open_file_and_mapping, setup,
+        cmocka_unit_test_setup_teardown(head_chunk_longer_than_its_file_is_rejected, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(chunk_longer_than_its_file_is_rejected, setup, teardown),
-        cmocka_unit_test_setup_teardown(file_is_synced_before_next_is_created, setup, teardown),
-        cmocka_unit_test_setup_teardown(failed_buffer_write_is_retried_every_257th_chunk, setup,
+        cmocka_unit_test_setup_teardown(head_chunk_file_is_synced_before_next_is_created, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(failed_file_creation_cleans_up_and_buffers_chunks, setup,
+        cmocka_unit_test_setup_teardown(failed_head_chunk_write_is_retried_every_257th_chunk, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(failed_rotation_keeps_using_open_file, setup, teardown),
-        cmocka_unit_test_setup_teardown(removed_chunk_files_stay_readable_until_freed, setup,
+        cmocka_unit_test_setup_teardown(failed_head_chunk_file_creation_cleans_up_and_buffers,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_head_chunk_file_rotation_keeps_using_open_file,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(removed_head_chunk_files_stay_readable_until_freed, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(files_are_removed_newest_first_unless_read_only, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(removed_or_truncated_file_is_marked_corrupt_once, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(head_chunk_files_are_removed_newest_first_unless_read_only,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(missing_or_short_head_chunk_file_is_marked_corrupt_once,
+                                        setup, teardown),
     };
     log_set_fd(-1);
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -77,7 +77,7 @@ static void check_table(void)
     assert_int_equal(ix.all.n, live);
 }
 
-static void hash_lookup_finds_series_despite_collisions(void **state)
+static void head_index_hash_lookup_finds_series_despite_collisions(void **state)
 {
     struct rng r;
     (void)state;
@@ -98,7 +98,7 @@ static void hash_lookup_finds_series_despite_collisions(void **state)
     assert_true(ix.next_id > 2 * 4096);
 }
 
-static void the_table_doubles_when_three_quarters_are_used(void **state)
+static void head_series_table_doubles_when_three_quarters_are_used(void **state)
 {
     (void)state;
     for (uint32_t slot = 0; slot < SLOTS; slot++) {
@@ -108,7 +108,7 @@ static void the_table_doubles_when_three_quarters_are_used(void **state)
     check_table();
 }
 
-static void id_page_is_freed_when_empty_unless_current(void **state)
+static void head_series_id_page_is_freed_when_empty_unless_current(void **state)
 {
     (void)state;
     ix.next_id = 4094;
@@ -159,7 +159,7 @@ static void assert_values(const char *name, const char *wanted)
     buf_deinit(&b);
 }
 
-static void values_and_names_are_freed_with_last_series(void **state)
+static void label_values_and_names_are_freed_with_last_series(void **state)
 {
     static const char *const pairs[][2] = {
         { "n", "d" }, { "n", "b" }, { "n", "f" }, { "x", "d" },
@@ -188,7 +188,7 @@ static void values_and_names_are_freed_with_last_series(void **state)
     assert_int_equal(symtab_count(ix.symbols), symbols - 4);
 }
 
-static void recent_pair_cache_is_used_only_while_valid(void **state)
+static void head_label_pair_cache_is_used_only_while_valid(void **state)
 {
     struct label v[LABELS];
     (void)state;
@@ -228,7 +228,7 @@ static bool is_long(const void *arg, struct str value)
     return value.n > 1;
 }
 
-static void a_prefix_selects_a_range_of_the_values(void **state)
+static void head_index_selects_label_values_by_prefix(void **state)
 {
     static const char *const values[] = { "c", "ba", "a", "b", "bb", "cb" };
     static const struct {
@@ -279,19 +279,19 @@ static void label_hash_depends_on_every_name_and_value(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(hash_lookup_finds_series_despite_collisions, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(the_table_doubles_when_three_quarters_are_used, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(id_page_is_freed_when_empty_unless_current, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(head_index_hash_lookup_finds_series_despite_collisions,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(head_series_table_doubles_when_three_quarters_are_used,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(head_series_id_page_is_freed_when_empty_unless_current,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(postings_list_grows_and_shrinks_at_thresholds, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(values_and_names_are_freed_with_last_series, setup,
+        cmocka_unit_test_setup_teardown(label_values_and_names_are_freed_with_last_series, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(recent_pair_cache_is_used_only_while_valid, setup,
+        cmocka_unit_test_setup_teardown(head_label_pair_cache_is_used_only_while_valid, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(a_prefix_selects_a_range_of_the_values, setup, teardown),
+        cmocka_unit_test_setup_teardown(head_index_selects_label_values_by_prefix, setup, teardown),
         cmocka_unit_test_setup_teardown(label_hash_depends_on_every_name_and_value, setup,
                                         teardown),
     };

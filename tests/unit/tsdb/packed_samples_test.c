@@ -45,7 +45,7 @@ static uint64_t some_bits(struct rng *r)
     return v << rng_u64(r) % 64;
 }
 
-static void arbitrary_samples_round_trip(void **state)
+static void compressed_wal_samples_record_round_trips(void **state)
 {
     struct rng r;
     (void)state;
@@ -64,7 +64,7 @@ static void arbitrary_samples_round_trip(void **state)
     }
 }
 
-static void scrape_compresses_about_as_well_as_library(void **state)
+static void wal_samples_compress_about_as_well_as_with_libsnappy(void **state)
 {
     struct rng r;
     (void)state;
@@ -83,7 +83,7 @@ static void scrape_compresses_about_as_well_as_library(void **state)
     assert_in_range(check(5000), 50, 110);
 }
 
-static void repeats_of_four_bytes_or_more_become_copies(void **state)
+static void wal_snappy_encoder_copies_repeats_of_four_bytes_or_more(void **state)
 {
     static const struct {
         size_t n;
@@ -124,9 +124,9 @@ static void repeats_of_four_bytes_or_more_become_copies(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(arbitrary_samples_round_trip),
-        cmocka_unit_test(scrape_compresses_about_as_well_as_library),
-        cmocka_unit_test(repeats_of_four_bytes_or_more_become_copies),
+        cmocka_unit_test(compressed_wal_samples_record_round_trips),
+        cmocka_unit_test(wal_samples_compress_about_as_well_as_with_libsnappy),
+        cmocka_unit_test(wal_snappy_encoder_copies_repeats_of_four_bytes_or_more),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -38,7 +38,7 @@ static void read_blocks(struct blocks *b, const char *text)
     }
 }
 
-static void plan_prefers_overlaps_then_full_ranges_then_tombstones(void **state)
+static void compaction_prefers_overlaps_then_ranges_then_tombstones(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -95,7 +95,7 @@ static void plan_prefers_overlaps_then_full_ranges_then_tombstones(void **state)
     }
 }
 
-static void retention_deletes_oldest_and_counts_head_size(void **state)
+static void retention_deletes_oldest_blocks_and_counts_head_size(void **state)
 {
     (void)state;
     static const uint64_t sizes[] = { 1, 100, 100, 100 };
@@ -131,8 +131,8 @@ static void retention_deletes_oldest_and_counts_head_size(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plan_prefers_overlaps_then_full_ranges_then_tombstones),
-        cmocka_unit_test(retention_deletes_oldest_and_counts_head_size),
+        cmocka_unit_test(compaction_prefers_overlaps_then_ranges_then_tombstones),
+        cmocka_unit_test(retention_deletes_oldest_blocks_and_counts_head_size),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

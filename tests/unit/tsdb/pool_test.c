@@ -12,7 +12,7 @@
 
 #define SLAB_BYTES (64u << 10)
 
-static void block_comes_from_smallest_fitting_class(void **state)
+static void head_allocator_uses_smallest_fitting_size_class(void **state)
 {
     static const size_t classes[] = { 16,  32,  48,  64,  80,  96,  112, 128,  160,  192,  224, 256,
                                       320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536, 1537 };
@@ -40,7 +40,7 @@ static void block_comes_from_smallest_fitting_class(void **state)
     pool_deinit(&p);
 }
 
-static void slabs_are_used_fully_and_become_huge_after_4_mib(void **state)
+static void head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib(void **state)
 {
     enum {
         PER_SLAB = SLAB_BYTES / 1024,
@@ -65,7 +65,7 @@ static void slabs_are_used_fully_and_become_huge_after_4_mib(void **state)
     pool_deinit(&p);
 }
 
-static void chunk_buffer_grows_by_any_step_and_frees_all_pieces(void **state)
+static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **state)
 {
     uint8_t bytes[700], copy[sizeof bytes];
     struct pool p;
@@ -95,9 +95,9 @@ static void chunk_buffer_grows_by_any_step_and_frees_all_pieces(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(block_comes_from_smallest_fitting_class),
-        cmocka_unit_test(slabs_are_used_fully_and_become_huge_after_4_mib),
-        cmocka_unit_test(chunk_buffer_grows_by_any_step_and_frees_all_pieces),
+        cmocka_unit_test(head_allocator_uses_smallest_fitting_size_class),
+        cmocka_unit_test(head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib),
+        cmocka_unit_test(head_chunk_buffer_grows_by_any_step_and_frees_everything),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -97,7 +97,7 @@ static void postings_set_operations_match_reference_sets(void **state)
     }
 }
 
-static void seek_finds_next_id_and_never_moves_back(void **state)
+static void postings_seek_finds_next_id_and_never_moves_back(void **state)
 {
     (void)state;
     static struct set s, t;
@@ -217,7 +217,7 @@ static void postings_matching_equals_linear_scan(void **state)
     table_deinit(&t);
 }
 
-static void removed_series_leave_no_trace(void **state)
+static void removed_series_leave_nothing_in_the_head_index(void **state)
 {
     (void)state;
     static struct table t;
@@ -256,7 +256,7 @@ static void removed_series_leave_no_trace(void **state)
     table_deinit(&t);
 }
 
-static void values_stay_sorted_while_they_grow(void **state)
+static void head_label_values_stay_sorted_while_they_grow(void **state)
 {
     (void)state;
     struct memindex ix;
@@ -286,10 +286,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(postings_set_operations_match_reference_sets),
-        cmocka_unit_test(seek_finds_next_id_and_never_moves_back),
+        cmocka_unit_test(postings_seek_finds_next_id_and_never_moves_back),
         cmocka_unit_test(postings_matching_equals_linear_scan),
-        cmocka_unit_test(removed_series_leave_no_trace),
-        cmocka_unit_test(values_stay_sorted_while_they_grow),
+        cmocka_unit_test(removed_series_leave_nothing_in_the_head_index),
+        cmocka_unit_test(head_label_values_stay_sorted_while_they_grow),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -236,7 +236,7 @@ static void check(struct record *r, const struct known *k, bool is_written)
     buf_deinit(&again);
 }
 
-static void records_round_trip_and_end_only_after_an_item(void **state)
+static void wal_records_round_trip_and_end_only_after_an_item(void **state)
 {
     struct record r = { 0 };
     (void)state;
@@ -246,7 +246,7 @@ static void records_round_trip_and_end_only_after_an_item(void **state)
     record_deinit(&r);
 }
 
-static void records_tocsin_never_writes_are_decoded_or_rejected(void **state)
+static void wal_records_only_prometheus_writes_are_decoded_or_rejected(void **state)
 {
     struct record r = { 0 };
     (void)state;
@@ -255,7 +255,7 @@ static void records_tocsin_never_writes_are_decoded_or_rejected(void **state)
     record_deinit(&r);
 }
 
-static void record_holds_any_number_of_minimal_items(void **state)
+static void wal_record_holds_any_number_of_minimal_items(void **state)
 {
     static const char *const kinds[][2] = {
         { "01", ZERO "00" },    { "02" FIRST, "00 00" ONE },       { "02" FIRST, "8001 00" ONE },
@@ -283,7 +283,7 @@ static void record_holds_any_number_of_minimal_items(void **state)
     }
 }
 
-static void only_sample_and_exemplar_records_have_timestamps(void **state)
+static void only_sample_and_exemplar_wal_records_have_timestamps(void **state)
 {
     (void)state;
     for (uint8_t type = 0; type < 16; type++)
@@ -293,10 +293,10 @@ static void only_sample_and_exemplar_records_have_timestamps(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(records_round_trip_and_end_only_after_an_item),
-        cmocka_unit_test(records_tocsin_never_writes_are_decoded_or_rejected),
-        cmocka_unit_test(record_holds_any_number_of_minimal_items),
-        cmocka_unit_test(only_sample_and_exemplar_records_have_timestamps),
+        cmocka_unit_test(wal_records_round_trip_and_end_only_after_an_item),
+        cmocka_unit_test(wal_records_only_prometheus_writes_are_decoded_or_rejected),
+        cmocka_unit_test(wal_record_holds_any_number_of_minimal_items),
+        cmocka_unit_test(only_sample_and_exemplar_wal_records_have_timestamps),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,7 +29,7 @@ static unsigned create(struct fixture *f, uint64_t source, enum series_class cla
     return n;
 }
 
-static void growing_source_leaves_room_for_others(void **state)
+static void growing_target_leaves_series_memory_for_others(void **state)
 {
     struct fixture f = { .budget.max_bytes = 1000000 };
     (void)state;
@@ -45,7 +45,7 @@ static void growing_source_leaves_room_for_others(void **state)
     series_budget_deinit(&f.budget);
 }
 
-static void many_sources_stop_at_the_ceiling_of_their_class(void **state)
+static void series_memory_ceiling_depends_on_how_series_are_ingested(void **state)
 {
     static const enum series_class classes[] = { SERIES_RECEIVED, SERIES_SCRAPED,
                                                  SERIES_ESSENTIAL };
@@ -61,7 +61,7 @@ static void many_sources_stop_at_the_ceiling_of_their_class(void **state)
     series_budget_deinit(&f.budget);
 }
 
-static void growth_fades_unless_the_source_is_rejected(void **state)
+static void series_growth_of_a_target_decays_unless_it_is_rejected(void **state)
 {
     struct fixture f = { .budget.max_bytes = 1000000 };
     wall_ms now = 1000;
@@ -89,9 +89,9 @@ static void growth_fades_unless_the_source_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(growing_source_leaves_room_for_others),
-        cmocka_unit_test(many_sources_stop_at_the_ceiling_of_their_class),
-        cmocka_unit_test(growth_fades_unless_the_source_is_rejected),
+        cmocka_unit_test(growing_target_leaves_series_memory_for_others),
+        cmocka_unit_test(series_memory_ceiling_depends_on_how_series_are_ingested),
+        cmocka_unit_test(series_growth_of_a_target_decays_unless_it_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,7 +59,7 @@ static struct seen read_all(struct tail *t)
     return s;
 }
 
-static void tail_resumes_at_position_after_restart(void **state)
+static void remote_write_wal_reader_resumes_at_position_after_restart(void **state)
 {
     struct memfs *m = memfs_new();
     struct tsdb *db = open_db(m);
@@ -95,7 +95,7 @@ static void tail_resumes_at_position_after_restart(void **state)
     memfs_free(m);
 }
 
-static void truncated_data_is_reported_as_skipped(void **state)
+static void remote_write_wal_reader_reports_truncated_data_as_skipped(void **state)
 {
     struct memfs *m = memfs_new();
     struct tsdb *db = open_db(m);
@@ -119,8 +119,8 @@ static void truncated_data_is_reported_as_skipped(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(tail_resumes_at_position_after_restart),
-        cmocka_unit_test(truncated_data_is_reported_as_skipped),
+        cmocka_unit_test(remote_write_wal_reader_resumes_at_position_after_restart),
+        cmocka_unit_test(remote_write_wal_reader_reports_truncated_data_as_skipped),
     };
     static const char *const paths[] = { "tests/unit/tsdb/tail.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

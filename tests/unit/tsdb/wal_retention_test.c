@@ -147,7 +147,7 @@ static bool has(struct fixture *w, const char *path)
     return fs_exists(w->o.fs, str_c(path));
 }
 
-static void wal_limit_counts_bytes_not_segments(void **state)
+static void remote_write_wal_limit_counts_bytes_not_segments(void **state)
 {
     struct fixture w = begin(1u << 20);
     (void)state;
@@ -157,7 +157,7 @@ static void wal_limit_counts_bytes_not_segments(void **state)
     end(&w);
 }
 
-static void samples_beyond_wal_limit_are_read_from_blocks(void **state)
+static void remote_write_reads_samples_beyond_wal_limit_from_blocks(void **state)
 {
     struct fixture w = begin(1);
     (void)state;
@@ -172,7 +172,7 @@ static void samples_beyond_wal_limit_are_read_from_blocks(void **state)
     end(&w);
 }
 
-static void slow_tail_survives_truncations_and_restarts(void **state)
+static void slow_remote_write_survives_truncations_and_restarts(void **state)
 {
     (void)state;
     for (uint64_t bound = 1; bound < UINT32_MAX; bound <<= 24) {
@@ -187,7 +187,7 @@ static void slow_tail_survives_truncations_and_restarts(void **state)
     }
 }
 
-static void samples_dropped_by_retention_or_agent_report_skip(void **state)
+static void remote_write_reports_samples_lost_to_retention_or_agent(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
@@ -242,7 +242,7 @@ static void agent_writes_no_out_of_order_blocks(void **state)
     end(&w);
 }
 
-static void corrupt_summary_loses_only_its_segment(void **state)
+static void corrupt_wal_segment_summary_loses_only_its_segment(void **state)
 {
     struct fixture w = begin(1);
     (void)state;
@@ -254,7 +254,7 @@ static void corrupt_summary_loses_only_its_segment(void **state)
 
 /* The corrupt segment is one that a startup left empty. Older and newer segments are still unsent.
  */
-static void wal_rewrite_keeps_unsent_samples(void **state)
+static void wal_rewrite_keeps_unsent_remote_write_samples(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
@@ -287,14 +287,14 @@ static void wal_rewrite_keeps_unsent_samples(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(wal_limit_counts_bytes_not_segments),
-        cmocka_unit_test(samples_beyond_wal_limit_are_read_from_blocks),
-        cmocka_unit_test(slow_tail_survives_truncations_and_restarts),
-        cmocka_unit_test(samples_dropped_by_retention_or_agent_report_skip),
+        cmocka_unit_test(remote_write_wal_limit_counts_bytes_not_segments),
+        cmocka_unit_test(remote_write_reads_samples_beyond_wal_limit_from_blocks),
+        cmocka_unit_test(slow_remote_write_survives_truncations_and_restarts),
+        cmocka_unit_test(remote_write_reports_samples_lost_to_retention_or_agent),
         cmocka_unit_test(agent_forwards_series_that_lags_by_hours),
         cmocka_unit_test(agent_writes_no_out_of_order_blocks),
-        cmocka_unit_test(corrupt_summary_loses_only_its_segment),
-        cmocka_unit_test(wal_rewrite_keeps_unsent_samples),
+        cmocka_unit_test(corrupt_wal_segment_summary_loses_only_its_segment),
+        cmocka_unit_test(wal_rewrite_keeps_unsent_remote_write_samples),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -17,7 +17,7 @@
 #define WINDOW_MS  INT64_C(600000)
 #define IN_OUTLINE (UINT64_C(1) << 63)
 
-static void summary_has_newest_time_deltas_and_checksum(void **state)
+static void wal_segment_summary_has_newest_time_deltas_and_checksum(void **state)
 {
     static const struct wal_summary_series series[] = { { 0xaa, 5, 10, 30 },
                                                         { 0xbb, 3, 8, 31 },
@@ -111,7 +111,7 @@ static void assert_batches(struct storage *st, struct wal_summary *o,
     buf_deinit(&text);
 }
 
-static void series_is_read_in_its_range_under_each_reference(void **state)
+static void wal_summary_reads_series_in_its_range_under_each_ref(void **state)
 {
     static const struct {
         struct tail_position from;
@@ -141,7 +141,7 @@ static void series_is_read_in_its_range_under_each_reference(void **state)
     memory_storage_free(st);
 }
 
-static void windows_grow_to_stay_within_65536(void **state)
+static void wal_summary_widens_time_windows_to_stay_within_65536(void **state)
 {
     struct storage *st = memory_storage_new();
     struct wal_summary o = { 0 };
@@ -152,7 +152,7 @@ static void windows_grow_to_stay_within_65536(void **state)
     memory_storage_free(st);
 }
 
-static void reader_continues_metric_after_series_that_fills_a_batch(void **state)
+static void wal_summary_reader_continues_metric_after_a_full_batch(void **state)
 {
     struct storage *st = memory_storage_new();
     struct wal_summary o = { 0 };
@@ -179,10 +179,10 @@ static void reader_continues_metric_after_series_that_fills_a_batch(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(summary_has_newest_time_deltas_and_checksum),
-        cmocka_unit_test(series_is_read_in_its_range_under_each_reference),
-        cmocka_unit_test(windows_grow_to_stay_within_65536),
-        cmocka_unit_test(reader_continues_metric_after_series_that_fills_a_batch),
+        cmocka_unit_test(wal_segment_summary_has_newest_time_deltas_and_checksum),
+        cmocka_unit_test(wal_summary_reads_series_in_its_range_under_each_ref),
+        cmocka_unit_test(wal_summary_widens_time_windows_to_stay_within_65536),
+        cmocka_unit_test(wal_summary_reader_continues_metric_after_a_full_batch),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

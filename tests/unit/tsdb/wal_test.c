@@ -88,7 +88,7 @@ static void write_numbered(struct memfs *m, uint32_t n, enum wal_compression how
     buf_deinit(&b);
 }
 
-static void records_round_trip_across_pages_and_segments(void **state)
+static void wal_records_round_trip_across_pages_and_segments(void **state)
 {
     (void)state;
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
@@ -104,7 +104,7 @@ static void records_round_trip_across_pages_and_segments(void **state)
     }
 }
 
-static void every_flipped_byte_is_found_and_repaired(void **state)
+static void every_flipped_wal_byte_is_found_and_repaired(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -135,7 +135,7 @@ static void every_flipped_byte_is_found_and_repaired(void **state)
     memfs_free(m);
 }
 
-static void truncation_keeps_prefix_and_is_repaired_on_full_disk(void **state)
+static void wal_truncation_keeps_prefix_and_is_repaired_on_full_disk(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -163,7 +163,7 @@ static void truncation_keeps_prefix_and_is_repaired_on_full_disk(void **state)
     memfs_free(m);
 }
 
-static void small_backlog_is_flushed_with_next_successful_batch(void **state)
+static void small_wal_backlog_is_flushed_with_next_successful_batch(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -180,7 +180,7 @@ static void small_backlog_is_flushed_with_next_successful_batch(void **state)
     memfs_free(m);
 }
 
-static void full_disk_keeps_batches_in_memory_up_to_the_bound(void **state)
+static void full_disk_keeps_wal_batches_in_memory_up_to_the_bound(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -217,7 +217,7 @@ static void full_disk_keeps_batches_in_memory_up_to_the_bound(void **state)
     memfs_free(m);
 }
 
-static void partial_write_is_retried(void **state)
+static void partial_wal_write_is_retried(void **state)
 {
     (void)state;
     for (uint64_t at = 1; at < 12; at++) {
@@ -241,7 +241,7 @@ static void partial_write_is_retried(void **state)
     }
 }
 
-static void check_reads_new_bytes_and_periodically_whole_segment(void **state)
+static void wal_check_reads_new_bytes_and_periodically_whole_segment(void **state)
 {
     (void)state;
     for (int way = 0; way < 3; way++) {
@@ -283,7 +283,7 @@ static uint32_t only_segment(struct fs *fs)
 }
 
 /* The writing process is killed, the next process runs maintenance, and then the power fails. */
-static void inherited_segments_are_durable_after_maintenance(void **state)
+static void wal_segments_of_previous_run_are_durable_after_maintenance(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -309,7 +309,7 @@ static void inherited_segments_are_durable_after_maintenance(void **state)
     memfs_free(m);
 }
 
-static void first_segment_comes_after_the_checkpoint(void **state)
+static void first_wal_segment_comes_after_the_checkpoint(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -323,7 +323,7 @@ static void first_segment_comes_after_the_checkpoint(void **state)
     memfs_free(m);
 }
 
-static void segments_covered_by_checkpoint_are_removed(void **state)
+static void wal_segments_covered_by_checkpoint_are_removed(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -338,7 +338,7 @@ static void segments_covered_by_checkpoint_are_removed(void **state)
     memfs_free(m);
 }
 
-static void segments_that_reach_past_the_checkpoint_stay(void **state)
+static void wal_segments_that_reach_past_the_checkpoint_stay(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -358,7 +358,7 @@ static void segments_that_reach_past_the_checkpoint_stay(void **state)
 
 /* ---- records ---- */
 
-static void records_decode_to_what_was_encoded(void **state)
+static void wal_records_decode_to_what_was_encoded(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -401,7 +401,7 @@ static void records_decode_to_what_was_encoded(void **state)
     buf_deinit(&b);
 }
 
-static void truncated_records_are_corrupt_and_unknown_are_skipped(void **state)
+static void truncated_wal_records_are_corrupt_and_unknown_are_skipped(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -433,7 +433,7 @@ static bool keep_even(void *arg, uint64_t ref)
     return ref % 2 == 0;
 }
 
-static void checkpoint_keeps_live_series_and_newer_samples(void **state)
+static void wal_checkpoint_keeps_live_series_and_newer_samples(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -586,7 +586,7 @@ static struct kept kept_in(struct memfs *m, struct str dir, int64_t mint)
     return k;
 }
 
-static void checkpoint_with_time_index_matches_full_decode(void **state)
+static void wal_checkpoint_with_time_index_matches_full_decode(void **state)
 {
     (void)state;
     static const int64_t mints[] = { 0, 700, 1500, 2600, 9000 };
@@ -639,21 +639,21 @@ static void checkpoint_with_time_index_matches_full_decode(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(records_round_trip_across_pages_and_segments),
-        cmocka_unit_test(every_flipped_byte_is_found_and_repaired),
-        cmocka_unit_test(truncation_keeps_prefix_and_is_repaired_on_full_disk),
-        cmocka_unit_test(small_backlog_is_flushed_with_next_successful_batch),
-        cmocka_unit_test(full_disk_keeps_batches_in_memory_up_to_the_bound),
-        cmocka_unit_test(partial_write_is_retried),
-        cmocka_unit_test(check_reads_new_bytes_and_periodically_whole_segment),
-        cmocka_unit_test(inherited_segments_are_durable_after_maintenance),
-        cmocka_unit_test(first_segment_comes_after_the_checkpoint),
-        cmocka_unit_test(segments_covered_by_checkpoint_are_removed),
-        cmocka_unit_test(segments_that_reach_past_the_checkpoint_stay),
-        cmocka_unit_test(records_decode_to_what_was_encoded),
-        cmocka_unit_test(truncated_records_are_corrupt_and_unknown_are_skipped),
-        cmocka_unit_test(checkpoint_keeps_live_series_and_newer_samples),
-        cmocka_unit_test(checkpoint_with_time_index_matches_full_decode),
+        cmocka_unit_test(wal_records_round_trip_across_pages_and_segments),
+        cmocka_unit_test(every_flipped_wal_byte_is_found_and_repaired),
+        cmocka_unit_test(wal_truncation_keeps_prefix_and_is_repaired_on_full_disk),
+        cmocka_unit_test(small_wal_backlog_is_flushed_with_next_successful_batch),
+        cmocka_unit_test(full_disk_keeps_wal_batches_in_memory_up_to_the_bound),
+        cmocka_unit_test(partial_wal_write_is_retried),
+        cmocka_unit_test(wal_check_reads_new_bytes_and_periodically_whole_segment),
+        cmocka_unit_test(wal_segments_of_previous_run_are_durable_after_maintenance),
+        cmocka_unit_test(first_wal_segment_comes_after_the_checkpoint),
+        cmocka_unit_test(wal_segments_covered_by_checkpoint_are_removed),
+        cmocka_unit_test(wal_segments_that_reach_past_the_checkpoint_stay),
+        cmocka_unit_test(wal_records_decode_to_what_was_encoded),
+        cmocka_unit_test(truncated_wal_records_are_corrupt_and_unknown_are_skipped),
+        cmocka_unit_test(wal_checkpoint_keeps_live_series_and_newer_samples),
+        cmocka_unit_test(wal_checkpoint_with_time_index_matches_full_decode),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ static void unhex(const char *hex, struct buf *out)
 }
 
 /* McGrew and Viega, "The Galois/Counter Mode of Operation", test cases 4, 10 and 16. */
-static void all_key_sizes_match_published_vectors(void **state)
+static void all_aes_gcm_key_sizes_match_published_vectors(void **state)
 {
     (void)state;
     static const char plain_hex[] = "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a"
@@ -65,7 +65,7 @@ static void all_key_sizes_match_published_vectors(void **state)
     buf_deinit(&nonce);
 }
 
-static void any_flipped_bit_fails_authentication(void **state)
+static void aes_gcm_rejects_any_flipped_bit(void **state)
 {
     (void)state;
     struct err err;
@@ -91,7 +91,7 @@ static void any_flipped_bit_fails_authentication(void **state)
     buf_deinit(&out);
 }
 
-static void empty_plaintext_round_trips(void **state)
+static void aes_gcm_empty_plaintext_round_trips(void **state)
 {
     (void)state;
     struct err err;
@@ -107,7 +107,7 @@ static void empty_plaintext_round_trips(void **state)
     buf_deinit(&out);
 }
 
-static void invalid_key_sizes_are_rejected(void **state)
+static void aes_gcm_invalid_key_sizes_are_rejected(void **state)
 {
     (void)state;
     for (size_t n = 0; n < 40; n++) {
@@ -128,7 +128,7 @@ static void constant_time_equality_compares_contents(void **state)
     assert_true(crypto_equal(STR(""), str_of(NULL, 0)));
 }
 
-static void guarded_memory_keeps_a_copy_of_the_secret(void **state)
+static void guard_page_allocation_keeps_a_copy_of_the_secret(void **state)
 {
     (void)state;
     struct guarded g = { 0 };
@@ -147,7 +147,7 @@ static void guarded_memory_keeps_a_copy_of_the_secret(void **state)
     guarded_free(&g);
 }
 
-static void random_bytes_differ(void **state)
+static void secure_random_bytes_differ(void **state)
 {
     (void)state;
     unsigned char a[32] = { 0 }, b[32] = { 0 };
@@ -164,7 +164,7 @@ static int setup(void **state)
     return 0;
 }
 
-static void seal_and_open_append_nul_terminated_output(void **state)
+static void aes_gcm_seal_and_open_append_nul_terminated_output(void **state)
 {
     (void)state;
     struct err err;
@@ -190,14 +190,14 @@ static void seal_and_open_append_nul_terminated_output(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(all_key_sizes_match_published_vectors),
-        cmocka_unit_test(any_flipped_bit_fails_authentication),
-        cmocka_unit_test(empty_plaintext_round_trips),
-        cmocka_unit_test(invalid_key_sizes_are_rejected),
+        cmocka_unit_test(all_aes_gcm_key_sizes_match_published_vectors),
+        cmocka_unit_test(aes_gcm_rejects_any_flipped_bit),
+        cmocka_unit_test(aes_gcm_empty_plaintext_round_trips),
+        cmocka_unit_test(aes_gcm_invalid_key_sizes_are_rejected),
         cmocka_unit_test(constant_time_equality_compares_contents),
-        cmocka_unit_test(guarded_memory_keeps_a_copy_of_the_secret),
-        cmocka_unit_test(random_bytes_differ),
-        cmocka_unit_test(seal_and_open_append_nul_terminated_output),
+        cmocka_unit_test(guard_page_allocation_keeps_a_copy_of_the_secret),
+        cmocka_unit_test(secure_random_bytes_differ),
+        cmocka_unit_test(aes_gcm_seal_and_open_append_nul_terminated_output),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

@@ -23,7 +23,7 @@ static const struct {
       "ignored" },
 };
 
-static void only_the_correct_password_matches(void **state)
+static void bcrypt_matches_only_the_correct_password(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(vectors); i++) {
@@ -36,7 +36,7 @@ static void only_the_correct_password_matches(void **state)
     assert_false(bcrypt_check(str_c(vectors[0].hash), STR("U*U\0")));
 }
 
-static void malformed_hash_never_matches(void **state)
+static void malformed_bcrypt_hash_never_matches(void **state)
 {
     (void)state;
     const struct str bad[] = {
@@ -66,7 +66,7 @@ static void *check_many(void *arg)
     return NULL;
 }
 
-static void concurrent_checks_are_independent(void **state)
+static void concurrent_bcrypt_checks_are_independent(void **state)
 {
     (void)state;
     pthread_t threads[3];
@@ -79,7 +79,7 @@ static void concurrent_checks_are_independent(void **state)
     }
 }
 
-static void hash_needs_valid_characters_and_cost_4_to_31(void **state)
+static void bcrypt_hash_needs_valid_characters_and_cost_4_to_31(void **state)
 {
     (void)state;
     char hash[61];
@@ -99,10 +99,10 @@ static void hash_needs_valid_characters_and_cost_4_to_31(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_the_correct_password_matches),
-        cmocka_unit_test(malformed_hash_never_matches),
-        cmocka_unit_test(concurrent_checks_are_independent),
-        cmocka_unit_test(hash_needs_valid_characters_and_cost_4_to_31),
+        cmocka_unit_test(bcrypt_matches_only_the_correct_password),
+        cmocka_unit_test(malformed_bcrypt_hash_never_matches),
+        cmocka_unit_test(concurrent_bcrypt_checks_are_independent),
+        cmocka_unit_test(bcrypt_hash_needs_valid_characters_and_cost_4_to_31),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

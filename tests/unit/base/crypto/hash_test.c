@@ -19,7 +19,7 @@ static const char *hex_of(const uint8_t *bytes, size_t n)
     return text;
 }
 
-static void digests_match_published_vectors(void **state)
+static void hash_digests_match_published_test_vectors(void **state)
 {
     (void)state;
     uint8_t out[SHA256_BYTES];
@@ -126,7 +126,7 @@ static void incremental_digest_matches_one_shot(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(digests_match_published_vectors),
+        cmocka_unit_test(hash_digests_match_published_test_vectors),
         cmocka_unit_test(hmacs_match_published_vectors),
         cmocka_unit_test(xxh64_matches_known_alert_hash),
         cmocka_unit_test(xxh64_stream_matches_one_shot_for_any_split),

@@ -42,7 +42,7 @@ static void ulids_sort_by_time_and_carry_all_bits(void **state)
     assert_string_equal(text, "7ZZZZZZZZZZZZZZZZZZZZZZZZZ");
 }
 
-static void random_bytes_keep_their_order(void **state)
+static void uuid_and_ulid_keep_the_order_of_their_random_bytes(void **state)
 {
     (void)state;
     static const uint8_t random[16] = { 0x01, 0x23, 0x45, 0x67, 0x89, 0xab, 0xcd, 0xef,
@@ -82,7 +82,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(uuids_carry_version_and_variant),
         cmocka_unit_test(ulids_sort_by_time_and_carry_all_bits),
-        cmocka_unit_test(random_bytes_keep_their_order),
+        cmocka_unit_test(uuid_and_ulid_keep_the_order_of_their_random_bytes),
         cmocka_unit_test(uuid_valid_accepts_four_forms_and_rejects_bad_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -80,7 +80,7 @@ static bool verifies(gnutls_sign_algorithm_t scheme, struct str message, struct 
     return rc >= 0;
 }
 
-static void signatures_verify_with_the_public_key(void **state)
+static void rsa_signatures_verify_with_the_public_key(void **state)
 {
     static const gnutls_sign_algorithm_t schemes[] = { GNUTLS_SIGN_RSA_SHA256,
                                                        GNUTLS_SIGN_RSA_SHA384,
@@ -103,7 +103,7 @@ static void signatures_verify_with_the_public_key(void **state)
     }
 }
 
-static void unsupported_keys_are_rejected(void **state)
+static void unsupported_rsa_keys_are_rejected(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -121,7 +121,7 @@ static void unsupported_keys_are_rejected(void **state)
     assert_int_equal(out.n, 0);
 }
 
-static void key_size_is_limited_to_64_kib(void **state)
+static void rsa_key_size_is_limited_to_64_kib(void **state)
 {
     (void)state;
     struct buf key = { 0 }, out = { 0 };
@@ -139,9 +139,9 @@ static void key_size_is_limited_to_64_kib(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(signatures_verify_with_the_public_key),
-        cmocka_unit_test(unsupported_keys_are_rejected),
-        cmocka_unit_test(key_size_is_limited_to_64_kib),
+        cmocka_unit_test(rsa_signatures_verify_with_the_public_key),
+        cmocka_unit_test(unsupported_rsa_keys_are_rejected),
+        cmocka_unit_test(rsa_key_size_is_limited_to_64_kib),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

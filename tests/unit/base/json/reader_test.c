@@ -85,7 +85,7 @@ static bool skip_text(struct str text, struct err *err)
     return ok;
 }
 
-static void reader_returns_all_values_in_order(void **state)
+static void json_reader_returns_all_values_in_order(void **state)
 {
     (void)state;
     const struct str text =
@@ -97,7 +97,7 @@ static void reader_returns_all_values_in_order(void **state)
     buf_deinit(&out);
 }
 
-static void strings_unescape_as_in_go(void **state)
+static void json_strings_unescape_as_in_go(void **state)
 {
     (void)state;
     static const struct {
@@ -132,7 +132,7 @@ static void strings_unescape_as_in_go(void **state)
     }
 }
 
-static void plain_strings_are_slices_of_the_text(void **state)
+static void json_plain_strings_are_slices_of_the_text(void **state)
 {
     (void)state;
     struct arena arena;
@@ -153,7 +153,7 @@ static void plain_strings_are_slices_of_the_text(void **state)
     arena_deinit(&arena);
 }
 
-static void exceeding_arena_limit_is_an_error(void **state)
+static void json_reader_fails_when_arena_limit_is_exceeded(void **state)
 {
     (void)state;
     struct arena arena;
@@ -168,7 +168,7 @@ static void exceeding_arena_limit_is_an_error(void **state)
     arena_deinit(&arena);
 }
 
-static void syntax_errors_use_go_wording(void **state)
+static void json_syntax_errors_use_go_wording(void **state)
 {
     (void)state;
     static const struct {
@@ -224,7 +224,7 @@ static void syntax_errors_use_go_wording(void **state)
     }
 }
 
-static void type_error_includes_the_path(void **state)
+static void json_type_error_includes_the_path(void **state)
 {
     (void)state;
     struct arena arena;
@@ -259,7 +259,7 @@ static void type_error_includes_the_path(void **state)
     arena_deinit(&arena);
 }
 
-static void syntax_error_takes_precedence_over_type_error(void **state)
+static void json_syntax_error_takes_precedence_over_type_error(void **state)
 {
     (void)state;
     struct arena arena;
@@ -280,7 +280,7 @@ static void syntax_error_takes_precedence_over_type_error(void **state)
     arena_deinit(&arena);
 }
 
-static void numbers_convert_or_report_an_error(void **state)
+static void json_numbers_convert_or_report_an_error(void **state)
 {
     (void)state;
     struct arena arena;
@@ -305,7 +305,7 @@ static void numbers_convert_or_report_an_error(void **state)
     arena_deinit(&arena);
 }
 
-static void depth_is_bounded(void **state)
+static void json_nesting_depth_is_bounded(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -320,7 +320,7 @@ static void depth_is_bounded(void **state)
     buf_deinit(&text);
 }
 
-static void raw_value_returns_its_source_bytes(void **state)
+static void json_raw_value_returns_its_source_bytes(void **state)
 {
     (void)state;
     struct arena arena;
@@ -347,7 +347,7 @@ static bool only_jansson_objects(const char *text)
 }
 
 /* Compares the reader with jansson on truncated and mutated documents. */
-static void mutated_documents_validate_as_in_jansson(void **state)
+static void mutated_json_documents_validate_as_in_jansson(void **state)
 {
     (void)state;
     static const char *const seeds[] = {
@@ -388,7 +388,7 @@ static void mutated_documents_validate_as_in_jansson(void **state)
     assert_true(good > 5000);
 }
 
-static void finishing_inside_a_container_fails(void **state)
+static void finishing_json_inside_an_array_or_object_fails(void **state)
 {
     struct json_reader r;
     struct arena a;
@@ -438,7 +438,7 @@ static void null_is_at(struct str text, const char *want)
     arena_deinit(&a);
 }
 
-static void error_path_ignores_closed_containers_and_strings(void **state)
+static void json_error_path_ignores_closed_containers_and_strings(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -478,7 +478,7 @@ static bool read_as(struct json_reader *r, int kind)
                        : jr_skip(r);
 }
 
-static void accessors_reject_wrong_types_and_truncated_values(void **state)
+static void json_accessors_reject_wrong_types_and_truncated_values(void **state)
 {
     (void)state;
     static const char *const texts[] = { "null", "false", "-1", "\"\\u00e9\"", "[]", "{}" };
@@ -508,7 +508,7 @@ static void accessors_reject_wrong_types_and_truncated_values(void **state)
     arena_deinit(&a);
 }
 
-static void reader_does_not_read_past_the_input(void **state)
+static void json_reader_does_not_read_past_the_input(void **state)
 {
     (void)state;
     const struct str whole = STR("{ \"a long key, in words\"\t:\r\n[-10.25E-10, true, "
@@ -524,7 +524,7 @@ static void reader_does_not_read_past_the_input(void **state)
     }
 }
 
-static void surrogate_pair_requires_high_then_low(void **state)
+static void json_surrogate_pair_requires_high_then_low(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -549,7 +549,7 @@ static void surrogate_pair_requires_high_then_low(void **state)
     }
 }
 
-static void string_bytes_are_handled_alike_at_every_offset(void **state)
+static void json_string_bytes_are_handled_alike_at_every_offset(void **state)
 {
     (void)state;
     struct arena a;
@@ -567,7 +567,7 @@ static void string_bytes_are_handled_alike_at_every_offset(void **state)
     arena_deinit(&a);
 }
 
-static void reading_only_first_value_ignores_trailing_text(void **state)
+static void reading_only_first_json_value_ignores_trailing_text(void **state)
 {
     (void)state;
     struct json_reader r;
@@ -588,24 +588,24 @@ static void reading_only_first_value_ignores_trailing_text(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(reader_returns_all_values_in_order),
-        cmocka_unit_test(strings_unescape_as_in_go),
-        cmocka_unit_test(plain_strings_are_slices_of_the_text),
-        cmocka_unit_test(exceeding_arena_limit_is_an_error),
-        cmocka_unit_test(syntax_errors_use_go_wording),
-        cmocka_unit_test(type_error_includes_the_path),
-        cmocka_unit_test(syntax_error_takes_precedence_over_type_error),
-        cmocka_unit_test(numbers_convert_or_report_an_error),
-        cmocka_unit_test(depth_is_bounded),
-        cmocka_unit_test(raw_value_returns_its_source_bytes),
-        cmocka_unit_test(finishing_inside_a_container_fails),
-        cmocka_unit_test(mutated_documents_validate_as_in_jansson),
-        cmocka_unit_test(error_path_ignores_closed_containers_and_strings),
-        cmocka_unit_test(accessors_reject_wrong_types_and_truncated_values),
-        cmocka_unit_test(reader_does_not_read_past_the_input),
-        cmocka_unit_test(surrogate_pair_requires_high_then_low),
-        cmocka_unit_test(string_bytes_are_handled_alike_at_every_offset),
-        cmocka_unit_test(reading_only_first_value_ignores_trailing_text),
+        cmocka_unit_test(json_reader_returns_all_values_in_order),
+        cmocka_unit_test(json_strings_unescape_as_in_go),
+        cmocka_unit_test(json_plain_strings_are_slices_of_the_text),
+        cmocka_unit_test(json_reader_fails_when_arena_limit_is_exceeded),
+        cmocka_unit_test(json_syntax_errors_use_go_wording),
+        cmocka_unit_test(json_type_error_includes_the_path),
+        cmocka_unit_test(json_syntax_error_takes_precedence_over_type_error),
+        cmocka_unit_test(json_numbers_convert_or_report_an_error),
+        cmocka_unit_test(json_nesting_depth_is_bounded),
+        cmocka_unit_test(json_raw_value_returns_its_source_bytes),
+        cmocka_unit_test(finishing_json_inside_an_array_or_object_fails),
+        cmocka_unit_test(mutated_json_documents_validate_as_in_jansson),
+        cmocka_unit_test(json_error_path_ignores_closed_containers_and_strings),
+        cmocka_unit_test(json_accessors_reject_wrong_types_and_truncated_values),
+        cmocka_unit_test(json_reader_does_not_read_past_the_input),
+        cmocka_unit_test(json_surrogate_pair_requires_high_then_low),
+        cmocka_unit_test(json_string_bytes_are_handled_alike_at_every_offset),
+        cmocka_unit_test(reading_only_first_json_value_ignores_trailing_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,7 @@
 #include <math.h>
 #include <string.h>
 
-static void commas_are_inserted_automatically(void **state)
+static void json_commas_are_inserted_automatically(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -43,7 +43,7 @@ static void commas_are_inserted_automatically(void **state)
     buf_deinit(&out);
 }
 
-static void strings_escape_as_in_go(void **state)
+static void json_strings_escape_as_in_go(void **state)
 {
     (void)state;
     static const struct {
@@ -71,7 +71,7 @@ static void strings_escape_as_in_go(void **state)
     }
 }
 
-static void jansson_reads_back_every_byte_pair(void **state)
+static void jansson_reads_back_every_escaped_byte_pair(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -94,7 +94,7 @@ static void jansson_reads_back_every_byte_pair(void **state)
 
 /* The writer scans eight bytes at a time. The result must not depend on a byte's offset in the
  * word. */
-static void bytes_are_escaped_alike_at_every_offset(void **state)
+static void json_bytes_are_escaped_alike_at_every_offset(void **state)
 {
     (void)state;
     struct buf out = { 0 }, alone = { 0 };
@@ -120,7 +120,7 @@ static void bytes_are_escaped_alike_at_every_offset(void **state)
     buf_deinit(&alone);
 }
 
-static void key_value_output_equals_key_then_string(void **state)
+static void json_key_value_output_equals_key_then_string(void **state)
 {
     (void)state;
     static const struct str texts[] = {
@@ -147,7 +147,7 @@ static void key_value_output_equals_key_then_string(void **state)
     buf_deinit(&parts);
 }
 
-static void key_value_respects_the_buffer_limit(void **state)
+static void json_key_value_respects_the_buffer_limit(void **state)
 {
     (void)state;
     struct buf out = { .limit_bytes = 8 };
@@ -160,7 +160,7 @@ static void key_value_respects_the_buffer_limit(void **state)
     buf_deinit(&out);
 }
 
-static void writer_with_reused_buffer_does_not_allocate(void **state)
+static void json_writer_with_reused_buffer_does_not_allocate(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -179,7 +179,7 @@ static void writer_with_reused_buffer_does_not_allocate(void **state)
     buf_deinit(&out);
 }
 
-static void key_value_functions_write_every_value_type(void **state)
+static void json_key_value_functions_write_every_value_type(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -200,7 +200,7 @@ static void key_value_functions_write_every_value_type(void **state)
     buf_deinit(&out);
 }
 
-static void times_are_utc_and_non_finite_numbers_are_rejected(void **state)
+static void json_times_are_utc_and_non_finite_numbers_are_rejected(void **state)
 {
     (void)state;
     static const struct {
@@ -228,15 +228,15 @@ static void times_are_utc_and_non_finite_numbers_are_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(commas_are_inserted_automatically),
-        cmocka_unit_test(strings_escape_as_in_go),
-        cmocka_unit_test(jansson_reads_back_every_byte_pair),
-        cmocka_unit_test(bytes_are_escaped_alike_at_every_offset),
-        cmocka_unit_test(key_value_output_equals_key_then_string),
-        cmocka_unit_test(key_value_respects_the_buffer_limit),
-        cmocka_unit_test(writer_with_reused_buffer_does_not_allocate),
-        cmocka_unit_test(key_value_functions_write_every_value_type),
-        cmocka_unit_test(times_are_utc_and_non_finite_numbers_are_rejected),
+        cmocka_unit_test(json_commas_are_inserted_automatically),
+        cmocka_unit_test(json_strings_escape_as_in_go),
+        cmocka_unit_test(jansson_reads_back_every_escaped_byte_pair),
+        cmocka_unit_test(json_bytes_are_escaped_alike_at_every_offset),
+        cmocka_unit_test(json_key_value_output_equals_key_then_string),
+        cmocka_unit_test(json_key_value_respects_the_buffer_limit),
+        cmocka_unit_test(json_writer_with_reused_buffer_does_not_allocate),
+        cmocka_unit_test(json_key_value_functions_write_every_value_type),
+        cmocka_unit_test(json_times_are_utc_and_non_finite_numbers_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -27,7 +27,7 @@ static void as_json(const char *xml, const char *want)
     arena_deinit(&a);
 }
 
-static void elements_convert_to_json_strings_objects_and_arrays(void **state)
+static void xml_elements_convert_to_json_strings_objects_and_arrays(void **state)
 {
     (void)state;
     as_json("<a>x &amp; y</a>", "\"x & y\"");
@@ -36,7 +36,7 @@ static void elements_convert_to_json_strings_objects_and_arrays(void **state)
             "{\"i\":[\"1\",{\"x\":\"2\"},\"3\"],\"j\":\"4\"}");
 }
 
-static void excessive_nesting_and_expansion_are_rejected(void **state)
+static void excessive_xml_nesting_and_expansion_are_rejected(void **state)
 {
     struct arena a;
     struct err err = { 0 };
@@ -58,7 +58,7 @@ static void excessive_nesting_and_expansion_are_rejected(void **state)
     arena_deinit(&a);
 }
 
-static void element_exposes_text_source_and_enabled_attribute(void **state)
+static void xml_element_exposes_text_source_and_enabled_attribute(void **state)
 {
     struct arena a;
     struct err err = { 0 };
@@ -78,7 +78,7 @@ static void element_exposes_text_source_and_enabled_attribute(void **state)
     arena_deinit(&a);
 }
 
-static void empty_element_beyond_max_depth_is_rejected(void **state)
+static void empty_xml_element_beyond_max_depth_is_rejected(void **state)
 {
     struct arena a;
     struct buf text = { 0 };
@@ -99,10 +99,10 @@ static void empty_element_beyond_max_depth_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(elements_convert_to_json_strings_objects_and_arrays),
-        cmocka_unit_test(excessive_nesting_and_expansion_are_rejected),
-        cmocka_unit_test(element_exposes_text_source_and_enabled_attribute),
-        cmocka_unit_test(empty_element_beyond_max_depth_is_rejected),
+        cmocka_unit_test(xml_elements_convert_to_json_strings_objects_and_arrays),
+        cmocka_unit_test(excessive_xml_nesting_and_expansion_are_rejected),
+        cmocka_unit_test(xml_element_exposes_text_source_and_enabled_attribute),
+        cmocka_unit_test(empty_xml_element_beyond_max_depth_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,7 +28,7 @@ static bool matches(const char *text, unsigned flags, const char *subject)
     return yes;
 }
 
-static void syntax_errors_use_go_wording(void **state)
+static void regex_syntax_errors_use_go_wording(void **state)
 {
     (void)state;
     static const struct {
@@ -88,7 +88,7 @@ static void go_syntax_missing_from_re2_is_accepted(void **state)
     assert_false(matches("^\\Qa.b", 0, "axb"));
 }
 
-static void anchored_pattern_must_match_whole_input(void **state)
+static void anchored_regex_must_match_whole_input(void **state)
 {
     (void)state;
     assert_false(matches("foo|bar", REGEX_ANCHORED, "xbar"));
@@ -99,7 +99,7 @@ static void anchored_pattern_must_match_whole_input(void **state)
     assert_false(matches("a$", REGEX_ANCHORED, "a\n"));
 }
 
-static void literals_of_a_set_are_sorted_and_unique(void **state)
+static void literals_of_a_regex_alternation_are_sorted_and_unique(void **state)
 {
     (void)state;
     struct regex *re = compile("prod-(b|a)[12]|x\\.y|prod-a1", REGEX_ANCHORED);
@@ -118,7 +118,7 @@ static void literals_of_a_set_are_sorted_and_unique(void **state)
     regex_release(re);
 }
 
-static void prefix_is_common_to_all_matches(void **state)
+static void regex_prefix_is_common_to_all_matches(void **state)
 {
     (void)state;
     static const struct {
@@ -138,7 +138,7 @@ static void prefix_is_common_to_all_matches(void **state)
     }
 }
 
-static void wildcards_match_newlines_only_with_dotall(void **state)
+static void regex_wildcards_match_newlines_only_with_dotall(void **state)
 {
     (void)state;
     assert_true(matches(".*", REGEX_ANCHORED, ""));
@@ -151,7 +151,7 @@ static void wildcards_match_newlines_only_with_dotall(void **state)
     assert_true(matches(".+-x", REGEX_ANCHORED, "a-x"));
 }
 
-static void matches_empty_is_reported(void **state)
+static void regex_reports_whether_it_matches_the_empty_string(void **state)
 {
     (void)state;
     struct regex *yes = compile("a*", REGEX_ANCHORED), *set = compile("|a", REGEX_ANCHORED),
@@ -175,7 +175,7 @@ static void replace_is(const char *text, const char *subject, const char *replac
     regex_release(re);
 }
 
-static void replacement_expands_as_in_go(void **state)
+static void regex_replacement_expands_as_in_go(void **state)
 {
     (void)state;
     replace_is("(a)(b)?", "xaab", "[$1$2]", "x[a][ab]");
@@ -187,7 +187,7 @@ static void replacement_expands_as_in_go(void **state)
     replace_is("(?P<n>a)|(?P<n>b)", "ab", "<$n>", "<a><b>");
 }
 
-static void literal_pattern_supports_capture_groups(void **state)
+static void literal_regex_supports_capture_groups(void **state)
 {
     (void)state;
     struct regex *re = compile("(foo)-(bar|baz)", REGEX_ANCHORED);
@@ -202,7 +202,7 @@ static void literal_pattern_supports_capture_groups(void **state)
     regex_release(re);
 }
 
-static void invalid_bytes_are_one_character_each(void **state)
+static void regex_invalid_bytes_are_one_character_each(void **state)
 {
     (void)state;
     struct regex *re = compile("a(.)b", 0);
@@ -215,7 +215,7 @@ static void invalid_bytes_are_one_character_each(void **state)
     regex_release(re);
 }
 
-static void pattern_over_length_limit_is_rejected(void **state)
+static void regex_over_length_limit_is_rejected(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -226,7 +226,7 @@ static void pattern_over_length_limit_is_rejected(void **state)
     buf_deinit(&text);
 }
 
-static void program_over_memory_limit_is_rejected(void **state)
+static void regex_program_over_memory_limit_is_rejected(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -247,7 +247,7 @@ static void *find_many(void *arg)
     return re;
 }
 
-static void compiled_pattern_is_usable_by_many_threads(void **state)
+static void compiled_regex_is_usable_by_many_threads(void **state)
 {
     (void)state;
     struct regex *re = compile("(a|b)", REGEX_ANCHORED);
@@ -262,7 +262,7 @@ static void compiled_pattern_is_usable_by_many_threads(void **state)
     }
 }
 
-static void expensive_pattern_is_rejected_before_compiling(void **state)
+static void expensive_regex_is_rejected_before_compiling(void **state)
 {
     (void)state;
     static const struct {
@@ -281,7 +281,7 @@ static void expensive_pattern_is_rejected_before_compiling(void **state)
 }
 
 /* Scanning the whole input for each match would take hours. */
-static void replace_all_takes_linear_time(void **state)
+static void regex_replace_all_takes_linear_time(void **state)
 {
     (void)state;
     static const char *const words[] = { "\xc3\xa9 ", "\xff " };
@@ -298,7 +298,7 @@ static void replace_all_takes_linear_time(void **state)
     regex_release(re);
 }
 
-static void substring_fast_path_agrees_with_re2(void **state)
+static void regex_substring_fast_path_agrees_with_re2(void **state)
 {
     (void)state;
     static const char *const patterns[] = { ".*a.*",  ".+a.*",    ".*a.+",
@@ -326,22 +326,22 @@ static void substring_fast_path_agrees_with_re2(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(syntax_errors_use_go_wording),
+        cmocka_unit_test(regex_syntax_errors_use_go_wording),
         cmocka_unit_test(go_syntax_missing_from_re2_is_accepted),
-        cmocka_unit_test(anchored_pattern_must_match_whole_input),
-        cmocka_unit_test(literals_of_a_set_are_sorted_and_unique),
-        cmocka_unit_test(prefix_is_common_to_all_matches),
-        cmocka_unit_test(wildcards_match_newlines_only_with_dotall),
-        cmocka_unit_test(matches_empty_is_reported),
-        cmocka_unit_test(replacement_expands_as_in_go),
-        cmocka_unit_test(literal_pattern_supports_capture_groups),
-        cmocka_unit_test(invalid_bytes_are_one_character_each),
-        cmocka_unit_test(pattern_over_length_limit_is_rejected),
-        cmocka_unit_test(program_over_memory_limit_is_rejected),
-        cmocka_unit_test(expensive_pattern_is_rejected_before_compiling),
-        cmocka_unit_test(replace_all_takes_linear_time),
-        cmocka_unit_test(compiled_pattern_is_usable_by_many_threads),
-        cmocka_unit_test(substring_fast_path_agrees_with_re2),
+        cmocka_unit_test(anchored_regex_must_match_whole_input),
+        cmocka_unit_test(literals_of_a_regex_alternation_are_sorted_and_unique),
+        cmocka_unit_test(regex_prefix_is_common_to_all_matches),
+        cmocka_unit_test(regex_wildcards_match_newlines_only_with_dotall),
+        cmocka_unit_test(regex_reports_whether_it_matches_the_empty_string),
+        cmocka_unit_test(regex_replacement_expands_as_in_go),
+        cmocka_unit_test(literal_regex_supports_capture_groups),
+        cmocka_unit_test(regex_invalid_bytes_are_one_character_each),
+        cmocka_unit_test(regex_over_length_limit_is_rejected),
+        cmocka_unit_test(regex_program_over_memory_limit_is_rejected),
+        cmocka_unit_test(expensive_regex_is_rejected_before_compiling),
+        cmocka_unit_test(regex_replace_all_takes_linear_time),
+        cmocka_unit_test(compiled_regex_is_usable_by_many_threads),
+        cmocka_unit_test(regex_substring_fast_path_agrees_with_re2),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

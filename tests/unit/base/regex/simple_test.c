@@ -44,7 +44,7 @@ static void all_are(const char *const (*cases)[2], size_t n)
     }
 }
 
-static void finite_pattern_expands_to_all_its_literals(void **state)
+static void finite_regex_expands_to_all_its_literals(void **state)
 {
     static const char *const cases[][2] = {
         { "", "set " },
@@ -66,7 +66,7 @@ static void finite_pattern_expands_to_all_its_literals(void **state)
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void complex_pattern_is_not_expanded_to_literals(void **state)
+static void complex_regex_is_not_expanded_to_literals(void **state)
 {
     static const char *const texts[] = {
         "[^a]",   "[a-]",       "[-a]",  "[b-a]", "[A-a]", "[0-a]", "[0-:]",        "[:-;]",
@@ -79,7 +79,7 @@ static void complex_pattern_is_not_expanded_to_literals(void **state)
         all_are(&(const char *const[2]){ texts[i], "none" }, 1);
 }
 
-static void literal_with_leading_or_trailing_wildcard_is_simple(void **state)
+static void regex_literal_with_outer_wildcard_needs_no_automaton(void **state)
 {
     static const char *const cases[][2] = {
         { ".*", "affix *" },          { ".+", "affix +" },      { "a.*", "affix a*, prefix a" },
@@ -91,7 +91,7 @@ static void literal_with_leading_or_trailing_wildcard_is_simple(void **state)
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void other_patterns_yield_prefix_unless_alternated(void **state)
+static void other_regexes_yield_literal_prefix_unless_alternated(void **state)
 {
     static const char *const cases[][2] = {
         { "ab{2}", "none, prefix a" },
@@ -114,7 +114,7 @@ static void other_patterns_yield_prefix_unless_alternated(void **state)
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void nul_is_a_literal_except_in_a_class(void **state)
+static void nul_in_regex_is_a_literal_except_in_a_class(void **state)
 {
     const struct str texts[] = { STR("(a)\0"), STR("[\0]"), STR("\\\0") };
     (void)state;
@@ -126,7 +126,7 @@ static void nul_is_a_literal_except_in_a_class(void **state)
     }
 }
 
-static void set_size_is_limited(void **state)
+static void regex_expansion_to_literals_is_limited(void **state)
 {
     static const struct {
         const char *first, *piece;
@@ -169,12 +169,12 @@ static void set_size_is_limited(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(finite_pattern_expands_to_all_its_literals),
-        cmocka_unit_test(complex_pattern_is_not_expanded_to_literals),
-        cmocka_unit_test(literal_with_leading_or_trailing_wildcard_is_simple),
-        cmocka_unit_test(other_patterns_yield_prefix_unless_alternated),
-        cmocka_unit_test(nul_is_a_literal_except_in_a_class),
-        cmocka_unit_test(set_size_is_limited),
+        cmocka_unit_test(finite_regex_expands_to_all_its_literals),
+        cmocka_unit_test(complex_regex_is_not_expanded_to_literals),
+        cmocka_unit_test(regex_literal_with_outer_wildcard_needs_no_automaton),
+        cmocka_unit_test(other_regexes_yield_literal_prefix_unless_alternated),
+        cmocka_unit_test(nul_in_regex_is_a_literal_except_in_a_class),
+        cmocka_unit_test(regex_expansion_to_literals_is_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

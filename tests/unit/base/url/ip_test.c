@@ -7,7 +7,7 @@
 
 #include "base/url/ip.h"
 
-static void addresses_are_read_strictly_and_written_canonically(void **state)
+static void ip_addresses_are_read_strictly_and_written_canonically(void **state)
 {
     (void)state;
     static const struct {
@@ -71,7 +71,7 @@ static struct ip ip_of(const char *text)
     return ip;
 }
 
-static void prefix_contains_addresses_with_same_leading_bits(void **state)
+static void cidr_prefix_contains_addresses_with_same_leading_bits(void **state)
 {
     (void)state;
     static const struct {
@@ -103,7 +103,7 @@ static void prefix_contains_addresses_with_same_leading_bits(void **state)
     }
 }
 
-static void addresses_are_classified(void **state)
+static void ip_addresses_are_classified_by_address_range(void **state)
 {
     (void)state;
     struct ip a = ip_of("127.9.9.9"), b = ip_of("::1"), c = ip_of("::ffff:127.0.0.1"),
@@ -157,7 +157,7 @@ static void host_port_split_matches_go(void **state)
     buf_deinit(&b);
 }
 
-static void brackets_are_allowed_only_around_the_whole_host(void **state)
+static void ipv6_brackets_are_allowed_only_around_the_whole_host(void **state)
 {
     (void)state;
     struct str host, port;
@@ -174,11 +174,11 @@ static void brackets_are_allowed_only_around_the_whole_host(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(addresses_are_read_strictly_and_written_canonically),
-        cmocka_unit_test(prefix_contains_addresses_with_same_leading_bits),
-        cmocka_unit_test(addresses_are_classified),
+        cmocka_unit_test(ip_addresses_are_read_strictly_and_written_canonically),
+        cmocka_unit_test(cidr_prefix_contains_addresses_with_same_leading_bits),
+        cmocka_unit_test(ip_addresses_are_classified_by_address_range),
         cmocka_unit_test(host_port_split_matches_go),
-        cmocka_unit_test(brackets_are_allowed_only_around_the_whole_host),
+        cmocka_unit_test(ipv6_brackets_are_allowed_only_around_the_whole_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

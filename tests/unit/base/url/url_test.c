@@ -135,7 +135,7 @@ static void urls_are_read_and_written_as_go_does(void **state)
     arena_deinit(&a);
 }
 
-static void references_resolve_as_in_rfc_3986_and_go(void **state)
+static void url_references_resolve_as_in_rfc_3986_and_go(void **state)
 {
     (void)state;
     static const struct {
@@ -245,7 +245,7 @@ static void references_resolve_as_in_rfc_3986_and_go(void **state)
     arena_deinit(&a);
 }
 
-static void paths_are_cleaned(void **state)
+static void url_paths_are_cleaned(void **state)
 {
     (void)state;
     static const char *const clean[][2] = {
@@ -266,7 +266,7 @@ static void paths_are_cleaned(void **state)
     arena_deinit(&a);
 }
 
-static void query_and_path_use_their_own_escaping(void **state)
+static void url_query_and_path_use_their_own_escaping(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -286,7 +286,7 @@ static void query_and_path_use_their_own_escaping(void **state)
     buf_deinit(&b);
 }
 
-static void passwords_can_be_redacted_and_requests_must_be_absolute(void **state)
+static void url_password_is_redacted_and_request_url_is_absolute(void **state)
 {
     (void)state;
     struct arena a;
@@ -314,10 +314,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(urls_are_read_and_written_as_go_does),
-        cmocka_unit_test(references_resolve_as_in_rfc_3986_and_go),
-        cmocka_unit_test(paths_are_cleaned),
-        cmocka_unit_test(query_and_path_use_their_own_escaping),
-        cmocka_unit_test(passwords_can_be_redacted_and_requests_must_be_absolute),
+        cmocka_unit_test(url_references_resolve_as_in_rfc_3986_and_go),
+        cmocka_unit_test(url_paths_are_cleaned),
+        cmocka_unit_test(url_query_and_path_use_their_own_escaping),
+        cmocka_unit_test(url_password_is_redacted_and_request_url_is_absolute),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -49,7 +49,7 @@ static void fill(struct rng *rng, struct buf *b, size_t n, unsigned variety)
         buf_byte(b, (char)rng_below(rng, variety));
 }
 
-static void texts_round_trip_and_are_appended(void **state)
+static void compressed_texts_round_trip_and_are_appended(void **state)
 {
     (void)state;
     struct rng rng;
@@ -76,7 +76,7 @@ static void texts_round_trip_and_are_appended(void **state)
     buf_deinit(&text);
 }
 
-static void one_byte_over_the_limit_is_rejected(void **state)
+static void decompression_rejects_one_byte_over_the_limit(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -97,7 +97,7 @@ static void one_byte_over_the_limit_is_rejected(void **state)
     buf_deinit(&text);
 }
 
-static void corrupt_input_never_exceeds_the_limit(void **state)
+static void corrupt_compressed_input_never_exceeds_output_limit(void **state)
 {
     (void)state;
     struct rng rng;
@@ -145,7 +145,7 @@ static void snappy_rejects_huge_length_before_allocating(void **state)
     assert_int_equal(err.code, ERR_INVALID);
 }
 
-static void consecutive_members_are_concatenated(void **state)
+static void consecutive_compressed_streams_are_concatenated(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
@@ -164,7 +164,7 @@ static void consecutive_members_are_concatenated(void **state)
     buf_deinit(&out);
 }
 
-static void snappy_first_byte_comes_from_first_literal(void **state)
+static void snappy_peek_reads_first_byte_from_first_literal(void **state)
 {
     (void)state;
     static const struct {
@@ -186,7 +186,7 @@ static void snappy_first_byte_comes_from_first_literal(void **state)
     }
 }
 
-static void failure_reports_reason_and_keeps_output_terminated(void **state)
+static void decompression_failure_has_reason_and_terminated_output(void **state)
 {
     (void)state;
     static const struct {
@@ -221,7 +221,7 @@ static struct buf used_buffer(void)
     return b;
 }
 
-static void streaming_flushes_each_write_and_decodes_in_slices(void **state)
+static void compressor_flushes_each_write_and_decodes_in_slices(void **state)
 {
     (void)state;
     struct unpacker *u = unpacker_new();
@@ -267,7 +267,7 @@ static void streaming_flushes_each_write_and_decodes_in_slices(void **state)
     buf_deinit(&text);
 }
 
-static void output_is_nul_terminated(void **state)
+static void decompressed_output_is_nul_terminated(void **state)
 {
     (void)state;
     for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
@@ -282,7 +282,7 @@ static void output_is_nul_terminated(void **state)
     }
 }
 
-static void streaming_compressor_uses_its_level(void **state)
+static void streaming_compressor_uses_its_compression_level(void **state)
 {
     (void)state;
     struct buf text = { 0 }, packed[2] = { { 0 }, { 0 } };
@@ -303,16 +303,16 @@ static void streaming_compressor_uses_its_level(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(texts_round_trip_and_are_appended),
-        cmocka_unit_test(one_byte_over_the_limit_is_rejected),
-        cmocka_unit_test(corrupt_input_never_exceeds_the_limit),
+        cmocka_unit_test(compressed_texts_round_trip_and_are_appended),
+        cmocka_unit_test(decompression_rejects_one_byte_over_the_limit),
+        cmocka_unit_test(corrupt_compressed_input_never_exceeds_output_limit),
         cmocka_unit_test(snappy_rejects_huge_length_before_allocating),
-        cmocka_unit_test(consecutive_members_are_concatenated),
-        cmocka_unit_test(snappy_first_byte_comes_from_first_literal),
-        cmocka_unit_test(failure_reports_reason_and_keeps_output_terminated),
-        cmocka_unit_test(streaming_flushes_each_write_and_decodes_in_slices),
-        cmocka_unit_test(output_is_nul_terminated),
-        cmocka_unit_test(streaming_compressor_uses_its_level),
+        cmocka_unit_test(consecutive_compressed_streams_are_concatenated),
+        cmocka_unit_test(snappy_peek_reads_first_byte_from_first_literal),
+        cmocka_unit_test(decompression_failure_has_reason_and_terminated_output),
+        cmocka_unit_test(compressor_flushes_each_write_and_decodes_in_slices),
+        cmocka_unit_test(decompressed_output_is_nul_terminated),
+        cmocka_unit_test(streaming_compressor_uses_its_compression_level),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

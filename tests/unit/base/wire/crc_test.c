@@ -9,7 +9,7 @@
 #include "base/rng.h"
 #include "base/wire/crc.h"
 
-static void checksums_match_published_values(void **state)
+static void crc_checksums_match_published_values(void **state)
 {
     (void)state;
     assert_int_equal(crc32_ieee(0, "123456789", 9), 0xCBF43926);
@@ -45,7 +45,7 @@ static void crc32c_implementations_agree_incrementally(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(checksums_match_published_values),
+        cmocka_unit_test(crc_checksums_match_published_values),
         cmocka_unit_test(crc32c_implementations_agree_incrementally),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

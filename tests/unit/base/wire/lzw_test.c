@@ -9,7 +9,7 @@
 #include "base/rng.h"
 #include "base/wire/lzw.h"
 
-static void short_input_encodes_as_in_go(void **state)
+static void short_lzw_input_encodes_as_in_go(void **state)
 {
     (void)state;
     static const struct {
@@ -33,7 +33,7 @@ static void short_input_encodes_as_in_go(void **state)
 
 /* The expected length and FNV-1a hash come from Go's encoder. The inputs fill the dictionary at
  * least once. */
-static void long_input_encodes_as_in_go(void **state)
+static void long_lzw_input_encodes_as_in_go(void **state)
 {
     (void)state;
     static const struct {
@@ -85,7 +85,7 @@ static void put_code(struct buf *b, uint32_t *bits, unsigned *count, uint32_t co
 }
 
 /* Simulates an encoder that never clears. The decoder must continue without adding entries. */
-static void decoder_keeps_using_a_full_dictionary(void **state)
+static void lzw_decoder_keeps_using_a_full_dictionary(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
@@ -118,7 +118,7 @@ static void decoder_keeps_using_a_full_dictionary(void **state)
     buf_deinit(&out);
 }
 
-static void corrupt_input_is_rejected(void **state)
+static void corrupt_lzw_input_is_rejected(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -135,7 +135,7 @@ static void corrupt_input_is_rejected(void **state)
     buf_deinit(&out);
 }
 
-static void random_input_does_not_crash_decoder(void **state)
+static void random_input_does_not_crash_lzw_decoder(void **state)
 {
     (void)state;
     struct rng rng;
@@ -152,7 +152,7 @@ static void random_input_does_not_crash_decoder(void **state)
     }
 }
 
-static void decoder_stops_after_the_code_that_fills_a_slice(void **state)
+static void lzw_decoder_pauses_when_its_output_buffer_is_full(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
@@ -171,7 +171,7 @@ static void decoder_stops_after_the_code_that_fills_a_slice(void **state)
     buf_deinit(&out);
 }
 
-static void lengths_near_code_width_change_round_trip(void **state)
+static void lzw_lengths_near_code_width_change_round_trip(void **state)
 {
     (void)state;
     char text[300];
@@ -192,13 +192,13 @@ static void lengths_near_code_width_change_round_trip(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(short_input_encodes_as_in_go),
-        cmocka_unit_test(long_input_encodes_as_in_go),
-        cmocka_unit_test(decoder_keeps_using_a_full_dictionary),
-        cmocka_unit_test(corrupt_input_is_rejected),
-        cmocka_unit_test(random_input_does_not_crash_decoder),
-        cmocka_unit_test(decoder_stops_after_the_code_that_fills_a_slice),
-        cmocka_unit_test(lengths_near_code_width_change_round_trip),
+        cmocka_unit_test(short_lzw_input_encodes_as_in_go),
+        cmocka_unit_test(long_lzw_input_encodes_as_in_go),
+        cmocka_unit_test(lzw_decoder_keeps_using_a_full_dictionary),
+        cmocka_unit_test(corrupt_lzw_input_is_rejected),
+        cmocka_unit_test(random_input_does_not_crash_lzw_decoder),
+        cmocka_unit_test(lzw_decoder_pauses_when_its_output_buffer_is_full),
+        cmocka_unit_test(lzw_lengths_near_code_width_change_round_trip),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -14,7 +14,7 @@ static void check_bytes(const struct buf *b, struct str want)
     assert_memory_equal(b->p, want.p, want.n);
 }
 
-static void integers_are_written_in_the_smallest_form(void **state)
+static void msgpack_integers_are_written_in_the_smallest_form(void **state)
 {
     (void)state;
     static const struct {
@@ -37,7 +37,7 @@ static void integers_are_written_in_the_smallest_form(void **state)
     }
 }
 
-static void signed_integers_of_every_width_are_read(void **state)
+static void msgpack_signed_integers_of_every_width_are_read(void **state)
 {
     (void)state;
     const int64_t values[] = { -1,        -32,       -33,
@@ -65,7 +65,7 @@ static void signed_integers_of_every_width_are_read(void **state)
     }
 }
 
-static void strings_are_written_in_raw_format(void **state)
+static void msgpack_strings_are_written_in_raw_format(void **state)
 {
     (void)state;
     const size_t sizes[] = { 0, 31, 32, 255, 256, 65535, 65536 };
@@ -86,7 +86,7 @@ static void strings_are_written_in_raw_format(void **state)
     }
 }
 
-static void reader_accepts_every_format(void **state)
+static void msgpack_reader_accepts_every_format(void **state)
 {
     (void)state;
     struct msgpack_reader r;
@@ -155,7 +155,7 @@ static void reader_accepts_every_format(void **state)
     }
 }
 
-static void negative_value_is_rejected_as_unsigned(void **state)
+static void msgpack_negative_value_is_rejected_as_unsigned(void **state)
 {
     (void)state;
     const struct str texts[] = { STR("\xff"), STR("\xd0\x80"), STR("\xd1\xff\xff"),
@@ -173,7 +173,7 @@ static void negative_value_is_rejected_as_unsigned(void **state)
     }
 }
 
-static void map_allows_any_key_order_and_unknown_keys(void **state)
+static void msgpack_map_allows_any_key_order_and_unknown_keys(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -213,7 +213,7 @@ static void map_allows_any_key_order_and_unknown_keys(void **state)
     buf_deinit(&b);
 }
 
-static void container_counts_of_every_width_are_read(void **state)
+static void msgpack_container_counts_of_every_width_are_read(void **state)
 {
     (void)state;
     const uint32_t counts[] = { 0, 15, 16, 65535, 65536 };
@@ -239,7 +239,7 @@ static void container_counts_of_every_width_are_read(void **state)
     }
 }
 
-static void truncated_or_overlong_values_are_rejected(void **state)
+static void msgpack_truncated_or_overlong_values_are_rejected(void **state)
 {
     (void)state;
     const struct str bad[] = {
@@ -309,7 +309,7 @@ static void expect_read(bool ok, bool wanted)
 }
 
 /* A four-byte length made of these bytes exceeds the input. */
-static void each_type_is_skipped_fully_and_read_only_as_itself(void **state)
+static void each_msgpack_type_is_skipped_fully_and_read_only_as_itself(void **state)
 {
     (void)state;
     char v[600];
@@ -341,7 +341,7 @@ static void each_type_is_skipped_fully_and_read_only_as_itself(void **state)
     }
 }
 
-static void limits_are_enforced_and_failure_persists(void **state)
+static void msgpack_limits_are_enforced_and_failure_persists(void **state)
 {
     (void)state;
     char deep[MSGPACK_DEPTH_MAX + 1] = { 0 };
@@ -356,7 +356,7 @@ static void limits_are_enforced_and_failure_persists(void **state)
     expect_read(msgpack_skip(&reader), false);
 }
 
-static void other_values_are_written_in_their_shortest_form(void **state)
+static void msgpack_other_values_are_written_in_their_shortest_form(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -373,17 +373,17 @@ static void other_values_are_written_in_their_shortest_form(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(integers_are_written_in_the_smallest_form),
-        cmocka_unit_test(signed_integers_of_every_width_are_read),
-        cmocka_unit_test(strings_are_written_in_raw_format),
-        cmocka_unit_test(reader_accepts_every_format),
-        cmocka_unit_test(negative_value_is_rejected_as_unsigned),
-        cmocka_unit_test(map_allows_any_key_order_and_unknown_keys),
-        cmocka_unit_test(container_counts_of_every_width_are_read),
-        cmocka_unit_test(truncated_or_overlong_values_are_rejected),
-        cmocka_unit_test(each_type_is_skipped_fully_and_read_only_as_itself),
-        cmocka_unit_test(limits_are_enforced_and_failure_persists),
-        cmocka_unit_test(other_values_are_written_in_their_shortest_form),
+        cmocka_unit_test(msgpack_integers_are_written_in_the_smallest_form),
+        cmocka_unit_test(msgpack_signed_integers_of_every_width_are_read),
+        cmocka_unit_test(msgpack_strings_are_written_in_raw_format),
+        cmocka_unit_test(msgpack_reader_accepts_every_format),
+        cmocka_unit_test(msgpack_negative_value_is_rejected_as_unsigned),
+        cmocka_unit_test(msgpack_map_allows_any_key_order_and_unknown_keys),
+        cmocka_unit_test(msgpack_container_counts_of_every_width_are_read),
+        cmocka_unit_test(msgpack_truncated_or_overlong_values_are_rejected),
+        cmocka_unit_test(each_msgpack_type_is_skipped_fully_and_read_only_as_itself),
+        cmocka_unit_test(msgpack_limits_are_enforced_and_failure_persists),
+        cmocka_unit_test(msgpack_other_values_are_written_in_their_shortest_form),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

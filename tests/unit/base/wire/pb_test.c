@@ -11,7 +11,7 @@
 
 #include <math.h>
 
-static void fields_round_trip(void **state)
+static void protobuf_fields_round_trip(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -48,7 +48,7 @@ static void encoding_matches_known_protobuf_bytes(void **state)
     buf_deinit(&b);
 }
 
-static void nesting_works_for_any_length(void **state)
+static void protobuf_nesting_works_for_any_length(void **state)
 {
     (void)state;
     const size_t lengths[] = { 0, 1, 120, 127, 128, 129, 16383, 16384, 300000 };
@@ -79,7 +79,7 @@ static void nesting_works_for_any_length(void **state)
     }
 }
 
-static void delimited_stream_round_trips(void **state)
+static void protobuf_delimited_stream_round_trips(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -106,7 +106,7 @@ static void delimited_stream_round_trips(void **state)
     buf_deinit(&b);
 }
 
-static void malformed_messages_are_rejected(void **state)
+static void protobuf_malformed_messages_are_rejected(void **state)
 {
     (void)state;
     const struct str bad[] = {
@@ -139,7 +139,7 @@ static void malformed_messages_are_rejected(void **state)
     }
 }
 
-static void groups_are_skipped(void **state)
+static void protobuf_groups_are_skipped(void **state)
 {
     (void)state;
     struct pb_reader r;
@@ -151,7 +151,7 @@ static void groups_are_skipped(void **state)
     assert_false(pb_next(&r, &f) || r.failed);
 }
 
-static void packed_fields_are_read_to_the_end(void **state)
+static void protobuf_packed_fields_are_read_to_the_end(void **state)
 {
     (void)state;
     bool failed = false;
@@ -173,7 +173,7 @@ static void packed_fields_are_read_to_the_end(void **state)
     assert_true(failed);
 }
 
-static void fields_are_found_by_their_number(void **state)
+static void protobuf_fields_are_found_by_their_number(void **state)
 {
     (void)state;
     const struct str message =
@@ -209,7 +209,7 @@ static void expect_fields(struct str message, const char *wanted)
     mem_free(memory);
 }
 
-static void field_may_end_message_and_has_no_stale_values(void **state)
+static void protobuf_field_may_end_message_and_has_no_stale_values(void **state)
 {
     (void)state;
     expect_fields(STR("\x0a\x01x\x11\x01\0\0\0\0\0\0\x02"), "1:0+1 2:200000000000001+0 ");
@@ -225,7 +225,7 @@ static void field_may_end_message_and_has_no_stale_values(void **state)
     assert_int_equal(pb_count(STR("\x08\x01\x10\x01\x08\x01\x08"), 1), 2);
 }
 
-static void group_nesting_is_limited_to_64(void **state)
+static void protobuf_group_nesting_is_limited_to_64(void **state)
 {
     (void)state;
     for (size_t depth = 64; depth <= 65; depth++) {
@@ -238,7 +238,7 @@ static void group_nesting_is_limited_to_64(void **state)
     }
 }
 
-static void a_message_that_overflows_its_buffer_is_not_closed(void **state)
+static void protobuf_message_that_overflows_its_buffer_is_not_closed(void **state)
 {
     (void)state;
     for (size_t limit = 1; limit <= 131; limit++) {
@@ -255,17 +255,17 @@ static void a_message_that_overflows_its_buffer_is_not_closed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(fields_round_trip),
+        cmocka_unit_test(protobuf_fields_round_trip),
         cmocka_unit_test(encoding_matches_known_protobuf_bytes),
-        cmocka_unit_test(nesting_works_for_any_length),
-        cmocka_unit_test(delimited_stream_round_trips),
-        cmocka_unit_test(malformed_messages_are_rejected),
-        cmocka_unit_test(groups_are_skipped),
-        cmocka_unit_test(packed_fields_are_read_to_the_end),
-        cmocka_unit_test(fields_are_found_by_their_number),
-        cmocka_unit_test(field_may_end_message_and_has_no_stale_values),
-        cmocka_unit_test(group_nesting_is_limited_to_64),
-        cmocka_unit_test(a_message_that_overflows_its_buffer_is_not_closed),
+        cmocka_unit_test(protobuf_nesting_works_for_any_length),
+        cmocka_unit_test(protobuf_delimited_stream_round_trips),
+        cmocka_unit_test(protobuf_malformed_messages_are_rejected),
+        cmocka_unit_test(protobuf_groups_are_skipped),
+        cmocka_unit_test(protobuf_packed_fields_are_read_to_the_end),
+        cmocka_unit_test(protobuf_fields_are_found_by_their_number),
+        cmocka_unit_test(protobuf_field_may_end_message_and_has_no_stale_values),
+        cmocka_unit_test(protobuf_group_nesting_is_limited_to_64),
+        cmocka_unit_test(protobuf_message_that_overflows_its_buffer_is_not_closed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,7 @@
 #define FIRST INT64_C(-62135596800)
 #define LAST  INT64_C(253402300799)
 
-static void nanoseconds_carry_and_seconds_are_clamped(void **state)
+static void protobuf_timestamp_nanoseconds_carry_and_seconds_are_clamped(void **state)
 {
     (void)state;
     static const struct {
@@ -42,7 +42,7 @@ static void nanoseconds_carry_and_seconds_are_clamped(void **state)
     }
 }
 
-static void zero_fields_are_omitted(void **state)
+static void protobuf_timestamp_zero_fields_are_omitted(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -59,8 +59,8 @@ static void zero_fields_are_omitted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nanoseconds_carry_and_seconds_are_clamped),
-        cmocka_unit_test(zero_fields_are_omitted),
+        cmocka_unit_test(protobuf_timestamp_nanoseconds_carry_and_seconds_are_clamped),
+        cmocka_unit_test(protobuf_timestamp_zero_fields_are_omitted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

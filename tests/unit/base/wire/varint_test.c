@@ -7,7 +7,7 @@
 
 #include "base/wire/varint.h"
 
-static void every_size_round_trips(void **state)
+static void every_varint_size_round_trips(void **state)
 {
     (void)state;
     for (unsigned shift = 0; shift < 64; shift++) {
@@ -33,7 +33,7 @@ static void every_size_round_trips(void **state)
     }
 }
 
-static void more_than_64_bits_are_rejected(void **state)
+static void varint_with_more_than_64_bits_is_rejected(void **state)
 {
     (void)state;
     uint64_t v;
@@ -44,7 +44,7 @@ static void more_than_64_bits_are_rejected(void **state)
     assert_int_equal(uvarint_read(STR(""), &v), 0);
 }
 
-static void zigzag_keeps_small_numbers_small(void **state)
+static void zigzag_encoding_keeps_small_numbers_small(void **state)
 {
     (void)state;
     assert_int_equal(zigzag_encode(0), 0);
@@ -68,9 +68,9 @@ static void truncated_length_prefixed_string_is_not_consumed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_size_round_trips),
-        cmocka_unit_test(more_than_64_bits_are_rejected),
-        cmocka_unit_test(zigzag_keeps_small_numbers_small),
+        cmocka_unit_test(every_varint_size_round_trips),
+        cmocka_unit_test(varint_with_more_than_64_bits_is_rejected),
+        cmocka_unit_test(zigzag_encoding_keeps_small_numbers_small),
         cmocka_unit_test(truncated_length_prefixed_string_is_not_consumed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -125,7 +125,7 @@ static void rejects(const char *text, const char *want)
     done(&f);
 }
 
-static void every_field_type_is_decoded(void **state)
+static void every_yaml_field_type_is_decoded(void **state)
 {
     (void)state;
     struct fixture f;
@@ -165,7 +165,7 @@ static void every_field_type_is_decoded(void **state)
     done(&f);
 }
 
-static void defaults_apply_and_null_clears_them(void **state)
+static void yaml_defaults_apply_and_null_clears_them(void **state)
 {
     (void)state;
     struct fixture f;
@@ -183,7 +183,7 @@ static void defaults_apply_and_null_clears_them(void **state)
     done(&f);
 }
 
-static void type_errors_are_collected(void **state)
+static void yaml_type_errors_are_collected(void **state)
 {
     (void)state;
     rejects("flag: maybe\ntext: [a]\nfoo: 1\ncount: x\nitems: {a: b}\nlist: a=b\nwait: 1d\n",
@@ -204,7 +204,7 @@ static void type_errors_are_collected(void **state)
             "yaml: unmarshal errors:\n  line 2: cannot unmarshal !!int `-1` into uint64");
 }
 
-static void failed_check_stops_decoding(void **state)
+static void failed_validation_stops_yaml_decoding(void **state)
 {
     (void)state;
     rejects("flag: maybe\nobject: {name: x, n: 13}\ntext: []\n", "13 brings bad luck");
@@ -219,7 +219,7 @@ static void failed_check_stops_decoding(void **state)
     done(&f);
 }
 
-static void merged_keys_are_not_duplicates(void **state)
+static void yaml_merged_keys_are_not_duplicates(void **state)
 {
     (void)state;
     struct fixture f;
@@ -232,7 +232,7 @@ static void merged_keys_are_not_duplicates(void **state)
             "field count is merged more than 100 times");
 }
 
-static void misspelt_keys_get_a_hint(void **state)
+static void misspelt_yaml_keys_get_a_hint(void **state)
 {
     (void)state;
     struct fixture f;
@@ -243,7 +243,7 @@ static void misspelt_keys_get_a_hint(void **state)
     done(&f);
 }
 
-static void dump_redacts_secrets_and_omits_zero_values(void **state)
+static void yaml_dump_redacts_secrets_and_omits_zero_values(void **state)
 {
     (void)state;
     struct fixture f;
@@ -271,7 +271,7 @@ static void count_row(void *arg, struct str path, const struct bind_type *owner,
     ++*(size_t *)arg;
 }
 
-static void walk_visits_every_descriptor(void **state)
+static void yaml_schema_walk_visits_every_field(void **state)
 {
     (void)state;
     size_t rows = 0;
@@ -280,7 +280,7 @@ static void walk_visits_every_descriptor(void **state)
                                3 * ARRAY_LEN(item_fields) + ARRAY_LEN(keyed_fields));
 }
 
-static void objects_with_dropped_type_errors_are_not_validated(void **state)
+static void yaml_object_with_ignored_type_error_is_not_validated(void **state)
 {
     struct buf text = { 0 };
     struct fixture f;
@@ -297,7 +297,7 @@ static void objects_with_dropped_type_errors_are_not_validated(void **state)
     buf_deinit(&text);
 }
 
-static void hooks_receive_element_errors(void **state)
+static void custom_yaml_decoder_receives_errors_of_list_elements(void **state)
 {
     struct fixture f;
     (void)state;
@@ -317,7 +317,7 @@ static void hooks_receive_element_errors(void **state)
     done(&f);
 }
 
-static void entries_of_maps_are_sorted_by_their_bytes(void **state)
+static void entries_of_yaml_maps_are_sorted_by_their_bytes(void **state)
 {
     struct fixture f;
     (void)state;
@@ -340,7 +340,7 @@ static bool is_within(struct str a, struct str b, size_t edits)
            (swapped && is_within(str_from(a, 2), str_from(b, 2), edits - 1));
 }
 
-static void only_keys_within_two_edits_get_a_hint(void **state)
+static void only_yaml_keys_within_two_edits_get_a_hint(void **state)
 {
     struct fixture f;
     (void)state;
@@ -365,18 +365,18 @@ static void only_keys_within_two_edits_get_a_hint(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_field_type_is_decoded),
-        cmocka_unit_test(defaults_apply_and_null_clears_them),
-        cmocka_unit_test(type_errors_are_collected),
-        cmocka_unit_test(failed_check_stops_decoding),
-        cmocka_unit_test(merged_keys_are_not_duplicates),
-        cmocka_unit_test(misspelt_keys_get_a_hint),
-        cmocka_unit_test(dump_redacts_secrets_and_omits_zero_values),
-        cmocka_unit_test(walk_visits_every_descriptor),
-        cmocka_unit_test(objects_with_dropped_type_errors_are_not_validated),
-        cmocka_unit_test(hooks_receive_element_errors),
-        cmocka_unit_test(entries_of_maps_are_sorted_by_their_bytes),
-        cmocka_unit_test(only_keys_within_two_edits_get_a_hint),
+        cmocka_unit_test(every_yaml_field_type_is_decoded),
+        cmocka_unit_test(yaml_defaults_apply_and_null_clears_them),
+        cmocka_unit_test(yaml_type_errors_are_collected),
+        cmocka_unit_test(failed_validation_stops_yaml_decoding),
+        cmocka_unit_test(yaml_merged_keys_are_not_duplicates),
+        cmocka_unit_test(misspelt_yaml_keys_get_a_hint),
+        cmocka_unit_test(yaml_dump_redacts_secrets_and_omits_zero_values),
+        cmocka_unit_test(yaml_schema_walk_visits_every_field),
+        cmocka_unit_test(yaml_object_with_ignored_type_error_is_not_validated),
+        cmocka_unit_test(custom_yaml_decoder_receives_errors_of_list_elements),
+        cmocka_unit_test(entries_of_yaml_maps_are_sorted_by_their_bytes),
+        cmocka_unit_test(only_yaml_keys_within_two_edits_get_a_hint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

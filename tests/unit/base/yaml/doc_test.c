@@ -84,7 +84,7 @@ static void plain_scalars_resolve_as_in_yaml_1_1(void **state)
     resolves("!custom 5", YAML_STRING, 0);
 }
 
-static void scalars_keep_their_text(void **state)
+static void yaml_scalars_keep_their_text(void **state)
 {
     (void)state;
     struct yaml_doc doc;
@@ -100,7 +100,7 @@ static void scalars_keep_their_text(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void merged_pairs_appear_at_position_of_merge_key(void **state)
+static void yaml_merged_pairs_appear_at_position_of_merge_key(void **state)
 {
     (void)state;
     struct yaml_doc doc;
@@ -133,7 +133,7 @@ static void errors_use_go_yaml_wording(void **state)
     rejects("%YAML 1.2\n---\na: b", "yaml: found incompatible YAML document");
 }
 
-static void only_the_first_document_is_read(void **state)
+static void only_the_first_yaml_document_is_read(void **state)
 {
     (void)state;
     struct yaml_doc doc;
@@ -145,7 +145,7 @@ static void only_the_first_document_is_read(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void billion_laughs_is_rejected(void **state)
+static void yaml_billion_laughs_attack_is_rejected(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -172,7 +172,7 @@ static void billion_laughs_is_rejected(void **state)
     buf_deinit(&text);
 }
 
-static void an_apostrophe_may_be_escaped_in_double_quotes(void **state)
+static void yaml_apostrophe_may_be_escaped_in_double_quotes(void **state)
 {
     (void)state;
     static const char *const want[] = { "it's", "\\'", "\\'", "a\\", "b\\'c", "d\\'\n" };
@@ -185,7 +185,7 @@ static void an_apostrophe_may_be_escaped_in_double_quotes(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void a_slash_may_not_be_escaped_in_double_quotes(void **state)
+static void yaml_slash_may_not_be_escaped_in_double_quotes(void **state)
 {
     (void)state;
     static const char *const want[] = { "\\/", "\\/", "a\\/b\\'/", "\\/\n" };
@@ -211,7 +211,7 @@ static enum err_code outcome(struct buf *text, struct err *err)
     return err->code;
 }
 
-static void depth_and_size_are_bounded(void **state)
+static void yaml_depth_and_size_are_bounded(void **state)
 {
     struct buf text = { 0 };
     struct err err;
@@ -248,7 +248,7 @@ static enum err_code with_aliases(const char *open, const char *item, const char
 }
 
 /* The expected values are calculated from the budget of 1,000 nodes plus 50 per byte. */
-static void alias_budget_grows_with_the_text(void **state)
+static void yaml_alias_expansion_budget_grows_with_the_text(void **state)
 {
     (void)state;
 
@@ -261,14 +261,14 @@ static void alias_budget_grows_with_the_text(void **state)
     assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", 100, 511), ERR_LIMIT);
 }
 
-static void alias_budget_has_a_fixed_limit(void **state)
+static void yaml_alias_expansion_budget_has_a_fixed_limit(void **state)
 {
     (void)state;
     assert_int_equal(with_aliases("[", "x,", "]", 24999, 50), ERR_NONE); /* 1,250,000 nodes */
     assert_int_equal(with_aliases("[", "x,", "]", 24999, 51), ERR_LIMIT);
 }
 
-static void lookup_matches_only_scalar_keys_of_mappings(void **state)
+static void yaml_lookup_matches_only_scalar_keys_of_mappings(void **state)
 {
     struct yaml_doc doc;
     (void)state;
@@ -283,17 +283,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(plain_scalars_resolve_as_in_yaml_1_1),
-        cmocka_unit_test(scalars_keep_their_text),
-        cmocka_unit_test(merged_pairs_appear_at_position_of_merge_key),
+        cmocka_unit_test(yaml_scalars_keep_their_text),
+        cmocka_unit_test(yaml_merged_pairs_appear_at_position_of_merge_key),
         cmocka_unit_test(errors_use_go_yaml_wording),
-        cmocka_unit_test(only_the_first_document_is_read),
-        cmocka_unit_test(billion_laughs_is_rejected),
-        cmocka_unit_test(an_apostrophe_may_be_escaped_in_double_quotes),
-        cmocka_unit_test(a_slash_may_not_be_escaped_in_double_quotes),
-        cmocka_unit_test(depth_and_size_are_bounded),
-        cmocka_unit_test(alias_budget_grows_with_the_text),
-        cmocka_unit_test(alias_budget_has_a_fixed_limit),
-        cmocka_unit_test(lookup_matches_only_scalar_keys_of_mappings),
+        cmocka_unit_test(only_the_first_yaml_document_is_read),
+        cmocka_unit_test(yaml_billion_laughs_attack_is_rejected),
+        cmocka_unit_test(yaml_apostrophe_may_be_escaped_in_double_quotes),
+        cmocka_unit_test(yaml_slash_may_not_be_escaped_in_double_quotes),
+        cmocka_unit_test(yaml_depth_and_size_are_bounded),
+        cmocka_unit_test(yaml_alias_expansion_budget_grows_with_the_text),
+        cmocka_unit_test(yaml_alias_expansion_budget_has_a_fixed_limit),
+        cmocka_unit_test(yaml_lookup_matches_only_scalar_keys_of_mappings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,7 +53,7 @@ static void quoting_matches_go_yaml(void **state)
     prints(STR("\xff"), "k: !!binary /w==\n");
 }
 
-static void long_lines_are_folded(void **state)
+static void yaml_output_long_lines_are_folded(void **state)
 {
     (void)state;
     prints(STR("a long text of many words that does not fit into the eighty columns of a line and "
@@ -77,7 +77,7 @@ static void keys_sort_as_in_go_yaml(void **state)
         }
 }
 
-static void trees_round_trip(void **state)
+static void yaml_output_trees_round_trip(void **state)
 {
     (void)state;
     const char *text =
@@ -97,7 +97,7 @@ static void trees_round_trip(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void keys_sort_numerically_with_symbols_before_letters(void **state)
+static void yaml_keys_sort_numerically_with_symbols_before_letters(void **state)
 {
     static const char *const pairs[][2] = {
         { "a9", "a10" },
@@ -136,10 +136,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(quoting_matches_go_yaml),
-        cmocka_unit_test(long_lines_are_folded),
+        cmocka_unit_test(yaml_output_long_lines_are_folded),
         cmocka_unit_test(keys_sort_as_in_go_yaml),
-        cmocka_unit_test(trees_round_trip),
-        cmocka_unit_test(keys_sort_numerically_with_symbols_before_letters),
+        cmocka_unit_test(yaml_output_trees_round_trip),
+        cmocka_unit_test(yaml_keys_sort_numerically_with_symbols_before_letters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

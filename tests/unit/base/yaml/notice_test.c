@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void notice_copies_its_strings_and_prints_one_line(void **state)
+static void config_warning_copies_its_strings_and_prints_one_line(void **state)
 {
     char value[] = "v";
     const struct notice_field fields[] = { { "a", { value, 1 } }, { "b", { NULL, 0 } } };
@@ -29,7 +29,7 @@ static void notice_copies_its_strings_and_prints_one_line(void **state)
     notices_deinit(&ns);
 }
 
-static void notices_over_the_limit_are_only_counted(void **state)
+static void config_warnings_over_the_limit_are_only_counted(void **state)
 {
     static char mebibyte[1 << 20];
     const struct notice_field fields[] = { { "large", { mebibyte, sizeof mebibyte } },
@@ -50,8 +50,8 @@ static void notices_over_the_limit_are_only_counted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(notice_copies_its_strings_and_prints_one_line),
-        cmocka_unit_test(notices_over_the_limit_are_only_counted),
+        cmocka_unit_test(config_warning_copies_its_strings_and_prints_one_line),
+        cmocka_unit_test(config_warnings_over_the_limit_are_only_counted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

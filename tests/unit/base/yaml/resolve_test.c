@@ -28,7 +28,7 @@ static void all_are(enum yaml_kind kind, const char *texts)
             fail_msg("%.*s is %s", STR_ARG(text), yaml_kind_name(resolved(text).kind));
 }
 
-static void timestamps_have_four_layouts(void **state)
+static void yaml_timestamps_have_four_layouts(void **state)
 {
     (void)state;
     all_are(
@@ -38,7 +38,7 @@ static void timestamps_have_four_layouts(void **state)
         "2020-01-02T03:04:05+24:60|2020-01-02T03:04:05.123-00:00");
 }
 
-static void malformed_timestamp_is_a_string(void **state)
+static void malformed_yaml_timestamp_is_a_string(void **state)
 {
     (void)state;
     all_are(YAML_STRING, "202-01-02|20200-01-02|2020-|2020--02|2020-001-02|2020-01|2020-01-|2020-"
@@ -58,7 +58,7 @@ static void malformed_timestamp_is_a_string(void **state)
                          "4:5+25:00|2020-1-2T3:4:5+00:61");
 }
 
-static void numbers_are_integers_if_they_fit(void **state)
+static void yaml_numbers_are_integers_if_they_fit(void **state)
 {
     (void)state;
     struct yaml_node n = resolved(STR("+9_223_372_036_854_775_807"));
@@ -72,7 +72,7 @@ static void numbers_are_integers_if_they_fit(void **state)
     all_are(YAML_NULL, "|~|NULL");
 }
 
-static void a_number_has_at_most_512_characters(void **state)
+static void yaml_number_has_at_most_512_characters(void **state)
 {
     struct buf digits = { 0 };
     (void)state;
@@ -86,10 +86,10 @@ static void a_number_has_at_most_512_characters(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(timestamps_have_four_layouts),
-        cmocka_unit_test(malformed_timestamp_is_a_string),
-        cmocka_unit_test(numbers_are_integers_if_they_fit),
-        cmocka_unit_test(a_number_has_at_most_512_characters),
+        cmocka_unit_test(yaml_timestamps_have_four_layouts),
+        cmocka_unit_test(malformed_yaml_timestamp_is_a_string),
+        cmocka_unit_test(yaml_numbers_are_integers_if_they_fit),
+        cmocka_unit_test(yaml_number_has_at_most_512_characters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -39,28 +39,28 @@ static void check(size_t columns, const char *const *cells, size_t n, const char
     assert_string_equal(out.p, want);
 }
 
-static void every_column_is_padded_by_two(void **state)
+static void every_table_column_is_padded_by_two(void **state)
 {
     (void)state;
     static const char *const cells[] = { "A", "Head", "longer", "x" };
     check(2, cells, 4, "A       Head  \nlonger  x     \n");
 }
 
-static void width_is_counted_in_runes(void **state)
+static void text_table_width_is_counted_in_runes(void **state)
 {
     (void)state;
     static const char *const cells[] = { "\xc5\xbelu\xc5\xa5", "x", "abcde", "y" };
     check(2, cells, 4, "\xc5\xbelu\xc5\xa5   x  \nabcde  y  \n");
 }
 
-static void empty_column_has_only_padding(void **state)
+static void text_table_empty_column_has_only_padding(void **state)
 {
     (void)state;
     static const char *const cells[] = { "a", "", "b", "c", "", "d" };
     check(3, cells, 6, "a    b  \nc    d  \n");
 }
 
-static void line_break_in_cell_ends_column_blocks(void **state)
+static void text_table_line_break_in_cell_ends_column_blocks(void **state)
 {
     (void)state;
     static const char *const cells[] = { "Name", "Text",   "State", "x", "one\ntwo",
@@ -72,14 +72,14 @@ static void line_break_in_cell_ends_column_blocks(void **state)
           "longer  y  s  \n");
 }
 
-static void tab_in_cell_adds_column(void **state)
+static void text_table_tab_in_cell_adds_column(void **state)
 {
     (void)state;
     static const char *const cells[] = { "A", "B", "x\ty\tw", "z" };
     check(2, cells, 4, "A  B  \nx  y  w  z  \n");
 }
 
-static void cells_with_many_tabs_are_written(void **state)
+static void text_table_cells_with_many_tabs_are_written(void **state)
 {
     (void)state;
     struct buf tabs = { 0 };
@@ -94,7 +94,7 @@ static void cells_with_many_tabs_are_written(void **state)
     buf_deinit(&tabs);
 }
 
-static void many_rows_keep_their_order(void **state)
+static void text_table_many_rows_keep_their_order(void **state)
 {
     (void)state;
     struct ctl_table t;
@@ -111,7 +111,7 @@ static void many_rows_keep_their_order(void **state)
     }
 }
 
-static void fit_truncates_columns_from_the_right(void **state)
+static void table_fits_terminal_by_truncating_rightmost_columns(void **state)
 {
     (void)state;
     static const char *const cells[] = { "an-id-that-stays-whole",
@@ -143,14 +143,17 @@ static void fit_truncates_columns_from_the_right(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(every_column_is_padded_by_two, setup, teardown),
-        cmocka_unit_test_setup_teardown(width_is_counted_in_runes, setup, teardown),
-        cmocka_unit_test_setup_teardown(empty_column_has_only_padding, setup, teardown),
-        cmocka_unit_test_setup_teardown(line_break_in_cell_ends_column_blocks, setup, teardown),
-        cmocka_unit_test_setup_teardown(tab_in_cell_adds_column, setup, teardown),
-        cmocka_unit_test_setup_teardown(cells_with_many_tabs_are_written, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_rows_keep_their_order, setup, teardown),
-        cmocka_unit_test_setup_teardown(fit_truncates_columns_from_the_right, setup, teardown),
+        cmocka_unit_test_setup_teardown(every_table_column_is_padded_by_two, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_table_width_is_counted_in_runes, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_table_empty_column_has_only_padding, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_table_line_break_in_cell_ends_column_blocks, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(text_table_tab_in_cell_adds_column, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_table_cells_with_many_tabs_are_written, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(text_table_many_rows_keep_their_order, setup, teardown),
+        cmocka_unit_test_setup_teardown(table_fits_terminal_by_truncating_rightmost_columns, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

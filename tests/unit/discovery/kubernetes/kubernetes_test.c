@@ -39,7 +39,7 @@ static void list(struct sd_fixture *h, const char *url, const char *text)
     sd_fixture_respond(h, a, 200, NULL, NULL, STR_EMPTY);
 }
 
-static void paginated_list_is_published_when_complete(void **state)
+static void kubernetes_paginated_list_is_published_when_complete(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -53,7 +53,7 @@ static void paginated_list_is_published_when_complete(void **state)
     sd_fixture_end(&h);
 }
 
-static void objects_over_the_limit_are_counted(void **state)
+static void kubernetes_objects_over_the_limit_are_counted(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -72,7 +72,7 @@ static void objects_over_the_limit_are_counted(void **state)
     sd_fixture_end(&h);
 }
 
-static void watch_resumes_from_last_version(void **state)
+static void kubernetes_watch_resumes_from_last_version(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -101,7 +101,7 @@ static void watch_resumes_from_last_version(void **state)
 #define BOOKMARK(version)                                                                          \
     "{\"type\":\"BOOKMARK\",\"object\":{\"metadata\":{\"resourceVersion\":\"" version "\"}}}\n"
 
-static void idle_watch_is_restarted(void **state)
+static void kubernetes_idle_watch_is_restarted(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -122,7 +122,7 @@ static void idle_watch_is_restarted(void **state)
     sd_fixture_end(&h);
 }
 
-static void expired_version_relists_and_drops_deleted_objects(void **state)
+static void kubernetes_sd_relists_after_expired_resource_version(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -145,7 +145,7 @@ static void expired_version_relists_and_drops_deleted_objects(void **state)
     sd_fixture_end(&h);
 }
 
-static void watch_error_relists_unless_server_is_busy(void **state)
+static void kubernetes_watch_error_relists_unless_server_is_busy(void **state)
 {
     static const char *const events[][2] = {
         { "{\"type\":\"ERROR\",\"object\":{\"code\":504}}\n", "limit=500" },
@@ -167,7 +167,7 @@ static void watch_error_relists_unless_server_is_busy(void **state)
     }
 }
 
-static void rejected_list_reports_server_message(void **state)
+static void rejected_kubernetes_list_reports_server_message(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -189,7 +189,7 @@ static void rejected_list_reports_server_message(void **state)
     sd_fixture_end(&h);
 }
 
-static void rejected_requests_are_retried_with_backoff(void **state)
+static void rejected_kubernetes_requests_are_retried_with_backoff(void **state)
 {
     struct sd_fixture h;
     int64_t last = 0;
@@ -228,7 +228,7 @@ static void kubeconfig_sets_server_and_credentials(void **state)
     sd_fixture_end(&h);
 }
 
-static void missing_api_server_uses_in_cluster_config(void **state)
+static void missing_kubernetes_api_server_uses_in_cluster_config(void **state)
 {
     static const char *const environ[] = { "KUBERNETES_SERVICE_HOST=fd00::1",
                                            "KUBERNETES_SERVICE_PORT=443", NULL };
@@ -251,16 +251,16 @@ static void missing_api_server_uses_in_cluster_config(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(paginated_list_is_published_when_complete),
-        cmocka_unit_test(objects_over_the_limit_are_counted),
-        cmocka_unit_test(watch_resumes_from_last_version),
-        cmocka_unit_test(idle_watch_is_restarted),
-        cmocka_unit_test(expired_version_relists_and_drops_deleted_objects),
-        cmocka_unit_test(watch_error_relists_unless_server_is_busy),
-        cmocka_unit_test(rejected_list_reports_server_message),
-        cmocka_unit_test(rejected_requests_are_retried_with_backoff),
+        cmocka_unit_test(kubernetes_paginated_list_is_published_when_complete),
+        cmocka_unit_test(kubernetes_objects_over_the_limit_are_counted),
+        cmocka_unit_test(kubernetes_watch_resumes_from_last_version),
+        cmocka_unit_test(kubernetes_idle_watch_is_restarted),
+        cmocka_unit_test(kubernetes_sd_relists_after_expired_resource_version),
+        cmocka_unit_test(kubernetes_watch_error_relists_unless_server_is_busy),
+        cmocka_unit_test(rejected_kubernetes_list_reports_server_message),
+        cmocka_unit_test(rejected_kubernetes_requests_are_retried_with_backoff),
         cmocka_unit_test(kubeconfig_sets_server_and_credentials),
-        cmocka_unit_test(missing_api_server_uses_in_cluster_config),
+        cmocka_unit_test(missing_kubernetes_api_server_uses_in_cluster_config),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

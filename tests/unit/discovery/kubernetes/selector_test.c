@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-static void valid_selectors_are_accepted(void **state)
+static void valid_kubernetes_selectors_are_accepted(void **state)
 {
     static const char *const labels[] = { "",
                                           "a",
@@ -42,7 +42,7 @@ static void valid_selectors_are_accepted(void **state)
             fail_msg("%s: %s", fields[i], err.text);
 }
 
-static void invalid_selectors_are_rejected(void **state)
+static void invalid_kubernetes_selectors_are_rejected(void **state)
 {
     static const char *const labels[] = { ",",   "a,",    "a b",  "a=b c",      "a in b", "a in (b",
                                           "=a",  "-a=b",  "a=b!", "a=-b",       "A.b/c",  "a/b/c",
@@ -71,7 +71,7 @@ static void assert_check_result(bool (*check)(struct str text, struct err *err),
         fail_msg("`%s`: %s", text.p, err.text);
 }
 
-static void error_names_the_unexpected_token(void **state)
+static void kubernetes_selector_error_names_the_unexpected_token(void **state)
 {
     static const char *const labels[][2] = {
         { "a,", "found '', expected: identifier after ','" },
@@ -114,7 +114,7 @@ static void error_names_the_unexpected_token(void **state)
         assert_check_result(k8s_field_selector_check, str_c(fields[i][0]), fields[i][1]);
 }
 
-static void names_limited_to_63_bytes_and_prefixes_to_253(void **state)
+static void kubernetes_selector_limits_name_to_63_and_prefix_to_253(void **state)
 {
     static const struct {
         const char *before, *after, *error;
@@ -137,10 +137,10 @@ static void names_limited_to_63_bytes_and_prefixes_to_253(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(valid_selectors_are_accepted),
-        cmocka_unit_test(invalid_selectors_are_rejected),
-        cmocka_unit_test(error_names_the_unexpected_token),
-        cmocka_unit_test(names_limited_to_63_bytes_and_prefixes_to_253),
+        cmocka_unit_test(valid_kubernetes_selectors_are_accepted),
+        cmocka_unit_test(invalid_kubernetes_selectors_are_rejected),
+        cmocka_unit_test(kubernetes_selector_error_names_the_unexpected_token),
+        cmocka_unit_test(kubernetes_selector_limits_name_to_63_and_prefix_to_253),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,7 +29,7 @@ static void reply(struct sd_fixture *h, const char *url, const char *body, const
     fail_msg("nothing asked %s for %s", url, body);
 }
 
-static void ec2_lists_instances_that_have_an_address_page_by_page(void **state)
+static void ec2_sd_lists_instances_with_an_address_page_by_page(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -55,7 +55,7 @@ static void ec2_lists_instances_that_have_an_address_page_by_page(void **state)
     sd_fixture_end(&h);
 }
 
-static void lightsail_uses_json_protocol(void **state)
+static void lightsail_sd_uses_json_protocol(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -78,7 +78,7 @@ static void lightsail_uses_json_protocol(void **state)
     sd_fixture_end(&h);
 }
 
-static void msk_uses_rest_paths(void **state)
+static void aws_msk_sd_uses_rest_paths(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -108,7 +108,7 @@ static void msk_uses_rest_paths(void **state)
     sd_fixture_end(&h);
 }
 
-static void rds_sends_forms_and_parses_xml(void **state)
+static void aws_rds_sd_sends_forms_and_parses_xml(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -144,7 +144,7 @@ static void rds_sends_forms_and_parses_xml(void **state)
     sd_fixture_end(&h);
 }
 
-static void elasticache_finds_nodes_and_serverless_caches(void **state)
+static void elasticache_sd_finds_nodes_and_serverless_caches(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -189,7 +189,7 @@ static void elasticache_finds_nodes_and_serverless_caches(void **state)
 }
 
 /* This test also covers the delegation from aws_sd. */
-static void ecs_task_uses_own_interface_or_host_address(void **state)
+static void ecs_sd_task_uses_own_interface_or_host_address(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -249,12 +249,12 @@ static void ecs_task_uses_own_interface_or_host_address(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ec2_lists_instances_that_have_an_address_page_by_page),
-        cmocka_unit_test(lightsail_uses_json_protocol),
-        cmocka_unit_test(msk_uses_rest_paths),
-        cmocka_unit_test(rds_sends_forms_and_parses_xml),
-        cmocka_unit_test(elasticache_finds_nodes_and_serverless_caches),
-        cmocka_unit_test(ecs_task_uses_own_interface_or_host_address),
+        cmocka_unit_test(ec2_sd_lists_instances_with_an_address_page_by_page),
+        cmocka_unit_test(lightsail_sd_uses_json_protocol),
+        cmocka_unit_test(aws_msk_sd_uses_rest_paths),
+        cmocka_unit_test(aws_rds_sd_sends_forms_and_parses_xml),
+        cmocka_unit_test(elasticache_sd_finds_nodes_and_serverless_caches),
+        cmocka_unit_test(ecs_sd_task_uses_own_interface_or_host_address),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

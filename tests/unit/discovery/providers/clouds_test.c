@@ -4,7 +4,7 @@
 
 #include <gnutls/x509.h>
 
-static void all_pages_are_requested_from_one_host(void **state)
+static void cloud_sd_requests_all_pages_from_one_host(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -30,7 +30,7 @@ static void all_pages_are_requested_from_one_host(void **state)
     sd_fixture_end(&h);
 }
 
-static void hetzner_servers_have_network_labels(void **state)
+static void hetzner_sd_servers_have_network_labels(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -62,7 +62,7 @@ static void hetzner_servers_have_network_labels(void **state)
     sd_fixture_end(&h);
 }
 
-static void linode_addresses_are_classified(void **state)
+static void linode_sd_addresses_are_classified(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -97,7 +97,7 @@ static void linode_addresses_are_classified(void **state)
     sd_fixture_end(&h);
 }
 
-static void several_lists_are_fetched_concurrently(void **state)
+static void cloud_sd_fetches_several_lists_concurrently(void **state)
 {
     static const char *const lists[] = { "/v4/linode/instances", "/v4/networking/ips",
                                          "/ipv6/ranges" };
@@ -113,7 +113,7 @@ static void several_lists_are_fetched_concurrently(void **state)
     sd_fixture_end(&h);
 }
 
-static void a_failed_page_changes_nothing(void **state)
+static void cloud_sd_keeps_targets_if_one_page_fails(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -152,7 +152,7 @@ static struct str new_key(struct arena *a)
     return text;
 }
 
-static void gce_authenticates_with_service_account(void **state)
+static void gce_sd_authenticates_with_service_account(void **state)
 {
     static const char *const environ[] = { "GOOGLE_APPLICATION_CREDENTIALS=/account.json", NULL };
     struct sd_fixture h;
@@ -183,7 +183,7 @@ static void gce_authenticates_with_service_account(void **state)
     sd_fixture_end(&h);
 }
 
-static void oci_instance_uses_primary_interface(void **state)
+static void oci_sd_instance_uses_primary_interface(void **state)
 {
     struct sd_fixture h;
     struct buf pem = { 0 };
@@ -226,7 +226,7 @@ static void oci_instance_uses_primary_interface(void **state)
     sd_fixture_end(&h);
 }
 
-static void gce_token_is_reused_until_rejected(void **state)
+static void gce_sd_token_is_reused_until_rejected(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -282,7 +282,7 @@ static void openstack_begin(struct sd_fixture *h, const char *config, const char
     sd_fixture_respond(h, a, 201, "X-Subject-Token", "token", str_c(catalog));
 }
 
-static void openstack_instances_have_floating_ips(void **state)
+static void openstack_sd_instances_have_floating_ips(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -356,7 +356,7 @@ static void openstack_load_balancer_requires_metrics_listener(void **state)
     sd_fixture_end(&h);
 }
 
-static void azure_machines_use_interface_addresses(void **state)
+static void azure_sd_machines_use_interface_addresses(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -448,17 +448,17 @@ static void scaleway_instance_falls_back_to_private_nic(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(all_pages_are_requested_from_one_host),
-        cmocka_unit_test(hetzner_servers_have_network_labels),
-        cmocka_unit_test(linode_addresses_are_classified),
-        cmocka_unit_test(several_lists_are_fetched_concurrently),
-        cmocka_unit_test(a_failed_page_changes_nothing),
-        cmocka_unit_test(gce_authenticates_with_service_account),
-        cmocka_unit_test(oci_instance_uses_primary_interface),
-        cmocka_unit_test(gce_token_is_reused_until_rejected),
-        cmocka_unit_test(openstack_instances_have_floating_ips),
+        cmocka_unit_test(cloud_sd_requests_all_pages_from_one_host),
+        cmocka_unit_test(hetzner_sd_servers_have_network_labels),
+        cmocka_unit_test(linode_sd_addresses_are_classified),
+        cmocka_unit_test(cloud_sd_fetches_several_lists_concurrently),
+        cmocka_unit_test(cloud_sd_keeps_targets_if_one_page_fails),
+        cmocka_unit_test(gce_sd_authenticates_with_service_account),
+        cmocka_unit_test(oci_sd_instance_uses_primary_interface),
+        cmocka_unit_test(gce_sd_token_is_reused_until_rejected),
+        cmocka_unit_test(openstack_sd_instances_have_floating_ips),
         cmocka_unit_test(openstack_load_balancer_requires_metrics_listener),
-        cmocka_unit_test(azure_machines_use_interface_addresses),
+        cmocka_unit_test(azure_sd_machines_use_interface_addresses),
         cmocka_unit_test(scaleway_instance_falls_back_to_private_nic),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -100,7 +100,7 @@ static void begin(struct sd_fixture *h, const struct discovery_kind *kind, const
                        "1.45", STR("OK"));
 }
 
-static void containers_are_targets_in_their_first_network(void **state)
+static void docker_containers_are_targets_in_their_first_network(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -133,7 +133,7 @@ static void containers_are_targets_in_their_first_network(void **state)
     sd_fixture_end(&h);
 }
 
-static void nodes_are_targets_at_the_configured_port(void **state)
+static void dockerswarm_nodes_are_targets_at_the_configured_port(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -153,7 +153,7 @@ static void nodes_are_targets_at_the_configured_port(void **state)
     sd_fixture_end(&h);
 }
 
-static void services_are_targets_at_their_tcp_ports(void **state)
+static void dockerswarm_services_are_targets_at_their_tcp_ports(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -172,7 +172,7 @@ static void services_are_targets_at_their_tcp_ports(void **state)
     sd_fixture_end(&h);
 }
 
-static void tasks_are_targets_on_their_node_and_in_their_networks(void **state)
+static void dockerswarm_tasks_are_targets_on_their_node_and_networks(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -212,10 +212,10 @@ static void tasks_are_targets_on_their_node_and_in_their_networks(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(containers_are_targets_in_their_first_network),
-        cmocka_unit_test(nodes_are_targets_at_the_configured_port),
-        cmocka_unit_test(services_are_targets_at_their_tcp_ports),
-        cmocka_unit_test(tasks_are_targets_on_their_node_and_in_their_networks),
+        cmocka_unit_test(docker_containers_are_targets_in_their_first_network),
+        cmocka_unit_test(dockerswarm_nodes_are_targets_at_the_configured_port),
+        cmocka_unit_test(dockerswarm_services_are_targets_at_their_tcp_ports),
+        cmocka_unit_test(dockerswarm_tasks_are_targets_on_their_node_and_networks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
-static void directory_change_rereads_files(void **state)
+static void file_sd_rereads_files_when_directory_changes(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -32,7 +32,7 @@ static void directory_change_rereads_files(void **state)
     sd_fixture_end(&h);
 }
 
-static void invalid_file_keeps_targets_and_removed_file_drops_them(void **state)
+static void file_sd_keeps_targets_of_invalid_but_not_removed_file(void **state)
 {
     struct sd_fixture h;
     struct err err = { 0 };
@@ -55,8 +55,8 @@ static void invalid_file_keeps_targets_and_removed_file_drops_them(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(directory_change_rereads_files),
-        cmocka_unit_test(invalid_file_keeps_targets_and_removed_file_drops_them),
+        cmocka_unit_test(file_sd_rereads_files_when_directory_changes),
+        cmocka_unit_test(file_sd_keeps_targets_of_invalid_but_not_removed_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

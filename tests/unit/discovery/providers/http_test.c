@@ -2,7 +2,7 @@
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
-static void failed_fetch_keeps_previous_targets(void **state)
+static void failed_http_sd_fetch_keeps_previous_targets(void **state)
 {
     static const char *const bad[] = { "[{\"targets\": [\"b:1\"], \"x\": 1}]",
                                        "[null]",
@@ -44,6 +44,7 @@ static void failed_fetch_keeps_previous_targets(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(failed_fetch_keeps_previous_targets) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(
+        failed_http_sd_fetch_keeps_previous_targets) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

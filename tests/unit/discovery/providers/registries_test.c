@@ -5,7 +5,7 @@
 
 #define JSON(...) #__VA_ARGS__
 
-static void consul_watches_the_services_that_have_the_tags(void **state)
+static void consul_sd_watches_the_services_that_have_the_tags(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -69,7 +69,7 @@ static void consul_watches_the_services_that_have_the_tags(void **state)
     sd_fixture_end(&h);
 }
 
-static void nomad_requests_each_service(void **state)
+static void nomad_sd_requests_each_service(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -99,7 +99,7 @@ static void nomad_requests_each_service(void **state)
     sd_fixture_end(&h);
 }
 
-static void eureka_has_a_target_for_each_instance(void **state)
+static void eureka_sd_has_a_target_for_each_instance(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -130,7 +130,7 @@ static void eureka_has_a_target_for_each_instance(void **state)
     sd_fixture_end(&h);
 }
 
-static void marathon_reads_ports_from_three_locations(void **state)
+static void marathon_sd_reads_ports_from_three_locations(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -174,7 +174,7 @@ static void marathon_reads_ports_from_three_locations(void **state)
     sd_fixture_end(&h);
 }
 
-static void puppetdb_includes_parameters_when_enabled(void **state)
+static void puppetdb_sd_includes_parameters_when_enabled(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -210,11 +210,11 @@ static void puppetdb_includes_parameters_when_enabled(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(consul_watches_the_services_that_have_the_tags),
-        cmocka_unit_test(nomad_requests_each_service),
-        cmocka_unit_test(eureka_has_a_target_for_each_instance),
-        cmocka_unit_test(marathon_reads_ports_from_three_locations),
-        cmocka_unit_test(puppetdb_includes_parameters_when_enabled),
+        cmocka_unit_test(consul_sd_watches_the_services_that_have_the_tags),
+        cmocka_unit_test(nomad_sd_requests_each_service),
+        cmocka_unit_test(eureka_sd_has_a_target_for_each_instance),
+        cmocka_unit_test(marathon_sd_reads_ports_from_three_locations),
+        cmocka_unit_test(puppetdb_sd_includes_parameters_when_enabled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

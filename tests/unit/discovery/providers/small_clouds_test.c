@@ -10,7 +10,7 @@ static struct str header(const struct sd_request *a, const char *name)
     return STR_EMPTY;
 }
 
-static void triton_targets_use_dns_names(void **state)
+static void triton_sd_targets_use_dns_names(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -28,7 +28,7 @@ static void triton_targets_use_dns_names(void **state)
     sd_fixture_end(&h);
 }
 
-static void ionos_lists_last_interface_first(void **state)
+static void ionos_sd_lists_last_interface_first(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -48,7 +48,7 @@ static void ionos_lists_last_interface_first(void **state)
     sd_fixture_end(&h);
 }
 
-static void kuma_requests_changes_since_last_response(void **state)
+static void kuma_sd_requests_changes_since_last_response(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -73,7 +73,7 @@ static void kuma_requests_changes_since_last_response(void **state)
     sd_fixture_end(&h);
 }
 
-static void outscale_uses_aws_signatures(void **state)
+static void outscale_sd_uses_aws_signatures(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -99,7 +99,7 @@ static void outscale_uses_aws_signatures(void **state)
     sd_fixture_end(&h);
 }
 
-static void ovhcloud_signs_with_server_time(void **state)
+static void ovhcloud_sd_signs_with_server_time(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -124,7 +124,7 @@ static void ovhcloud_signs_with_server_time(void **state)
     sd_fixture_end(&h);
 }
 
-static void stackit_without_a_key_uses_the_http_block(void **state)
+static void stackit_sd_without_a_key_uses_the_http_client_config(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -148,7 +148,7 @@ static void stackit_without_a_key_uses_the_http_block(void **state)
 #define MEMBER(name, value) "<member><name>" name "</name><value>" value "</value></member>"
 #define ARRAY(value)        "<array><data><value>" value "</value></data></array>"
 
-static void uyuni_uses_xml_rpc(void **state)
+static void uyuni_sd_uses_xml_rpc(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -194,7 +194,7 @@ static void uyuni_uses_xml_rpc(void **state)
     sd_fixture_end(&h);
 }
 
-static void uyuni_fault_fails_the_refresh(void **state)
+static void uyuni_sd_fault_fails_the_refresh(void **state)
 {
     struct sd_fixture h;
     (void)state;
@@ -210,14 +210,14 @@ static void uyuni_fault_fails_the_refresh(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(triton_targets_use_dns_names),
-        cmocka_unit_test(ionos_lists_last_interface_first),
-        cmocka_unit_test(kuma_requests_changes_since_last_response),
-        cmocka_unit_test(outscale_uses_aws_signatures),
-        cmocka_unit_test(ovhcloud_signs_with_server_time),
-        cmocka_unit_test(stackit_without_a_key_uses_the_http_block),
-        cmocka_unit_test(uyuni_uses_xml_rpc),
-        cmocka_unit_test(uyuni_fault_fails_the_refresh),
+        cmocka_unit_test(triton_sd_targets_use_dns_names),
+        cmocka_unit_test(ionos_sd_lists_last_interface_first),
+        cmocka_unit_test(kuma_sd_requests_changes_since_last_response),
+        cmocka_unit_test(outscale_sd_uses_aws_signatures),
+        cmocka_unit_test(ovhcloud_sd_signs_with_server_time),
+        cmocka_unit_test(stackit_sd_without_a_key_uses_the_http_client_config),
+        cmocka_unit_test(uyuni_sd_uses_xml_rpc),
+        cmocka_unit_test(uyuni_sd_fault_fails_the_refresh),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

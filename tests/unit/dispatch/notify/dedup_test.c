@@ -51,7 +51,7 @@ static const struct row rows[] = {
       NOTIFY_REASON_SOME_RESOLVED },
 };
 
-static void notify_reason_depends_on_alerts_and_log_entry(void **state)
+static void notify_reason_depends_on_alerts_and_nflog_entry(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -80,7 +80,7 @@ static void notify_reason_depends_on_alerts_and_log_entry(void **state)
     }
 }
 
-static void duplicate_hashes_do_not_affect_decision(void **state)
+static void duplicate_alert_hashes_do_not_affect_notify_decision(void **state)
 {
     (void)state;
     const uint64_t firing[] = { 1, 1, 2 }, entry[] = { 1, 2, 2 };
@@ -93,7 +93,7 @@ static void duplicate_hashes_do_not_affect_decision(void **state)
     assert_int_equal(notify_decide(&q), NOTIFY_REASON_NONE);
 }
 
-static void reason_texts_match_alertmanager(void **state)
+static void notification_reason_texts_match_alertmanager(void **state)
 {
     (void)state;
     assert_true(str_eq(notify_reason_text(NOTIFY_REASON_FIRST), STR("first notification")));
@@ -107,9 +107,9 @@ static void reason_texts_match_alertmanager(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(notify_reason_depends_on_alerts_and_log_entry),
-        cmocka_unit_test(duplicate_hashes_do_not_affect_decision),
-        cmocka_unit_test(reason_texts_match_alertmanager),
+        cmocka_unit_test(notify_reason_depends_on_alerts_and_nflog_entry),
+        cmocka_unit_test(duplicate_alert_hashes_do_not_affect_notify_decision),
+        cmocka_unit_test(notification_reason_texts_match_alertmanager),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -38,7 +38,7 @@ static void expect(struct event_lines *ev, enum event_type type, const char *jso
     buf_reset(&ev->lines);
 }
 
-static void alert_event_has_alertmanager_format(void **state)
+static void recorded_alert_event_has_alertmanager_format(void **state)
 {
     (void)state;
     struct arena a;
@@ -73,7 +73,7 @@ static void alert_event_has_alertmanager_format(void **state)
     arena_deinit(&a);
 }
 
-static void null_buffer_records_nothing(void **state)
+static void disabled_event_recorder_records_nothing(void **state)
 {
     (void)state;
     events_shutdown(NULL, now);
@@ -137,7 +137,7 @@ static void expect_data(struct event_lines *ev, enum event_type type, const char
     buf_deinit(&json);
 }
 
-static void grouped_alert_is_resolved_if_ended_or_removed(void **state)
+static void event_shows_ended_or_removed_alert_as_resolved(void **state)
 {
     (void)state;
     struct event_lines ev = { 0 };
@@ -270,9 +270,9 @@ static void silence_and_inhibit_events_include_matchers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(alert_event_has_alertmanager_format),
-        cmocka_unit_test(null_buffer_records_nothing),
-        cmocka_unit_test(grouped_alert_is_resolved_if_ended_or_removed),
+        cmocka_unit_test(recorded_alert_event_has_alertmanager_format),
+        cmocka_unit_test(disabled_event_recorder_records_nothing),
+        cmocka_unit_test(event_shows_ended_or_removed_alert_as_resolved),
         cmocka_unit_test(notification_event_has_alerts_hashes_and_reason),
         cmocka_unit_test(silence_and_inhibit_events_include_matchers),
     };

@@ -146,7 +146,7 @@ static void reply(int fd, const char *status, const char *body)
     socket_send_text(fd, text);
 }
 
-static void sent_attempt_produces_one_result(void **state)
+static void notification_attempt_produces_exactly_one_result(void **state)
 {
     struct fixture w;
     uint16_t port;
@@ -213,7 +213,7 @@ static void unresponsive_receiver_does_not_delay_others(void **state)
     close(listener);
 }
 
-static void attempts_end_at_their_deadline(void **state)
+static void notification_attempts_end_at_their_deadline(void **state)
 {
     struct fixture w;
     uint16_t port;
@@ -238,7 +238,7 @@ static void attempts_end_at_their_deadline(void **state)
 
 /* This happens when a DNS lookup finishes late. The receiver has the notification, and without the
  * response the next flush would send a duplicate. */
-static void request_sent_at_deadline_still_gets_response(void **state)
+static void notification_sent_at_deadline_still_gets_response(void **state)
 {
     struct fixture w;
     struct buf received = { 0 };
@@ -271,7 +271,7 @@ static void request_sent_at_deadline_still_gets_response(void **state)
 }
 
 /* Its send lease would expire before the attempt ends. */
-static void attempt_queued_too_long_fails_unsent(void **state)
+static void notification_queued_too_long_fails_unsent(void **state)
 {
     struct fixture w;
     uint16_t port;
@@ -302,7 +302,7 @@ static void attempt_queued_too_long_fails_unsent(void **state)
     close(listener);
 }
 
-static void secret_url_is_redacted_in_errors(void **state)
+static void secret_receiver_url_is_redacted_in_errors(void **state)
 {
     struct fixture w;
     uint16_t port;
@@ -334,7 +334,7 @@ static void secret_url_is_redacted_in_errors(void **state)
     close(listener);
 }
 
-static void token_is_reused_across_attempts(void **state)
+static void receiver_token_is_reused_across_notifications(void **state)
 {
     struct fixture w;
     uint16_t port;
@@ -368,7 +368,7 @@ static void token_is_reused_across_attempts(void **state)
     close(listener);
 }
 
-static void withdrawn_attempt_awaits_response_and_sends_no_more(void **state)
+static void cancelled_notification_awaits_response_and_sends_no_more(void **state)
 {
     struct fixture w;
     uint16_t port;
@@ -401,7 +401,7 @@ static void withdrawn_attempt_awaits_response_and_sends_no_more(void **state)
     close(listener);
 }
 
-static void truncated_2xx_succeeds_unless_body_is_needed(void **state)
+static void truncated_2xx_from_receiver_is_ok_unless_body_is_needed(void **state)
 {
     (void)state;
     for (int slack = 0; slack < 2; slack++) {
@@ -424,7 +424,7 @@ static void truncated_2xx_succeeds_unless_body_is_needed(void **state)
     }
 }
 
-static void success_with_oversized_header_is_accepted(void **state)
+static void receiver_success_with_oversized_header_is_accepted(void **state)
 {
     (void)state;
     struct fixture w;
@@ -481,7 +481,7 @@ static void email_is_sent_by_smtp(void **state)
     close(listener);
 }
 
-static void route_labels_are_rendered_for_the_attempt(void **state)
+static void route_labels_are_rendered_for_each_notification(void **state)
 {
     static struct label raw[] = { { STR_INIT("bad"), STR_INIT("{{ .X }}") },
                                   { STR_INIT("n"), STR_INIT("{{ len .Alerts }}") } };
@@ -505,18 +505,18 @@ static void route_labels_are_rendered_for_the_attempt(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sent_attempt_produces_one_result),
+        cmocka_unit_test(notification_attempt_produces_exactly_one_result),
         cmocka_unit_test(unresponsive_receiver_does_not_delay_others),
-        cmocka_unit_test(attempts_end_at_their_deadline),
-        cmocka_unit_test(request_sent_at_deadline_still_gets_response),
-        cmocka_unit_test(attempt_queued_too_long_fails_unsent),
-        cmocka_unit_test(secret_url_is_redacted_in_errors),
-        cmocka_unit_test(token_is_reused_across_attempts),
-        cmocka_unit_test(withdrawn_attempt_awaits_response_and_sends_no_more),
-        cmocka_unit_test(truncated_2xx_succeeds_unless_body_is_needed),
-        cmocka_unit_test(success_with_oversized_header_is_accepted),
+        cmocka_unit_test(notification_attempts_end_at_their_deadline),
+        cmocka_unit_test(notification_sent_at_deadline_still_gets_response),
+        cmocka_unit_test(notification_queued_too_long_fails_unsent),
+        cmocka_unit_test(secret_receiver_url_is_redacted_in_errors),
+        cmocka_unit_test(receiver_token_is_reused_across_notifications),
+        cmocka_unit_test(cancelled_notification_awaits_response_and_sends_no_more),
+        cmocka_unit_test(truncated_2xx_from_receiver_is_ok_unless_body_is_needed),
+        cmocka_unit_test(receiver_success_with_oversized_header_is_accepted),
         cmocka_unit_test(email_is_sent_by_smtp),
-        cmocka_unit_test(route_labels_are_rendered_for_the_attempt),
+        cmocka_unit_test(route_labels_are_rendered_for_each_notification),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

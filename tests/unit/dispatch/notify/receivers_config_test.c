@@ -29,7 +29,7 @@ static void expect_rejected(enum receiver_kind kind, const char *text, const cha
     arena_deinit(&arena);
 }
 
-static void integrations_reject_invalid_settings(void **state)
+static void receiver_integrations_reject_invalid_settings(void **state)
 {
     (void)state;
     expect_rejected(RECEIVER_WEBHOOK, "{url: 'http://a', url_file: b}",
@@ -67,7 +67,7 @@ static void integrations_reject_invalid_settings(void **state)
         "at most one of alert_source_token & alert_source_token_file must be configured");
 }
 
-static void smarthost_splits_into_host_and_port(void **state)
+static void smtp_smarthost_splits_into_host_and_port(void **state)
 {
     (void)state;
     static const struct {
@@ -100,7 +100,7 @@ static void smarthost_splits_into_host_and_port(void **state)
 
 #define KEY(kind, row, built, checked, key, ...) [kind] = (key),
 
-static void integration_registry_is_complete(void **state)
+static void receiver_integration_registry_is_complete(void **state)
 {
     static const char *const keys[RECEIVER_KINDS] = { RECEIVERS(KEY) };
     (void)state;
@@ -116,7 +116,7 @@ static void integration_registry_is_complete(void **state)
     }
 }
 
-static void url_path_gets_trailing_slash(void **state)
+static void receiver_api_url_path_gets_trailing_slash(void **state)
 {
     (void)state;
     struct arena a;
@@ -128,7 +128,7 @@ static void url_path_gets_trailing_slash(void **state)
     arena_deinit(&a);
 }
 
-static void global_rejects_mutually_exclusive_settings(void **state)
+static void global_config_rejects_mutually_exclusive_settings(void **state)
 {
     (void)state;
     static const char *const pairs[] = {
@@ -178,7 +178,7 @@ static void global_rejects_mutually_exclusive_settings(void **state)
     arena_deinit(&a);
 }
 
-static void credentials_inherit_as_pair_or_individually(void **state)
+static void receiver_inherits_global_credentials_as_pair_or_singly(void **state)
 {
     (void)state;
     for (int own = 0; own < 4; own++) {
@@ -201,7 +201,7 @@ static void credentials_inherit_as_pair_or_individually(void **state)
     }
 }
 
-static void smarthost_is_omitted_only_if_empty(void **state)
+static void smtp_smarthost_is_omitted_only_if_empty(void **state)
 {
     (void)state;
     struct smtp_smarthost h = { 0 };
@@ -214,13 +214,13 @@ static void smarthost_is_omitted_only_if_empty(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(integrations_reject_invalid_settings),
-        cmocka_unit_test(smarthost_splits_into_host_and_port),
-        cmocka_unit_test(integration_registry_is_complete),
-        cmocka_unit_test(url_path_gets_trailing_slash),
-        cmocka_unit_test(global_rejects_mutually_exclusive_settings),
-        cmocka_unit_test(credentials_inherit_as_pair_or_individually),
-        cmocka_unit_test(smarthost_is_omitted_only_if_empty),
+        cmocka_unit_test(receiver_integrations_reject_invalid_settings),
+        cmocka_unit_test(smtp_smarthost_splits_into_host_and_port),
+        cmocka_unit_test(receiver_integration_registry_is_complete),
+        cmocka_unit_test(receiver_api_url_path_gets_trailing_slash),
+        cmocka_unit_test(global_config_rejects_mutually_exclusive_settings),
+        cmocka_unit_test(receiver_inherits_global_credentials_as_pair_or_singly),
+        cmocka_unit_test(smtp_smarthost_is_omitted_only_if_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static void check_text(struct drive *d, const struct render_data *data, const ch
     buf_deinit(&out);
 }
 
-static void notification_data_prints_as_in_go(void **state)
+static void notification_template_data_prints_as_in_go(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -48,7 +48,7 @@ static void notification_data_prints_as_in_go(void **state)
     drive_end(&d);
 }
 
-static void one_expression_handles_several_value_types(void **state)
+static void one_template_expression_handles_several_value_types(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -64,7 +64,7 @@ static void one_expression_handles_several_value_types(void **state)
     drive_end(&d);
 }
 
-static void fields_in_a_loop_count_as_steps(void **state)
+static void template_field_lookups_in_a_loop_count_toward_step_limit(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -86,7 +86,7 @@ static void fields_in_a_loop_count_as_steps(void **state)
     drive_end(&d);
 }
 
-static void html_escapes_and_text_does_not(void **state)
+static void html_template_escapes_and_text_template_does_not(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -138,7 +138,7 @@ static void default_templates_render_without_heap_allocation(void **state)
     drive_end(&d);
 }
 
-static void resolved_alerts_show_their_end(void **state)
+static void template_data_has_end_time_of_resolved_alerts(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -150,7 +150,7 @@ static void resolved_alerts_show_their_end(void **state)
     drive_end(&d);
 }
 
-static void label_sets_have_their_methods(void **state)
+static void template_label_sets_have_their_methods(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -172,7 +172,7 @@ static void label_sets_have_their_methods(void **state)
     drive_end(&d);
 }
 
-static void json_data_is_read_leniently(void **state)
+static void json_template_data_is_read_leniently(void **state)
 {
     static const char *const bad[] = { "",
                                        "[]",
@@ -214,7 +214,7 @@ static void count_failures(void *arg, struct str name, const struct err *err)
     buf_printf(b, "%.*s: %s\n", STR_ARG(name), err->text);
 }
 
-static void route_labels_are_rendered_once(void **state)
+static void route_label_templates_are_rendered_once(void **state)
 {
     static struct label raw[] = { { STR_INIT("bad"), STR_INIT("{{ .X }}") },
                                   { STR_INIT("n"),
@@ -250,7 +250,7 @@ static void sample_notification_data_renders_default_templates(void **state)
     drive_end(&d);
 }
 
-static void alerts_firing_can_be_called_in_every_iteration(void **state)
+static void template_can_call_alerts_firing_in_every_iteration(void **state)
 {
     static const struct render_alert firing = { .status = STR_INIT("firing") },
                                      resolved = { .status = STR_INIT("resolved") };
@@ -267,7 +267,7 @@ static void alerts_firing_can_be_called_in_every_iteration(void **state)
     drive_end(&d);
 }
 
-static void alertname_sorts_first_from_any_position(void **state)
+static void alertname_sorts_first_in_template_label_pairs(void **state)
 {
     static const char *const cases[][2] = {
         { "{}", "|[]|[]|" },
@@ -296,7 +296,7 @@ static void alertname_sorts_first_from_any_position(void **state)
     drive_end(&d);
 }
 
-static void json_round_trips_and_later_members_win(void **state)
+static void json_template_data_round_trips_and_later_members_win(void **state)
 {
 #define EVERY_MEMBER                                                                               \
     "{\"receiver\":\"r\",\"status\":\"s\",\"alerts\":[{\"status\":\"t\",\"labels\":{\"a\":\"1\"}," \
@@ -330,7 +330,7 @@ static void json_round_trips_and_later_members_win(void **state)
     drive_end(&d);
 }
 
-static void json_label_set_is_limited_to_10000_labels(void **state)
+static void json_template_label_set_is_limited_to_10000_labels(void **state)
 {
     struct arena a;
     struct render_data data;
@@ -355,7 +355,7 @@ static void json_label_set_is_limited_to_10000_labels(void **state)
     arena_deinit(&a);
 }
 
-static void empty_group_has_empty_sets_not_nil(void **state)
+static void template_data_of_empty_group_has_empty_sets_not_nil(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -377,7 +377,7 @@ static void empty_group_has_empty_sets_not_nil(void **state)
     drive_end(&d);
 }
 
-static void json_data_is_limited_to_100000_alerts(void **state)
+static void json_template_data_is_limited_to_100000_alerts(void **state)
 {
     struct arena a;
     struct render_data data;
@@ -397,22 +397,22 @@ static void json_data_is_limited_to_100000_alerts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(notification_data_prints_as_in_go),
-        cmocka_unit_test(one_expression_handles_several_value_types),
-        cmocka_unit_test(fields_in_a_loop_count_as_steps),
-        cmocka_unit_test(html_escapes_and_text_does_not),
+        cmocka_unit_test(notification_template_data_prints_as_in_go),
+        cmocka_unit_test(one_template_expression_handles_several_value_types),
+        cmocka_unit_test(template_field_lookups_in_a_loop_count_toward_step_limit),
+        cmocka_unit_test(html_template_escapes_and_text_template_does_not),
         cmocka_unit_test(default_templates_render_without_heap_allocation),
-        cmocka_unit_test(resolved_alerts_show_their_end),
-        cmocka_unit_test(label_sets_have_their_methods),
-        cmocka_unit_test(json_data_is_read_leniently),
-        cmocka_unit_test(route_labels_are_rendered_once),
+        cmocka_unit_test(template_data_has_end_time_of_resolved_alerts),
+        cmocka_unit_test(template_label_sets_have_their_methods),
+        cmocka_unit_test(json_template_data_is_read_leniently),
+        cmocka_unit_test(route_label_templates_are_rendered_once),
         cmocka_unit_test(sample_notification_data_renders_default_templates),
-        cmocka_unit_test(alerts_firing_can_be_called_in_every_iteration),
-        cmocka_unit_test(alertname_sorts_first_from_any_position),
-        cmocka_unit_test(json_round_trips_and_later_members_win),
-        cmocka_unit_test(json_label_set_is_limited_to_10000_labels),
-        cmocka_unit_test(empty_group_has_empty_sets_not_nil),
-        cmocka_unit_test(json_data_is_limited_to_100000_alerts),
+        cmocka_unit_test(template_can_call_alerts_firing_in_every_iteration),
+        cmocka_unit_test(alertname_sorts_first_in_template_label_pairs),
+        cmocka_unit_test(json_template_data_round_trips_and_later_members_win),
+        cmocka_unit_test(json_template_label_set_is_limited_to_10000_labels),
+        cmocka_unit_test(template_data_of_empty_group_has_empty_sets_not_nil),
+        cmocka_unit_test(json_template_data_is_limited_to_100000_alerts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,7 +11,7 @@
 
 #include <unistd.h>
 
-static void text_is_truncated_at_character_boundary(void **state)
+static void notification_text_is_truncated_at_character_boundary(void **state)
 {
     static const struct {
         const char *text;
@@ -42,7 +42,7 @@ static void text_is_truncated_at_character_boundary(void **state)
     drive_end(&d);
 }
 
-static void urls_join_with_one_slash(void **state)
+static void receiver_urls_join_with_one_slash(void **state)
 {
     struct arena a;
     (void)state;
@@ -56,7 +56,7 @@ static void urls_join_with_one_slash(void **state)
     arena_deinit(&a);
 }
 
-static void receiver_data_is_replaced_by_key(void **state)
+static void receiver_data_for_nflog_entry_is_replaced_by_key(void **state)
 {
     struct drive d;
     (void)state;
@@ -71,7 +71,7 @@ static void receiver_data_is_replaced_by_key(void **state)
     drive_end(&d);
 }
 
-static void http_status_maps_to_outcome_and_reason(void **state)
+static void receiver_http_status_maps_to_outcome_and_reason(void **state)
 {
     static const struct {
         int status, retry_code;
@@ -104,7 +104,7 @@ static void http_status_maps_to_outcome_and_reason(void **state)
     }
 }
 
-static void transport_error_is_retried(void **state)
+static void notification_transport_error_is_retried(void **state)
 {
     struct send_response res = { .timed_out = true };
     struct send_error why = { 0 };
@@ -126,7 +126,7 @@ static struct str key_of(char *text, int i)
     return str_of(text, (size_t)snprintf(text, 16, "k%d", i));
 }
 
-static void token_cache_expires_and_evicts_oldest(void **state)
+static void receiver_token_cache_expires_and_evicts_oldest(void **state)
 {
     struct send_cache *c = send_cache_new();
     char text[16];
@@ -171,7 +171,7 @@ static void check_tree(const char *yaml, const char *want)
     drive_end(&d);
 }
 
-static void payloads_are_rendered_and_decoded(void **state)
+static void custom_webhook_payloads_are_rendered_and_decoded(void **state)
 {
     (void)state;
     check_tree("a: 1\nb: [x, 2.5, true, null]\n", "{\"a\":1,\"b\":[\"x\",2.5,true,null]}\n");
@@ -196,7 +196,7 @@ static void payloads_are_rendered_and_decoded(void **state)
     check_tree("'a: {[b]: c}'", "\"a: {[b]: c}\"\n");
 }
 
-static void first_template_error_is_reported(void **state)
+static void first_notification_template_error_is_reported(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -216,7 +216,7 @@ static void first_template_error_is_reported(void **state)
     drive_end(&d);
 }
 
-static void oversized_text_is_rendered_with_fewer_alerts(void **state)
+static void oversized_notification_is_rendered_with_fewer_alerts(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -238,7 +238,7 @@ static void oversized_text_is_rendered_with_fewer_alerts(void **state)
     drive_end(&d);
 }
 
-static void truncation_is_logged(void **state)
+static void notification_text_truncation_is_logged(void **state)
 {
     struct drive d;
     int fds[2];
@@ -257,7 +257,7 @@ static void truncation_is_logged(void **state)
     drive_end(&d);
 }
 
-static void firing_alert_after_many_resolved_is_still_included(void **state)
+static void shortened_notification_keeps_firing_alert_after_resolved(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -277,7 +277,7 @@ static void firing_alert_after_many_resolved_is_still_included(void **state)
     drive_end(&d);
 }
 
-static void route_labels_are_not_rendered_twice(void **state)
+static void route_label_templates_are_not_rendered_twice(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -292,7 +292,7 @@ static void route_labels_are_not_rendered_twice(void **state)
     drive_end(&d);
 }
 
-static void response_text_is_truncated_in_errors(void **state)
+static void receiver_response_text_is_truncated_in_errors(void **state)
 {
     struct drive d;
     struct buf text = { 0 };
@@ -313,7 +313,7 @@ static void response_text_is_truncated_in_errors(void **state)
     drive_end(&d);
 }
 
-static void replaced_token_becomes_newest(void **state)
+static void replaced_receiver_token_becomes_newest_in_cache(void **state)
 {
     struct send_cache *c = send_cache_new();
     char text[16];
@@ -330,7 +330,7 @@ static void replaced_token_becomes_newest(void **state)
     send_cache_free(NULL);
 }
 
-static void payload_fails_at_first_failing_key_or_value(void **state)
+static void custom_payload_fails_at_first_failing_template(void **state)
 {
     static const char broken[] =
         "template: :1:3: executing \"\" at <.X>: can't evaluate field X in type *template.Data";
@@ -340,7 +340,7 @@ static void payload_fails_at_first_failing_key_or_value(void **state)
     check_tree("a: ['.inf']", "json: unsupported value: +Inf");
 }
 
-static void reduced_text_is_logged_and_later_field_gets_64_kib(void **state)
+static void shortened_notification_is_logged_and_next_field_gets_64_kib(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -373,22 +373,22 @@ static void reduced_text_is_logged_and_later_field_gets_64_kib(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(text_is_truncated_at_character_boundary),
-        cmocka_unit_test(urls_join_with_one_slash),
-        cmocka_unit_test(receiver_data_is_replaced_by_key),
-        cmocka_unit_test(http_status_maps_to_outcome_and_reason),
-        cmocka_unit_test(transport_error_is_retried),
-        cmocka_unit_test(token_cache_expires_and_evicts_oldest),
-        cmocka_unit_test(payloads_are_rendered_and_decoded),
-        cmocka_unit_test(first_template_error_is_reported),
-        cmocka_unit_test(oversized_text_is_rendered_with_fewer_alerts),
-        cmocka_unit_test(truncation_is_logged),
-        cmocka_unit_test(firing_alert_after_many_resolved_is_still_included),
-        cmocka_unit_test(route_labels_are_not_rendered_twice),
-        cmocka_unit_test(response_text_is_truncated_in_errors),
-        cmocka_unit_test(replaced_token_becomes_newest),
-        cmocka_unit_test(payload_fails_at_first_failing_key_or_value),
-        cmocka_unit_test(reduced_text_is_logged_and_later_field_gets_64_kib),
+        cmocka_unit_test(notification_text_is_truncated_at_character_boundary),
+        cmocka_unit_test(receiver_urls_join_with_one_slash),
+        cmocka_unit_test(receiver_data_for_nflog_entry_is_replaced_by_key),
+        cmocka_unit_test(receiver_http_status_maps_to_outcome_and_reason),
+        cmocka_unit_test(notification_transport_error_is_retried),
+        cmocka_unit_test(receiver_token_cache_expires_and_evicts_oldest),
+        cmocka_unit_test(custom_webhook_payloads_are_rendered_and_decoded),
+        cmocka_unit_test(first_notification_template_error_is_reported),
+        cmocka_unit_test(oversized_notification_is_rendered_with_fewer_alerts),
+        cmocka_unit_test(notification_text_truncation_is_logged),
+        cmocka_unit_test(shortened_notification_keeps_firing_alert_after_resolved),
+        cmocka_unit_test(route_label_templates_are_not_rendered_twice),
+        cmocka_unit_test(receiver_response_text_is_truncated_in_errors),
+        cmocka_unit_test(replaced_receiver_token_becomes_newest_in_cache),
+        cmocka_unit_test(custom_payload_fails_at_first_failing_template),
+        cmocka_unit_test(shortened_notification_is_logged_and_next_field_gets_64_kib),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

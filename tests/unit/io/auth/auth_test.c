@@ -7,7 +7,7 @@
 
 #include "io/auth/auth.h"
 
-static void basic_credentials_round_trip(void **state)
+static void basic_auth_credentials_round_trip(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -114,7 +114,7 @@ static void sigv4_signatures_match_reference(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(basic_credentials_round_trip),
+        cmocka_unit_test(basic_auth_credentials_round_trip),
         cmocka_unit_test(sigv4_signatures_match_reference),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

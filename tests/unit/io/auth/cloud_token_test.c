@@ -32,7 +32,7 @@ static struct token_env fixture(struct arena *a, struct str *file)
                                .read_file = read_file };
 }
 
-static void entra_request_uses_secret_token_or_managed_identity(void **state)
+static void azure_token_request_uses_secret_or_managed_identity(void **state)
 {
     struct arena a;
     struct token_request q;
@@ -60,7 +60,7 @@ static void entra_request_uses_secret_token_or_managed_identity(void **state)
     arena_deinit(&a);
 }
 
-static void google_request_follows_credentials_file(void **state)
+static void google_token_request_follows_credentials_file(void **state)
 {
     struct arena a;
     struct token_request q;
@@ -87,8 +87,8 @@ static void google_request_follows_credentials_file(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(entra_request_uses_secret_token_or_managed_identity),
-        cmocka_unit_test(google_request_follows_credentials_file),
+        cmocka_unit_test(azure_token_request_uses_secret_or_managed_identity),
+        cmocka_unit_test(google_token_request_follows_credentials_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

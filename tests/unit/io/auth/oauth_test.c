@@ -30,7 +30,7 @@ static struct http_oauth2_config config(void)
     };
 }
 
-static void client_credentials_are_sent_by_header_or_in_the_form(void **state)
+static void oauth_client_credentials_are_sent_by_header_or_in_the_form(void **state)
 {
     (void)state;
     struct arena a;
@@ -51,7 +51,7 @@ static void client_credentials_are_sent_by_header_or_in_the_form(void **state)
     arena_deinit(&a);
 }
 
-static void response_yields_token_or_go_error_text(void **state)
+static void oauth_response_yields_token_or_go_error_text(void **state)
 {
     (void)state;
     static const struct {
@@ -122,7 +122,7 @@ static struct str decode(struct arena *a, struct str s)
     return str_of(out, n);
 }
 
-static void an_assertion_is_signed_and_carries_the_configured_claims(void **state)
+static void oauth_jwt_is_signed_and_carries_the_configured_claims(void **state)
 {
     (void)state;
     gnutls_x509_privkey_t key;
@@ -174,7 +174,7 @@ static void an_assertion_is_signed_and_carries_the_configured_claims(void **stat
     arena_deinit(&a);
 }
 
-static void cache_key_depends_on_every_setting(void **state)
+static void oauth_token_cache_key_depends_on_every_setting(void **state)
 {
     (void)state;
     struct arena a;
@@ -196,10 +196,10 @@ static void cache_key_depends_on_every_setting(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(client_credentials_are_sent_by_header_or_in_the_form),
-        cmocka_unit_test(response_yields_token_or_go_error_text),
-        cmocka_unit_test(an_assertion_is_signed_and_carries_the_configured_claims),
-        cmocka_unit_test(cache_key_depends_on_every_setting),
+        cmocka_unit_test(oauth_client_credentials_are_sent_by_header_or_in_the_form),
+        cmocka_unit_test(oauth_response_yields_token_or_go_error_text),
+        cmocka_unit_test(oauth_jwt_is_signed_and_carries_the_configured_claims),
+        cmocka_unit_test(oauth_token_cache_key_depends_on_every_setting),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -102,7 +102,7 @@ static bool parse(const struct command *program, const char *first, ...)
     return command_line_parse(&line, program, argc, argv, &err);
 }
 
-static void value_follows_equals_sign_or_is_next_word(void **state)
+static void flag_value_follows_equals_sign_or_is_next_word(void **state)
 {
     (void)state;
     assert_true(parse(&flat, "--config.file=a=b", "--peer", "p1", "--peer=p2", "--no-verbose",
@@ -124,7 +124,7 @@ static void unset_flags_get_defaults(void **state)
     assert_false(command_line_given(&line, STR("config.file")));
 }
 
-static void limit_accepts_go_number_syntax(void **state)
+static void numeric_limit_flag_accepts_go_number_syntax(void **state)
 {
     (void)state;
     assert_true(parse(&flat, "--limit=50_000_000", NULL));
@@ -135,7 +135,7 @@ static void limit_accepts_go_number_syntax(void **state)
     assert_false(parse(&flat, "--limit=_5", NULL));
 }
 
-static void usage_errors_match_kingpin(void **state)
+static void flag_usage_errors_match_kingpin(void **state)
 {
     (void)state;
     assert_false(parse(&flat, "--nope", NULL));
@@ -167,7 +167,7 @@ static void default_subcommand_accepts_arguments_and_flags(void **state)
     assert_false(parse(&tree, "alert", "add", "-q", NULL));
 }
 
-static void units_and_letter_case_match_kingpin(void **state)
+static void flag_units_and_letter_case_match_kingpin(void **state)
 {
     (void)state;
     assert_true(parse(&flat, "--wait=1w2d", "--size=1GiB", "--level=WARN", NULL));
@@ -183,7 +183,7 @@ static void units_and_letter_case_match_kingpin(void **state)
     assert_string_equal(err.text, "time: unknown unit \"x\" in duration \"5x\"");
 }
 
-static void a_boolean_takes_no_value(void **state)
+static void boolean_flag_takes_no_value(void **state)
 {
     (void)state;
     assert_false(parse(&flat, "--verbose=true", NULL));
@@ -196,12 +196,12 @@ static void a_boolean_takes_no_value(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(value_follows_equals_sign_or_is_next_word),
+        cmocka_unit_test(flag_value_follows_equals_sign_or_is_next_word),
         cmocka_unit_test(unset_flags_get_defaults),
-        cmocka_unit_test(limit_accepts_go_number_syntax),
-        cmocka_unit_test(usage_errors_match_kingpin),
-        cmocka_unit_test(units_and_letter_case_match_kingpin),
-        cmocka_unit_test(a_boolean_takes_no_value),
+        cmocka_unit_test(numeric_limit_flag_accepts_go_number_syntax),
+        cmocka_unit_test(flag_usage_errors_match_kingpin),
+        cmocka_unit_test(flag_units_and_letter_case_match_kingpin),
+        cmocka_unit_test(boolean_flag_takes_no_value),
         cmocka_unit_test(default_subcommand_accepts_arguments_and_flags),
     };
     return cmocka_run_group_tests(tests, setup, teardown);

@@ -146,7 +146,7 @@ static const char *page(void)
     return out.p;
 }
 
-static void program_page_groups_flags_by_heading(void **state)
+static void help_page_groups_flags_by_heading(void **state)
 {
     (void)state;
     assert_true(parse("--help"));
@@ -191,7 +191,7 @@ static void command_help_can_be_requested_in_three_ways(void **state)
                                   "                 Load one.\n"));
 }
 
-static void examples_show_program_name(void **state)
+static void help_examples_show_program_name(void **state)
 {
     (void)state;
     assert_true(parse("help thing load"));
@@ -199,14 +199,14 @@ static void examples_show_program_name(void **state)
         strstr(page(), "\nExamples:\n  prog thing load a\n  ls | xargs prog thing load\n"));
 }
 
-static void heading_is_not_parsed_as_flag(void **state)
+static void help_heading_is_not_parsed_as_flag(void **state)
 {
     (void)state;
     assert_false(parse("--=x"));
     assert_string_equal(err.text, "unknown long flag '--'");
 }
 
-static void prose_is_wrapped_and_code_is_kept(void **state)
+static void help_prose_is_wrapped_and_code_is_kept(void **state)
 {
     (void)state;
     assert_true(parse("help thing show"));
@@ -219,7 +219,7 @@ static void prose_is_wrapped_and_code_is_kept(void **state)
     assert_non_null(strstr(text, "Arguments:\n  [<words>...]              What is meant\n"));
 }
 
-static void no_line_of_prose_is_wider_than_a_terminal(void **state)
+static void no_line_of_help_text_is_wider_than_a_terminal(void **state)
 {
     (void)state;
     assert_true(parse("--help-long"));
@@ -245,7 +245,7 @@ static void man_page_escapes_roff_syntax(void **state)
         strstr(text, ".SS \"prog render \\-\\-glob=STRING \\-\\-text=STRING [<flags>]\"\n"));
 }
 
-static void group_without_default_requires_subcommand(void **state)
+static void command_group_without_default_requires_subcommand(void **state)
 {
     (void)state;
     assert_true(parse("thing"));
@@ -283,7 +283,7 @@ static const char *offered(int n, const char *a, const char *b, const char *c)
     return out.p;
 }
 
-static void completion_offers_valid_candidates(void **state)
+static void shell_completion_offers_valid_candidates(void **state)
 {
     (void)state;
     assert_string_equal(offered(0, NULL, NULL, NULL), "help\nthing\nrender\n");
@@ -302,18 +302,20 @@ static void completion_offers_valid_candidates(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(program_page_groups_flags_by_heading, setup, teardown),
+        cmocka_unit_test_setup_teardown(help_page_groups_flags_by_heading, setup, teardown),
         cmocka_unit_test_setup_teardown(command_help_can_be_requested_in_three_ways, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(examples_show_program_name, setup, teardown),
-        cmocka_unit_test_setup_teardown(heading_is_not_parsed_as_flag, setup, teardown),
-        cmocka_unit_test_setup_teardown(prose_is_wrapped_and_code_is_kept, setup, teardown),
-        cmocka_unit_test_setup_teardown(no_line_of_prose_is_wider_than_a_terminal, setup, teardown),
+        cmocka_unit_test_setup_teardown(help_examples_show_program_name, setup, teardown),
+        cmocka_unit_test_setup_teardown(help_heading_is_not_parsed_as_flag, setup, teardown),
+        cmocka_unit_test_setup_teardown(help_prose_is_wrapped_and_code_is_kept, setup, teardown),
+        cmocka_unit_test_setup_teardown(no_line_of_help_text_is_wider_than_a_terminal, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(man_page_escapes_roff_syntax, setup, teardown),
-        cmocka_unit_test_setup_teardown(group_without_default_requires_subcommand, setup, teardown),
+        cmocka_unit_test_setup_teardown(command_group_without_default_requires_subcommand, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(flag_of_default_subcommand_selects_that_subcommand, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(completion_offers_valid_candidates, setup, teardown),
+        cmocka_unit_test_setup_teardown(shell_completion_offers_valid_candidates, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -70,7 +70,7 @@ static void expect_hint(const char *text, const char *hint)
     assert_string_equal(arena_cstr(&arena, line.hint), hint);
 }
 
-static void alias_selects_the_same_flag_or_command(void **state)
+static void command_line_alias_selects_the_same_flag_or_command(void **state)
 {
     (void)state;
     assert_true(parse("alert ls --server=x"));
@@ -118,7 +118,7 @@ static void unknown_flag_gets_a_suggestion(void **state)
     expect_hint("check --quite", "");
 }
 
-static void rejected_value_names_its_flag(void **state)
+static void rejected_command_line_value_names_its_flag(void **state)
 {
     (void)state;
     expect_hint("--storage.retention.time=5",
@@ -127,7 +127,7 @@ static void rejected_value_names_its_flag(void **state)
                 "The value of --frame-bytes must be a size such as 512MB or 4Gi.");
 }
 
-static void byte_count_accepts_a_number_or_a_size(void **state)
+static void byte_count_flag_accepts_a_number_or_a_size(void **state)
 {
     (void)state;
     assert_true(parse("--frame-bytes=100") && values.frame_bytes == 100);
@@ -137,12 +137,12 @@ static void byte_count_accepts_a_number_or_a_size(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(alias_selects_the_same_flag_or_command),
+        cmocka_unit_test(command_line_alias_selects_the_same_flag_or_command),
         cmocka_unit_test(unknown_command_gets_a_suggestion_or_a_list),
         cmocka_unit_test(mistyped_command_is_not_taken_as_an_argument),
         cmocka_unit_test(unknown_flag_gets_a_suggestion),
-        cmocka_unit_test(rejected_value_names_its_flag),
-        cmocka_unit_test(byte_count_accepts_a_number_or_a_size),
+        cmocka_unit_test(rejected_command_line_value_names_its_flag),
+        cmocka_unit_test(byte_count_flag_accepts_a_number_or_a_size),
     };
     arena_init(&arena, ARENA_NO_LIMIT);
     int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -116,7 +116,7 @@ static struct grpc_request send_request(struct fixture *w, const char *method, s
     return q;
 }
 
-static void call_returns_responses(void **state)
+static void grpc_call_returns_responses(void **state)
 {
     struct grpc_request q = send_request(*state, "/t/Echo", STR("hello"));
     struct str rest = buf_view(&q.messages), m;
@@ -130,7 +130,7 @@ static void call_returns_responses(void **state)
     buf_deinit(&q.messages);
 }
 
-static void large_responses_arrive_complete(void **state)
+static void large_grpc_responses_arrive_complete(void **state)
 {
     struct grpc_request q = send_request(*state, "/t/Many", STR_EMPTY);
     struct str rest = buf_view(&q.messages), m;
@@ -145,7 +145,7 @@ static void large_responses_arrive_complete(void **state)
     buf_deinit(&q.messages);
 }
 
-static void failures_have_a_status(void **state)
+static void grpc_failures_have_a_status(void **state)
 {
     struct fixture *w = *state;
     struct grpc_request q = send_request(w, "/t/Nothing", STR_EMPTY);
@@ -167,7 +167,7 @@ static void failures_have_a_status(void **state)
     buf_deinit(&q.messages);
 }
 
-static void idle_timeout_fails_only_calls_without_progress(void **state)
+static void grpc_idle_timeout_fails_only_calls_without_progress(void **state)
 {
     struct fixture *w = *state;
     struct sockaddr_in sa = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
@@ -194,7 +194,7 @@ static void idle_timeout_fails_only_calls_without_progress(void **state)
     close(fd);
 }
 
-static void stop_flag_cancels_call_and_handler(void **state)
+static void stop_request_cancels_grpc_call_and_handler(void **state)
 {
     struct fixture *w = *state;
     struct grpc_request q = { .target = buf_view(&w->target), .method = STR("/t/Hang") };
@@ -203,7 +203,7 @@ static void stop_flag_cancels_call_and_handler(void **state)
     buf_deinit(&q.messages);
 }
 
-static void idle_connection_is_evicted(void **state)
+static void idle_grpc_connection_is_evicted(void **state)
 {
     enum { SILENT = 1100 };
     static int fds[SILENT];
@@ -264,15 +264,15 @@ static void call_until_closed(struct fixture *w, const char *method, uint32_t ca
     buf_deinit(&b);
 }
 
-static void memory_limit_closes_largest_connection(void **state)
+static void grpc_memory_limit_closes_largest_connection(void **state)
 {
     static const char zeros[16384];
     call_until_closed(*state, "Long", 200, str_of(zeros, sizeof zeros), false);
     call_until_closed(*state, "Long", 30, str_of(zeros, 5), true);
-    call_returns_responses(state);
+    grpc_call_returns_responses(state);
 }
 
-static void unread_response_does_not_block_handler(void **state)
+static void unread_grpc_response_does_not_block_handler(void **state)
 {
     call_until_closed(*state, "Many", 1, STR("\0\0\0\0\0"), true);
 }
@@ -280,16 +280,17 @@ static void unread_response_does_not_block_handler(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(call_returns_responses, begin, end),
-        cmocka_unit_test_setup_teardown(large_responses_arrive_complete, begin, end),
-        cmocka_unit_test_setup_teardown(failures_have_a_status, begin, end),
-        cmocka_unit_test_setup_teardown(stop_flag_cancels_call_and_handler, begin, end),
-        cmocka_unit_test_setup_teardown(idle_connection_is_evicted, begin, end),
-        cmocka_unit_test_setup_teardown(idle_timeout_fails_only_calls_without_progress, begin, end),
-        cmocka_unit_test_prestate_setup_teardown(memory_limit_closes_largest_connection, begin, end,
-                                                 &(size_t){ 2 << 20 }),
-        cmocka_unit_test_prestate_setup_teardown(unread_response_does_not_block_handler, begin, end,
-                                                 &(size_t){ 16 << 20 }),
+        cmocka_unit_test_setup_teardown(grpc_call_returns_responses, begin, end),
+        cmocka_unit_test_setup_teardown(large_grpc_responses_arrive_complete, begin, end),
+        cmocka_unit_test_setup_teardown(grpc_failures_have_a_status, begin, end),
+        cmocka_unit_test_setup_teardown(stop_request_cancels_grpc_call_and_handler, begin, end),
+        cmocka_unit_test_setup_teardown(idle_grpc_connection_is_evicted, begin, end),
+        cmocka_unit_test_setup_teardown(grpc_idle_timeout_fails_only_calls_without_progress, begin,
+                                        end),
+        cmocka_unit_test_prestate_setup_teardown(grpc_memory_limit_closes_largest_connection, begin,
+                                                 end, &(size_t){ 2 << 20 }),
+        cmocka_unit_test_prestate_setup_teardown(unread_grpc_response_does_not_block_handler, begin,
+                                                 end, &(size_t){ 16 << 20 }),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

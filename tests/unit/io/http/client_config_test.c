@@ -39,7 +39,7 @@ static void rejects(const char *text, const char *want)
     done(&f);
 }
 
-static void multiple_auth_methods_are_rejected(void **state)
+static void multiple_http_auth_methods_are_rejected(void **state)
 {
     (void)state;
     rejects("{bearer_token: a, bearer_token_file: b}",
@@ -80,7 +80,7 @@ static void oauth2_requires_client_id_and_token_url(void **state)
     done(&f);
 }
 
-static void conflicting_proxy_settings_are_rejected(void **state)
+static void conflicting_http_proxy_settings_are_rejected(void **state)
 {
     (void)state;
     rejects("{no_proxy: a}", "if no_proxy is configured, proxy_url must also be configured");
@@ -95,7 +95,7 @@ static void conflicting_proxy_settings_are_rejected(void **state)
             "if no_proxy is configured, proxy_url must also be configured");
 }
 
-static void certificate_and_key_require_each_other(void **state)
+static void http_config_certificate_and_key_require_each_other(void **state)
 {
     (void)state;
     rejects("{tls_config: {ca: a, ca_file: b}}",
@@ -111,7 +111,7 @@ static void certificate_and_key_require_each_other(void **state)
     rejects("{http_headers: {host: {values: [a]}}}", "setting header \"Host\" is not allowed");
 }
 
-static void build_check_reports_deferred_errors(void **state)
+static void http_config_is_checked_again_when_client_is_built(void **state)
 {
     (void)state;
     struct fixture f;
@@ -133,7 +133,7 @@ static void build_check_reports_deferred_errors(void **state)
     done(&f);
 }
 
-static void bearer_tokens_become_authorization(void **state)
+static void bearer_token_setting_becomes_authorization_setting(void **state)
 {
     (void)state;
     struct fixture f;
@@ -154,12 +154,12 @@ static void bearer_tokens_become_authorization(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(multiple_auth_methods_are_rejected),
+        cmocka_unit_test(multiple_http_auth_methods_are_rejected),
         cmocka_unit_test(oauth2_requires_client_id_and_token_url),
-        cmocka_unit_test(conflicting_proxy_settings_are_rejected),
-        cmocka_unit_test(certificate_and_key_require_each_other),
-        cmocka_unit_test(build_check_reports_deferred_errors),
-        cmocka_unit_test(bearer_tokens_become_authorization),
+        cmocka_unit_test(conflicting_http_proxy_settings_are_rejected),
+        cmocka_unit_test(http_config_certificate_and_key_require_each_other),
+        cmocka_unit_test(http_config_is_checked_again_when_client_is_built),
+        cmocka_unit_test(bearer_token_setting_becomes_authorization_setting),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -76,7 +76,7 @@ static void check(const char *accepted, const char *coding, bool pulled)
     arena_deinit(&a);
 }
 
-static void first_supported_coding_is_chosen(void **state)
+static void first_supported_http_content_coding_is_chosen(void **state)
 {
     (void)state;
     for (int pulled = 0; pulled < 2; pulled++) {
@@ -89,7 +89,7 @@ static void first_supported_coding_is_chosen(void **state)
     }
 }
 
-static void encoded_bodies_and_event_streams_are_not_compressed(void **state)
+static void encoded_http_bodies_and_event_streams_are_not_compressed(void **state)
 {
     (void)state;
     const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip") } };
@@ -118,7 +118,7 @@ static bool pull_blanks(void *arg, struct buf *out, bool *done)
 
 /* Connections share a worker, so a highly compressible body must not be processed in megabytes at a
  * time. */
-static void compressible_body_keeps_work_per_chunk_bounded(void **state)
+static void http_compression_does_bounded_work_per_chunk(void **state)
 {
     (void)state;
     for (size_t i = 0; i < 3; i++) {
@@ -164,7 +164,7 @@ static void end_source(void *arg)
     ((struct source *)arg)->ends++;
 }
 
-static void streamed_body_uses_64_kib_slices_and_propagates_errors(void **state)
+static void compressed_http_stream_uses_64_kib_slices_and_keeps_errors(void **state)
 {
     (void)state;
     struct arena a;
@@ -209,10 +209,10 @@ static void vary_accept_encoding_comes_first_even_for_empty_body(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(first_supported_coding_is_chosen),
-        cmocka_unit_test(encoded_bodies_and_event_streams_are_not_compressed),
-        cmocka_unit_test(compressible_body_keeps_work_per_chunk_bounded),
-        cmocka_unit_test(streamed_body_uses_64_kib_slices_and_propagates_errors),
+        cmocka_unit_test(first_supported_http_content_coding_is_chosen),
+        cmocka_unit_test(encoded_http_bodies_and_event_streams_are_not_compressed),
+        cmocka_unit_test(http_compression_does_bounded_work_per_chunk),
+        cmocka_unit_test(compressed_http_stream_uses_64_kib_slices_and_keeps_errors),
         cmocka_unit_test(vary_accept_encoding_comes_first_even_for_empty_body),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

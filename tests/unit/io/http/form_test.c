@@ -36,7 +36,7 @@ static void check(const char *method, const char *type, const char *body, const 
     arena_deinit(&a);
 }
 
-static void params_are_ordered_form_then_query_then_multipart(void **state)
+static void http_params_are_ordered_form_then_query_then_multipart(void **state)
 {
     (void)state;
     check("POST", URLENCODED, "a=form&b=2", "a=form b=2 a=query");
@@ -51,7 +51,7 @@ static void params_are_ordered_form_then_query_then_multipart(void **state)
     check("POST", PARTS, PART("a") "part\r\n" PART("b") "2\r\n--cut--\r\n", "a=query a=part b=2");
 }
 
-static void multipart_values_are_parsed_in_order(void **state)
+static void multipart_form_values_are_parsed_in_order(void **state)
 {
     (void)state;
     check("POST", PARTS, "preamble\r\n" PART("x") "two\r\nlines\r\n--cut--",
@@ -73,8 +73,8 @@ static void multipart_values_are_parsed_in_order(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(params_are_ordered_form_then_query_then_multipart),
-        cmocka_unit_test(multipart_values_are_parsed_in_order),
+        cmocka_unit_test(http_params_are_ordered_form_then_query_then_multipart),
+        cmocka_unit_test(multipart_form_values_are_parsed_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

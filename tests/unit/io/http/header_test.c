@@ -7,7 +7,7 @@
 
 #include "io/http/header.h"
 
-static void names_become_canonical(void **state)
+static void http_header_names_become_canonical(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -30,7 +30,7 @@ static void names_become_canonical(void **state)
     assert_false(http_header_value_valid(STR("a\r\nb")) || http_header_value_valid(STR("a\0b")));
 }
 
-static void the_most_specific_range_decides_the_quality(void **state)
+static void most_specific_accept_range_decides_the_quality(void **state)
 {
     (void)state;
     static const struct {
@@ -93,8 +93,8 @@ static void media_types_are_parsed_with_their_parameters(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(names_become_canonical),
-        cmocka_unit_test(the_most_specific_range_decides_the_quality),
+        cmocka_unit_test(http_header_names_become_canonical),
+        cmocka_unit_test(most_specific_accept_range_decides_the_quality),
         cmocka_unit_test(media_types_are_parsed_with_their_parameters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -13,7 +13,7 @@ static void assert_str(struct str got, const char *want)
         fail_msg("got \"%.*s\", want \"%s\"", STR_ARG(got), want);
 }
 
-static void header_lookup_ignores_case_and_returns_first(void **state)
+static void http_header_lookup_ignores_case_and_returns_first(void **state)
 {
     (void)state;
     const struct http_header h[] = { { STR("Accept"), STR("a") },
@@ -26,7 +26,7 @@ static void header_lookup_ignores_case_and_returns_first(void **state)
     assert_false(http_request_has_header(&req, STR("y")));
 }
 
-static void set_replaces_every_header_of_that_name(void **state)
+static void setting_http_header_replaces_all_of_that_name(void **state)
 {
     (void)state;
     struct http_response res = { 0 };
@@ -46,7 +46,7 @@ static void set_replaces_every_header_of_that_name(void **state)
     buf_deinit(&res.body);
 }
 
-static void query_parsing_matches_go(void **state)
+static void url_query_parsing_matches_go(void **state)
 {
     (void)state;
     static const struct {
@@ -90,7 +90,7 @@ static void query_parsing_matches_go(void **state)
     arena_deinit(&a);
 }
 
-static void query_with_too_many_pairs_is_rejected(void **state)
+static void url_query_with_too_many_pairs_is_rejected(void **state)
 {
     (void)state;
     struct arena a;
@@ -105,7 +105,7 @@ static void query_with_too_many_pairs_is_rejected(void **state)
     arena_deinit(&a);
 }
 
-static void status_texts_match_go(void **state)
+static void http_status_texts_match_go(void **state)
 {
     (void)state;
     assert_str(http_status_text(404), "Not Found");
@@ -116,11 +116,11 @@ static void status_texts_match_go(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(header_lookup_ignores_case_and_returns_first),
-        cmocka_unit_test(set_replaces_every_header_of_that_name),
-        cmocka_unit_test(query_parsing_matches_go),
-        cmocka_unit_test(query_with_too_many_pairs_is_rejected),
-        cmocka_unit_test(status_texts_match_go),
+        cmocka_unit_test(http_header_lookup_ignores_case_and_returns_first),
+        cmocka_unit_test(setting_http_header_replaces_all_of_that_name),
+        cmocka_unit_test(url_query_parsing_matches_go),
+        cmocka_unit_test(url_query_with_too_many_pairs_is_rejected),
+        cmocka_unit_test(http_status_texts_match_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -19,7 +19,7 @@ static struct str user_of(const char *peer, const struct http_header *headers, s
     return proxy_auth_user(&l, &req);
 }
 
-static void user_header_is_accepted_only_from_trusted_proxy(void **state)
+static void user_name_header_is_accepted_only_from_trusted_proxy(void **state)
 {
     static const struct http_header ann[] = { { STR_INIT("x-user"), STR_INIT(" ann ") } };
     (void)state;
@@ -33,7 +33,7 @@ static void user_header_is_accepted_only_from_trusted_proxy(void **state)
     assert_int_equal(user_of("10.1.2.3:55", ann, 0).n, 0);
 }
 
-static void repeated_user_header_is_ignored(void **state)
+static void repeated_proxy_user_header_is_ignored(void **state)
 {
     static const struct http_header forged[] = { { STR_INIT("X-User"), STR_INIT("root") },
                                                  { STR_INIT("X-User"), STR_INIT("ann") } };
@@ -41,7 +41,7 @@ static void repeated_user_header_is_ignored(void **state)
     assert_int_equal(user_of("10.1.2.3:55", forged, 2).n, 0);
 }
 
-static void user_header_without_trusted_networks_is_rejected(void **state)
+static void proxy_user_header_without_trusted_networks_is_rejected(void **state)
 {
     struct proxy_auth l;
     struct err err = { 0 };
@@ -57,9 +57,9 @@ static void user_header_without_trusted_networks_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(user_header_is_accepted_only_from_trusted_proxy),
-        cmocka_unit_test(repeated_user_header_is_ignored),
-        cmocka_unit_test(user_header_without_trusted_networks_is_rejected),
+        cmocka_unit_test(user_name_header_is_accepted_only_from_trusted_proxy),
+        cmocka_unit_test(repeated_proxy_user_header_is_ignored),
+        cmocka_unit_test(proxy_user_header_without_trusted_networks_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,7 +34,7 @@ static void expect(const char *bytes, size_t step, bool ends, const char *expect
     http_parser_deinit(&a);
 }
 
-static void headers_determine_end_of_body(void **state)
+static void http_response_headers_determine_end_of_body(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 80; step += 13) {
@@ -48,7 +48,7 @@ static void headers_determine_end_of_body(void **state)
     }
 }
 
-static void header_parsing_is_as_lenient_as_go(void **state)
+static void http_header_parsing_is_as_lenient_as_go(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 80; step += 13) {
@@ -75,14 +75,14 @@ static void expect_too_much(const char *first, const char *repeated)
     buf_deinit(&b);
 }
 
-static void informational_responses_and_trailers_are_bounded(void **state)
+static void http_1xx_responses_and_trailers_are_bounded(void **state)
 {
     (void)state;
     expect_too_much("", "HTTP/1.1 100 Continue\r\n\r\n");
     expect_too_much("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n", "T: t\r\n");
 }
 
-static void truncated_response_errors_match_go(void **state)
+static void truncated_http_response_errors_match_go(void **state)
 {
     (void)state;
     expect("", 1, true, "EOF");
@@ -100,10 +100,10 @@ static void truncated_response_errors_match_go(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(headers_determine_end_of_body),
-        cmocka_unit_test(header_parsing_is_as_lenient_as_go),
-        cmocka_unit_test(informational_responses_and_trailers_are_bounded),
-        cmocka_unit_test(truncated_response_errors_match_go),
+        cmocka_unit_test(http_response_headers_determine_end_of_body),
+        cmocka_unit_test(http_header_parsing_is_as_lenient_as_go),
+        cmocka_unit_test(http_1xx_responses_and_trailers_are_bounded),
+        cmocka_unit_test(truncated_http_response_errors_match_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

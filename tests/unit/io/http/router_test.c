@@ -31,7 +31,7 @@ static void assert_str(struct str got, const char *want)
         fail_msg("got \"%.*s\", want \"%s\"", STR_ARG(got), want);
 }
 
-static void the_more_literal_pattern_wins_and_parameters_are_slices(void **state)
+static void http_router_prefers_literal_pattern_and_returns_params(void **state)
 {
     (void)state;
     struct arena a;
@@ -69,7 +69,7 @@ static void the_more_literal_pattern_wins_and_parameters_are_slices(void **state
     arena_deinit(&a);
 }
 
-static void unmatched_requests_are_classified(void **state)
+static void http_router_classifies_unmatched_requests(void **state)
 {
     (void)state;
     struct arena a;
@@ -101,7 +101,7 @@ static void unmatched_requests_are_classified(void **state)
     arena_deinit(&a);
 }
 
-static void error_and_redirect_responses_match_go(void **state)
+static void http_error_and_redirect_responses_match_go(void **state)
 {
     (void)state;
     struct arena a;
@@ -132,7 +132,7 @@ static void error_and_redirect_responses_match_go(void **state)
     arena_deinit(&a);
 }
 
-static void a_redirect_never_leads_to_another_host(void **state)
+static void http_router_redirect_never_leads_to_another_host(void **state)
 {
     (void)state;
     static const struct http_route open[] = { { "GET", "/:a/:b/" } };
@@ -153,10 +153,10 @@ static void a_redirect_never_leads_to_another_host(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_more_literal_pattern_wins_and_parameters_are_slices),
-        cmocka_unit_test(unmatched_requests_are_classified),
-        cmocka_unit_test(error_and_redirect_responses_match_go),
-        cmocka_unit_test(a_redirect_never_leads_to_another_host),
+        cmocka_unit_test(http_router_prefers_literal_pattern_and_returns_params),
+        cmocka_unit_test(http_router_classifies_unmatched_requests),
+        cmocka_unit_test(http_error_and_redirect_responses_match_go),
+        cmocka_unit_test(http_router_redirect_never_leads_to_another_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

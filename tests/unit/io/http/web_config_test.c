@@ -21,7 +21,7 @@ static void rejects(const char *text, const char *want)
     arena_deinit(&a);
 }
 
-static void complete_file_is_parsed(void **state)
+static void complete_web_config_is_parsed(void **state)
 {
     (void)state;
     struct arena a;
@@ -51,7 +51,7 @@ static void complete_file_is_parsed(void **state)
     arena_deinit(&a);
 }
 
-static void empty_file_disables_all_features(void **state)
+static void empty_web_config_disables_all_features(void **state)
 {
     (void)state;
     struct arena a;
@@ -63,7 +63,7 @@ static void empty_file_disables_all_features(void **state)
     arena_deinit(&a);
 }
 
-static void errors_match_exporter_toolkit(void **state)
+static void web_config_errors_match_exporter_toolkit(void **state)
 {
     (void)state;
     rejects("foo: 1", "yaml: unmarshal errors:\n  line 1: field foo not found in type web.Config");
@@ -109,7 +109,7 @@ static void cluster_tls_requires_server_and_client_sections(void **state)
     arena_deinit(&a);
 }
 
-static void client_ca_is_valid_with_any_certificate_policy(void **state)
+static void web_client_ca_is_valid_with_any_certificate_policy(void **state)
 {
     (void)state;
     struct arena a;
@@ -127,11 +127,11 @@ static void client_ca_is_valid_with_any_certificate_policy(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(complete_file_is_parsed),
-        cmocka_unit_test(empty_file_disables_all_features),
-        cmocka_unit_test(errors_match_exporter_toolkit),
+        cmocka_unit_test(complete_web_config_is_parsed),
+        cmocka_unit_test(empty_web_config_disables_all_features),
+        cmocka_unit_test(web_config_errors_match_exporter_toolkit),
         cmocka_unit_test(cluster_tls_requires_server_and_client_sections),
-        cmocka_unit_test(client_ca_is_valid_with_any_certificate_policy),
+        cmocka_unit_test(web_client_ca_is_valid_with_any_certificate_policy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -252,7 +252,7 @@ static struct http_client_config defaults(void)
 
 /* ---- The plain cases ---- */
 
-static void get_returns_status_headers_and_body(void **state)
+static void http_get_returns_status_headers_and_body(void **state)
 {
     (void)state;
     struct fixture f;
@@ -272,7 +272,7 @@ static void get_returns_status_headers_and_body(void **state)
     stop(&f);
 }
 
-static void post_sends_body_without_implicit_headers(void **state)
+static void http_post_sends_body_without_implicit_headers(void **state)
 {
     (void)state;
     struct fixture f;
@@ -308,7 +308,7 @@ static void post_sends_body_without_implicit_headers(void **state)
     stop(&f);
 }
 
-static void error_texts_match_go(void **state)
+static void http_client_error_texts_match_go(void **state)
 {
     (void)state;
     struct fixture f;
@@ -356,7 +356,7 @@ static void error_texts_match_go(void **state)
     client_stop(&f);
 }
 
-static void call_fails_at_its_timeout(void **state)
+static void http_client_call_fails_at_its_timeout(void **state)
 {
     (void)state;
     struct fixture f;
@@ -372,7 +372,7 @@ static void call_fails_at_its_timeout(void **state)
     stop(&f);
 }
 
-static void cancelled_call_gets_no_callback(void **state)
+static void cancelled_http_call_gets_no_callback(void **state)
 {
     (void)state;
     struct fixture f;
@@ -392,7 +392,7 @@ static void cancelled_call_gets_no_callback(void **state)
     stop(&f);
 }
 
-static void freeing_client_cancels_open_calls(void **state)
+static void freeing_http_client_cancels_open_calls(void **state)
 {
     (void)state;
     struct fixture f;
@@ -405,7 +405,7 @@ static void freeing_client_cancels_open_calls(void **state)
     assert_int_equal(a.err.code, ERR_CANCELLED);
 }
 
-static void long_body_is_truncated_or_rejected(void **state)
+static void long_http_response_is_truncated_or_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -452,7 +452,7 @@ static bool on_piece(void *arg, struct str bytes)
     return s->stop_at == 0 || s->bytes < s->stop_at;
 }
 
-static void a_body_can_be_streamed_and_stopped(void **state)
+static void http_response_body_can_be_streamed_and_stopped(void **state)
 {
     (void)state;
     struct fixture f;
@@ -490,7 +490,7 @@ static void a_body_can_be_streamed_and_stopped(void **state)
 
 /* ---- Redirects ---- */
 
-static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
+static void http_redirects_turn_into_get_or_repeat_as_go_does(void **state)
 {
     (void)state;
     struct fixture f;
@@ -574,7 +574,7 @@ static void write_file(const char *path, const char *text)
     fclose(file);
 }
 
-static void credentials_are_inline_or_reread_from_files(void **state)
+static void http_client_credentials_are_inline_or_reread_from_files(void **state)
 {
     (void)state;
     struct fixture f;
@@ -661,7 +661,7 @@ static void an_oauth_token_is_fetched_once_and_shared(void **state)
     stop(&f);
 }
 
-static void token_fetch_retries_with_form_and_reports_errors(void **state)
+static void oauth_token_fetch_retries_with_form_and_reports_errors(void **state)
 {
     (void)state;
     struct fixture f;
@@ -737,7 +737,7 @@ static void raw_stop(struct raw_peer *p)
     buf_deinit(&p->got);
 }
 
-static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
+static void http_proxy_gets_absolute_url_or_connect_with_headers(void **state)
 {
     (void)state;
     struct fixture f;
@@ -791,7 +791,7 @@ static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
     client_stop(&f);
 }
 
-static void proxy_environment_is_used_only_when_enabled(void **state)
+static void http_client_proxy_environment_is_used_only_when_enabled(void **state)
 {
     (void)state;
     struct fixture f;
@@ -822,7 +822,7 @@ static void proxy_environment_is_used_only_when_enabled(void **state)
     stop(&f);
 }
 
-static void malformed_responses_are_errors(void **state)
+static void malformed_http_responses_are_errors(void **state)
 {
     (void)state;
     static const struct {
@@ -885,7 +885,7 @@ static void tls_start(struct fixture *f, const struct certs *c, enum tls_client_
     peer_start(&f->peer, tls);
 }
 
-static void a_server_is_trusted_by_ca_and_name(void **state)
+static void https_server_is_verified_by_ca_and_name(void **state)
 {
     (void)state;
     struct certs certs;
@@ -940,7 +940,7 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     certs_free(&certs);
 }
 
-static void client_certificate_is_sent_and_reloaded_on_change(void **state)
+static void tls_client_certificate_is_sent_and_reloaded_on_change(void **state)
 {
     (void)state;
     struct certs certs;
@@ -995,7 +995,7 @@ static void client_certificate_is_sent_and_reloaded_on_change(void **state)
 
 /* ---- Slots ---- */
 
-static void unresponsive_host_leaves_slots_for_others(void **state)
+static void unresponsive_http_host_leaves_connections_for_others(void **state)
 {
     (void)state;
     enum { DEAD = 20, LIVE = 20 };
@@ -1036,7 +1036,7 @@ static void unresponsive_host_leaves_slots_for_others(void **state)
     peer_stop(&live);
 }
 
-static void hanging_owners_leave_a_slot_for_another_on_same_host(void **state)
+static void hanging_http_callers_leave_a_connection_to_the_same_host(void **state)
 {
     (void)state;
     enum { SLOTS = 32, OWNERS = 6, HANGING = OWNERS * SLOTS };
@@ -1066,7 +1066,7 @@ static void hanging_owners_leave_a_slot_for_another_on_same_host(void **state)
 
 /* 127.0.0.2, 127.0.0.3 and so on count as separate hosts. The unresponsive server listens on all of
  * them. */
-static void many_dead_hosts_do_not_starve_healthy_host(void **state)
+static void many_dead_http_hosts_do_not_starve_healthy_host(void **state)
 {
     (void)state;
     enum { SLOTS = 8, DEAD = 30 };
@@ -1118,7 +1118,7 @@ static void respond_on(struct fixture *f, int connection, struct requested *a)
     assert_int_equal(a->status, 200);
 }
 
-static void connection_is_reused_until_server_closes_it(void **state)
+static void http_client_connection_is_reused_until_server_closes_it(void **state)
 {
     (void)state;
     struct fixture f;
@@ -1151,7 +1151,7 @@ static void connection_is_reused_until_server_closes_it(void **state)
     client_stop(&f);
 }
 
-static void idle_connection_408_is_not_used_as_response(void **state)
+static void http_408_on_idle_connection_is_not_used_as_response(void **state)
 {
     static const char farewell[] = "HTTP/1.1 408 Request Time-out\r\nContent-Length: 4\r\n\r\nidle";
     struct fixture f;
@@ -1177,29 +1177,29 @@ static void idle_connection_408_is_not_used_as_response(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(get_returns_status_headers_and_body),
-        cmocka_unit_test(post_sends_body_without_implicit_headers),
-        cmocka_unit_test(idle_connection_408_is_not_used_as_response),
-        cmocka_unit_test(error_texts_match_go),
-        cmocka_unit_test(call_fails_at_its_timeout),
-        cmocka_unit_test(cancelled_call_gets_no_callback),
-        cmocka_unit_test(freeing_client_cancels_open_calls),
-        cmocka_unit_test(long_body_is_truncated_or_rejected),
-        cmocka_unit_test(a_body_can_be_streamed_and_stopped),
-        cmocka_unit_test(redirects_turn_into_get_or_repeat_as_go_does),
+        cmocka_unit_test(http_get_returns_status_headers_and_body),
+        cmocka_unit_test(http_post_sends_body_without_implicit_headers),
+        cmocka_unit_test(http_408_on_idle_connection_is_not_used_as_response),
+        cmocka_unit_test(http_client_error_texts_match_go),
+        cmocka_unit_test(http_client_call_fails_at_its_timeout),
+        cmocka_unit_test(cancelled_http_call_gets_no_callback),
+        cmocka_unit_test(freeing_http_client_cancels_open_calls),
+        cmocka_unit_test(long_http_response_is_truncated_or_rejected),
+        cmocka_unit_test(http_response_body_can_be_streamed_and_stopped),
+        cmocka_unit_test(http_redirects_turn_into_get_or_repeat_as_go_does),
         cmocka_unit_test(cross_host_redirect_drops_credentials),
-        cmocka_unit_test(credentials_are_inline_or_reread_from_files),
+        cmocka_unit_test(http_client_credentials_are_inline_or_reread_from_files),
         cmocka_unit_test(an_oauth_token_is_fetched_once_and_shared),
-        cmocka_unit_test(token_fetch_retries_with_form_and_reports_errors),
-        cmocka_unit_test(proxy_gets_absolute_url_or_connect_with_headers),
-        cmocka_unit_test(proxy_environment_is_used_only_when_enabled),
-        cmocka_unit_test(malformed_responses_are_errors),
-        cmocka_unit_test(a_server_is_trusted_by_ca_and_name),
-        cmocka_unit_test(client_certificate_is_sent_and_reloaded_on_change),
-        cmocka_unit_test(unresponsive_host_leaves_slots_for_others),
-        cmocka_unit_test(connection_is_reused_until_server_closes_it),
-        cmocka_unit_test(hanging_owners_leave_a_slot_for_another_on_same_host),
-        cmocka_unit_test(many_dead_hosts_do_not_starve_healthy_host),
+        cmocka_unit_test(oauth_token_fetch_retries_with_form_and_reports_errors),
+        cmocka_unit_test(http_proxy_gets_absolute_url_or_connect_with_headers),
+        cmocka_unit_test(http_client_proxy_environment_is_used_only_when_enabled),
+        cmocka_unit_test(malformed_http_responses_are_errors),
+        cmocka_unit_test(https_server_is_verified_by_ca_and_name),
+        cmocka_unit_test(tls_client_certificate_is_sent_and_reloaded_on_change),
+        cmocka_unit_test(unresponsive_http_host_leaves_connections_for_others),
+        cmocka_unit_test(http_client_connection_is_reused_until_server_closes_it),
+        cmocka_unit_test(hanging_http_callers_leave_a_connection_to_the_same_host),
+        cmocka_unit_test(many_dead_http_hosts_do_not_starve_healthy_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

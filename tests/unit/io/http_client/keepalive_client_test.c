@@ -112,7 +112,7 @@ static void send_and_wait(struct fixture *f, const char *response, int64_t timeo
 
 static const char hello[] = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
 
-static void one_connection_serves_many_requests(void **state)
+static void one_keepalive_connection_serves_many_requests(void **state)
 {
     (void)state;
     struct fixture f;
@@ -132,7 +132,7 @@ static void one_connection_serves_many_requests(void **state)
     stop(&f);
 }
 
-static void closed_idle_connection_is_reported_as_stale(void **state)
+static void closed_idle_keepalive_connection_is_reported_as_stale(void **state)
 {
     (void)state;
     struct fixture f;
@@ -151,7 +151,7 @@ static void closed_idle_connection_is_reported_as_stale(void **state)
     stop(&f);
 }
 
-static void failed_request_reports_its_reason(void **state)
+static void failed_keepalive_http_request_reports_its_reason(void **state)
 {
     (void)state;
     struct fixture f;
@@ -174,9 +174,9 @@ static void failed_request_reports_its_reason(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_connection_serves_many_requests),
-        cmocka_unit_test(closed_idle_connection_is_reported_as_stale),
-        cmocka_unit_test(failed_request_reports_its_reason),
+        cmocka_unit_test(one_keepalive_connection_serves_many_requests),
+        cmocka_unit_test(closed_idle_keepalive_connection_is_reported_as_stale),
+        cmocka_unit_test(failed_keepalive_http_request_reports_its_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -86,7 +86,7 @@ static void expect(struct fixture *f, const char *headers, const char *text)
 static const struct http_auth_user alice = { STR_INIT("alice"), STR_INIT(HASH) };
 static const struct http_header frame = { STR_INIT("X-Frame-Options"), STR_INIT("deny") };
 
-static void only_known_user_with_right_password_is_accepted(void **state)
+static void basic_auth_accepts_only_known_user_with_right_password(void **state)
 {
     (void)state;
     struct fixture f;
@@ -106,7 +106,7 @@ static void only_known_user_with_right_password_is_accepted(void **state)
     stop(&f);
 }
 
-static void correct_password_is_verified_once(void **state)
+static void correct_basic_auth_password_is_hashed_only_once(void **state)
 {
     (void)state;
     struct arena a;
@@ -128,7 +128,7 @@ static void correct_password_is_verified_once(void **state)
     arena_deinit(&a);
 }
 
-static void body_is_read_after_password_check(void **state)
+static void request_body_is_read_after_password_check(void **state)
 {
     (void)state;
     struct fixture f;
@@ -156,7 +156,7 @@ static void end_when_reported(struct password_check *t)
     sem_post(&ended);
 }
 
-static void correct_password_with_full_queue_is_not_unauthorized(void **state)
+static void full_password_check_queue_does_not_cause_401(void **state)
 {
     (void)state;
     struct fixture f;
@@ -184,7 +184,7 @@ static void correct_password_with_full_queue_is_not_unauthorized(void **state)
     stop(&f);
 }
 
-static void rate_limit_refills_over_time(void **state)
+static void http_rate_limit_refills_over_time(void **state)
 {
     (void)state;
     struct http_auth *g =
@@ -200,7 +200,7 @@ static void rate_limit_refills_over_time(void **state)
     http_auth_release(g);
 }
 
-static void rate_limit_and_invalid_config_return_429_and_500(void **state)
+static void rate_limit_and_invalid_web_config_return_429_and_500(void **state)
 {
     (void)state;
     struct fixture f;
@@ -219,12 +219,12 @@ static void rate_limit_and_invalid_config_return_429_and_500(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_known_user_with_right_password_is_accepted),
-        cmocka_unit_test(correct_password_is_verified_once),
-        cmocka_unit_test(body_is_read_after_password_check),
-        cmocka_unit_test(correct_password_with_full_queue_is_not_unauthorized),
-        cmocka_unit_test(rate_limit_refills_over_time),
-        cmocka_unit_test(rate_limit_and_invalid_config_return_429_and_500),
+        cmocka_unit_test(basic_auth_accepts_only_known_user_with_right_password),
+        cmocka_unit_test(correct_basic_auth_password_is_hashed_only_once),
+        cmocka_unit_test(request_body_is_read_after_password_check),
+        cmocka_unit_test(full_password_check_queue_does_not_cause_401),
+        cmocka_unit_test(http_rate_limit_refills_over_time),
+        cmocka_unit_test(rate_limit_and_invalid_web_config_return_429_and_500),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

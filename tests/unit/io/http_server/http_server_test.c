@@ -174,7 +174,7 @@ static struct buf round_trip(struct fixture *f, const char *request)
             fail_msg("no \"%s\" in \"%s\"", (text), (b).p ? (b).p : "");                           \
     } while (0)
 
-static void connection_serves_consecutive_requests(void **state)
+static void http_connection_serves_consecutive_requests(void **state)
 {
     (void)state;
     struct fixture f;
@@ -193,7 +193,7 @@ static void connection_serves_consecutive_requests(void **state)
     stop(&f);
 }
 
-static void request_target_is_not_decoded(void **state)
+static void http_request_target_is_not_decoded(void **state)
 {
     (void)state;
     struct fixture f;
@@ -209,7 +209,7 @@ static void request_target_is_not_decoded(void **state)
     stop(&f);
 }
 
-static void head_response_has_length_and_no_body(void **state)
+static void http_head_response_has_length_and_no_body(void **state)
 {
     (void)state;
     struct fixture f;
@@ -226,7 +226,7 @@ static void head_response_has_length_and_no_body(void **state)
     stop(&f);
 }
 
-static void a_client_that_expects_100_continue_gets_it(void **state)
+static void client_that_expects_100_continue_gets_it(void **state)
 {
     (void)state;
     struct fixture f;
@@ -244,7 +244,7 @@ static void a_client_that_expects_100_continue_gets_it(void **state)
     stop(&f);
 }
 
-static void deferred_exchange_is_finished_from_another_thread(void **state)
+static void http_response_can_be_sent_from_another_thread(void **state)
 {
     (void)state;
     struct fixture f;
@@ -266,7 +266,7 @@ static void deferred_exchange_is_finished_from_another_thread(void **state)
     stop(&f);
 }
 
-static void timed_out_request_gets_503_and_handler_may_finish_late(void **state)
+static void timed_out_http_request_gets_503_and_handler_may_end_late(void **state)
 {
     (void)state;
     struct fixture f;
@@ -291,7 +291,7 @@ static void timed_out_request_gets_503_and_handler_may_finish_late(void **state)
     stop(&f);
 }
 
-static void client_disconnect_is_detected(void **state)
+static void http_client_disconnect_is_detected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -320,7 +320,7 @@ static struct buf repeated(const char *head, char c, size_t n, const char *tail)
 
 /* A client that half-closes after its request still gets the response, followed immediately by the
  * close. */
-static void half_closed_client_receives_response(void **state)
+static void half_closed_http_client_receives_response(void **state)
 {
     (void)state;
     static const char *const requests[] = {
@@ -354,7 +354,7 @@ static void half_closed_client_receives_response(void **state)
     stop(&f);
 }
 
-static void first_request_may_have_long_headers(void **state)
+static void first_http_request_may_have_long_headers(void **state)
 {
     (void)state;
     struct fixture f;
@@ -378,7 +378,7 @@ static void first_request_may_have_long_headers(void **state)
     stop(&f);
 }
 
-static void request_may_have_thousands_of_parameters(void **state)
+static void http_request_may_have_thousands_of_parameters(void **state)
 {
     (void)state;
     struct fixture f;
@@ -395,7 +395,7 @@ static void request_may_have_thousands_of_parameters(void **state)
     stop(&f);
 }
 
-static void oversized_target_headers_and_body_are_rejected(void **state)
+static void oversized_http_url_headers_and_body_are_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -470,7 +470,7 @@ static void non_chunked_transfer_encoding_is_rejected(void **state)
     stop(&f);
 }
 
-static void rejected_small_body_keeps_connection_open(void **state)
+static void rejected_small_http_body_keeps_connection_open(void **state)
 {
     (void)state;
     struct fixture f;
@@ -487,7 +487,7 @@ static void rejected_small_body_keeps_connection_open(void **state)
     stop(&f);
 }
 
-static void slow_and_idle_clients_are_disconnected(void **state)
+static void slow_and_idle_http_clients_are_disconnected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -517,7 +517,7 @@ static void slow_and_idle_clients_are_disconnected(void **state)
     stop(&f);
 }
 
-static void slow_body_is_read_and_stalled_body_times_out(void **state)
+static void slow_http_body_is_read_and_stalled_body_times_out(void **state)
 {
     (void)state;
     struct fixture f;
@@ -541,7 +541,7 @@ static void slow_body_is_read_and_stalled_body_times_out(void **state)
     stop(&f);
 }
 
-static void half_closed_connection_is_closed(void **state)
+static void half_closed_http_connection_is_closed(void **state)
 {
     (void)state;
     struct fixture f;
@@ -563,7 +563,7 @@ static void half_closed_connection_is_closed(void **state)
     stop(&f);
 }
 
-static void streamed_body_is_sent_in_chunks(void **state)
+static void streamed_http_body_is_sent_in_chunks(void **state)
 {
     (void)state;
     struct fixture f;
@@ -585,7 +585,7 @@ static void streamed_body_is_sent_in_chunks(void **state)
     stop(&f);
 }
 
-static void failed_stream_closes_without_final_chunk(void **state)
+static void failed_http_stream_closes_without_final_chunk(void **state)
 {
     (void)state;
     struct fixture f;
@@ -598,7 +598,7 @@ static void failed_stream_closes_without_final_chunk(void **state)
     stop(&f);
 }
 
-static void non_reading_client_uses_little_memory_and_times_out(void **state)
+static void non_reading_http_client_uses_little_memory_and_times_out(void **state)
 {
     (void)state;
     struct fixture f;
@@ -615,7 +615,7 @@ static void non_reading_client_uses_little_memory_and_times_out(void **state)
     stop(&f);
 }
 
-static void stop_responds_to_deferred_exchange_that_finishes_later(void **state)
+static void stopping_http_server_sends_response_that_finishes_later(void **state)
 {
     (void)state;
     struct fixture f;
@@ -645,7 +645,7 @@ static void finish_soon(void *arg)
     http_exchange_finish(x);
 }
 
-static void stop_waits_for_running_exchanges(void **state)
+static void stopping_http_server_waits_for_running_requests(void **state)
 {
     (void)state;
     struct fixture f;
@@ -672,7 +672,7 @@ static void stop_waits_for_running_exchanges(void **state)
     stop(&f);
 }
 
-static void multiple_listeners_report_their_bound_ports(void **state)
+static void multiple_http_listeners_report_their_bound_ports(void **state)
 {
     (void)state;
     struct fixture f;
@@ -694,7 +694,7 @@ static void multiple_listeners_report_their_bound_ports(void **state)
     stop(&f);
 }
 
-static void port_in_use_error_matches_go(void **state)
+static void http_port_in_use_error_matches_go(void **state)
 {
     (void)state;
     uint16_t port;
@@ -726,7 +726,7 @@ static int dial_from(struct fixture *f, const char *address)
     return fd;
 }
 
-static void idle_connections_are_evicted_for_new_clients(void **state)
+static void idle_http_connections_are_evicted_for_new_clients(void **state)
 {
     (void)state;
     enum { PLACES = 16 };
@@ -745,7 +745,7 @@ static void idle_connections_are_evicted_for_new_clients(void **state)
     stop(&f);
 }
 
-static void address_with_most_connections_is_evicted(void **state)
+static void http_client_address_with_most_connections_is_evicted(void **state)
 {
     (void)state;
     enum { PLACES = 32 };
@@ -805,7 +805,7 @@ static void health_checks_are_served_at_connection_limit(void **state)
 }
 
 /* Decoding a large request can be slow, but the only worker must stay available. */
-static void large_requests_do_not_block_others(void **state)
+static void large_http_requests_do_not_block_others(void **state)
 {
     (void)state;
     struct fixture f;
@@ -838,7 +838,7 @@ static void large_requests_do_not_block_others(void **state)
 }
 
 /* Unfinished bodies use no more than their share of memory, and short bodies are still accepted. */
-static void bodies_of_all_requests_together_are_bounded(void **state)
+static void bodies_of_all_http_requests_together_are_bounded(void **state)
 {
     (void)state;
     enum { KIB = 1024, CLIENTS = 8 };
@@ -879,7 +879,7 @@ static void hang(void *arg, struct http_exchange *x)
         pause();
 }
 
-static void a_worker_that_hangs_ends_the_process(void **state)
+static void hanging_http_worker_thread_ends_the_process(void **state)
 {
     (void)state;
     pid_t child = fork();
@@ -906,7 +906,7 @@ static void a_worker_that_hangs_ends_the_process(void **state)
 }
 
 /* Bytes after ambiguous headers are not read, because they could be another client's request. */
-static void ambiguous_headers_are_rejected(void **state)
+static void ambiguous_http_headers_are_rejected(void **state)
 {
     (void)state;
     static const char *const heads[] = {
@@ -956,7 +956,7 @@ static void ambiguous_headers_are_rejected(void **state)
 
 /* libmicrohttpd accepts chunk line endings that a proxy would not, so the two could disagree about
  * where the next request starts. */
-static void connection_closes_after_chunked_request(void **state)
+static void http_connection_closes_after_chunked_request(void **state)
 {
     (void)state;
     struct fixture f;
@@ -1064,7 +1064,7 @@ static void storm_client(void *arg)
     }
 }
 
-static void stop_during_misbehaving_client_load_is_clean(void **state)
+static void http_server_stops_cleanly_despite_misbehaving_clients(void **state)
 {
     (void)state;
     enum { CLIENTS = 6, ROUNDS = 3, CONNECTIONS = 300 };
@@ -1119,38 +1119,38 @@ static void stop_during_misbehaving_client_load_is_clean(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(connection_serves_consecutive_requests),
-        cmocka_unit_test(request_target_is_not_decoded),
-        cmocka_unit_test(head_response_has_length_and_no_body),
-        cmocka_unit_test(a_client_that_expects_100_continue_gets_it),
-        cmocka_unit_test(deferred_exchange_is_finished_from_another_thread),
-        cmocka_unit_test(timed_out_request_gets_503_and_handler_may_finish_late),
-        cmocka_unit_test(client_disconnect_is_detected),
-        cmocka_unit_test(half_closed_client_receives_response),
-        cmocka_unit_test(first_request_may_have_long_headers),
-        cmocka_unit_test(request_may_have_thousands_of_parameters),
-        cmocka_unit_test(oversized_target_headers_and_body_are_rejected),
+        cmocka_unit_test(http_connection_serves_consecutive_requests),
+        cmocka_unit_test(http_request_target_is_not_decoded),
+        cmocka_unit_test(http_head_response_has_length_and_no_body),
+        cmocka_unit_test(client_that_expects_100_continue_gets_it),
+        cmocka_unit_test(http_response_can_be_sent_from_another_thread),
+        cmocka_unit_test(timed_out_http_request_gets_503_and_handler_may_end_late),
+        cmocka_unit_test(http_client_disconnect_is_detected),
+        cmocka_unit_test(half_closed_http_client_receives_response),
+        cmocka_unit_test(first_http_request_may_have_long_headers),
+        cmocka_unit_test(http_request_may_have_thousands_of_parameters),
+        cmocka_unit_test(oversized_http_url_headers_and_body_are_rejected),
         cmocka_unit_test(non_chunked_transfer_encoding_is_rejected),
-        cmocka_unit_test(rejected_small_body_keeps_connection_open),
-        cmocka_unit_test(slow_and_idle_clients_are_disconnected),
-        cmocka_unit_test(slow_body_is_read_and_stalled_body_times_out),
-        cmocka_unit_test(half_closed_connection_is_closed),
-        cmocka_unit_test(streamed_body_is_sent_in_chunks),
-        cmocka_unit_test(failed_stream_closes_without_final_chunk),
-        cmocka_unit_test(non_reading_client_uses_little_memory_and_times_out),
-        cmocka_unit_test(stop_responds_to_deferred_exchange_that_finishes_later),
-        cmocka_unit_test(stop_waits_for_running_exchanges),
-        cmocka_unit_test(multiple_listeners_report_their_bound_ports),
-        cmocka_unit_test(port_in_use_error_matches_go),
-        cmocka_unit_test(idle_connections_are_evicted_for_new_clients),
-        cmocka_unit_test(address_with_most_connections_is_evicted),
+        cmocka_unit_test(rejected_small_http_body_keeps_connection_open),
+        cmocka_unit_test(slow_and_idle_http_clients_are_disconnected),
+        cmocka_unit_test(slow_http_body_is_read_and_stalled_body_times_out),
+        cmocka_unit_test(half_closed_http_connection_is_closed),
+        cmocka_unit_test(streamed_http_body_is_sent_in_chunks),
+        cmocka_unit_test(failed_http_stream_closes_without_final_chunk),
+        cmocka_unit_test(non_reading_http_client_uses_little_memory_and_times_out),
+        cmocka_unit_test(stopping_http_server_sends_response_that_finishes_later),
+        cmocka_unit_test(stopping_http_server_waits_for_running_requests),
+        cmocka_unit_test(multiple_http_listeners_report_their_bound_ports),
+        cmocka_unit_test(http_port_in_use_error_matches_go),
+        cmocka_unit_test(idle_http_connections_are_evicted_for_new_clients),
+        cmocka_unit_test(http_client_address_with_most_connections_is_evicted),
         cmocka_unit_test(health_checks_are_served_at_connection_limit),
-        cmocka_unit_test(large_requests_do_not_block_others),
-        cmocka_unit_test(bodies_of_all_requests_together_are_bounded),
-        cmocka_unit_test(a_worker_that_hangs_ends_the_process),
-        cmocka_unit_test(ambiguous_headers_are_rejected),
-        cmocka_unit_test(connection_closes_after_chunked_request),
-        cmocka_unit_test(stop_during_misbehaving_client_load_is_clean),
+        cmocka_unit_test(large_http_requests_do_not_block_others),
+        cmocka_unit_test(bodies_of_all_http_requests_together_are_bounded),
+        cmocka_unit_test(hanging_http_worker_thread_ends_the_process),
+        cmocka_unit_test(ambiguous_http_headers_are_rejected),
+        cmocka_unit_test(http_connection_closes_after_chunked_request),
+        cmocka_unit_test(http_server_stops_cleanly_despite_misbehaving_clients),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -36,7 +36,7 @@ static void wait_done(struct loop *l, struct answer *a)
     }
 }
 
-static void lookup_completes_asynchronously_with_port(void **state)
+static void dns_lookup_completes_asynchronously_with_port(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -57,7 +57,7 @@ static void lookup_completes_asynchronously_with_port(void **state)
     loop_free(l);
 }
 
-static void unknown_name_error_matches_go(void **state)
+static void unknown_dns_name_error_matches_go(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -74,7 +74,7 @@ static void unknown_name_error_matches_go(void **state)
     loop_free(l);
 }
 
-static void cancelled_lookup_gets_no_callback(void **state)
+static void cancelled_dns_lookup_gets_no_callback(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -94,7 +94,7 @@ static void cancelled_lookup_gets_no_callback(void **state)
     assert_false(a[0].done);
 }
 
-static void lookup_ends_by_deadline(void **state)
+static void dns_lookup_ends_by_deadline(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -107,7 +107,7 @@ static void lookup_ends_by_deadline(void **state)
     loop_free(l);
 }
 
-static void concurrent_lookups_of_one_name_all_complete(void **state)
+static void concurrent_dns_lookups_of_one_name_all_complete(void **state)
 {
     (void)state;
     static struct answer a[100];
@@ -131,7 +131,7 @@ static void on_records(void *arg, const struct dns_record *records, size_t count
     *(struct answer *)arg = (struct answer){ .done = true, .count = count, .err = *err };
 }
 
-static void query_of_malformed_name_is_invalid(void **state)
+static void dns_query_of_malformed_name_is_invalid(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -147,12 +147,12 @@ static void query_of_malformed_name_is_invalid(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lookup_completes_asynchronously_with_port),
-        cmocka_unit_test(unknown_name_error_matches_go),
-        cmocka_unit_test(cancelled_lookup_gets_no_callback),
-        cmocka_unit_test(lookup_ends_by_deadline),
-        cmocka_unit_test(concurrent_lookups_of_one_name_all_complete),
-        cmocka_unit_test(query_of_malformed_name_is_invalid),
+        cmocka_unit_test(dns_lookup_completes_asynchronously_with_port),
+        cmocka_unit_test(unknown_dns_name_error_matches_go),
+        cmocka_unit_test(cancelled_dns_lookup_gets_no_callback),
+        cmocka_unit_test(dns_lookup_ends_by_deadline),
+        cmocka_unit_test(concurrent_dns_lookups_of_one_name_all_complete),
+        cmocka_unit_test(dns_query_of_malformed_name_is_invalid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -131,7 +131,7 @@ static void stop(struct fixture *f)
         }                                                                                          \
     } while (0)
 
-static void data_flows_both_ways_and_close_is_reported(void **state)
+static void tcp_data_flows_both_ways_and_close_is_reported(void **state)
 {
     (void)state;
     struct fixture f;
@@ -154,7 +154,7 @@ static void data_flows_both_ways_and_close_is_reported(void **state)
     stop(&f);
 }
 
-static void connection_refused_error_matches_go(void **state)
+static void tcp_connection_refused_error_matches_go(void **state)
 {
     (void)state;
     struct fixture f;
@@ -173,7 +173,7 @@ static void connection_refused_error_matches_go(void **state)
     stop(&f);
 }
 
-static void deadline_closes_idle_connection(void **state)
+static void deadline_closes_idle_tcp_connection(void **state)
 {
     (void)state;
     struct fixture f;
@@ -185,7 +185,7 @@ static void deadline_closes_idle_connection(void **state)
     stop(&f);
 }
 
-static void a_large_write_is_queued_and_arrives_whole(void **state)
+static void large_tcp_write_is_queued_and_arrives_whole(void **state)
 {
     (void)state;
     struct fixture f;
@@ -203,7 +203,7 @@ static void a_large_write_is_queued_and_arrives_whole(void **state)
     stop(&f);
 }
 
-static void write_above_queue_limit_is_rejected(void **state)
+static void tcp_write_above_queue_limit_is_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -218,7 +218,7 @@ static void write_above_queue_limit_is_rejected(void **state)
     stop(&f);
 }
 
-static void an_accepted_connection_may_be_dropped_at_once(void **state)
+static void accepted_tcp_connection_may_be_dropped_at_once(void **state)
 {
     (void)state;
     struct fixture f;
@@ -229,7 +229,7 @@ static void an_accepted_connection_may_be_dropped_at_once(void **state)
     stop(&f);
 }
 
-static void listener_pauses_at_limit_and_resumes(void **state)
+static void tcp_listener_pauses_at_connection_limit_and_resumes(void **state)
 {
     (void)state;
     struct fixture f;
@@ -320,7 +320,7 @@ static void each_write_becomes_one_tls_record(void **state)
     certs_free(&c);
 }
 
-static void wrong_server_name_or_ca_is_rejected(void **state)
+static void wrong_tls_server_name_or_ca_is_rejected(void **state)
 {
     (void)state;
     static const struct {
@@ -375,7 +375,7 @@ static void expired_certificate_is_rejected_unless_insecure(void **state)
 }
 
 /* Checks which clients each client authentication type accepts. */
-static void client_certificates_are_requested_and_verified(void **state)
+static void tls_client_certificates_are_requested_and_verified(void **state)
 {
     (void)state;
     enum peer { NONE, KNOWN, UNTRUSTED };
@@ -450,7 +450,7 @@ static void disjoint_tls_versions_fail_handshake(void **state)
     certs_free(&c);
 }
 
-static void a_connection_can_change_to_tls(void **state)
+static void tcp_connection_can_change_to_tls(void **state)
 {
     (void)state;
     struct certs c;
@@ -506,7 +506,7 @@ static void tls_file_with_invalid_content_is_rejected(void **state)
     certs_free(&c);
 }
 
-static void handshake_succeeds_with_chosen_ciphers_and_curves(void **state)
+static void tls_handshake_succeeds_with_chosen_ciphers_and_curves(void **state)
 {
     (void)state;
     static const struct str suites[] = { STR_INIT("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256") };
@@ -535,21 +535,21 @@ static void handshake_succeeds_with_chosen_ciphers_and_curves(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(data_flows_both_ways_and_close_is_reported),
-        cmocka_unit_test(connection_refused_error_matches_go),
-        cmocka_unit_test(deadline_closes_idle_connection),
-        cmocka_unit_test(a_large_write_is_queued_and_arrives_whole),
-        cmocka_unit_test(write_above_queue_limit_is_rejected),
-        cmocka_unit_test(an_accepted_connection_may_be_dropped_at_once),
-        cmocka_unit_test(listener_pauses_at_limit_and_resumes),
+        cmocka_unit_test(tcp_data_flows_both_ways_and_close_is_reported),
+        cmocka_unit_test(tcp_connection_refused_error_matches_go),
+        cmocka_unit_test(deadline_closes_idle_tcp_connection),
+        cmocka_unit_test(large_tcp_write_is_queued_and_arrives_whole),
+        cmocka_unit_test(tcp_write_above_queue_limit_is_rejected),
+        cmocka_unit_test(accepted_tcp_connection_may_be_dropped_at_once),
+        cmocka_unit_test(tcp_listener_pauses_at_connection_limit_and_resumes),
         cmocka_unit_test(each_write_becomes_one_tls_record),
-        cmocka_unit_test(wrong_server_name_or_ca_is_rejected),
+        cmocka_unit_test(wrong_tls_server_name_or_ca_is_rejected),
         cmocka_unit_test(expired_certificate_is_rejected_unless_insecure),
-        cmocka_unit_test(client_certificates_are_requested_and_verified),
+        cmocka_unit_test(tls_client_certificates_are_requested_and_verified),
         cmocka_unit_test(disjoint_tls_versions_fail_handshake),
-        cmocka_unit_test(a_connection_can_change_to_tls),
+        cmocka_unit_test(tcp_connection_can_change_to_tls),
         cmocka_unit_test(tls_file_with_invalid_content_is_rejected),
-        cmocka_unit_test(handshake_succeeds_with_chosen_ciphers_and_curves),
+        cmocka_unit_test(tls_handshake_succeeds_with_chosen_ciphers_and_curves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

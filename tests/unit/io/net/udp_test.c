@@ -50,7 +50,7 @@ static void wait_packets(struct loop *l, struct side *s, unsigned n)
     }
 }
 
-static void packets_arrive_whole_and_from_the_bound_address(void **state)
+static void udp_packets_arrive_whole_and_from_the_bound_address(void **state)
 {
     (void)state;
     struct loop *l = loop_new("udp");
@@ -82,7 +82,7 @@ static void packets_arrive_whole_and_from_the_bound_address(void **state)
     loop_free(l);
 }
 
-static void a_socket_may_be_closed_from_its_callback(void **state)
+static void udp_socket_may_be_closed_from_its_callback(void **state)
 {
     (void)state;
     struct loop *l = loop_new("udp");
@@ -102,7 +102,7 @@ static void a_socket_may_be_closed_from_its_callback(void **state)
     loop_free(l);
 }
 
-static void dual_stack_socket_uses_plain_ipv4_addresses(void **state)
+static void dual_stack_udp_socket_uses_plain_ipv4_addresses(void **state)
 {
     (void)state;
     const struct addr any = { .ip = { .n = 16 } };
@@ -131,7 +131,7 @@ static void dual_stack_socket_uses_plain_ipv4_addresses(void **state)
     loop_free(l);
 }
 
-static void bind_to_used_port_fails(void **state)
+static void bind_to_used_udp_port_fails(void **state)
 {
     (void)state;
     struct loop *l = loop_new("udp");
@@ -150,10 +150,10 @@ static void bind_to_used_port_fails(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(packets_arrive_whole_and_from_the_bound_address),
-        cmocka_unit_test(a_socket_may_be_closed_from_its_callback),
-        cmocka_unit_test(dual_stack_socket_uses_plain_ipv4_addresses),
-        cmocka_unit_test(bind_to_used_port_fails),
+        cmocka_unit_test(udp_packets_arrive_whole_and_from_the_bound_address),
+        cmocka_unit_test(udp_socket_may_be_closed_from_its_callback),
+        cmocka_unit_test(dual_stack_udp_socket_uses_plain_ipv4_addresses),
+        cmocka_unit_test(bind_to_used_udp_port_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -56,7 +56,7 @@ static void replace(const char *path, const char *text)
     assert_true(fs_replace_file(fs_posix(), str_c(path), str_c(text), &err));
 }
 
-static void each_set_has_the_current_content(void **state)
+static void each_async_file_read_returns_the_current_content(void **state)
 {
     (void)state;
     struct reading first, same, changed;
@@ -76,7 +76,7 @@ static void each_set_has_the_current_content(void **state)
     file_set_free(changed.set);
 }
 
-static void unreadable_files_report_their_errors(void **state)
+static void async_file_read_reports_unreadable_files(void **state)
 {
     (void)state;
     const char *const cases[][2] = {
@@ -92,7 +92,7 @@ static void unreadable_files_report_their_errors(void **state)
     }
 }
 
-static void freed_set_gets_no_callback(void **state)
+static void cancelled_async_file_read_gets_no_callback(void **state)
 {
     (void)state;
     struct reading freed, kept;
@@ -105,7 +105,7 @@ static void freed_set_gets_no_callback(void **state)
     file_set_free(kept.set);
 }
 
-static void hanging_file_delays_only_its_users_until_replaced(void **state)
+static void hanging_file_read_delays_only_its_users_until_replaced(void **state)
 {
     (void)state;
     static struct reading hanging[2 * FILE_SET_WORKERS_MAX];
@@ -138,10 +138,10 @@ static void hanging_file_delays_only_its_users_until_replaced(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_set_has_the_current_content),
-        cmocka_unit_test(unreadable_files_report_their_errors),
-        cmocka_unit_test(freed_set_gets_no_callback),
-        cmocka_unit_test(hanging_file_delays_only_its_users_until_replaced),
+        cmocka_unit_test(each_async_file_read_returns_the_current_content),
+        cmocka_unit_test(async_file_read_reports_unreadable_files),
+        cmocka_unit_test(cancelled_async_file_read_gets_no_callback),
+        cmocka_unit_test(hanging_file_read_delays_only_its_users_until_replaced),
     };
     if (!mkdtemp(directory) || chdir(directory) != 0)
         return 1;

@@ -48,7 +48,7 @@ static struct fs_file *open_file(const char *name, unsigned flags)
     return f;
 }
 
-static void written_data_is_read_back_at_its_offset(void **state)
+static void written_file_data_is_read_back_at_its_offset(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -99,7 +99,7 @@ static void released_mapped_pages_keep_their_content(void **state)
     buf_deinit(&b);
 }
 
-static void append_ignores_offset(void **state)
+static void file_append_ignores_offset(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -114,7 +114,7 @@ static void append_ignores_offset(void **state)
     buf_deinit(&b);
 }
 
-static void error_texts_match_go(void **state)
+static void file_system_error_texts_match_go(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -165,7 +165,7 @@ static void sync_dir_succeeds_when_unsupported(void **state)
     assert_true(fs_posix()->sync_dir(fs_posix(), STR("/proc"), &err));
 }
 
-static void a_lock_that_another_process_holds_is_a_conflict(void **state)
+static void file_lock_that_another_process_holds_is_a_conflict(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -188,13 +188,13 @@ static void a_lock_that_another_process_holds_is_a_conflict(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(written_data_is_read_back_at_its_offset),
+        cmocka_unit_test(written_file_data_is_read_back_at_its_offset),
         cmocka_unit_test(released_mapped_pages_keep_their_content),
-        cmocka_unit_test(append_ignores_offset),
-        cmocka_unit_test(error_texts_match_go),
+        cmocka_unit_test(file_append_ignores_offset),
+        cmocka_unit_test(file_system_error_texts_match_go),
         cmocka_unit_test(directories_are_made_listed_in_order_and_removed),
         cmocka_unit_test(sync_dir_succeeds_when_unsupported),
-        cmocka_unit_test(a_lock_that_another_process_holds_is_a_conflict),
+        cmocka_unit_test(file_lock_that_another_process_holds_is_a_conflict),
     };
     return cmocka_run_group_tests(tests, make_dir, remove_dir);
 }

@@ -69,7 +69,7 @@ static void overflow(void)
         _exit(1);
 }
 
-static void blocked_output_stops_neither_logging_nor_exit(void **state)
+static void blocked_log_output_stops_neither_logging_nor_exit(void **state)
 {
     (void)state;
     struct child c = start_child(overflow);
@@ -83,7 +83,7 @@ static void overflow_and_pause(void)
     raise(SIGSTOP);
 }
 
-static void dropped_lines_are_reported_after_recovery(void **state)
+static void dropped_log_lines_are_reported_after_recovery(void **state)
 {
     (void)state;
     struct child c = start_child(overflow_and_pause);
@@ -101,7 +101,7 @@ static void log_and_abort(void)
     log_abort("fatal: %d", 7);
 }
 
-static void fatal_message_follows_queued_lines(void **state)
+static void fatal_message_follows_queued_log_lines(void **state)
 {
     (void)state;
     struct child c = start_child(log_and_abort);
@@ -139,9 +139,9 @@ static void forked_process_logs_only_its_own_lines(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(blocked_output_stops_neither_logging_nor_exit),
-        cmocka_unit_test(dropped_lines_are_reported_after_recovery),
-        cmocka_unit_test(fatal_message_follows_queued_lines),
+        cmocka_unit_test(blocked_log_output_stops_neither_logging_nor_exit),
+        cmocka_unit_test(dropped_log_lines_are_reported_after_recovery),
+        cmocka_unit_test(fatal_message_follows_queued_log_lines),
         cmocka_unit_test(forked_process_logs_only_its_own_lines),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -148,7 +148,7 @@ static void post_many(void *arg)
         loop_post(steps[i].trace->loop, &steps[i].call);
 }
 
-static void posted_calls_run_on_the_loop_in_order(void **state)
+static void calls_posted_to_event_loop_run_in_order(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new("test") };
@@ -174,7 +174,7 @@ static void defer_other(void *arg)
     add(s->trace, '2');
 }
 
-static void deferred_calls_run_in_same_iteration(void **state)
+static void deferred_calls_run_in_same_event_loop_iteration(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new("test") };
@@ -194,7 +194,7 @@ static void end_and_defer(void *arg)
     add(s[0].trace, '1');
 }
 
-static void iteration_end_call_runs_once_after_callbacks(void **state)
+static void event_loop_runs_end_hook_once_after_callbacks(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new("test") };
@@ -229,7 +229,7 @@ static void readable(void *arg, unsigned events)
     w->poll = NULL;
 }
 
-static void poll_reports_readable_and_can_be_freed_in_callback(void **state)
+static void fd_watcher_reports_readable_and_can_be_freed_in_callback(void **state)
 {
     (void)state;
     struct pipe_watch w = { .loop = loop_new("test") };
@@ -246,7 +246,7 @@ static void poll_reports_readable_and_can_be_freed_in_callback(void **state)
     close(w.fds[1]);
 }
 
-static void the_lag_of_a_slow_callback_is_observed(void **state)
+static void event_loop_measures_lag_caused_by_slow_callback(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new_timed("slow") };
@@ -263,7 +263,7 @@ static void count_call(void *counter)
     ++*(int *)counter;
 }
 
-static void cancelled_post_does_not_run(void **state)
+static void cancelled_call_posted_to_event_loop_does_not_run(void **state)
 {
     (void)state;
     struct loop *l = loop_new("test");
@@ -287,12 +287,12 @@ int main(void)
         cmocka_unit_test(timer_has_sub_millisecond_precision),
         cmocka_unit_test(periodic_timers_fire_until_stopped),
         cmocka_unit_test(rearming_timer_does_not_starve_other_events),
-        cmocka_unit_test(posted_calls_run_on_the_loop_in_order),
-        cmocka_unit_test(cancelled_post_does_not_run),
-        cmocka_unit_test(deferred_calls_run_in_same_iteration),
-        cmocka_unit_test(iteration_end_call_runs_once_after_callbacks),
-        cmocka_unit_test(poll_reports_readable_and_can_be_freed_in_callback),
-        cmocka_unit_test(the_lag_of_a_slow_callback_is_observed),
+        cmocka_unit_test(calls_posted_to_event_loop_run_in_order),
+        cmocka_unit_test(cancelled_call_posted_to_event_loop_does_not_run),
+        cmocka_unit_test(deferred_calls_run_in_same_event_loop_iteration),
+        cmocka_unit_test(event_loop_runs_end_hook_once_after_callbacks),
+        cmocka_unit_test(fd_watcher_reports_readable_and_can_be_freed_in_callback),
+        cmocka_unit_test(event_loop_measures_lag_caused_by_slow_callback),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -70,7 +70,7 @@ static void deinit(struct reader *r)
     loop_free(r->loop);
 }
 
-static void many_senders_lose_nothing_and_keep_their_order(void **state)
+static void thread_queue_loses_nothing_and_keeps_each_senders_order(void **state)
 {
     (void)state;
     struct reader r;
@@ -100,7 +100,7 @@ static struct message *message(unsigned number)
     return l;
 }
 
-static void full_mailbox_rejects_posts_but_accepts_responses(void **state)
+static void full_thread_queue_rejects_requests_but_accepts_responses(void **state)
 {
     (void)state;
     struct reader r = { .loop = loop_new("reader"), .in_order = true };
@@ -119,7 +119,7 @@ static void full_mailbox_rejects_posts_but_accepts_responses(void **state)
     deinit(&r);
 }
 
-static void close_delivers_queued_and_rejects_new_messages(void **state)
+static void closed_thread_queue_drains_and_rejects_new_messages(void **state)
 {
     (void)state;
     struct reader r;
@@ -134,7 +134,7 @@ static void close_delivers_queued_and_rejects_new_messages(void **state)
     deinit(&r);
 }
 
-static void posted_batch_arrives_in_order_and_is_emptied(void **state)
+static void thread_queue_delivers_batch_in_order_and_empties_it(void **state)
 {
     (void)state;
     struct reader r;
@@ -180,7 +180,7 @@ static void between(void *arg)
     s->got_at_timer = s->got;
 }
 
-static void timers_fire_between_delivery_slices(void **state)
+static void timers_fire_while_a_long_thread_queue_is_drained(void **state)
 {
     (void)state;
     enum { MESSAGES = 4000 };
@@ -201,11 +201,11 @@ static void timers_fire_between_delivery_slices(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(many_senders_lose_nothing_and_keep_their_order),
-        cmocka_unit_test(full_mailbox_rejects_posts_but_accepts_responses),
-        cmocka_unit_test(posted_batch_arrives_in_order_and_is_emptied),
-        cmocka_unit_test(close_delivers_queued_and_rejects_new_messages),
-        cmocka_unit_test(timers_fire_between_delivery_slices),
+        cmocka_unit_test(thread_queue_loses_nothing_and_keeps_each_senders_order),
+        cmocka_unit_test(full_thread_queue_rejects_requests_but_accepts_responses),
+        cmocka_unit_test(thread_queue_delivers_batch_in_order_and_empties_it),
+        cmocka_unit_test(closed_thread_queue_drains_and_rejects_new_messages),
+        cmocka_unit_test(timers_fire_while_a_long_thread_queue_is_drained),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -42,7 +42,7 @@ static void await_runs(struct fixture *f, int runs)
     assert_true(f->runs >= runs);
 }
 
-static void task_repeats_after_its_delay(void **state)
+static void periodic_task_repeats_after_its_delay(void **state)
 {
     (void)state;
     struct fixture f = { .delay_ms = 20 };
@@ -53,7 +53,7 @@ static void task_repeats_after_its_delay(void **state)
     periodic_task_stop(&f.periodic);
 }
 
-static void stop_does_not_wait_for_the_next_run(void **state)
+static void stopping_periodic_task_does_not_wait_for_the_next_run(void **state)
 {
     (void)state;
     struct fixture f = { .delay_ms = HOUR_MS };
@@ -64,7 +64,7 @@ static void stop_does_not_wait_for_the_next_run(void **state)
     assert_int_equal(f.runs, 1);
 }
 
-static void earliest_request_during_a_run_takes_effect(void **state)
+static void periodic_task_honors_earliest_wakeup_requested_during_run(void **state)
 {
     (void)state;
     struct fixture f = { .delay_ms = PERIODIC_SUSPEND, .held = true };
@@ -84,9 +84,9 @@ static void earliest_request_during_a_run_takes_effect(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(task_repeats_after_its_delay),
-        cmocka_unit_test(stop_does_not_wait_for_the_next_run),
-        cmocka_unit_test(earliest_request_during_a_run_takes_effect),
+        cmocka_unit_test(periodic_task_repeats_after_its_delay),
+        cmocka_unit_test(stopping_periodic_task_does_not_wait_for_the_next_run),
+        cmocka_unit_test(periodic_task_honors_earliest_wakeup_requested_during_run),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,7 +53,7 @@ static void on_signal(void *arg, int signo)
     c->signo[c->n++] = signo;
 }
 
-static void signals_are_delivered_on_the_loop(void **state)
+static void signals_are_delivered_on_the_event_loop(void **state)
 {
     (void)state;
     struct caught c = { .loop = loop_new("main") };
@@ -127,7 +127,7 @@ static void fd_limit_is_raised_to_hard_limit(void **state)
     assert_true(fd_limit_get() >= before);
 }
 
-static void netif_finds_local_addresses(void **state)
+static void local_interface_addresses_are_found(void **state)
 {
     (void)state;
     struct ip ip;
@@ -137,7 +137,7 @@ static void netif_finds_local_addresses(void **state)
         assert_false(ip_is_private(&ip));
 }
 
-static void addresses_are_parsed_and_formatted(void **state)
+static void socket_addresses_are_parsed_and_formatted(void **state)
 {
     (void)state;
     static const char *const good[] = { "1.2.3.4:80", "[::1]:9094", "0.0.0.0:0" };
@@ -162,7 +162,7 @@ static void addresses_are_parsed_and_formatted(void **state)
     assert_int_equal(a.ip.n, 4);
 }
 
-static void clocks_advance(void **state)
+static void system_clocks_advance(void **state)
 {
     (void)state;
     mono_ms a = clock_mono();
@@ -175,13 +175,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(process_metrics_report_current_values),
-        cmocka_unit_test(signals_are_delivered_on_the_loop),
+        cmocka_unit_test(signals_are_delivered_on_the_event_loop),
         cmocka_unit_test(systemd_notify_reaches_socket),
         cmocka_unit_test(socket_activation_requires_matching_pid),
         cmocka_unit_test(fd_limit_is_raised_to_hard_limit),
-        cmocka_unit_test(netif_finds_local_addresses),
-        cmocka_unit_test(addresses_are_parsed_and_formatted),
-        cmocka_unit_test(clocks_advance),
+        cmocka_unit_test(local_interface_addresses_are_found),
+        cmocka_unit_test(socket_addresses_are_parsed_and_formatted),
+        cmocka_unit_test(system_clocks_advance),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

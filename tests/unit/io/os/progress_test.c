@@ -21,7 +21,7 @@ static const char *check_after(int64_t ms)
     return progress_stalled();
 }
 
-static void thread_without_progress_stalls_and_recovers(void **state)
+static void watchdog_reports_stalled_thread_and_its_recovery(void **state)
 {
     (void)state;
     struct progress busy, stuck;
@@ -40,7 +40,7 @@ static void thread_without_progress_stalls_and_recovers(void **state)
     progress_stop(&busy);
 }
 
-static void process_suspension_is_not_a_stall(void **state)
+static void watchdog_does_not_treat_process_suspension_as_stall(void **state)
 {
     (void)state;
     struct progress p;
@@ -64,7 +64,7 @@ static void block(void *arg)
     sem_wait(&released);
 }
 
-static void monitored_loop_stalls_only_while_it_runs(void **state)
+static void watchdog_reports_event_loop_stall_only_while_it_runs(void **state)
 {
     (void)state;
     struct loop *l = loop_new_monitored("alert");
@@ -91,9 +91,9 @@ int main(void)
 {
     log_set_fd(-1);
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(thread_without_progress_stalls_and_recovers),
-        cmocka_unit_test(process_suspension_is_not_a_stall),
-        cmocka_unit_test(monitored_loop_stalls_only_while_it_runs),
+        cmocka_unit_test(watchdog_reports_stalled_thread_and_its_recovery),
+        cmocka_unit_test(watchdog_does_not_treat_process_suspension_as_stall),
+        cmocka_unit_test(watchdog_reports_event_loop_stall_only_while_it_runs),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -64,7 +64,7 @@ static void play(struct smtp_dialogue *d, const struct smtp_job *j, bool tls, co
     "DATA\n354 go\n"
 #define BODY "> Subject: hi\n> \n> body\n> .\n"
 
-static void plain_delivery_succeeds(void **state)
+static void plain_smtp_delivery_succeeds(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -151,7 +151,7 @@ static void plaintext_after_starttls_reply_is_discarded(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void mechanisms_are_tried_in_the_servers_order(void **state)
+static void smtp_auth_mechanisms_are_tried_in_the_servers_order(void **state)
 {
     (void)state;
     static const struct {
@@ -211,7 +211,7 @@ static void mechanisms_are_tried_in_the_servers_order(void **state)
     }
 }
 
-static void plain_auth_without_tls_requires_localhost(void **state)
+static void smtp_plain_auth_without_tls_requires_localhost(void **state)
 {
     (void)state;
     static const char *const local[] = { "localhost", "127.0.0.1", "::1" };
@@ -228,7 +228,7 @@ static void plain_auth_without_tls_requires_localhost(void **state)
     }
 }
 
-static void failures_name_their_step(void **state)
+static void smtp_failures_name_their_step(void **state)
 {
     (void)state;
     static const struct {
@@ -271,7 +271,7 @@ static bool render(void *arg, struct smtp_job *j, struct err *err)
     return true;
 }
 
-static void rendering_comes_after_authentication_and_dots_are_stuffed(void **state)
+static void smtp_message_is_rendered_after_auth_and_dot_stuffed(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -291,7 +291,7 @@ static void rendering_comes_after_authentication_and_dots_are_stuffed(void **sta
     smtp_dialogue_deinit(&d);
 }
 
-static void address_with_line_break_is_rejected(void **state)
+static void smtp_address_with_line_break_is_rejected(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -303,7 +303,7 @@ static void address_with_line_break_is_rejected(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void oversized_reply_ends_dialogue(void **state)
+static void oversized_smtp_reply_ends_dialogue(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -325,7 +325,7 @@ static void oversized_reply_ends_dialogue(void **state)
     buf_deinit(&b);
 }
 
-static void a_reply_goes_on_until_a_line_with_its_own_code_ends_it(void **state)
+static void multiline_smtp_reply_ends_at_line_with_its_own_code(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -340,7 +340,7 @@ static void a_reply_goes_on_until_a_line_with_its_own_code_ends_it(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void invalid_reply_to_quit_keeps_result(void **state)
+static void invalid_smtp_reply_to_quit_keeps_result(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -354,7 +354,7 @@ static void invalid_reply_to_quit_keeps_result(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void lines_and_replies_are_accepted_up_to_limits(void **state)
+static void smtp_lines_and_replies_are_accepted_up_to_limits(void **state)
 {
     (void)state;
     for (size_t over = 0; over < 2; over++) {
@@ -387,7 +387,7 @@ static void lines_and_replies_are_accepted_up_to_limits(void **state)
     }
 }
 
-static void first_failure_is_final(void **state)
+static void first_smtp_failure_is_final(void **state)
 {
     (void)state;
 #define OFFERS(what) "220 hi\n> EHLO me\n250-m\n250 AUTH " what "\n"
@@ -443,7 +443,7 @@ static void starttls_resets_extensions_and_auth_needs_username(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void message_line_endings_become_crlf(void **state)
+static void smtp_message_line_endings_become_crlf(void **state)
 {
     (void)state;
     static const char *const cases[][2] = { { "", ".\r\n" },
@@ -463,7 +463,7 @@ static void message_line_endings_become_crlf(void **state)
     }
 }
 
-static void connection_error_mentions_implicit_tls(void **state)
+static void smtp_connection_error_mentions_implicit_tls(void **state)
 {
     (void)state;
     for (int implicit = 0; implicit < 2; implicit++) {
@@ -485,23 +485,23 @@ static void connection_error_mentions_implicit_tls(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plain_delivery_succeeds),
+        cmocka_unit_test(plain_smtp_delivery_succeeds),
         cmocka_unit_test(rejected_ehlo_falls_back_to_helo),
         cmocka_unit_test(starttls_is_used_only_when_required),
         cmocka_unit_test(plaintext_after_starttls_reply_is_discarded),
-        cmocka_unit_test(mechanisms_are_tried_in_the_servers_order),
-        cmocka_unit_test(plain_auth_without_tls_requires_localhost),
-        cmocka_unit_test(failures_name_their_step),
-        cmocka_unit_test(rendering_comes_after_authentication_and_dots_are_stuffed),
-        cmocka_unit_test(address_with_line_break_is_rejected),
-        cmocka_unit_test(oversized_reply_ends_dialogue),
-        cmocka_unit_test(invalid_reply_to_quit_keeps_result),
-        cmocka_unit_test(a_reply_goes_on_until_a_line_with_its_own_code_ends_it),
-        cmocka_unit_test(lines_and_replies_are_accepted_up_to_limits),
-        cmocka_unit_test(first_failure_is_final),
+        cmocka_unit_test(smtp_auth_mechanisms_are_tried_in_the_servers_order),
+        cmocka_unit_test(smtp_plain_auth_without_tls_requires_localhost),
+        cmocka_unit_test(smtp_failures_name_their_step),
+        cmocka_unit_test(smtp_message_is_rendered_after_auth_and_dot_stuffed),
+        cmocka_unit_test(smtp_address_with_line_break_is_rejected),
+        cmocka_unit_test(oversized_smtp_reply_ends_dialogue),
+        cmocka_unit_test(invalid_smtp_reply_to_quit_keeps_result),
+        cmocka_unit_test(multiline_smtp_reply_ends_at_line_with_its_own_code),
+        cmocka_unit_test(smtp_lines_and_replies_are_accepted_up_to_limits),
+        cmocka_unit_test(first_smtp_failure_is_final),
         cmocka_unit_test(starttls_resets_extensions_and_auth_needs_username),
-        cmocka_unit_test(message_line_endings_become_crlf),
-        cmocka_unit_test(connection_error_mentions_implicit_tls),
+        cmocka_unit_test(smtp_message_line_endings_become_crlf),
+        cmocka_unit_test(smtp_connection_error_mentions_implicit_tls),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

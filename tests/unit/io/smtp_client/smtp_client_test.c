@@ -196,7 +196,7 @@ static void deliver(struct delivery *d, uint16_t port, int64_t timeout_ms)
     loop_free(l);
 }
 
-static void a_mail_is_delivered_in_clear_text(void **state)
+static void email_is_delivered_in_clear_text(void **state)
 {
     (void)state;
     struct mail_server s = { 0 };
@@ -212,7 +212,7 @@ static void a_mail_is_delivered_in_clear_text(void **state)
     server_stop(&s);
 }
 
-static void a_mail_is_delivered_over_tls_from_the_start_or_by_starttls(void **state)
+static void email_is_delivered_over_tls_from_the_start_or_by_starttls(void **state)
 {
     (void)state;
     struct cert ca, cert;
@@ -256,7 +256,7 @@ static void a_mail_is_delivered_over_tls_from_the_start_or_by_starttls(void **st
     cert_free(&cert);
 }
 
-static void failures_before_the_dialogue_are_named(void **state)
+static void smtp_connection_failures_name_their_cause(void **state)
 {
     (void)state;
     uint16_t port;
@@ -282,7 +282,7 @@ static void failures_before_the_dialogue_are_named(void **state)
         strstr(t.result.err.text, "open /nonexistent/ca.pem: no such file or directory"));
 }
 
-static void unresponsive_server_times_out(void **state)
+static void unresponsive_smtp_server_times_out(void **state)
 {
     (void)state;
     uint16_t port;
@@ -293,7 +293,7 @@ static void unresponsive_server_times_out(void **state)
     close(fd);
 }
 
-static void reply_to_final_dot_determines_result(void **state)
+static void smtp_reply_to_final_dot_determines_result(void **state)
 {
     (void)state;
     struct mail_server s = { .final = "452 full\r\n" };
@@ -308,11 +308,11 @@ static void reply_to_final_dot_determines_result(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_mail_is_delivered_in_clear_text),
-        cmocka_unit_test(a_mail_is_delivered_over_tls_from_the_start_or_by_starttls),
-        cmocka_unit_test(failures_before_the_dialogue_are_named),
-        cmocka_unit_test(unresponsive_server_times_out),
-        cmocka_unit_test(reply_to_final_dot_determines_result),
+        cmocka_unit_test(email_is_delivered_in_clear_text),
+        cmocka_unit_test(email_is_delivered_over_tls_from_the_start_or_by_starttls),
+        cmocka_unit_test(smtp_connection_failures_name_their_cause),
+        cmocka_unit_test(unresponsive_smtp_server_times_out),
+        cmocka_unit_test(smtp_reply_to_final_dot_determines_result),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

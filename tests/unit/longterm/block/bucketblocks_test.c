@@ -152,7 +152,7 @@ static void meta_json_is_uploaded_last_and_removed_first(void **state)
     end(&f);
 }
 
-static void failed_upload_leaves_no_partial_block(void **state)
+static void failed_bucket_upload_leaves_no_partial_block(void **state)
 {
     (void)state;
     struct fixture f;
@@ -205,7 +205,7 @@ static void downloaded_block_equals_uploaded_block(void **state)
     end(&f);
 }
 
-static void block_without_external_labels_is_rejected(void **state)
+static void block_without_external_labels_is_not_uploaded(void **state)
 {
     (void)state;
     struct fixture f;
@@ -221,7 +221,7 @@ static void block_without_external_labels_is_rejected(void **state)
     end(&f);
 }
 
-static void sync_detects_block_states(void **state)
+static void bucket_sync_detects_block_states(void **state)
 {
     (void)state;
     struct fixture f;
@@ -255,7 +255,7 @@ static void sync_detects_block_states(void **state)
     end(&f);
 }
 
-static void filters_choose_by_time_age_and_marks(void **state)
+static void bucket_filters_select_blocks_by_time_age_and_marks(void **state)
 {
     (void)state;
     struct bucket_block b = { .ulid = ulid(ONE),
@@ -281,7 +281,7 @@ static void filters_choose_by_time_age_and_marks(void **state)
     assert_false(block_filter_accepts(&f, &b, NOW + 11000));
 }
 
-static void blocks_are_grouped_by_resolution_and_labels(void **state)
+static void bucket_blocks_are_grouped_by_resolution_and_labels(void **state)
 {
     (void)state;
     struct label a[] = { { STR("cluster"), STR("c") }, { STR("replica"), STR("a") } };
@@ -318,12 +318,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(meta_json_is_uploaded_last_and_removed_first),
-        cmocka_unit_test(failed_upload_leaves_no_partial_block),
+        cmocka_unit_test(failed_bucket_upload_leaves_no_partial_block),
         cmocka_unit_test(downloaded_block_equals_uploaded_block),
-        cmocka_unit_test(block_without_external_labels_is_rejected),
-        cmocka_unit_test(sync_detects_block_states),
-        cmocka_unit_test(filters_choose_by_time_age_and_marks),
-        cmocka_unit_test(blocks_are_grouped_by_resolution_and_labels),
+        cmocka_unit_test(block_without_external_labels_is_not_uploaded),
+        cmocka_unit_test(bucket_sync_detects_block_states),
+        cmocka_unit_test(bucket_filters_select_blocks_by_time_age_and_marks),
+        cmocka_unit_test(bucket_blocks_are_grouped_by_resolution_and_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

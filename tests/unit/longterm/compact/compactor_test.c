@@ -99,7 +99,7 @@ static void expect(struct fixture *f, const char *want)
     buf_deinit(&got);
 }
 
-static void overlap_quarantines_only_its_group(void **state)
+static void block_overlap_halts_compaction_of_only_its_group(void **state)
 {
     (void)state;
     struct fixture f;
@@ -126,7 +126,7 @@ static void overlap_quarantines_only_its_group(void **state)
     end(&f);
 }
 
-static void corrupt_block_quarantines_its_group(void **state)
+static void corrupt_block_halts_compaction_of_its_group(void **state)
 {
     (void)state;
     struct fixture f;
@@ -146,7 +146,7 @@ static void corrupt_block_quarantines_its_group(void **state)
     end(&f);
 }
 
-static void block_with_missing_replacement_is_unmarked(void **state)
+static void deletion_mark_is_removed_if_replacement_block_is_missing(void **state)
 {
     (void)state;
     struct fixture f;
@@ -164,7 +164,7 @@ static void block_with_missing_replacement_is_unmarked(void **state)
     end(&f);
 }
 
-static void retention_waits_for_the_coarser_copy(void **state)
+static void block_retention_waits_for_the_downsampled_copy(void **state)
 {
     (void)state;
     struct fixture f;
@@ -233,10 +233,10 @@ static void series_retention_deletes_matching_series(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(overlap_quarantines_only_its_group),
-        cmocka_unit_test(corrupt_block_quarantines_its_group),
-        cmocka_unit_test(block_with_missing_replacement_is_unmarked),
-        cmocka_unit_test(retention_waits_for_the_coarser_copy),
+        cmocka_unit_test(block_overlap_halts_compaction_of_only_its_group),
+        cmocka_unit_test(corrupt_block_halts_compaction_of_its_group),
+        cmocka_unit_test(deletion_mark_is_removed_if_replacement_block_is_missing),
+        cmocka_unit_test(block_retention_waits_for_the_downsampled_copy),
         cmocka_unit_test(series_retention_deletes_matching_series),
     };
     log_set_fd(open("/dev/null", O_WRONLY));

@@ -67,7 +67,7 @@ static void expect(const char *blocks, const char *want, const struct plan_optio
     mem_free(p.v);
 }
 
-static void windows_are_compacted_once_they_are_full_or_past(void **state)
+static void block_time_windows_are_compacted_once_full_or_past(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -92,7 +92,7 @@ static void windows_are_compacted_once_they_are_full_or_past(void **state)
            &(struct plan_options){ .level_max = 2 });
 }
 
-static void marked_blocks_split_their_window(void **state)
+static void no_compact_blocks_split_their_compaction_window(void **state)
 {
     (void)state;
     const struct plan_options o = { .level_max = 4 };
@@ -101,7 +101,7 @@ static void marked_blocks_split_their_window(void **state)
     expect("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8", &o); /* what is marked may overlap */
 }
 
-static void oversized_index_selects_block_to_mark(void **state)
+static void oversized_index_selects_block_to_mark_no_compact(void **state)
 {
     (void)state;
     expect("0-2 2-4 4-6 6-8 8-10", "too big 0-2",
@@ -110,7 +110,7 @@ static void oversized_index_selects_block_to_mark(void **state)
            &(struct plan_options){ .level_max = 4, .index_bytes_max = 500 });
 }
 
-static void wide_blocks_are_downsampled_once(void **state)
+static void blocks_with_long_time_range_are_downsampled_once(void **state)
 {
     (void)state;
     struct ulid sources[] = { { "01HX0000000000000000000001" }, { "01HX0000000000000000000002" } };
@@ -135,7 +135,7 @@ static void wide_blocks_are_downsampled_once(void **state)
     assert_false(plan_downsample(&raw, NULL, &to_ms));
 }
 
-static void first_overlap_has_priority(void **state)
+static void first_block_overlap_is_compacted_first(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -157,7 +157,7 @@ static void first_overlap_has_priority(void **state)
     assert_int_equal(plan_next(NULL, 0, &(struct plan_options){ 0 }).kind, PLAN_NOTHING);
 }
 
-static void overlap_check_returns_oldest_pair(void **state)
+static void block_overlap_check_returns_oldest_pair(void **state)
 {
     (void)state;
     static const struct {
@@ -187,7 +187,7 @@ static void expect_of(struct set *set, const struct plan_options *o, enum plan_k
     mem_free(p.v);
 }
 
-static void windows_are_aligned_to_the_epoch_before_it_too(void **state)
+static void compaction_windows_are_epoch_aligned_also_before_1970(void **state)
 {
     (void)state;
     struct set set;
@@ -199,7 +199,7 @@ static void windows_are_aligned_to_the_epoch_before_it_too(void **state)
     expect_of(&set, &(struct plan_options){ .level_max = 2 }, PLAN_COMPACT, 0, 2);
 }
 
-static void wide_block_with_many_tombstones_is_compacted_alone(void **state)
+static void long_block_with_many_tombstones_is_compacted_alone(void **state)
 {
     (void)state;
     static const struct {
@@ -227,7 +227,7 @@ static void wide_block_with_many_tombstones_is_compacted_alone(void **state)
     }
 }
 
-static void index_limit_selects_largest_index_so_far(void **state)
+static void compaction_index_size_limit_excludes_largest_index(void **state)
 {
     (void)state;
     struct thanos_file files[] = { { .name = STR("chunks/000001"), .size_bytes = 9999 },
@@ -265,15 +265,15 @@ static void downsampling_needs_minimum_duration_per_resolution(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(windows_are_compacted_once_they_are_full_or_past),
-        cmocka_unit_test(marked_blocks_split_their_window),
-        cmocka_unit_test(oversized_index_selects_block_to_mark),
-        cmocka_unit_test(wide_blocks_are_downsampled_once),
-        cmocka_unit_test(first_overlap_has_priority),
-        cmocka_unit_test(overlap_check_returns_oldest_pair),
-        cmocka_unit_test(windows_are_aligned_to_the_epoch_before_it_too),
-        cmocka_unit_test(wide_block_with_many_tombstones_is_compacted_alone),
-        cmocka_unit_test(index_limit_selects_largest_index_so_far),
+        cmocka_unit_test(block_time_windows_are_compacted_once_full_or_past),
+        cmocka_unit_test(no_compact_blocks_split_their_compaction_window),
+        cmocka_unit_test(oversized_index_selects_block_to_mark_no_compact),
+        cmocka_unit_test(blocks_with_long_time_range_are_downsampled_once),
+        cmocka_unit_test(first_block_overlap_is_compacted_first),
+        cmocka_unit_test(block_overlap_check_returns_oldest_pair),
+        cmocka_unit_test(compaction_windows_are_epoch_aligned_also_before_1970),
+        cmocka_unit_test(long_block_with_many_tombstones_is_compacted_alone),
+        cmocka_unit_test(compaction_index_size_limit_excludes_largest_index),
         cmocka_unit_test(downsampling_needs_minimum_duration_per_resolution),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

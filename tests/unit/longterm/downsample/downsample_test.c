@@ -127,7 +127,7 @@ static void aggregates_of_5m_downsample_to_1h(void **state)
     end(&f);
 }
 
-static void minimum_of_positive_infinity_is_largest_double(void **state)
+static void downsampled_minimum_of_positive_infinity_is_max_double(void **state)
 {
     (void)state;
     struct fixture f;
@@ -140,7 +140,7 @@ static void minimum_of_positive_infinity_is_largest_double(void **state)
     end(&f);
 }
 
-static void long_series_are_cut_between_windows(void **state)
+static void long_downsampled_series_is_cut_between_windows(void **state)
 {
     (void)state;
     enum { N = 4000 };
@@ -184,7 +184,7 @@ static double last_count(struct fixture *f, size_t chunk, enum aggregate a)
     return f->c.h[f->c.hn - 1]->count;
 }
 
-static void histograms_have_sum_and_running_total(void **state)
+static void downsampled_histograms_have_sum_and_running_total(void **state)
 {
     (void)state;
     struct fixture f, hour;
@@ -219,7 +219,7 @@ static void rejected(struct fixture *f, const char *why)
     end(f);
 }
 
-static void invalid_input_is_rejected(void **state)
+static void invalid_downsampling_input_is_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -250,10 +250,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(raw_samples_downsample_to_5m_aggregates),
         cmocka_unit_test(aggregates_of_5m_downsample_to_1h),
-        cmocka_unit_test(minimum_of_positive_infinity_is_largest_double),
-        cmocka_unit_test(long_series_are_cut_between_windows),
-        cmocka_unit_test(histograms_have_sum_and_running_total),
-        cmocka_unit_test(invalid_input_is_rejected),
+        cmocka_unit_test(downsampled_minimum_of_positive_infinity_is_max_double),
+        cmocka_unit_test(long_downsampled_series_is_cut_between_windows),
+        cmocka_unit_test(downsampled_histograms_have_sum_and_running_total),
+        cmocka_unit_test(invalid_downsampling_input_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -47,7 +47,7 @@ static void put(struct bucket *b, struct str name, struct str bytes)
     assert_true(bucket_put(b, name, bytes, &err));
 }
 
-static void objects_are_listed_read_and_removed(void **state)
+static void filesystem_bucket_objects_are_listed_read_and_removed(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
@@ -77,7 +77,7 @@ static void objects_are_listed_read_and_removed(void **state)
     memfs_free(disk);
 }
 
-static void prefix_is_hidden_from_caller(void **state)
+static void bucket_prefix_is_hidden_from_caller(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
@@ -203,8 +203,8 @@ static const struct scenario_command commands[] = {
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(objects_are_listed_read_and_removed),
-        cmocka_unit_test(prefix_is_hidden_from_caller),
+        cmocka_unit_test(filesystem_bucket_objects_are_listed_read_and_removed),
+        cmocka_unit_test(bucket_prefix_is_hidden_from_caller),
         cmocka_unit_test(stopped_bucket_rejects_operations),
     };
     static const char *const paths[] = { "tests/unit/longterm/objstore/filesystem.scn", NULL };

@@ -48,7 +48,7 @@ static struct rest_request request(struct arena *a, const struct s3_config *c, e
     return q;
 }
 
-static void urls_encode_bucket_and_object_names(void **state)
+static void s3_urls_encode_bucket_and_object_names(void **state)
 {
     struct arena a;
     struct s3_config c = config;
@@ -67,7 +67,7 @@ static void urls_encode_bucket_and_object_names(void **state)
     arena_deinit(&a);
 }
 
-static void objects_are_stored_as_configured(void **state)
+static void s3_objects_are_stored_as_configured(void **state)
 {
     static const struct str_pair metadata[] = { { STR_INIT("X-Amz-Storage-Class"),
                                                   STR_INIT("STANDARD_IA") },
@@ -103,7 +103,7 @@ static bool note(void *arg, const struct bucket_object *o, struct err *err)
     return true;
 }
 
-static void listing_is_paginated(void **state)
+static void s3_listing_is_paginated(void **state)
 {
     static const char page[] =
         "<?xml version=\"1.0\"?><ListBucketResult "
@@ -134,7 +134,7 @@ static void listing_is_paginated(void **state)
     arena_deinit(&a);
 }
 
-static void error_response_reports_cause(void **state)
+static void s3_error_response_reports_cause(void **state)
 {
     struct arena a;
     struct err err;
@@ -172,7 +172,7 @@ static void expect_config(struct fs *fs, const char *text, const char *error_tex
 
 #define AZURE "type: AZURE\nconfig:\n  storage_account: a\n  container: c\n"
 #define S3    "type: S3\nconfig:\n  bucket: b\n  endpoint: h:1\n  access_key: k\n"
-static void bucket_config_is_parsed_and_validated(void **state)
+static void s3_bucket_config_is_parsed_and_validated(void **state)
 {
     struct memfs *disk = memfs_new();
     struct fs *fs = memfs_fs(disk);
@@ -208,7 +208,7 @@ static void bucket_config_is_parsed_and_validated(void **state)
     memfs_free(disk);
 }
 
-static void acl_header_is_not_user_metadata(void **state)
+static void s3_acl_header_is_not_user_metadata(void **state)
 {
     struct arena a;
     struct s3_config c = config;
@@ -222,7 +222,7 @@ static void acl_header_is_not_user_metadata(void **state)
     arena_deinit(&a);
 }
 
-static void region_is_parsed_from_success_or_error_response(void **state)
+static void s3_region_is_parsed_from_success_or_error_response(void **state)
 {
     struct arena a;
     (void)state;
@@ -240,13 +240,13 @@ static void region_is_parsed_from_success_or_error_response(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(urls_encode_bucket_and_object_names),
-        cmocka_unit_test(objects_are_stored_as_configured),
-        cmocka_unit_test(listing_is_paginated),
-        cmocka_unit_test(error_response_reports_cause),
-        cmocka_unit_test(bucket_config_is_parsed_and_validated),
-        cmocka_unit_test(acl_header_is_not_user_metadata),
-        cmocka_unit_test(region_is_parsed_from_success_or_error_response),
+        cmocka_unit_test(s3_urls_encode_bucket_and_object_names),
+        cmocka_unit_test(s3_objects_are_stored_as_configured),
+        cmocka_unit_test(s3_listing_is_paginated),
+        cmocka_unit_test(s3_error_response_reports_cause),
+        cmocka_unit_test(s3_bucket_config_is_parsed_and_validated),
+        cmocka_unit_test(s3_acl_header_is_not_user_metadata),
+        cmocka_unit_test(s3_region_is_parsed_from_success_or_error_response),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

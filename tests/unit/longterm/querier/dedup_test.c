@@ -47,7 +47,7 @@ static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_
     raw_samples_deinit(&s);
 }
 
-static void replica_is_followed_until_it_has_a_gap(void **state)
+static void deduplication_follows_a_replica_until_it_has_a_gap(void **state)
 {
     static const int64_t want[] = { 10,  20,  30,  40,  50,  60,  70,  92,  102,
                                     112, 122, 132, 142, 152, 162, 172, 182, 192 };
@@ -67,7 +67,7 @@ static void replica_is_followed_until_it_has_a_gap(void **state)
     arena_deinit(&c.arena);
 }
 
-static void staleness_marker_at_series_end_is_kept(void **state)
+static void deduplication_keeps_staleness_marker_at_series_end(void **state)
 {
     struct chunks c = { 0 };
     struct columns out = { 0 };
@@ -86,7 +86,7 @@ static void staleness_marker_at_series_end_is_kept(void **state)
     arena_deinit(&c.arena);
 }
 
-static void counters_do_not_fall_when_replicas_change(void **state)
+static void deduplicated_counters_do_not_fall_when_replicas_change(void **state)
 {
     struct chunks c = { 0 };
     struct columns out = { 0 };
@@ -146,7 +146,7 @@ static void assert_spliced(const char *a, const char *b, const char *want)
     arena_deinit(&c.arena);
 }
 
-static void by_interval_one_missed_sample_is_filled(void **state)
+static void interval_deduplication_fills_one_missed_sample(void **state)
 {
     (void)state;
     assert_spliced("10=10 20=20 40=40 50=50", "12=12 22=22 32=32 52=52",
@@ -156,7 +156,7 @@ static void by_interval_one_missed_sample_is_filled(void **state)
     assert_spliced("60=1 120=2 180=3", "70=1 130=2 190=3", "60=1 120=2 180=3");
 }
 
-static void by_interval_counters_neither_dip_nor_spike(void **state)
+static void interval_deduplication_adds_no_counter_dip_or_spike(void **state)
 {
     (void)state;
     assert_spliced("10=510 20=520", "12=12 22=22 32=32 42=42", "10=510 20=520 32=532 42=542");
@@ -164,7 +164,7 @@ static void by_interval_counters_neither_dip_nor_spike(void **state)
     assert_spliced("10=0 20=100", "12=0 22=100 32=100", "10=0 20=100 32=100");
 }
 
-static void by_interval_a_reset_is_seen_once(void **state)
+static void interval_deduplication_shows_a_counter_reset_once(void **state)
 {
     (void)state;
     assert_spliced("10=90 20=1 30=11", "12=92 22=3 32=13 42=23", "10=90 20=1 30=11 42=23");
@@ -172,7 +172,7 @@ static void by_interval_a_reset_is_seen_once(void **state)
     assert_spliced("10=90 20=1", "12=92 22=3 32=13", "10=90 20=1 32=13");
 }
 
-static void functions_select_their_aggregates(void **state)
+static void promql_functions_select_their_downsampled_aggregates(void **state)
 {
     (void)state;
     assert_int_equal(view_aggregate_for(STR("rate")), VIEW_AGGREGATE_COUNTER);
@@ -271,13 +271,13 @@ static const struct scenario_command commands[] = {
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(staleness_marker_at_series_end_is_kept),
-        cmocka_unit_test(replica_is_followed_until_it_has_a_gap),
-        cmocka_unit_test(counters_do_not_fall_when_replicas_change),
-        cmocka_unit_test(by_interval_one_missed_sample_is_filled),
-        cmocka_unit_test(by_interval_counters_neither_dip_nor_spike),
-        cmocka_unit_test(by_interval_a_reset_is_seen_once),
-        cmocka_unit_test(functions_select_their_aggregates),
+        cmocka_unit_test(deduplication_keeps_staleness_marker_at_series_end),
+        cmocka_unit_test(deduplication_follows_a_replica_until_it_has_a_gap),
+        cmocka_unit_test(deduplicated_counters_do_not_fall_when_replicas_change),
+        cmocka_unit_test(interval_deduplication_fills_one_missed_sample),
+        cmocka_unit_test(interval_deduplication_adds_no_counter_dip_or_spike),
+        cmocka_unit_test(interval_deduplication_shows_a_counter_reset_once),
+        cmocka_unit_test(promql_functions_select_their_downsampled_aggregates),
     };
     static const char *const paths[] = { "tests/unit/longterm/querier/dedup.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

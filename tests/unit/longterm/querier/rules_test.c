@@ -55,7 +55,7 @@ static const char *write(struct seen *s, const struct view_rules_filter *filter,
     "\"0001-01-01T00:00:00Z\","                                                                    \
     "\"partialResponseStrategy\":\"ABORT\",\"limit\":0,\"rules\":["
 
-static void replica_rules_are_merged(void **state)
+static void querier_merges_the_rules_of_replicas(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct view_rules_filter apart = { 0 }, joined = { .replica_labels = { own, 1 } };
@@ -77,7 +77,7 @@ static void replica_rules_are_merged(void **state)
     arena_deinit(&s.arena);
 }
 
-static void firing_rule_is_preferred(void **state)
+static void querier_prefers_the_replica_whose_rule_is_firing(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") }, names[] = { STR_INIT("Other") };
     const struct view_rules_filter joined = { .replica_labels = { own, 1 } },
@@ -100,7 +100,7 @@ static void firing_rule_is_preferred(void **state)
     arena_deinit(&s.arena);
 }
 
-static void malformed_messages_are_tolerated(void **state)
+static void malformed_rules_api_messages_are_tolerated(void **state)
 {
     const struct view_rules_filter all = { 0 };
     struct seen s = { 0 };
@@ -125,8 +125,10 @@ static void malformed_messages_are_tolerated(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(replica_rules_are_merged),
-                                        cmocka_unit_test(firing_rule_is_preferred),
-                                        cmocka_unit_test(malformed_messages_are_tolerated) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(querier_merges_the_rules_of_replicas),
+        cmocka_unit_test(querier_prefers_the_replica_whose_rule_is_firing),
+        cmocka_unit_test(malformed_rules_api_messages_are_tolerated)
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -54,7 +54,7 @@ static void end(struct seen *s, const char *want)
     arena_deinit(&s->arena);
 }
 
-static void duplicate_targets_keep_down_then_newest(void **state)
+static void querier_prefers_down_then_newest_of_duplicate_targets(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct str_list replica = { own, 1 };
@@ -77,7 +77,7 @@ static void duplicate_targets_keep_down_then_newest(void **state)
             ",\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
 }
 
-static void duplicate_metadata_appears_once(void **state)
+static void querier_lists_duplicate_metric_metadata_once(void **state)
 {
     struct seen s;
     (void)state;
@@ -92,7 +92,7 @@ static void duplicate_metadata_appears_once(void **state)
             "\"help\":\"i\",\"unit\":\"\"}]}");
 }
 
-static void malformed_messages_are_tolerated(void **state)
+static void malformed_targets_api_messages_are_tolerated(void **state)
 {
     const struct str_list none = { NULL, 0 };
     struct seen s;
@@ -113,8 +113,10 @@ static void malformed_messages_are_tolerated(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(duplicate_targets_keep_down_then_newest),
-                                        cmocka_unit_test(duplicate_metadata_appears_once),
-                                        cmocka_unit_test(malformed_messages_are_tolerated) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(querier_prefers_down_then_newest_of_duplicate_targets),
+        cmocka_unit_test(querier_lists_duplicate_metric_metadata_once),
+        cmocka_unit_test(malformed_targets_api_messages_are_tolerated)
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

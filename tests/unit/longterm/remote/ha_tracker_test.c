@@ -24,7 +24,7 @@ static enum ha_result check_replica(struct ha_tracker *t, const char *cluster, c
     return ha_tracker_check(t, str_c(cluster), str_c(replica), NOW + at, &elected, &updates);
 }
 
-static void standby_replica_is_elected_after_failover_timeout(void **state)
+static void ha_tracker_elects_standby_after_failover_timeout(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     (void)state;
@@ -47,7 +47,7 @@ static void standby_replica_is_elected_after_failover_timeout(void **state)
     buf_deinit(&updates);
 }
 
-static void new_node_does_not_override_existing_election(void **state)
+static void new_node_does_not_override_ha_tracker_election(void **state)
 {
     struct ha_tracker *x = ha_tracker_new(&config), *y = ha_tracker_new(&config);
     struct buf of_x = { 0 }, of_y = { 0 };
@@ -74,7 +74,7 @@ static void new_node_does_not_override_existing_election(void **state)
     ha_tracker_free(y);
 }
 
-static void receiver_outage_grants_elected_replica_one_grace_period(void **state)
+static void ha_tracker_grants_one_grace_period_after_own_outage(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     (void)state;
@@ -89,7 +89,7 @@ static void receiver_outage_grants_elected_replica_one_grace_period(void **state
     buf_deinit(&updates);
 }
 
-static void election_with_minimum_timestamp_is_ignored(void **state)
+static void ha_tracker_election_with_minimum_timestamp_is_ignored(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     struct err err = { 0 };
@@ -141,7 +141,7 @@ static void assert_elections(const struct ha_tracker *t, const char *wanted)
     buf_deinit(&text);
 }
 
-static void older_election_wins_while_both_are_fresh(void **state)
+static void older_ha_tracker_election_wins_while_both_are_fresh(void **state)
 {
     static const struct {
         const char *replica;
@@ -164,7 +164,7 @@ static void older_election_wins_while_both_are_fresh(void **state)
     }
 }
 
-static void update_and_grace_periods_have_exact_boundaries(void **state)
+static void ha_tracker_update_and_grace_periods_are_exact(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     struct str elected;
@@ -190,7 +190,7 @@ static void update_and_grace_periods_have_exact_boundaries(void **state)
     buf_deinit(&updates);
 }
 
-static void inactive_clusters_are_evicted_at_the_limit(void **state)
+static void ha_tracker_evicts_inactive_clusters_at_the_limit(void **state)
 {
     enum { HALF_HOUR = 1800000 };
     struct ha_tracker *t = ha_tracker_new(&config);
@@ -207,7 +207,7 @@ static void inactive_clusters_are_evicted_at_the_limit(void **state)
     buf_deinit(&updates);
 }
 
-static void long_names_are_rejected_from_senders_and_peers(void **state)
+static void ha_tracker_rejects_long_names_from_senders_and_peers(void **state)
 {
     static const char text[HA_NAME_BYTES_MAX + 1];
     const struct str longest = { text, HA_NAME_BYTES_MAX }, too_long = { text, sizeof text };
@@ -235,14 +235,14 @@ static void long_names_are_rejected_from_senders_and_peers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(standby_replica_is_elected_after_failover_timeout),
-        cmocka_unit_test(new_node_does_not_override_existing_election),
-        cmocka_unit_test(receiver_outage_grants_elected_replica_one_grace_period),
-        cmocka_unit_test(election_with_minimum_timestamp_is_ignored),
-        cmocka_unit_test(older_election_wins_while_both_are_fresh),
-        cmocka_unit_test(update_and_grace_periods_have_exact_boundaries),
-        cmocka_unit_test(inactive_clusters_are_evicted_at_the_limit),
-        cmocka_unit_test(long_names_are_rejected_from_senders_and_peers),
+        cmocka_unit_test(ha_tracker_elects_standby_after_failover_timeout),
+        cmocka_unit_test(new_node_does_not_override_ha_tracker_election),
+        cmocka_unit_test(ha_tracker_grants_one_grace_period_after_own_outage),
+        cmocka_unit_test(ha_tracker_election_with_minimum_timestamp_is_ignored),
+        cmocka_unit_test(older_ha_tracker_election_wins_while_both_are_fresh),
+        cmocka_unit_test(ha_tracker_update_and_grace_periods_are_exact),
+        cmocka_unit_test(ha_tracker_evicts_inactive_clusters_at_the_limit),
+        cmocka_unit_test(ha_tracker_rejects_long_names_from_senders_and_peers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,7 +82,7 @@ static size_t samples_of(struct storage *st, const char *name)
     return n;
 }
 
-static void encoded_message_round_trips_through_receiver(void **state)
+static void remote_write_request_round_trips_through_receiver(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -121,7 +121,7 @@ static void encoded_message_round_trips_through_receiver(void **state)
 }
 
 /* The staleness marker of a histogram series is a float. */
-static void series_changing_sample_type_stays_in_order(void **state)
+static void remote_write_series_changing_sample_type_stays_in_order(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -155,7 +155,7 @@ static void series_changing_sample_type_stays_in_order(void **state)
     end(&f);
 }
 
-static void old_samples_are_omitted_with_their_exemplars(void **state)
+static void remote_write_omits_old_samples_with_their_exemplars(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -177,7 +177,7 @@ static void old_samples_are_omitted_with_their_exemplars(void **state)
     end(&f);
 }
 
-static void symbols_are_unique_and_first_is_empty(void **state)
+static void remote_write_symbols_are_unique_and_first_is_empty(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -237,7 +237,7 @@ static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_
     pb_end(expected, series);
 }
 
-static void direct_snappy_output_decodes_to_plain_message(void **state)
+static void remote_write_snappy_encoder_matches_plain_encoding(void **state)
 {
     struct fixture f;
     struct rng rng;
@@ -261,7 +261,7 @@ static void direct_snappy_output_decodes_to_plain_message(void **state)
     end(&f);
 }
 
-static void reference_can_be_reassigned_while_series_is_queued(void **state)
+static void remote_write_series_ref_can_be_reassigned_while_queued(void **state)
 {
     struct fixture f;
     (void)state;
@@ -299,7 +299,7 @@ static void add_scrapes(struct fixture *f, enum values values, int scrapes)
 
 /* Tests ME3. The sizes are a snapshot of the current encoder. A change may lower them, but must
  * justify an increase. */
-static void direct_snappy_encoding_of_a_scrape_stays_small(void **state)
+static void remote_write_snappy_encoding_of_a_scrape_stays_small(void **state)
 {
     static const struct {
         enum values values;
@@ -328,7 +328,7 @@ static void direct_snappy_encoding_of_a_scrape_stays_small(void **state)
 }
 
 /* Covers length prefixes of one to four bytes, for a series and for the whole message. */
-static void long_label_uses_general_encoder_and_frees_buffer(void **state)
+static void remote_write_encodes_long_label_and_frees_the_buffer(void **state)
 {
     static const size_t lengths[] = {
         88, 89, 90, 91, 92, 16339, 16340, 16341, 16342, 16343, 5 << 20
@@ -361,7 +361,7 @@ static void long_label_uses_general_encoder_and_frees_buffer(void **state)
     buf_deinit(&name);
 }
 
-static void message_counter_wraparound_clears_label_cache(void **state)
+static void remote_write_request_counter_wrap_clears_label_cache(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -384,15 +384,15 @@ static void message_counter_wraparound_clears_label_cache(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(encoded_message_round_trips_through_receiver),
-        cmocka_unit_test(series_changing_sample_type_stays_in_order),
-        cmocka_unit_test(old_samples_are_omitted_with_their_exemplars),
-        cmocka_unit_test(symbols_are_unique_and_first_is_empty),
-        cmocka_unit_test(direct_snappy_output_decodes_to_plain_message),
-        cmocka_unit_test(reference_can_be_reassigned_while_series_is_queued),
-        cmocka_unit_test(direct_snappy_encoding_of_a_scrape_stays_small),
-        cmocka_unit_test(long_label_uses_general_encoder_and_frees_buffer),
-        cmocka_unit_test(message_counter_wraparound_clears_label_cache),
+        cmocka_unit_test(remote_write_request_round_trips_through_receiver),
+        cmocka_unit_test(remote_write_series_changing_sample_type_stays_in_order),
+        cmocka_unit_test(remote_write_omits_old_samples_with_their_exemplars),
+        cmocka_unit_test(remote_write_symbols_are_unique_and_first_is_empty),
+        cmocka_unit_test(remote_write_snappy_encoder_matches_plain_encoding),
+        cmocka_unit_test(remote_write_series_ref_can_be_reassigned_while_queued),
+        cmocka_unit_test(remote_write_snappy_encoding_of_a_scrape_stays_small),
+        cmocka_unit_test(remote_write_encodes_long_label_and_frees_the_buffer),
+        cmocka_unit_test(remote_write_request_counter_wrap_clears_label_cache),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -183,7 +183,7 @@ static void assert_kept(const struct otlp_config *config, enum match_op op, stru
     memory_storage_free(st);
 }
 
-static void every_kind_of_metric_becomes_series(void **state)
+static void every_kind_of_otlp_json_metric_becomes_series(void **state)
 {
     (void)state;
     assert_kept(&(struct otlp_config){ .translation = OTLP_UNDERSCORE_WITH_SUFFIXES }, MATCH_NE,
@@ -209,7 +209,7 @@ static void every_kind_of_metric_becomes_series(void **state)
                 "le=1 {span_id=\"0102030405060708\", user=\"u\"} 1\n");
 }
 
-static void configured_promotion_and_histogram_conversion_apply(void **state)
+static void otlp_attribute_promotion_and_histogram_conversion_apply(void **state)
 {
     (void)state;
     const struct otlp_config c = {
@@ -234,8 +234,8 @@ static void configured_promotion_and_histogram_conversion_apply(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_kind_of_metric_becomes_series),
-        cmocka_unit_test(configured_promotion_and_histogram_conversion_apply),
+        cmocka_unit_test(every_kind_of_otlp_json_metric_becomes_series),
+        cmocka_unit_test(otlp_attribute_promotion_and_histogram_conversion_apply),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

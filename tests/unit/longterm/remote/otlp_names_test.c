@@ -19,7 +19,7 @@ static void named(enum otlp_translation how, const char *name, const char *unit,
     buf_deinit(&b);
 }
 
-static void metrics_get_their_unit_and_type_once(void **state)
+static void otlp_metric_names_get_unit_and_type_suffix_once(void **state)
 {
     (void)state;
     named(OTLP_UNDERSCORE_WITH_SUFFIXES, "http.server.duration", "s", OTLP_HISTOGRAM,
@@ -45,7 +45,7 @@ static void labelled(const struct otlp_config *c, const char *name, const char *
     buf_deinit(&b);
 }
 
-static void labels_are_escaped_as_configured(void **state)
+static void otlp_labels_are_escaped_as_configured(void **state)
 {
     struct otlp_config c = { .label_name_underscore_sanitization = true,
                              .label_name_preserve_multiple_underscores = true };
@@ -62,7 +62,7 @@ static void labels_are_escaped_as_configured(void **state)
     labelled(&c, "a..b", "a..b");
 }
 
-static void fine_buckets_are_merged_and_long_gaps_are_skipped(void **state)
+static void otlp_histogram_merges_fine_buckets_and_skips_long_gaps(void **state)
 {
     struct arena a;
     const uint64_t counts[] = { 1, 0, 0, 0, 0, 2, 3 };
@@ -87,7 +87,7 @@ static void fine_buckets_are_merged_and_long_gaps_are_skipped(void **state)
     arena_deinit(&a);
 }
 
-static void list_values_become_json_without_html_escaping(void **state)
+static void otlp_list_values_become_json_without_html_escaping(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -96,7 +96,7 @@ static void list_values_become_json_without_html_escaping(void **state)
     buf_deinit(&b);
 }
 
-static void json_members_accept_proto_field_names(void **state)
+static void otlp_json_members_accept_proto_field_names(void **state)
 {
     (void)state;
     struct arena a;
@@ -116,7 +116,7 @@ static void json_members_accept_proto_field_names(void **state)
     arena_deinit(&a);
 }
 
-static void name_with_many_words_gets_suffixes(void **state)
+static void otlp_name_with_many_words_gets_suffixes(void **state)
 {
     struct buf name = { 0 };
     struct err err;
@@ -133,7 +133,7 @@ static void name_with_many_words_gets_suffixes(void **state)
     buf_deinit(&name);
 }
 
-static void label_set_stays_sorted_and_empty_value_removes(void **state)
+static void otlp_label_set_stays_sorted_and_empty_value_removes(void **state)
 {
     static const struct {
         const char *name, *value, *then;
@@ -162,13 +162,13 @@ static void label_set_stays_sorted_and_empty_value_removes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(metrics_get_their_unit_and_type_once),
-        cmocka_unit_test(labels_are_escaped_as_configured),
-        cmocka_unit_test(fine_buckets_are_merged_and_long_gaps_are_skipped),
-        cmocka_unit_test(list_values_become_json_without_html_escaping),
-        cmocka_unit_test(json_members_accept_proto_field_names),
-        cmocka_unit_test(name_with_many_words_gets_suffixes),
-        cmocka_unit_test(label_set_stays_sorted_and_empty_value_removes),
+        cmocka_unit_test(otlp_metric_names_get_unit_and_type_suffix_once),
+        cmocka_unit_test(otlp_labels_are_escaped_as_configured),
+        cmocka_unit_test(otlp_histogram_merges_fine_buckets_and_skips_long_gaps),
+        cmocka_unit_test(otlp_list_values_become_json_without_html_escaping),
+        cmocka_unit_test(otlp_json_members_accept_proto_field_names),
+        cmocka_unit_test(otlp_name_with_many_words_gets_suffixes),
+        cmocka_unit_test(otlp_label_set_stays_sorted_and_empty_value_removes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -98,7 +98,7 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     memory_storage_free(st.inner);
 }
 
-static void capped_series_does_not_affect_other_series(void **state)
+static void otlp_series_over_series_limit_does_not_affect_others(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -109,7 +109,7 @@ static void capped_series_does_not_affect_other_series(void **state)
     check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
 }
 
-static void error_after_capped_series_still_rejects_request(void **state)
+static void otlp_error_after_series_limit_still_rejects_request(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -120,7 +120,7 @@ static void error_after_capped_series_still_rejects_request(void **state)
     check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "");
 }
 
-static void invalid_utf8_is_replaced(void **state)
+static void otlp_invalid_utf8_is_replaced(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -134,7 +134,7 @@ static void invalid_utf8_is_replaced(void **state)
     check(&m, OTLP_UTF8_WITH_SUFFIXES, 204, "{__name__=\"m\uFFFD_ratio\", k=\"v\"}");
 }
 
-static void metric_without_points_is_harmless(void **state)
+static void otlp_metric_without_points_is_harmless(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -147,7 +147,7 @@ static void metric_without_points_is_harmless(void **state)
     check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"busy\", k=\"v\"}");
 }
 
-static void last_colliding_promoted_attribute_wins(void **state)
+static void last_colliding_otlp_promoted_attribute_wins(void **state)
 {
     (void)state;
     static const char *const keys[] = { "a_b", "a.b" };
@@ -172,11 +172,11 @@ static void last_colliding_promoted_attribute_wins(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(capped_series_does_not_affect_other_series),
-        cmocka_unit_test(error_after_capped_series_still_rejects_request),
-        cmocka_unit_test(invalid_utf8_is_replaced),
-        cmocka_unit_test(metric_without_points_is_harmless),
-        cmocka_unit_test(last_colliding_promoted_attribute_wins),
+        cmocka_unit_test(otlp_series_over_series_limit_does_not_affect_others),
+        cmocka_unit_test(otlp_error_after_series_limit_still_rejects_request),
+        cmocka_unit_test(otlp_invalid_utf8_is_replaced),
+        cmocka_unit_test(otlp_metric_without_points_is_harmless),
+        cmocka_unit_test(last_colliding_otlp_promoted_attribute_wins),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@
 
 #define PATH STR("far")
 
-static void saved_positions_are_read_back_and_updated(void **state)
+static void saved_remote_write_positions_are_read_back_and_updated(void **state)
 {
     struct memfs *m = memfs_new();
     struct progress_file f;
@@ -46,7 +46,7 @@ static void saved_positions_are_read_back_and_updated(void **state)
     memfs_free(m);
 }
 
-static void corruption_at_any_offset_discards_progress(void **state)
+static void corruption_anywhere_discards_remote_write_progress_file(void **state)
 {
     struct memfs *m = memfs_new();
     struct progress_file f;
@@ -93,7 +93,7 @@ static struct buf build_file(const char *magic, uint32_t version, uint32_t shard
     return b;
 }
 
-static void file_matches_documented_layout_after_update(void **state)
+static void remote_write_progress_file_matches_documented_layout(void **state)
 {
     struct memfs *m = memfs_new();
     struct shard_progress v[2] = { { { { 1, 2 }, 3 }, { { 4, 5 }, 6 }, 7 } };
@@ -113,7 +113,7 @@ static void file_matches_documented_layout_after_update(void **state)
     memfs_free(m);
 }
 
-static void invalid_file_logs_warning_and_missing_file_does_not(void **state)
+static void invalid_remote_write_progress_file_warns_unlike_missing(void **state)
 {
     static const struct {
         const char *magic; /* NULL means that the file does not exist. */
@@ -155,7 +155,7 @@ static void invalid_file_logs_warning_and_missing_file_does_not(void **state)
     }
 }
 
-static void failed_write_is_reported_once(void **state)
+static void failed_save_of_remote_write_progress_is_reported_once(void **state)
 {
     struct memfs *m = memfs_new();
     struct shard_progress one = { .newest_t = 1 };
@@ -175,11 +175,11 @@ static void failed_write_is_reported_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(saved_positions_are_read_back_and_updated),
-        cmocka_unit_test(corruption_at_any_offset_discards_progress),
-        cmocka_unit_test(file_matches_documented_layout_after_update),
-        cmocka_unit_test(invalid_file_logs_warning_and_missing_file_does_not),
-        cmocka_unit_test(failed_write_is_reported_once),
+        cmocka_unit_test(saved_remote_write_positions_are_read_back_and_updated),
+        cmocka_unit_test(corruption_anywhere_discards_remote_write_progress_file),
+        cmocka_unit_test(remote_write_progress_file_matches_documented_layout),
+        cmocka_unit_test(invalid_remote_write_progress_file_warns_unlike_missing),
+        cmocka_unit_test(failed_save_of_remote_write_progress_is_reported_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -75,7 +75,7 @@ static void check(struct series_set *set, size_t series, size_t samples)
     columns_deinit(&c);
 }
 
-static void served_samples_round_trip_through_client(void **state)
+static void remote_read_served_samples_round_trip_through_client(void **state)
 {
     struct arena a;
     struct buf requested = { 0 }, response = { 0 };
@@ -112,7 +112,7 @@ static bool abort_when_long(void *arg, size_t response_bytes, struct err *err)
     return response_bytes < 20 || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static void callback_can_abort_long_response(void **state)
+static void callback_can_abort_long_remote_read_response(void **state)
 {
     struct arena a;
     struct buf requested = { 0 }, response = { 0 };
@@ -161,7 +161,7 @@ static bool add_frame(void *arg, const struct encoded_chunk *c, struct err *err)
     return true;
 }
 
-static void series_frames_are_joined_and_corrupt_ones_rejected(void **state)
+static void remote_read_frames_are_joined_and_corrupt_ones_rejected(void **state)
 {
     struct arena a;
     struct buf body = { 0 };
@@ -207,7 +207,7 @@ static bool decode_response_with(struct arena *a, int64_t first, int64_t second,
     return read_response_samples(a, body, &(struct read_selector){ 0 }, set, &err);
 }
 
-static void samples_are_appended_after_those_of_another_source(void **state)
+static void remote_read_appends_samples_after_another_source(void **state)
 {
     struct arena a;
     struct series_set *set;
@@ -224,7 +224,7 @@ static void samples_are_appended_after_those_of_another_source(void **state)
     arena_deinit(&a);
 }
 
-static void invalid_samples_fail_select_instead_of_later_read(void **state)
+static void invalid_remote_read_samples_fail_already_at_select(void **state)
 {
     struct arena a;
     struct series_set *set;
@@ -240,11 +240,11 @@ static void invalid_samples_fail_select_instead_of_later_read(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(served_samples_round_trip_through_client),
-        cmocka_unit_test(callback_can_abort_long_response),
-        cmocka_unit_test(series_frames_are_joined_and_corrupt_ones_rejected),
-        cmocka_unit_test(samples_are_appended_after_those_of_another_source),
-        cmocka_unit_test(invalid_samples_fail_select_instead_of_later_read),
+        cmocka_unit_test(remote_read_served_samples_round_trip_through_client),
+        cmocka_unit_test(callback_can_abort_long_remote_read_response),
+        cmocka_unit_test(remote_read_frames_are_joined_and_corrupt_ones_rejected),
+        cmocka_unit_test(remote_read_appends_samples_after_another_source),
+        cmocka_unit_test(invalid_remote_read_samples_fail_already_at_select),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -41,7 +41,7 @@ static size_t spent(void)
     return n;
 }
 
-static void items_are_charged_for_strings_and_fixed_cost(void **state)
+static void remote_write_size_counts_strings_and_fixed_cost_per_item(void **state)
 {
     struct histogram_message m = { .h = { .positive.deltas_count = 3, .negative.deltas_count = 1 },
                                    .fh = { .positive.buckets_count = 5,
@@ -65,7 +65,7 @@ static void items_are_charged_for_strings_and_fixed_cost(void **state)
     assert_string_equal(w.response.text.p, "bad\nworse\nbad again");
 }
 
-static void oversized_request_reports_one_error_and_stores_nothing(void **state)
+static void oversized_remote_write_has_one_error_and_stores_nothing(void **state)
 {
     int64_t oldest;
     (void)state;
@@ -84,7 +84,7 @@ static void oversized_request_reports_one_error_and_stores_nothing(void **state)
         "request too large: its series, labels and samples expand to more than 256 MiB");
 }
 
-static void series_labels_are_limited_to_one_mebibyte(void **state)
+static void remote_write_labels_are_limited_to_one_mebibyte(void **state)
 {
     static const char text[REMOTE_LABEL_BYTES_MAX];
     struct label l = { STR("a"), { text, sizeof text - 1 } };
@@ -102,7 +102,7 @@ static void series_labels_are_limited_to_one_mebibyte(void **state)
                    STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
 }
 
-static void full_error_response_is_truncated_once(void **state)
+static void long_remote_write_error_response_is_truncated_once(void **state)
 {
     (void)state;
     assert_true(in_batch_problem(&w.in, 400, "%16384s", "x"));
@@ -117,10 +117,10 @@ static void full_error_response_is_truncated_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(items_are_charged_for_strings_and_fixed_cost),
-        FIXTURE_TEST(oversized_request_reports_one_error_and_stores_nothing),
-        FIXTURE_TEST(series_labels_are_limited_to_one_mebibyte),
-        FIXTURE_TEST(full_error_response_is_truncated_once),
+        FIXTURE_TEST(remote_write_size_counts_strings_and_fixed_cost_per_item),
+        FIXTURE_TEST(oversized_remote_write_has_one_error_and_stores_nothing),
+        FIXTURE_TEST(remote_write_labels_are_limited_to_one_mebibyte),
+        FIXTURE_TEST(long_remote_write_error_response_is_truncated_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

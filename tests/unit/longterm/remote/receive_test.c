@@ -57,7 +57,7 @@ static size_t series_count(struct storage *st)
     return n;
 }
 
-static void valid_series_are_stored_and_invalid_ones_skipped(void **state)
+static void remote_write_stores_valid_series_and_skips_invalid_ones(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -78,7 +78,7 @@ static void valid_series_are_stored_and_invalid_ones_skipped(void **state)
     memory_storage_free(st);
 }
 
-static void rejected_sample_rolls_back_request(void **state)
+static void rejected_sample_rolls_back_remote_write_request(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -100,7 +100,7 @@ static void rejected_sample_rolls_back_request(void **state)
     memory_storage_free(st);
 }
 
-static void malformed_request_is_rejected(void **state)
+static void malformed_remote_write_request_is_rejected(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -122,7 +122,7 @@ static void malformed_request_is_rejected(void **state)
     memory_storage_free(st);
 }
 
-static void histograms_are_reduced_and_metadata_is_stored(void **state)
+static void remote_write_reduces_histogram_schema_and_stores_metadata(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -176,7 +176,7 @@ static void histograms_are_reduced_and_metadata_is_stored(void **state)
     memory_storage_free(st);
 }
 
-static void invalid_fine_histogram_reports_actual_defect(void **state)
+static void invalid_high_resolution_histogram_reports_actual_defect(void **state)
 {
     (void)state;
     struct histogram_message m = { .h = { .schema = 9, .count = 1 } };
@@ -186,7 +186,7 @@ static void invalid_fine_histogram_reports_actual_defect(void **state)
     assert_non_null(strstr(err.text, "the Count field is 1"));
 }
 
-static void metadata_applies_only_to_series_of_matching_type(void **state)
+static void remote_write_metadata_applies_only_to_matching_type(void **state)
 {
     (void)state;
     static const struct {
@@ -238,7 +238,7 @@ static void series_v2(struct buf *b, uint8_t name, int64_t t)
     pb_end(b, at);
 }
 
-static void v2_stores_valid_items_and_reports_the_rest(void **state)
+static void remote_write_v2_stores_valid_items_and_reports_the_rest(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -296,7 +296,7 @@ static struct write_response receive_histogram(struct receiver *r, struct arena 
     return response;
 }
 
-static void exemplar_is_stored_when_its_sample_is_rejected(void **state)
+static void remote_write_stores_exemplar_of_a_rejected_sample(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -361,7 +361,7 @@ static void recreated_histogram_series_gets_metadata_again(void **state)
     receiver_free(r);
 }
 
-static void counter_start_inserts_one_zero_sample(void **state)
+static void remote_write_start_time_inserts_one_zero_sample(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -435,7 +435,7 @@ static int push_as(struct receiver *r, const char *replica, int64_t t)
     return response.status;
 }
 
-static void failover_leaves_no_gaps_or_duplicates(void **state)
+static void remote_write_ha_failover_leaves_no_gaps_or_duplicates(void **state)
 {
     static const struct str replica = STR_INIT("__replica__");
     struct str elected = STR("a");
@@ -505,7 +505,7 @@ static void assert_bomb_is_rejected(size_t label_bytes, size_t series, const cha
     memory_storage_free(st);
 }
 
-static void expanded_request_size_is_limited(void **state)
+static void expanded_remote_write_request_size_is_limited(void **state)
 {
     (void)state;
     assert_bomb_is_rejected(100000, 1, "invalid metric name");
@@ -513,7 +513,7 @@ static void expanded_request_size_is_limited(void **state)
     assert_bomb_is_rejected(REMOTE_LABEL_BYTES_MAX, 1, "labels too large");
 }
 
-static void buffer_pool_reuses_a_few_small_buffers(void **state)
+static void remote_write_buffer_pool_reuses_a_few_small_buffers(void **state)
 {
     struct receiver *r = receiver_new(&(struct receiver_options){ 0 });
     struct buf v[20];
@@ -542,19 +542,19 @@ static void buffer_pool_reuses_a_few_small_buffers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(valid_series_are_stored_and_invalid_ones_skipped),
-        cmocka_unit_test(rejected_sample_rolls_back_request),
-        cmocka_unit_test(malformed_request_is_rejected),
-        cmocka_unit_test(histograms_are_reduced_and_metadata_is_stored),
-        cmocka_unit_test(invalid_fine_histogram_reports_actual_defect),
-        cmocka_unit_test(metadata_applies_only_to_series_of_matching_type),
-        cmocka_unit_test(v2_stores_valid_items_and_reports_the_rest),
-        cmocka_unit_test(exemplar_is_stored_when_its_sample_is_rejected),
+        cmocka_unit_test(remote_write_stores_valid_series_and_skips_invalid_ones),
+        cmocka_unit_test(rejected_sample_rolls_back_remote_write_request),
+        cmocka_unit_test(malformed_remote_write_request_is_rejected),
+        cmocka_unit_test(remote_write_reduces_histogram_schema_and_stores_metadata),
+        cmocka_unit_test(invalid_high_resolution_histogram_reports_actual_defect),
+        cmocka_unit_test(remote_write_metadata_applies_only_to_matching_type),
+        cmocka_unit_test(remote_write_v2_stores_valid_items_and_reports_the_rest),
+        cmocka_unit_test(remote_write_stores_exemplar_of_a_rejected_sample),
         cmocka_unit_test(recreated_histogram_series_gets_metadata_again),
-        cmocka_unit_test(counter_start_inserts_one_zero_sample),
-        cmocka_unit_test(failover_leaves_no_gaps_or_duplicates),
-        cmocka_unit_test(expanded_request_size_is_limited),
-        cmocka_unit_test(buffer_pool_reuses_a_few_small_buffers),
+        cmocka_unit_test(remote_write_start_time_inserts_one_zero_sample),
+        cmocka_unit_test(remote_write_ha_failover_leaves_no_gaps_or_duplicates),
+        cmocka_unit_test(expanded_remote_write_request_size_is_limited),
+        cmocka_unit_test(remote_write_buffer_pool_reuses_a_few_small_buffers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,7 +28,7 @@ static void learn(struct receive_cache *k, uint64_t i, series_ref ref, bool is_n
     receive_cache_insert(k, &(struct known_item){ key_of(i), ref, is_new }, 1);
 }
 
-static void keys_that_share_half_their_hash_stay_distinct(void **state)
+static void remote_write_cache_separates_keys_with_half_equal_hash(void **state)
 {
     enum { N = 2100 };
     struct receive_cache k;
@@ -45,7 +45,7 @@ static void keys_that_share_half_their_hash_stay_distinct(void **state)
     receive_cache_deinit(&k);
 }
 
-static void only_new_items_with_a_reference_are_inserted(void **state)
+static void remote_write_cache_inserts_only_new_stored_series(void **state)
 {
     struct receive_cache k;
     (void)state;
@@ -59,7 +59,7 @@ static void only_new_items_with_a_reference_are_inserted(void **state)
     receive_cache_deinit(&k);
 }
 
-static void entry_unused_for_a_generation_is_evicted(void **state)
+static void remote_write_cache_evicts_series_unused_between_rotations(void **state)
 {
     (void)state;
     for (wall_ms late = 0; late < 2; late++) {
@@ -75,9 +75,9 @@ static void entry_unused_for_a_generation_is_evicted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(keys_that_share_half_their_hash_stay_distinct),
-        cmocka_unit_test(only_new_items_with_a_reference_are_inserted),
-        cmocka_unit_test(entry_unused_for_a_generation_is_evicted),
+        cmocka_unit_test(remote_write_cache_separates_keys_with_half_equal_hash),
+        cmocka_unit_test(remote_write_cache_inserts_only_new_stored_series),
+        cmocka_unit_test(remote_write_cache_evicts_series_unused_between_rotations),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -27,7 +27,7 @@ static struct str value_of(const struct symtab *texts, const struct out_series *
     return STR_EMPTY;
 }
 
-static void series_labels_override_external_and_relabeling_applies(void **state)
+static void remote_write_prefers_series_labels_and_applies_relabeling(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -74,7 +74,7 @@ static void series_labels_override_external_and_relabeling_applies(void **state)
     symtab_free(texts);
 }
 
-static void queued_series_survives_wal_truncation(void **state)
+static void queued_remote_write_series_survives_wal_truncation(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -96,7 +96,7 @@ static void queued_series_survives_wal_truncation(void **state)
     symtab_free(texts);
 }
 
-static void series_gets_metadata_from_its_family(void **state)
+static void remote_write_series_gets_metadata_from_its_family(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -123,7 +123,7 @@ static void series_gets_metadata_from_its_family(void **state)
     symtab_free(texts);
 }
 
-static void float_fast_path_stops_at_first_unsuitable_sample(void **state)
+static void remote_write_fast_path_stops_at_first_unsuitable_sample(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -166,7 +166,7 @@ static struct out_series *put_series(struct series_table *t, uint64_t ref, const
     return s;
 }
 
-static void repeated_series_is_reused_and_old_one_freed_at_truncation(void **state)
+static void remote_write_reuses_repeated_series_and_frees_old_one(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -192,7 +192,7 @@ static void repeated_series_is_reused_and_old_one_freed_at_truncation(void **sta
     symtab_free(texts);
 }
 
-static void dropped_series_is_remembered_while_it_is_in_wal(void **state)
+static void remote_write_remembers_dropped_series_while_in_wal(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -210,7 +210,7 @@ static void dropped_series_is_remembered_while_it_is_in_wal(void **state)
     symtab_free(texts);
 }
 
-static void type_unit_or_help_alone_counts_as_metadata(void **state)
+static void remote_write_treats_type_unit_or_help_alone_as_metadata(void **state)
 {
     static const struct series_metadata rows[] = {
         { SERIES_GAUGE, STR_INIT(""), STR_INIT("") },
@@ -235,7 +235,7 @@ static void type_unit_or_help_alone_counts_as_metadata(void **state)
     symtab_free(texts);
 }
 
-static void metadata_generation_wraps_before_reserved_value(void **state)
+static void remote_write_metadata_version_skips_reserved_value(void **state)
 {
     struct symtab *texts = symtab_new();
     struct family_table families;
@@ -253,7 +253,7 @@ static void metadata_generation_wraps_before_reserved_value(void **state)
     symtab_free(texts);
 }
 
-static void reset_batch_is_empty_and_frees_large_buffer(void **state)
+static void reset_remote_write_batch_is_empty_and_frees_large_buffer(void **state)
 {
     static const char large[2 << 20];
     struct out_series *s = mem_alloc(sizeof *s);
@@ -275,15 +275,15 @@ static void reset_batch_is_empty_and_frees_large_buffer(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(series_labels_override_external_and_relabeling_applies),
-        cmocka_unit_test(queued_series_survives_wal_truncation),
-        cmocka_unit_test(series_gets_metadata_from_its_family),
-        cmocka_unit_test(float_fast_path_stops_at_first_unsuitable_sample),
-        cmocka_unit_test(repeated_series_is_reused_and_old_one_freed_at_truncation),
-        cmocka_unit_test(dropped_series_is_remembered_while_it_is_in_wal),
-        cmocka_unit_test(type_unit_or_help_alone_counts_as_metadata),
-        cmocka_unit_test(metadata_generation_wraps_before_reserved_value),
-        cmocka_unit_test(reset_batch_is_empty_and_frees_large_buffer),
+        cmocka_unit_test(remote_write_prefers_series_labels_and_applies_relabeling),
+        cmocka_unit_test(queued_remote_write_series_survives_wal_truncation),
+        cmocka_unit_test(remote_write_series_gets_metadata_from_its_family),
+        cmocka_unit_test(remote_write_fast_path_stops_at_first_unsuitable_sample),
+        cmocka_unit_test(remote_write_reuses_repeated_series_and_frees_old_one),
+        cmocka_unit_test(remote_write_remembers_dropped_series_while_in_wal),
+        cmocka_unit_test(remote_write_treats_type_unit_or_help_alone_as_metadata),
+        cmocka_unit_test(remote_write_metadata_version_skips_reserved_value),
+        cmocka_unit_test(reset_remote_write_batch_is_empty_and_frees_large_buffer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

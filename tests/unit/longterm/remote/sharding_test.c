@@ -14,7 +14,7 @@ static size_t choose(struct sharding_view v)
     return sharding_choose(&v, &wanted);
 }
 
-static void shard_count_follows_request_duration(void **state)
+static void remote_write_shard_count_follows_request_duration(void **state)
 {
     const struct sharding_view steady = {
         .shards = 1, .min = 1, .max = 50, .in = 10000, .sent = 10000, .busy = 1
@@ -35,7 +35,7 @@ static void shard_count_follows_request_duration(void **state)
     assert_int_equal(choose(v), 1);
 }
 
-static void small_change_or_backlog_keeps_shard_count(void **state)
+static void small_change_or_backlog_keeps_remote_write_shard_count(void **state)
 {
     struct sharding_view v = {
         .shards = 10, .min = 1, .max = 50, .in = 1000, .sent = 1000, .busy = 12
@@ -50,7 +50,7 @@ static void small_change_or_backlog_keeps_shard_count(void **state)
     assert_int_equal(choose(v), 10);
 }
 
-static void rate_moves_one_fifth_toward_new_value(void **state)
+static void remote_write_rate_average_moves_a_fifth_toward_new_value(void **state)
 {
     struct moving_rate r = { .events = 100 };
     (void)state;
@@ -60,7 +60,7 @@ static void rate_moves_one_fifth_toward_new_value(void **state)
     assert_true(r.rate == 8);
 }
 
-static void tolerance_and_limits_have_exact_boundaries(void **state)
+static void resharding_tolerance_and_limits_have_exact_boundaries(void **state)
 {
     static const struct {
         size_t min, max;
@@ -83,7 +83,7 @@ static void tolerance_and_limits_have_exact_boundaries(void **state)
                          rows[i].chosen);
 }
 
-static void desired_shards_are_reported_unclamped(void **state)
+static void remote_write_desired_shards_are_reported_unclamped(void **state)
 {
     struct sharding_view v = {
         .shards = 1, .min = 1, .max = 2, .in = 8, .dropped = 6, .busy = 1.25, .behind_s = 20
@@ -95,7 +95,7 @@ static void desired_shards_are_reported_unclamped(void **state)
     assert_true(sharding_choose(&v, &wanted) == 2 && wanted == 2.5);
 }
 
-static void rate_starts_at_first_event(void **state)
+static void remote_write_rate_average_starts_at_first_event(void **state)
 {
     struct moving_rate r = { 0 };
     (void)state;
@@ -111,12 +111,12 @@ static void rate_starts_at_first_event(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shard_count_follows_request_duration),
-        cmocka_unit_test(small_change_or_backlog_keeps_shard_count),
-        cmocka_unit_test(rate_moves_one_fifth_toward_new_value),
-        cmocka_unit_test(tolerance_and_limits_have_exact_boundaries),
-        cmocka_unit_test(desired_shards_are_reported_unclamped),
-        cmocka_unit_test(rate_starts_at_first_event),
+        cmocka_unit_test(remote_write_shard_count_follows_request_duration),
+        cmocka_unit_test(small_change_or_backlog_keeps_remote_write_shard_count),
+        cmocka_unit_test(remote_write_rate_average_moves_a_fifth_toward_new_value),
+        cmocka_unit_test(resharding_tolerance_and_limits_have_exact_boundaries),
+        cmocka_unit_test(remote_write_desired_shards_are_reported_unclamped),
+        cmocka_unit_test(remote_write_rate_average_starts_at_first_event),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,7 +34,7 @@ static void assert_taken(struct failover_window *w, const char *sender, wall_ms 
     buf_deinit(&all);
 }
 
-static void replica_without_requests_leaves_others_buffered(void **state)
+static void ha_failover_buffer_keeps_requests_of_other_replicas(void **state)
 {
     struct failover_window w;
     (void)state;
@@ -52,7 +52,7 @@ static void replica_without_requests_leaves_others_buffered(void **state)
     failover_window_deinit(&w);
 }
 
-static void old_requests_expire_without_an_election(void **state)
+static void ha_failover_buffer_expires_requests_without_an_election(void **state)
 {
     struct failover_window w;
     (void)state;
@@ -69,7 +69,7 @@ static void old_requests_expire_without_an_election(void **state)
     failover_window_deinit(&w);
 }
 
-static void oldest_request_is_evicted_at_size_limit(void **state)
+static void ha_failover_buffer_evicts_oldest_request_at_size_limit(void **state)
 {
     struct failover_window w;
     (void)state;
@@ -84,9 +84,9 @@ static void oldest_request_is_evicted_at_size_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(replica_without_requests_leaves_others_buffered),
-        cmocka_unit_test(old_requests_expire_without_an_election),
-        cmocka_unit_test(oldest_request_is_evicted_at_size_limit),
+        cmocka_unit_test(ha_failover_buffer_keeps_requests_of_other_replicas),
+        cmocka_unit_test(ha_failover_buffer_expires_requests_without_an_election),
+        cmocka_unit_test(ha_failover_buffer_evicts_oldest_request_at_size_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -168,7 +168,7 @@ static void blocks_are_uploaded_once_and_listed_in_thanos_format(void **state)
     end(&f);
 }
 
-static void missing_list_is_rebuilt_from_bucket(void **state)
+static void missing_list_of_uploaded_blocks_is_rebuilt_from_bucket(void **state)
 {
     (void)state;
     struct fixture f;
@@ -183,7 +183,7 @@ static void missing_list_is_rebuilt_from_bucket(void **state)
     end(&f);
 }
 
-static void failure_blocks_newer_uploads_unless_out_of_order(void **state)
+static void failed_block_upload_stops_newer_ones_unless_configured(void **state)
 {
     (void)state;
     for (int go_on = 0; go_on < 2; go_on++) {
@@ -201,7 +201,7 @@ static void failure_blocks_newer_uploads_unless_out_of_order(void **state)
     }
 }
 
-static void locally_deleted_block_is_not_an_error(void **state)
+static void block_deleted_before_upload_is_not_an_error(void **state)
 {
     (void)state;
     for (int staged = 0; staged < 2; staged++) {
@@ -261,9 +261,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(blocks_are_uploaded_once_and_listed_in_thanos_format),
-        cmocka_unit_test(missing_list_is_rebuilt_from_bucket),
-        cmocka_unit_test(failure_blocks_newer_uploads_unless_out_of_order),
-        cmocka_unit_test(locally_deleted_block_is_not_an_error),
+        cmocka_unit_test(missing_list_of_uploaded_blocks_is_rebuilt_from_bucket),
+        cmocka_unit_test(failed_block_upload_stops_newer_ones_unless_configured),
+        cmocka_unit_test(block_deleted_before_upload_is_not_an_error),
         cmocka_unit_test(empty_and_compacted_blocks_are_not_uploaded),
         cmocka_unit_test(compacted_block_is_uploaded_if_bucket_lacks_its_data),
     };

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-static void finer_blocks_fill_gaps_of_coarse_blocks(void **state)
+static void higher_resolution_blocks_fill_gaps_of_downsampled_ones(void **state)
 {
     /*          0    10   20   30   40
      * 1 h      |----|
@@ -34,7 +34,7 @@ static void finer_blocks_fill_gaps_of_coarse_blocks(void **state)
     assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 50, 60, 0, out), 0);
 }
 
-static void block_nested_in_another_is_selected(void **state)
+static void store_gateway_selects_block_nested_in_another(void **state)
 {
     struct known_block v[] = { { 0, 40, 0, 0 }, { 0, 40, 0, 1 }, { 10, 20, 0, 2 } };
     const struct known_block *out[ARRAY_LEN(v)];
@@ -63,7 +63,7 @@ static bool is_wanted(const struct known_block *v, const struct known_block *b, 
     return false;
 }
 
-static void block_without_coarser_cover_is_selected(void **state)
+static void store_gateway_selects_block_without_downsampled_copy(void **state)
 {
     struct rng rng;
     (void)state;
@@ -93,9 +93,9 @@ static void block_without_coarser_cover_is_selected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(finer_blocks_fill_gaps_of_coarse_blocks),
-        cmocka_unit_test(block_nested_in_another_is_selected),
-        cmocka_unit_test(block_without_coarser_cover_is_selected),
+        cmocka_unit_test(higher_resolution_blocks_fill_gaps_of_downsampled_ones),
+        cmocka_unit_test(store_gateway_selects_block_nested_in_another),
+        cmocka_unit_test(store_gateway_selects_block_without_downsampled_copy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

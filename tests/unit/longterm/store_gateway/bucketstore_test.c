@@ -50,7 +50,7 @@ static void serve(struct bucket *b, struct fs *fs, uint64_t bytes_max, int64_t b
     bucket_store_free(s);
 }
 
-static void cache_stays_bounded_across_syncs_and_restarts(void **state)
+static void store_gateway_cache_stays_bounded_across_syncs_and_restarts(void **state)
 {
     static const struct label server = { STR_INIT("server"), STR_INIT("a") };
     struct memfs *disk = memfs_new();
@@ -84,6 +84,6 @@ static void cache_stays_bounded_across_syncs_and_restarts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(
-        cache_stays_bounded_across_syncs_and_restarts) };
+        store_gateway_cache_stays_bounded_across_syncs_and_restarts) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

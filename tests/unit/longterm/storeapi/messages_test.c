@@ -31,7 +31,7 @@ static struct str bytes(struct arena *a, const char *hex)
     return s;
 }
 
-static void series_request_is_decoded_and_encoded(void **state)
+static void store_api_series_request_is_decoded_and_encoded(void **state)
 {
     struct arena a;
     struct store_request q;
@@ -63,7 +63,7 @@ static void series_request_is_decoded_and_encoded(void **state)
     arena_deinit(&a);
 }
 
-static void lists_of_labels_in_a_request_are_bounded(void **state)
+static void store_api_request_label_lists_are_bounded(void **state)
 {
     static const char zeros[8193];
     struct arena a;
@@ -86,7 +86,7 @@ static void lists_of_labels_in_a_request_are_bounded(void **state)
     arena_deinit(&a);
 }
 
-static void series_are_written_and_read(void **state)
+static void store_api_series_are_written_and_read(void **state)
 {
     const struct label l[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("x") } };
     struct arena a;
@@ -112,7 +112,7 @@ static void series_are_written_and_read(void **state)
     arena_deinit(&a);
 }
 
-static void info_response_is_encoded_and_decoded(void **state)
+static void store_api_info_response_is_encoded_and_decoded(void **state)
 {
     struct arena a;
     struct store_info i;
@@ -129,7 +129,7 @@ static void info_response_is_encoded_and_decoded(void **state)
     arena_deinit(&a);
 }
 
-static void shards_partition_the_series(void **state)
+static void store_api_shards_partition_the_series(void **state)
 {
     struct buf shard = { 0 };
     struct store_request q[2] = { 0 };
@@ -294,11 +294,11 @@ static const struct scenario_command commands[] = {
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(series_request_is_decoded_and_encoded),
-        cmocka_unit_test(lists_of_labels_in_a_request_are_bounded),
-        cmocka_unit_test(series_are_written_and_read),
-        cmocka_unit_test(info_response_is_encoded_and_decoded),
-        cmocka_unit_test(shards_partition_the_series),
+        cmocka_unit_test(store_api_series_request_is_decoded_and_encoded),
+        cmocka_unit_test(store_api_request_label_lists_are_bounded),
+        cmocka_unit_test(store_api_series_are_written_and_read),
+        cmocka_unit_test(store_api_info_response_is_encoded_and_decoded),
+        cmocka_unit_test(store_api_shards_partition_the_series),
     };
     static const char *const paths[] = { "tests/unit/longterm/storeapi/messages.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

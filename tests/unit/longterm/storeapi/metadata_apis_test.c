@@ -58,7 +58,7 @@ static void send_all(enum metadata_api t, const char *json, struct received *h, 
 
 #define EXPECT(path, text) assert_true(str_eq(find_field(buf_view(&h.last), path).bytes, STR(text)))
 
-static void json_responses_are_converted_to_messages(void **state)
+static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
 {
     struct received h = { 0 };
     (void)state;
@@ -108,7 +108,7 @@ static void json_responses_are_converted_to_messages(void **state)
     buf_deinit(&h.last);
 }
 
-static void malformed_json_and_disconnect_give_different_errors(void **state)
+static void thanos_api_proxy_separates_bad_json_from_disconnect(void **state)
 {
     struct received h = { .wanted = 1 };
     struct err err = { 0 };
@@ -124,7 +124,7 @@ static void malformed_json_and_disconnect_give_different_errors(void **state)
     buf_deinit(&h.last);
 }
 
-static void requests_are_converted_to_http_paths(void **state)
+static void thanos_grpc_requests_are_converted_to_http_paths(void **state)
 {
     static const struct {
         enum metadata_api topic;
@@ -155,9 +155,9 @@ static void requests_are_converted_to_http_paths(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(json_responses_are_converted_to_messages),
-        cmocka_unit_test(malformed_json_and_disconnect_give_different_errors),
-        cmocka_unit_test(requests_are_converted_to_http_paths),
+        cmocka_unit_test(http_api_json_is_converted_to_thanos_grpc_messages),
+        cmocka_unit_test(thanos_api_proxy_separates_bad_json_from_disconnect),
+        cmocka_unit_test(thanos_grpc_requests_are_converted_to_http_paths),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

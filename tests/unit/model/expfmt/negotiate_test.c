@@ -11,7 +11,7 @@
 #define PROTOBUF "application/vnd.google.protobuf;encoding=delimited"
 #define TEN      "a,a,a,a,a,a,a,a,a,a,"
 
-static void negotiation_picks_best_supported_range(void **state)
+static void accept_header_selects_best_supported_exposition_format(void **state)
 {
     (void)state;
     static const struct {
@@ -54,7 +54,7 @@ static void negotiation_picks_best_supported_range(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(negotiation_picks_best_supported_range),
+        cmocka_unit_test(accept_header_selects_best_supported_exposition_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

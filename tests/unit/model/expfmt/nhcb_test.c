@@ -49,7 +49,7 @@ static void expect(const char *text, bool keep_classic, const char *shown)
     "\nh_bucket{x=\"" x "\",le=\"+Inf\"} " inf "\n"                                                \
     "h_sum{x=\"" x "\"} 5\nh_count{x=\"" x "\"} " inf "\n"
 
-static void series_are_grouped_by_labels(void **state)
+static void classic_to_native_conversion_groups_series_by_labels(void **state)
 {
     (void)state;
     expect(
@@ -61,7 +61,7 @@ static void series_are_grouped_by_labels(void **state)
         "{__name__=\"h\", x=\"b\"}{count:2, sum:5, (1,2]:0.5, (2,+Inf]:1.5}\n{__name__=\"c\"} 2\n");
 }
 
-static void keep_classic_also_returns_classic_series(void **state)
+static void classic_to_native_conversion_can_keep_classic_series(void **state)
 {
     (void)state;
     expect("# TYPE h histogram\nh_bucket{le=\"+Inf\"} 4\nh_count 4\n", true,
@@ -69,7 +69,7 @@ static void keep_classic_also_returns_classic_series(void **state)
            "4\n{__name__=\"h\"}{count:4, sum:0, [-Inf,+Inf]:4}\n");
 }
 
-static void non_histogram_series_pass_through(void **state)
+static void classic_to_native_conversion_passes_other_series_through(void **state)
 {
     (void)state;
     expect("h_bucket{le=\"1\"} 1\nh_count 1\n# TYPE h histogram\nh_other 3\n", false,
@@ -84,9 +84,9 @@ static void non_histogram_series_pass_through(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(series_are_grouped_by_labels),
-        cmocka_unit_test(keep_classic_also_returns_classic_series),
-        cmocka_unit_test(non_histogram_series_pass_through),
+        cmocka_unit_test(classic_to_native_conversion_groups_series_by_labels),
+        cmocka_unit_test(classic_to_native_conversion_can_keep_classic_series),
+        cmocka_unit_test(classic_to_native_conversion_passes_other_series_through),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -68,7 +68,7 @@ static void expect(enum expfmt_syntax syntax, const char *page, const char *want
     buf_deinit(&out);
 }
 
-static void text_format_allows_blanks_between_tokens(void **state)
+static void exposition_text_format_allows_blanks_between_tokens(void **state)
 {
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT;
@@ -149,7 +149,7 @@ static void openmetrics_validates_every_token(void **state)
     }
 }
 
-static void labels_are_sorted_and_duplicates_reported(void **state)
+static void scraped_labels_are_sorted_and_duplicates_reported(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -172,7 +172,7 @@ static void labels_are_sorted_and_duplicates_reported(void **state)
     arena_deinit(&a);
 }
 
-static void cached_series_line_is_recognized_by_its_hash(void **state)
+static void cached_exposition_line_is_recognized_by_its_hash(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -189,7 +189,7 @@ static void cached_series_line_is_recognized_by_its_hash(void **state)
     expfmt_parser_deinit(&p);
 }
 
-static void fast_path_values_are_correctly_rounded(void **state)
+static void exposition_fast_path_values_are_correctly_rounded(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -244,7 +244,7 @@ static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, in
     return mark;
 }
 
-static void cached_comment_matches_only_in_same_format(void **state)
+static void cached_exposition_comment_matches_only_in_same_format(void **state)
 {
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT, om = EXPFMT_SYNTAX_OPENMETRICS;
@@ -273,7 +273,7 @@ static void cached_comment_matches_only_in_same_format(void **state)
     assert_int_equal(mark_of(EXPFMT_SYNTAX_PROTOBUF, STR("\x05\x22\x00\x0a\x01\n"), 0, false).n, 0);
 }
 
-static void cached_series_matches_only_if_value_follows(void **state)
+static void cached_exposition_line_matches_only_if_value_follows(void **state)
 {
     (void)state;
     static const struct {
@@ -297,7 +297,7 @@ static void cached_series_matches_only_if_value_follows(void **state)
     }
 }
 
-static void fast_path_needs_cached_series_and_plain_number(void **state)
+static void exposition_fast_path_needs_cached_series_and_plain_number(void **state)
 {
     (void)state;
     static const struct {
@@ -344,7 +344,7 @@ static void fast_path_needs_cached_series_and_plain_number(void **state)
     }
 }
 
-static void label_count_and_error_length_are_limited(void **state)
+static void exposition_label_count_and_error_length_are_limited(void **state)
 {
     (void)state;
     struct buf page = { 0 };
@@ -398,7 +398,7 @@ static uint64_t allocations(enum expfmt_syntax syntax, struct str head, struct s
     return n;
 }
 
-static void allocations_do_not_grow_with_body_size(void **state)
+static void exposition_parser_allocations_do_not_grow_with_body_size(void **state)
 {
     (void)state;
     static const struct {
@@ -416,7 +416,7 @@ static void allocations_do_not_grow_with_body_size(void **state)
 
 size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
 
-static void histogram_allocation_depends_on_field_counts(void **state)
+static void scraped_histogram_allocation_depends_on_field_counts(void **state)
 {
     (void)state;
     if (!__sanitizer_get_current_allocated_bytes)
@@ -443,7 +443,7 @@ static void histogram_allocation_depends_on_field_counts(void **state)
     buf_deinit(&page);
 }
 
-static void line_hash_collision_yields_a_parse_error(void **state)
+static void exposition_line_hash_collision_yields_a_parse_error(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -468,19 +468,19 @@ static void line_hash_collision_yields_a_parse_error(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(text_format_allows_blanks_between_tokens),
+        cmocka_unit_test(exposition_text_format_allows_blanks_between_tokens),
         cmocka_unit_test(openmetrics_rejects_extra_tokens),
         cmocka_unit_test(openmetrics_validates_every_token),
-        cmocka_unit_test(labels_are_sorted_and_duplicates_reported),
-        cmocka_unit_test(cached_series_line_is_recognized_by_its_hash),
-        cmocka_unit_test(fast_path_values_are_correctly_rounded),
-        cmocka_unit_test(cached_comment_matches_only_in_same_format),
-        cmocka_unit_test(cached_series_matches_only_if_value_follows),
-        cmocka_unit_test(fast_path_needs_cached_series_and_plain_number),
-        cmocka_unit_test(label_count_and_error_length_are_limited),
-        cmocka_unit_test(allocations_do_not_grow_with_body_size),
-        cmocka_unit_test(histogram_allocation_depends_on_field_counts),
-        cmocka_unit_test(line_hash_collision_yields_a_parse_error),
+        cmocka_unit_test(scraped_labels_are_sorted_and_duplicates_reported),
+        cmocka_unit_test(cached_exposition_line_is_recognized_by_its_hash),
+        cmocka_unit_test(exposition_fast_path_values_are_correctly_rounded),
+        cmocka_unit_test(cached_exposition_comment_matches_only_in_same_format),
+        cmocka_unit_test(cached_exposition_line_matches_only_if_value_follows),
+        cmocka_unit_test(exposition_fast_path_needs_cached_series_and_plain_number),
+        cmocka_unit_test(exposition_label_count_and_error_length_are_limited),
+        cmocka_unit_test(exposition_parser_allocations_do_not_grow_with_body_size),
+        cmocka_unit_test(scraped_histogram_allocation_depends_on_field_counts),
+        cmocka_unit_test(exposition_line_hash_collision_yields_a_parse_error),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

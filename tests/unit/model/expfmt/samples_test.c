@@ -65,7 +65,7 @@ static void expect(const char *accept, const char *label, const char *odd)
     buf_deinit(&want);
 }
 
-static void text_names_use_negotiated_escaping(void **state)
+static void federation_text_names_use_negotiated_escaping(void **state)
 {
     (void)state;
     expect("", "la_bel", "# TYPE n___1 untyped\nn___1{la_bel=\"1\"} 1e+22 9\n");
@@ -77,7 +77,7 @@ static void text_names_use_negotiated_escaping(void **state)
            "# TYPE \"n\xc3\xa4_.1\" untyped\n{\"n\xc3\xa4_.1\",\"la.bel\"=\"1\"} 1e+22 9\n");
 }
 
-static void protobuf_includes_native_histograms(void **state)
+static void federation_protobuf_includes_native_histograms(void **state)
 {
     (void)state;
     struct buf body = { 0 };
@@ -106,7 +106,7 @@ static void protobuf_includes_native_histograms(void **state)
     buf_deinit(&body);
 }
 
-static void leading_digits_and_quotes_are_escaped(void **state)
+static void federation_escapes_leading_digits_and_quotes(void **state)
 {
     (void)state;
     static const struct {
@@ -134,7 +134,7 @@ static void leading_digits_and_quotes_are_escaped(void **state)
 
 #define F(v) ((unsigned long long)f64_bits(v))
 
-static void protobuf_fields_match_schema(void **state)
+static void federation_protobuf_fields_match_schema(void **state)
 {
     (void)state;
     const struct float_histogram both = { .schema = 2,
@@ -178,10 +178,10 @@ static void protobuf_fields_match_schema(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(text_names_use_negotiated_escaping),
-        cmocka_unit_test(protobuf_includes_native_histograms),
-        cmocka_unit_test(leading_digits_and_quotes_are_escaped),
-        cmocka_unit_test(protobuf_fields_match_schema),
+        cmocka_unit_test(federation_text_names_use_negotiated_escaping),
+        cmocka_unit_test(federation_protobuf_includes_native_histograms),
+        cmocka_unit_test(federation_escapes_leading_digits_and_quotes),
+        cmocka_unit_test(federation_protobuf_fields_match_schema),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -75,7 +75,7 @@ static void fill(struct fixture *f)
     counter_add(metric_vec_counter(f->stats.sent, three), 3);
 }
 
-static void text_output_matches_client_golang(void **state)
+static void metrics_text_output_matches_client_golang(void **state)
 {
     struct fixture *f = *state;
     fill(f);
@@ -118,7 +118,7 @@ static bool has(const struct fixture *f, const char *text)
     return str_contains(buf_view(&f->out), str_c(text));
 }
 
-static void family_without_series_is_omitted(void **state)
+static void metric_family_without_series_is_not_exposed(void **state)
 {
     struct fixture *f = *state;
     expfmt_write(&f->out, f->registry);
@@ -127,7 +127,7 @@ static void family_without_series_is_omitted(void **state)
     assert_false(has(f, "# EOF"));
 }
 
-static void accept_header_selects_format(void **state)
+static void accept_header_selects_metrics_format(void **state)
 {
     (void)state;
     static const struct {
@@ -153,7 +153,7 @@ static void accept_header_selects_format(void **state)
     }
 }
 
-static void series_sort_by_label_count_and_summary_has_quantiles(void **state)
+static void exposed_series_sort_by_label_count_and_have_quantiles(void **state)
 {
     (void)state;
     static const double quantiles[] = { 0.5, 0.99 };
@@ -184,10 +184,11 @@ static void series_sort_by_label_count_and_summary_has_quantiles(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(text_output_matches_client_golang, setup, teardown),
-        cmocka_unit_test_setup_teardown(family_without_series_is_omitted, setup, teardown),
-        cmocka_unit_test(accept_header_selects_format),
-        cmocka_unit_test(series_sort_by_label_count_and_summary_has_quantiles),
+        cmocka_unit_test_setup_teardown(metrics_text_output_matches_client_golang, setup, teardown),
+        cmocka_unit_test_setup_teardown(metric_family_without_series_is_not_exposed, setup,
+                                        teardown),
+        cmocka_unit_test(accept_header_selects_metrics_format),
+        cmocka_unit_test(exposed_series_sort_by_label_count_and_have_quantiles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

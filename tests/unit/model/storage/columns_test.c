@@ -8,7 +8,7 @@
 
 #include "model/storage/storage.h"
 
-static void reset_clears_samples_and_keeps_capacity(void **state)
+static void sample_array_reset_clears_samples_and_keeps_capacity(void **state)
 {
     struct columns c = { 0 };
     (void)state;
@@ -35,7 +35,7 @@ static void reset_clears_samples_and_keeps_capacity(void **state)
     assert_true(!c.t && c.n == 0 && c.capacity == 0 && !c.memory_ready);
 }
 
-static void unrecognized_series_type_prints_as_unknown(void **state)
+static void unrecognized_metric_type_prints_as_unknown(void **state)
 {
     (void)state;
     assert_string_equal(series_type_text(SERIES_STATESET).p, "stateset");
@@ -45,8 +45,8 @@ static void unrecognized_series_type_prints_as_unknown(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(reset_clears_samples_and_keeps_capacity),
-        cmocka_unit_test(unrecognized_series_type_prints_as_unknown),
+        cmocka_unit_test(sample_array_reset_clears_samples_and_keeps_capacity),
+        cmocka_unit_test(unrecognized_metric_type_prints_as_unknown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

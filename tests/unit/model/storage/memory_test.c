@@ -95,7 +95,7 @@ static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_
     return arena_str_take(&f->arena, &b).p;
 }
 
-static void append_rejects_duplicate_and_out_of_order_samples(void **state)
+static void memory_storage_rejects_duplicate_and_out_of_order_samples(void **state)
 {
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
@@ -113,7 +113,7 @@ static void append_rejects_duplicate_and_out_of_order_samples(void **state)
     assert_string_equal(read_all(f, -9, 9, 0), "a1 0@-5 h0@0");
 }
 
-static void reference_replaces_labels(void **state)
+static void memory_storage_appends_by_series_ref_without_labels(void **state)
 {
     struct fixture *f = *state;
     series_ref ref = 0, dead;
@@ -136,7 +136,7 @@ static void reference_replaces_labels(void **state)
         append_find(f->a, &(struct labels){ &(struct label){ STR("a1"), STR_EMPTY }, 1 }), 0);
 }
 
-static void rollback_restores_last_committed_sample(void **state)
+static void memory_storage_rollback_restores_last_committed_sample(void **state)
 {
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
@@ -154,7 +154,7 @@ static void rollback_restores_last_committed_sample(void **state)
     }
 }
 
-static void hint_is_no_reset_only_for_continuing_histogram(void **state)
+static void memory_storage_hints_no_reset_only_if_histogram_continues(void **state)
 {
     struct fixture *f = *state;
     static const double one = 1, two = 2;
@@ -192,7 +192,7 @@ static const char *joined(struct fixture *f, struct strs s)
     return arena_concat(&f->arena, s.v, s.n).p;
 }
 
-static void series_and_labels_are_sorted_and_limited(void **state)
+static void memory_storage_series_and_labels_are_sorted_and_limited(void **state)
 {
     struct fixture *f = *state;
     const struct matchers without_a = {
@@ -221,7 +221,7 @@ static void series_and_labels_are_sorted_and_limited(void **state)
                 s.n == 0);
 }
 
-static void exemplars_are_filtered_by_range_and_matchers(void **state)
+static void memory_storage_exemplars_are_filtered_by_range_and_matchers(void **state)
 {
     struct fixture *f = *state;
     struct matcher m[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") },
@@ -249,7 +249,7 @@ static void exemplars_are_filtered_by_range_and_matchers(void **state)
     assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a9"), &about));
 }
 
-static void store_copies_appended_data(void **state)
+static void memory_storage_copies_appended_data(void **state)
 {
     struct fixture *f = *state;
     char text[] = "abc";
@@ -278,7 +278,7 @@ static void store_copies_appended_data(void **state)
                 str_eq(about.help, STR("ab")));
 }
 
-static void series_keys_are_unambiguous(void **state)
+static void memory_storage_series_keys_are_unambiguous(void **state)
 {
     struct fixture *f = *state;
     const struct label v[] = { { STR("a"), STR("b") },  { STR("cd"), STR("e") },
@@ -292,7 +292,7 @@ static void series_keys_are_unambiguous(void **state)
     }
 }
 
-static void ranges_are_inclusive_and_stale_histogram_clears_hint(void **state)
+static void memory_storage_range_is_inclusive_and_stale_clears_hint(void **state)
 {
     struct fixture *f = *state;
     int64_t t = 0;
@@ -311,15 +311,15 @@ static void ranges_are_inclusive_and_stale_histogram_clears_hint(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(append_rejects_duplicate_and_out_of_order_samples),
-        FIXTURE_TEST(reference_replaces_labels),
-        FIXTURE_TEST(rollback_restores_last_committed_sample),
-        FIXTURE_TEST(hint_is_no_reset_only_for_continuing_histogram),
-        FIXTURE_TEST(series_and_labels_are_sorted_and_limited),
-        FIXTURE_TEST(exemplars_are_filtered_by_range_and_matchers),
-        FIXTURE_TEST(store_copies_appended_data),
-        FIXTURE_TEST(series_keys_are_unambiguous),
-        FIXTURE_TEST(ranges_are_inclusive_and_stale_histogram_clears_hint),
+        FIXTURE_TEST(memory_storage_rejects_duplicate_and_out_of_order_samples),
+        FIXTURE_TEST(memory_storage_appends_by_series_ref_without_labels),
+        FIXTURE_TEST(memory_storage_rollback_restores_last_committed_sample),
+        FIXTURE_TEST(memory_storage_hints_no_reset_only_if_histogram_continues),
+        FIXTURE_TEST(memory_storage_series_and_labels_are_sorted_and_limited),
+        FIXTURE_TEST(memory_storage_exemplars_are_filtered_by_range_and_matchers),
+        FIXTURE_TEST(memory_storage_copies_appended_data),
+        FIXTURE_TEST(memory_storage_series_keys_are_unambiguous),
+        FIXTURE_TEST(memory_storage_range_is_inclusive_and_stale_clears_hint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -102,7 +102,7 @@ static void merged_series_are_unique_and_in_label_order(void **state)
     check(dump(f, all(f, 3, NULL)), "a:1=2,;b:1=1,5=4,;c:1=3,;");
 }
 
-static void equal_timestamps_prefer_first_source(void **state)
+static void merge_of_equal_timestamps_prefers_first_storage(void **state)
 {
     struct fixture *f = *state;
     put(f->st[0], "a", 2, 20);
@@ -115,7 +115,7 @@ static void equal_timestamps_prefer_first_source(void **state)
     check(dump(f, all(f, 3, NULL)), "a:1=1,2=20,3=3,4=40,5=5,;");
 }
 
-static void label_values_are_merged_sorted_and_limited(void **state)
+static void label_values_of_storages_are_merged_sorted_and_limited(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -214,7 +214,7 @@ static void nothing(struct querier *q)
 }
 static const struct querier_ops failing = { .select = fail_select, .close = nothing };
 
-static void optional_source_that_fails_becomes_a_warning(void **state)
+static void failure_of_optional_storage_becomes_a_query_warning(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -229,7 +229,7 @@ static void optional_source_that_fails_becomes_a_warning(void **state)
     assert_string_equal(w.v[0].p, "peer is away");
 }
 
-static void required_source_failure_fails_select(void **state)
+static void failure_of_required_storage_fails_merged_select(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -250,7 +250,7 @@ static bool cancel_select(struct querier *q, const struct matchers *ms,
     return err_set(err, ERR_CANCELLED, "the process ends");
 }
 
-static void optional_source_that_is_cancelled_fails_the_select(void **state)
+static void cancelled_optional_storage_fails_merged_select(void **state)
 {
     static const struct querier_ops cancelled = { .select = cancel_select, .close = nothing };
     struct fixture *f = *state;
@@ -280,7 +280,7 @@ static bool select_cancelled_set(struct querier *q, const struct matchers *ms,
     return true;
 }
 
-static void optional_source_that_is_cancelled_fails_the_set(void **state)
+static void cancelled_optional_storage_fails_merged_series_set(void **state)
 {
     static const struct querier_ops ops = { .select = select_cancelled_set, .close = nothing };
     struct fixture *f = *state;
@@ -298,7 +298,7 @@ static void optional_source_that_is_cancelled_fails_the_set(void **state)
 
 /* ---- the store in memory and the iterator ---- */
 
-static void memory_store_rejects_like_tsdb(void **state)
+static void memory_storage_rejects_the_same_samples_as_tsdb(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -320,7 +320,7 @@ static void memory_store_rejects_like_tsdb(void **state)
     check(dump(f, all(f, 1, NULL)), "x:3=7,;");
 }
 
-static void gap_filling_source_drops_nearby_samples(void **state)
+static void gap_filling_storage_drops_samples_near_existing_ones(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -632,7 +632,7 @@ static void check_lists(const struct model *m, struct querier *q, size_t limit)
                 (count == n && names.n == (limit && limit < n ? limit : n) && values.n == names.n));
 }
 
-static void random_sources_merge_like_model(void **state)
+static void merge_of_random_storages_matches_reference_model(void **state)
 {
     struct fixture *f = *state;
     struct series_metadata about;
@@ -650,7 +650,7 @@ static void random_sources_merge_like_model(void **state)
     }
 }
 
-static void sets_and_series_are_merged_without_a_querier(void **state)
+static void series_sets_are_merged_without_a_querier(void **state)
 {
     struct fixture *f = *state;
     struct series_set *sets[2];
@@ -699,7 +699,7 @@ static void exemplars_are_deduplicated_only_if_equal(void **state)
                 with->v[2].labels.n == 1);
 }
 
-static void gauge_hint_survives_change_of_source(void **state)
+static void histogram_gauge_hint_survives_merge_across_storages(void **state)
 {
     struct columns c = { 0 };
     (void)state;
@@ -717,7 +717,7 @@ static bool read_nothing(struct series *s, int64_t mint, int64_t maxt, struct co
     return err_set(err, ERR_CORRUPT, "damaged");
 }
 
-static void series_read_fails_if_any_part_fails(void **state)
+static void merged_series_read_fails_if_any_storage_fails(void **state)
 {
     struct fixture *f = *state;
     struct source of = { .number = 1 };
@@ -735,21 +735,22 @@ int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(gap_filling_source_drops_nearby_samples, setup, teardown),
+        cmocka_unit_test_setup_teardown(gap_filling_storage_drops_samples_near_existing_ones, setup,
+                                        teardown),
         T(merged_series_are_unique_and_in_label_order),
-        T(equal_timestamps_prefer_first_source),
-        T(label_values_are_merged_sorted_and_limited),
+        T(merge_of_equal_timestamps_prefers_first_storage),
+        T(label_values_of_storages_are_merged_sorted_and_limited),
         T(two_sample_sequences_merge_in_time_order),
-        T(optional_source_that_fails_becomes_a_warning),
-        T(required_source_failure_fails_select),
-        T(optional_source_that_is_cancelled_fails_the_select),
-        T(optional_source_that_is_cancelled_fails_the_set),
-        T(memory_store_rejects_like_tsdb),
-        T(random_sources_merge_like_model),
-        T(sets_and_series_are_merged_without_a_querier),
+        T(failure_of_optional_storage_becomes_a_query_warning),
+        T(failure_of_required_storage_fails_merged_select),
+        T(cancelled_optional_storage_fails_merged_select),
+        T(cancelled_optional_storage_fails_merged_series_set),
+        T(memory_storage_rejects_the_same_samples_as_tsdb),
+        T(merge_of_random_storages_matches_reference_model),
+        T(series_sets_are_merged_without_a_querier),
         T(exemplars_are_deduplicated_only_if_equal),
-        T(gauge_hint_survives_change_of_source),
-        T(series_read_fails_if_any_part_fails),
+        T(histogram_gauge_hint_survives_merge_across_storages),
+        T(merged_series_read_fails_if_any_storage_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,7 +34,7 @@ static enum append_status report_histogram(struct appender *a, series_ref *ref,
     return report_sample(a, ref, ls, t, h ? (double)h->count + h->sum : fh->count + fh->sum);
 }
 
-static void earlier_start_appends_zero_of_same_type(void **state)
+static void earlier_start_timestamp_appends_zero_sample_of_same_type(void **state)
 {
     static const struct appender_ops ops = { .sample = report_sample,
                                              .histogram = report_histogram };
@@ -81,7 +81,7 @@ static void earlier_start_appends_zero_of_same_type(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(earlier_start_appends_zero_of_same_type),
+        cmocka_unit_test(earlier_start_timestamp_appends_zero_sample_of_same_type),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -30,7 +30,7 @@ static const struct template_hooks hooks = { .query = query,
                                              .path_prefix = STR_INIT("/x") };
 static const struct template_run run = { .now = { 1700000000, 500000000 }, .hooks = &hooks };
 
-static void case_conversion_follows_unicode(void **state)
+static void template_case_conversion_follows_unicode(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -44,7 +44,7 @@ static void case_conversion_follows_unicode(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void regular_expressions_match_and_replace(void **state)
+static void template_regular_expressions_match_and_replace(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -58,7 +58,7 @@ static void regular_expressions_match_and_replace(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void lists_and_dicts_are_values(void **state)
+static void template_lists_and_dicts_are_values(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -78,7 +78,7 @@ static void lists_and_dicts_are_values(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void time_methods_match_go(void **state)
+static void template_time_methods_match_go(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -110,7 +110,7 @@ static void time_methods_match_go(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void humanize_functions_format_numbers(void **state)
+static void template_humanize_functions_format_numbers(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -133,7 +133,7 @@ static void humanize_functions_format_numbers(void **state)
         check_rendering(TEMPLATE_PROMETHEUS, false, &run, &prometheus[i]);
 }
 
-static void prometheus_queries_and_links(void **state)
+static void template_functions_run_queries_and_build_links(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -157,7 +157,7 @@ static void prometheus_queries_and_links(void **state)
         check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);
 }
 
-static void flavours_do_not_share_each_others_functions(void **state)
+static void alertmanager_and_prometheus_template_functions_are_separate(void **state)
 {
     (void)state;
     static const struct rendering only_prometheus = { "{{ humanize 1 }}", NULL,
@@ -168,7 +168,7 @@ static void flavours_do_not_share_each_others_functions(void **state)
     check_rendering(TEMPLATE_PROMETHEUS, false, &run, &only_alertmanager);
 }
 
-static void accumulating_loop_shares_memory(void **state)
+static void template_accumulating_loop_shares_memory(void **state)
 {
     (void)state;
     static const struct template_run small = { .memory_bytes_max = 256 * 1024 };
@@ -187,7 +187,7 @@ static void accumulating_loop_shares_memory(void **state)
     CHECK_TEXTS(rows, &small);
 }
 
-static void times_and_durations_are_compared_rounded_and_counted(void **state)
+static void template_times_and_durations_compare_round_and_count(void **state)
 {
     (void)state;
 #define T "{{ $t := mustToDate \"2006-01-02T15:04:05Z07:00\" \"2024-02-29T23:10:35.75+02:00\" }}"
@@ -214,7 +214,7 @@ static void times_and_durations_are_compared_rounded_and_counted(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void missing_hooks_disable_queries_and_use_utc(void **state)
+static void template_without_callbacks_has_no_queries_and_uses_utc(void **state)
 {
     (void)state;
     static const struct template_run bare;
@@ -227,7 +227,7 @@ static void missing_hooks_disable_queries_and_use_utc(void **state)
     check_rendering(TEMPLATE_ALERTMANAGER, false, &bare, &local);
 }
 
-static void overflowing_duration_is_rejected(void **state)
+static void overflowing_template_duration_is_rejected(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -245,7 +245,7 @@ static void write_name(void *arg, struct str name)
     buf_printf(arg, "%.*s ", STR_ARG(name));
 }
 
-static void flavour_lists_its_functions(void **state)
+static void alertmanager_template_functions_are_listed(void **state)
 {
     (void)state;
     struct buf names = { 0 };
@@ -261,18 +261,18 @@ static void flavour_lists_its_functions(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(case_conversion_follows_unicode),
-        cmocka_unit_test(regular_expressions_match_and_replace),
-        cmocka_unit_test(lists_and_dicts_are_values),
-        cmocka_unit_test(time_methods_match_go),
-        cmocka_unit_test(humanize_functions_format_numbers),
-        cmocka_unit_test(prometheus_queries_and_links),
-        cmocka_unit_test(flavours_do_not_share_each_others_functions),
-        cmocka_unit_test(accumulating_loop_shares_memory),
-        cmocka_unit_test(times_and_durations_are_compared_rounded_and_counted),
-        cmocka_unit_test(missing_hooks_disable_queries_and_use_utc),
-        cmocka_unit_test(overflowing_duration_is_rejected),
-        cmocka_unit_test(flavour_lists_its_functions),
+        cmocka_unit_test(template_case_conversion_follows_unicode),
+        cmocka_unit_test(template_regular_expressions_match_and_replace),
+        cmocka_unit_test(template_lists_and_dicts_are_values),
+        cmocka_unit_test(template_time_methods_match_go),
+        cmocka_unit_test(template_humanize_functions_format_numbers),
+        cmocka_unit_test(template_functions_run_queries_and_build_links),
+        cmocka_unit_test(alertmanager_and_prometheus_template_functions_are_separate),
+        cmocka_unit_test(template_accumulating_loop_shares_memory),
+        cmocka_unit_test(template_times_and_durations_compare_round_and_count),
+        cmocka_unit_test(template_without_callbacks_has_no_queries_and_uses_utc),
+        cmocka_unit_test(overflowing_template_duration_is_rejected),
+        cmocka_unit_test(alertmanager_template_functions_are_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,7 +15,7 @@ static void check(const struct rendering *rows, size_t n)
         check_rendering(TEMPLATE_ALERTMANAGER, true, &run, &rows[i]);
 }
 
-static void values_are_escaped_by_context(void **state)
+static void html_template_values_are_escaped_by_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -46,7 +46,7 @@ static void values_are_escaped_by_context(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void safe_strings_are_trusted_in_matching_context(void **state)
+static void html_template_trusts_safe_strings_in_matching_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -58,7 +58,7 @@ static void safe_strings_are_trusted_in_matching_context(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void literal_text_is_cleaned(void **state)
+static void html_template_literal_text_is_cleaned(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -69,7 +69,7 @@ static void literal_text_is_cleaned(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void malformed_html_fails_without_output(void **state)
+static void malformed_html_template_fails_without_output(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -95,7 +95,7 @@ static void malformed_html_fails_without_output(void **state)
     template_set_release(set);
 }
 
-static void a_template_is_escaped_for_each_context_that_calls_it(void **state)
+static void html_template_is_escaped_for_each_calling_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -110,7 +110,7 @@ static void a_template_is_escaped_for_each_context_that_calls_it(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void predefined_escapers_come_last_without_doubling(void **state)
+static void html_template_does_not_escape_twice_after_an_escaper(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -120,7 +120,7 @@ static void predefined_escapers_come_last_without_doubling(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void repeated_text_is_edited_for_each_context(void **state)
+static void html_template_repeated_text_is_edited_for_each_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -136,7 +136,7 @@ static void repeated_text_is_edited_for_each_context(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void text_without_output_counts_as_steps(void **state)
+static void html_text_without_output_counts_toward_step_limit(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -149,7 +149,7 @@ static void text_without_output_counts_as_steps(void **state)
     buf_deinit(&text);
 }
 
-static void branches_are_checked_once_and_within_the_step_limit(void **state)
+static void html_template_branches_are_checked_once_within_step_limit(void **state)
 {
     (void)state;
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
@@ -184,15 +184,15 @@ static void branches_are_checked_once_and_within_the_step_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_are_escaped_by_context),
-        cmocka_unit_test(safe_strings_are_trusted_in_matching_context),
-        cmocka_unit_test(literal_text_is_cleaned),
-        cmocka_unit_test(malformed_html_fails_without_output),
-        cmocka_unit_test(a_template_is_escaped_for_each_context_that_calls_it),
-        cmocka_unit_test(predefined_escapers_come_last_without_doubling),
-        cmocka_unit_test(repeated_text_is_edited_for_each_context),
-        cmocka_unit_test(text_without_output_counts_as_steps),
-        cmocka_unit_test(branches_are_checked_once_and_within_the_step_limit),
+        cmocka_unit_test(html_template_values_are_escaped_by_context),
+        cmocka_unit_test(html_template_trusts_safe_strings_in_matching_context),
+        cmocka_unit_test(html_template_literal_text_is_cleaned),
+        cmocka_unit_test(malformed_html_template_fails_without_output),
+        cmocka_unit_test(html_template_is_escaped_for_each_calling_context),
+        cmocka_unit_test(html_template_does_not_escape_twice_after_an_escaper),
+        cmocka_unit_test(html_template_repeated_text_is_edited_for_each_context),
+        cmocka_unit_test(html_text_without_output_counts_toward_step_limit),
+        cmocka_unit_test(html_template_branches_are_checked_once_within_step_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

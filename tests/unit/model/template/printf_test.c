@@ -9,7 +9,7 @@
 
 static const struct template_run run;
 
-static void verbs_and_flags_match_go(void **state)
+static void template_printf_verbs_and_flags_match_go(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -34,7 +34,7 @@ static void verbs_and_flags_match_go(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void format_errors_appear_in_output(void **state)
+static void template_printf_format_errors_appear_in_output(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -51,7 +51,7 @@ static void format_errors_appear_in_output(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void print_separates_non_string_operands(void **state)
+static void template_print_separates_non_string_operands(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -61,7 +61,7 @@ static void print_separates_non_string_operands(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void excessive_widths_are_rejected(void **state)
+static void template_printf_rejects_excessive_widths(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -73,10 +73,10 @@ static void excessive_widths_are_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(verbs_and_flags_match_go),
-        cmocka_unit_test(format_errors_appear_in_output),
-        cmocka_unit_test(print_separates_non_string_operands),
-        cmocka_unit_test(excessive_widths_are_rejected),
+        cmocka_unit_test(template_printf_verbs_and_flags_match_go),
+        cmocka_unit_test(template_printf_format_errors_appear_in_output),
+        cmocka_unit_test(template_print_separates_non_string_operands),
+        cmocka_unit_test(template_printf_rejects_excessive_widths),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

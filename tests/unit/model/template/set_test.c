@@ -40,7 +40,7 @@ static bool render(struct fixture *f, const struct template_run *run, const char
     return template_render_text(f->r, run, str_c(text), &f->out, &f->err);
 }
 
-static void later_file_overrides_unless_definition_is_blank(void **state)
+static void later_template_file_overrides_unless_definition_is_blank(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -55,7 +55,7 @@ static void later_file_overrides_unless_definition_is_blank(void **state)
     end(&f);
 }
 
-static void invalid_file_adds_no_definitions(void **state)
+static void invalid_template_file_adds_no_definitions(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -69,7 +69,7 @@ static void invalid_file_adds_no_definitions(void **state)
     end(&f);
 }
 
-static void inline_definitions_are_local_to_their_text(void **state)
+static void template_inline_definitions_are_local_to_their_text(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -82,7 +82,7 @@ static void inline_definitions_are_local_to_their_text(void **state)
     end(&f);
 }
 
-static void template_names_are_resolved_per_text(void **state)
+static void template_names_are_resolved_separately_for_each_text(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -100,7 +100,7 @@ static void template_names_are_resolved_per_text(void **state)
     end(&f);
 }
 
-static void output_limit_is_removed_after_rendering(void **state)
+static void template_output_limit_is_removed_after_rendering(void **state)
 {
     struct fixture f;
     struct template_run run = { .output_bytes_max = 8 };
@@ -117,7 +117,7 @@ static void output_limit_is_removed_after_rendering(void **state)
     end(&f);
 }
 
-static void endless_template_hits_limit(void **state)
+static void endless_template_hits_step_limit(void **state)
 {
     struct fixture f;
     struct template_run run = { .steps_max = 20000,
@@ -156,7 +156,7 @@ static bool spend(void *arg, uint64_t steps, struct err *err)
     return *spent < 10000 || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static void a_rendering_can_be_cancelled(void **state)
+static void template_rendering_can_be_cancelled(void **state)
 {
     struct fixture f;
     uint64_t spent = 0;
@@ -170,7 +170,7 @@ static void a_rendering_can_be_cancelled(void **state)
     end(&f);
 }
 
-static void long_results_are_charged_to_cost_callback(void **state)
+static void long_template_results_are_charged_to_cost_callback(void **state)
 {
     struct fixture f;
     (void)state;
@@ -191,7 +191,7 @@ static void long_results_are_charged_to_cost_callback(void **state)
     end(&f);
 }
 
-static void deep_nesting_is_rejected_without_crash(void **state)
+static void deep_template_nesting_is_rejected_without_crash(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -210,7 +210,7 @@ static void deep_nesting_is_rejected_without_crash(void **state)
     end(&f);
 }
 
-static void route_labels_render_lazily_and_report_cycles(void **state)
+static void route_label_templates_render_lazily_and_report_cycles(void **state)
 {
     struct fixture f;
     static const struct label raw[] = {
@@ -243,7 +243,7 @@ static void template_check_allows_only_builtin_functions(void **state)
     assert_string_equal(err.text, "template: :1: function \"toUpper\" not defined");
 }
 
-static void warm_rendering_does_not_allocate(void **state)
+static void repeated_template_rendering_does_not_allocate(void **state)
 {
     struct fixture f;
     struct template_run run = { .data = tval_str(STR("x")) };
@@ -262,7 +262,7 @@ static void warm_rendering_does_not_allocate(void **state)
 size_t __sanitizer_get_current_allocated_bytes(void)
     __attribute__((weak)); /* It also counts RE2's allocations. */
 
-static void regexes_compiled_in_loop_do_not_accumulate(void **state)
+static void template_regexes_compiled_in_loop_do_not_accumulate(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -301,7 +301,7 @@ static const char *nested(struct buf *b, int n, const char *open, const char *mi
     return b->p;
 }
 
-static void steps_count_instructions_and_long_results(void **state)
+static void template_steps_count_instructions_and_long_results(void **state)
 {
     static const struct {
         const char *text;
@@ -342,7 +342,7 @@ static bool note(void *arg, uint64_t steps, struct err *err)
     return l->n != l->abort_at || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static void cost_callback_receives_steps_and_can_abort(void **state)
+static void template_cost_callback_receives_steps_and_can_abort(void **state)
 {
     struct fixture f;
     struct ledger l;
@@ -378,7 +378,7 @@ static void cost_callback_receives_steps_and_can_abort(void **state)
         }
 }
 
-static void regex_is_cached_until_cache_is_full(void **state)
+static void template_regex_is_cached_until_cache_is_full(void **state)
 {
     struct fixture f;
     struct ledger l = { 0 };
@@ -394,7 +394,7 @@ static void regex_is_cached_until_cache_is_full(void **state)
     end(&f);
 }
 
-static void memory_limit_excludes_earlier_arena_use(void **state)
+static void template_memory_limit_excludes_earlier_arena_use(void **state)
 {
     struct fixture f;
     struct arena a;
@@ -412,7 +412,7 @@ static void memory_limit_excludes_earlier_arena_use(void **state)
     end(&f);
 }
 
-static void last_eight_long_strings_are_deduplicated(void **state)
+static void template_deduplicates_its_last_eight_long_strings(void **state)
 {
     static const struct {
         const char *order;
@@ -440,7 +440,7 @@ static void last_eight_long_strings_are_deduplicated(void **state)
     end(&f);
 }
 
-static void one_result_takes_a_quarter_of_the_memory_at_most(void **state)
+static void one_template_result_takes_at_most_a_quarter_of_memory(void **state)
 {
     static const char *const texts[] = {
         "{{ printf `%401d` 1 }}",
@@ -473,7 +473,7 @@ static void one_result_takes_a_quarter_of_the_memory_at_most(void **state)
     end(&f);
 }
 
-static void output_uses_lower_of_two_limits(void **state)
+static void template_output_uses_lower_of_two_limits(void **state)
 {
     struct fixture f;
     const struct template_run run = { .output_bytes_max = 4 };
@@ -495,7 +495,7 @@ static void output_uses_lower_of_two_limits(void **state)
     end(&f);
 }
 
-static void value_nesting_is_limited_when_printing(void **state)
+static void template_value_nesting_is_limited_when_printing(void **state)
 {
     struct fixture f;
     struct buf want = { 0 };
@@ -516,7 +516,7 @@ static void value_nesting_is_limited_when_printing(void **state)
     end(&f);
 }
 
-static void depth_limit_counts_only_open_constructs(void **state)
+static void template_depth_limit_counts_only_open_constructs(void **state)
 {
     struct fixture f;
     struct buf text = { 0 };
@@ -540,7 +540,7 @@ static void depth_limit_counts_only_open_constructs(void **state)
     end(&f);
 }
 
-static void frames_survive_growth_of_the_stack(void **state)
+static void template_call_frames_survive_growth_of_the_stack(void **state)
 {
     struct fixture f;
     struct buf text = { 0 };
@@ -559,7 +559,7 @@ static void frames_survive_growth_of_the_stack(void **state)
     end(&f);
 }
 
-static void variables_in_scope_are_limited(void **state)
+static void template_variables_in_scope_are_limited(void **state)
 {
     struct fixture f;
     struct buf text = { 0 };
@@ -576,7 +576,7 @@ static void variables_in_scope_are_limited(void **state)
     end(&f);
 }
 
-static void route_label_nesting_is_limited(void **state)
+static void route_label_template_nesting_is_limited(void **state)
 {
     struct fixture f;
     struct arena a;
@@ -596,7 +596,7 @@ static void route_label_nesting_is_limited(void **state)
     end(&f);
 }
 
-static void script_template_literal_nesting_is_limited(void **state)
+static void html_template_limits_javascript_template_literal_nesting(void **state)
 {
     struct fixture f;
     struct buf text = { 0 }, literals = { 0 };
@@ -615,7 +615,7 @@ static void script_template_literal_nesting_is_limited(void **state)
     end(&f);
 }
 
-static void warm_html_rendering_does_not_allocate(void **state)
+static void repeated_html_template_rendering_does_not_allocate(void **state)
 {
     struct fixture f;
     const struct template_run run = { .data = tval_str(STR("a b")) };
@@ -631,7 +631,7 @@ static void warm_html_rendering_does_not_allocate(void **state)
     end(&f);
 }
 
-static void text_length_is_limited(void **state)
+static void template_text_length_is_limited(void **state)
 {
     struct fixture f;
     struct buf text = { 0 };
@@ -648,7 +648,7 @@ static void text_length_is_limited(void **state)
     end(&f);
 }
 
-static void text_is_cached_per_name_and_output_mode(void **state)
+static void template_text_is_cached_per_name_and_output_mode(void **state)
 {
     struct fixture f;
     char name[] = "ab", text[] = "{{ `<` }}";
@@ -680,7 +680,7 @@ static bool is_compiled(struct fixture *f, const char *text)
     return alloc_count() == before;
 }
 
-static void renderer_clears_cache_when_full(void **state)
+static void template_renderer_clears_cache_when_full(void **state)
 {
     struct fixture f;
     char text[16];
@@ -704,7 +704,7 @@ static struct zone *count_zones(void *arg, struct str name)
     return NULL;
 }
 
-static void route_label_renders_once_in_callers_mode(void **state)
+static void route_label_template_renders_once_as_text_or_html(void **state)
 {
     static const struct label raw[] = {
         { STR_INIT("a"), STR_INIT("{{ routeLabels `b` }}") },
@@ -738,7 +738,7 @@ static void route_label_renders_once_in_callers_mode(void **state)
     template_set_release(NULL);
 }
 
-static void large_result_buffer_is_not_retained(void **state)
+static void large_template_result_buffer_is_not_retained(void **state)
 {
     struct fixture f;
     struct arena a;
@@ -755,7 +755,7 @@ static void large_result_buffer_is_not_retained(void **state)
     end(&f);
 }
 
-static void value_is_written_to_existing_json_writer(void **state)
+static void template_value_is_written_to_existing_json_writer(void **state)
 {
     struct buf out = { 0 };
     struct json_writer w;
@@ -771,39 +771,39 @@ static void value_is_written_to_existing_json_writer(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(later_file_overrides_unless_definition_is_blank),
-        cmocka_unit_test(invalid_file_adds_no_definitions),
-        cmocka_unit_test(inline_definitions_are_local_to_their_text),
-        cmocka_unit_test(template_names_are_resolved_per_text),
-        cmocka_unit_test(output_limit_is_removed_after_rendering),
-        cmocka_unit_test(endless_template_hits_limit),
-        cmocka_unit_test(a_rendering_can_be_cancelled),
-        cmocka_unit_test(long_results_are_charged_to_cost_callback),
-        cmocka_unit_test(deep_nesting_is_rejected_without_crash),
-        cmocka_unit_test(route_labels_render_lazily_and_report_cycles),
+        cmocka_unit_test(later_template_file_overrides_unless_definition_is_blank),
+        cmocka_unit_test(invalid_template_file_adds_no_definitions),
+        cmocka_unit_test(template_inline_definitions_are_local_to_their_text),
+        cmocka_unit_test(template_names_are_resolved_separately_for_each_text),
+        cmocka_unit_test(template_output_limit_is_removed_after_rendering),
+        cmocka_unit_test(endless_template_hits_step_limit),
+        cmocka_unit_test(template_rendering_can_be_cancelled),
+        cmocka_unit_test(long_template_results_are_charged_to_cost_callback),
+        cmocka_unit_test(deep_template_nesting_is_rejected_without_crash),
+        cmocka_unit_test(route_label_templates_render_lazily_and_report_cycles),
         cmocka_unit_test(template_check_allows_only_builtin_functions),
-        cmocka_unit_test(warm_rendering_does_not_allocate),
-        cmocka_unit_test(regexes_compiled_in_loop_do_not_accumulate),
-        cmocka_unit_test(steps_count_instructions_and_long_results),
-        cmocka_unit_test(cost_callback_receives_steps_and_can_abort),
-        cmocka_unit_test(regex_is_cached_until_cache_is_full),
-        cmocka_unit_test(memory_limit_excludes_earlier_arena_use),
-        cmocka_unit_test(last_eight_long_strings_are_deduplicated),
-        cmocka_unit_test(one_result_takes_a_quarter_of_the_memory_at_most),
-        cmocka_unit_test(output_uses_lower_of_two_limits),
-        cmocka_unit_test(value_nesting_is_limited_when_printing),
-        cmocka_unit_test(depth_limit_counts_only_open_constructs),
-        cmocka_unit_test(frames_survive_growth_of_the_stack),
-        cmocka_unit_test(variables_in_scope_are_limited),
-        cmocka_unit_test(route_label_nesting_is_limited),
-        cmocka_unit_test(script_template_literal_nesting_is_limited),
-        cmocka_unit_test(warm_html_rendering_does_not_allocate),
-        cmocka_unit_test(text_length_is_limited),
-        cmocka_unit_test(text_is_cached_per_name_and_output_mode),
-        cmocka_unit_test(renderer_clears_cache_when_full),
-        cmocka_unit_test(route_label_renders_once_in_callers_mode),
-        cmocka_unit_test(large_result_buffer_is_not_retained),
-        cmocka_unit_test(value_is_written_to_existing_json_writer),
+        cmocka_unit_test(repeated_template_rendering_does_not_allocate),
+        cmocka_unit_test(template_regexes_compiled_in_loop_do_not_accumulate),
+        cmocka_unit_test(template_steps_count_instructions_and_long_results),
+        cmocka_unit_test(template_cost_callback_receives_steps_and_can_abort),
+        cmocka_unit_test(template_regex_is_cached_until_cache_is_full),
+        cmocka_unit_test(template_memory_limit_excludes_earlier_arena_use),
+        cmocka_unit_test(template_deduplicates_its_last_eight_long_strings),
+        cmocka_unit_test(one_template_result_takes_at_most_a_quarter_of_memory),
+        cmocka_unit_test(template_output_uses_lower_of_two_limits),
+        cmocka_unit_test(template_value_nesting_is_limited_when_printing),
+        cmocka_unit_test(template_depth_limit_counts_only_open_constructs),
+        cmocka_unit_test(template_call_frames_survive_growth_of_the_stack),
+        cmocka_unit_test(template_variables_in_scope_are_limited),
+        cmocka_unit_test(route_label_template_nesting_is_limited),
+        cmocka_unit_test(html_template_limits_javascript_template_literal_nesting),
+        cmocka_unit_test(repeated_html_template_rendering_does_not_allocate),
+        cmocka_unit_test(template_text_length_is_limited),
+        cmocka_unit_test(template_text_is_cached_per_name_and_output_mode),
+        cmocka_unit_test(template_renderer_clears_cache_when_full),
+        cmocka_unit_test(route_label_template_renders_once_as_text_or_html),
+        cmocka_unit_test(large_template_result_buffer_is_not_retained),
+        cmocka_unit_test(template_value_is_written_to_existing_json_writer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -24,7 +24,7 @@ static int setup(void **state)
     return 0;
 }
 
-static void actions_print_values_as_go_does(void **state)
+static void template_actions_print_values_as_go_does(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -38,7 +38,7 @@ static void actions_print_values_as_go_does(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void control_structures_nest_and_scope_variables(void **state)
+static void template_control_structures_nest_and_scope_variables(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -57,7 +57,7 @@ static void control_structures_nest_and_scope_variables(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void definitions_are_called_with_their_own_dot(void **state)
+static void template_definitions_are_called_with_their_own_dot(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -74,7 +74,7 @@ static void definitions_are_called_with_their_own_dot(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void execution_errors_include_position_and_action(void **state)
+static void template_execution_errors_include_position_and_action(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -96,7 +96,7 @@ static void execution_errors_include_position_and_action(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void parse_errors_name_the_line(void **state)
+static void template_parse_errors_name_the_line(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -117,7 +117,7 @@ static void parse_errors_name_the_line(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void trim_marks_remove_space_around_actions(void **state)
+static void template_trim_marks_remove_space_around_actions(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -129,7 +129,7 @@ static void trim_marks_remove_space_around_actions(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void time_value_keeps_its_location(void **state)
+static void template_time_value_keeps_its_location(void **state)
 {
     (void)state;
     static const struct label names[] = { { STR_INIT("a"), STR_INIT("1") } };
@@ -149,7 +149,7 @@ static void time_value_keeps_its_location(void **state)
     CHECK_TEXTS(rows, &at);
 }
 
-static void and_or_stop_early_and_return_operands(void **state)
+static void template_logical_functions_stop_early_and_return_operands(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -160,7 +160,7 @@ static void and_or_stop_early_and_return_operands(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void comparisons_reject_mixed_kinds(void **state)
+static void template_comparisons_reject_mixed_kinds(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -175,7 +175,7 @@ static void comparisons_reject_mixed_kinds(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void output_before_failure_is_kept(void **state)
+static void template_output_before_failure_is_kept(void **state)
 {
     (void)state;
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
@@ -192,16 +192,16 @@ static void output_before_failure_is_kept(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(actions_print_values_as_go_does),
-        cmocka_unit_test(control_structures_nest_and_scope_variables),
-        cmocka_unit_test(definitions_are_called_with_their_own_dot),
-        cmocka_unit_test(execution_errors_include_position_and_action),
-        cmocka_unit_test(parse_errors_name_the_line),
-        cmocka_unit_test(trim_marks_remove_space_around_actions),
-        cmocka_unit_test(time_value_keeps_its_location),
-        cmocka_unit_test(and_or_stop_early_and_return_operands),
-        cmocka_unit_test(comparisons_reject_mixed_kinds),
-        cmocka_unit_test(output_before_failure_is_kept),
+        cmocka_unit_test(template_actions_print_values_as_go_does),
+        cmocka_unit_test(template_control_structures_nest_and_scope_variables),
+        cmocka_unit_test(template_definitions_are_called_with_their_own_dot),
+        cmocka_unit_test(template_execution_errors_include_position_and_action),
+        cmocka_unit_test(template_parse_errors_name_the_line),
+        cmocka_unit_test(template_trim_marks_remove_space_around_actions),
+        cmocka_unit_test(template_time_value_keeps_its_location),
+        cmocka_unit_test(template_logical_functions_stop_early_and_return_operands),
+        cmocka_unit_test(template_comparisons_reject_mixed_kinds),
+        cmocka_unit_test(template_output_before_failure_is_kept),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

@@ -18,7 +18,7 @@ static struct labels pairs(struct arena *a, const char *const *texts)
 }
 #define PAIRS(a, ...) pairs((a), (const char *const[]){ __VA_ARGS__, NULL, NULL })
 
-static void external_labels_are_added_and_the_replica_dropped(void **state)
+static void sent_alerts_get_external_labels_without_replica_label(void **state)
 {
     struct arena a;
     struct err err;
@@ -46,7 +46,7 @@ static struct notifier_alert *text(const char *name)
         .labels = { &l, 1 }, .starts_at = { 1, 5000000 }, .ends_at = { 2, 0 } });
 }
 
-static void a_full_queue_drops_the_oldest(void **state)
+static void full_alert_queue_drops_the_oldest_alert(void **state)
 {
     struct notifier_queue q = { .capacity = 3 };
     struct notifier_alert *t[5];
@@ -72,7 +72,7 @@ static void a_full_queue_drops_the_oldest(void **state)
     buf_deinit(&body);
 }
 
-static void target_urls_are_deduplicated(void **state)
+static void alertmanager_urls_are_deduplicated(void **state)
 {
     struct arena a;
     struct err err = { 0 };
@@ -99,7 +99,7 @@ static void target_urls_are_deduplicated(void **state)
     arena_deinit(&a);
 }
 
-static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
+static void alert_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
 {
     enum { TEXTS = 26 };
     struct notifier_alert *t[2 * TEXTS];
@@ -141,10 +141,10 @@ static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(external_labels_are_added_and_the_replica_dropped),
-        cmocka_unit_test(a_full_queue_drops_the_oldest),
-        cmocka_unit_test(target_urls_are_deduplicated),
-        cmocka_unit_test(a_queue_keeps_its_order_while_it_wraps_and_grows),
+        cmocka_unit_test(sent_alerts_get_external_labels_without_replica_label),
+        cmocka_unit_test(full_alert_queue_drops_the_oldest_alert),
+        cmocka_unit_test(alertmanager_urls_are_deduplicated),
+        cmocka_unit_test(alert_queue_keeps_its_order_while_it_wraps_and_grows),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -27,7 +27,7 @@ static struct compiled_config *build(struct str text, struct err *err)
     return compiled_config_new(c, &o, err);
 }
 
-static void only_receivers_that_a_route_names_are_built(void **state)
+static void only_receivers_that_a_route_uses_are_created(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -48,7 +48,7 @@ static void only_receivers_that_a_route_names_are_built(void **state)
     compiled_config_release(g);
 }
 
-static void attempt_retains_its_compiled_config(void **state)
+static void notification_in_flight_keeps_its_configuration_alive(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -81,8 +81,8 @@ static void a_bad_template_is_an_error_that_names_the_file(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_receivers_that_a_route_names_are_built),
-        cmocka_unit_test(attempt_retains_its_compiled_config),
+        cmocka_unit_test(only_receivers_that_a_route_uses_are_created),
+        cmocka_unit_test(notification_in_flight_keeps_its_configuration_alive),
         cmocka_unit_test(a_bad_template_is_an_error_that_names_the_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

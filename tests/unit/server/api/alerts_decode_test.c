@@ -51,7 +51,7 @@ static void assert_str(struct str s, const char *expected)
     assert_memory_equal(s.p, expected, s.n);
 }
 
-static void missing_times_default_to_now_and_resolve_timeout(void **state)
+static void missing_alert_times_default_to_now_and_resolve_timeout(void **state)
 {
     (void)state;
     struct decoded_alerts in =
@@ -66,7 +66,7 @@ static void missing_times_default_to_now_and_resolve_timeout(void **state)
     assert_int_equal(in.firing, 1);
 }
 
-static void zero_time_is_missing_and_start_defaults_to_end(void **state)
+static void zero_alert_time_is_missing_and_start_defaults_to_end(void **state)
 {
     (void)state;
     struct decoded_alerts in =
@@ -79,7 +79,7 @@ static void zero_time_is_missing_and_start_defaults_to_end(void **state)
     assert_int_equal(in.resolved, 1);
 }
 
-static void empty_time_string_is_the_epoch(void **state)
+static void empty_alert_time_string_is_the_epoch(void **state)
 {
     (void)state;
     struct wire_time t;
@@ -96,7 +96,7 @@ static void empty_time_string_is_the_epoch(void **state)
     assert_false(api_datetime_parse(STR("2024-01-02T25:00:00Z"), &t, &offset, &err));
 }
 
-static void schema_errors_use_go_openapi_texts(void **state)
+static void posted_alert_schema_errors_use_go_openapi_texts(void **state)
 {
     (void)state;
     struct api_rejection r = rejected("");
@@ -132,7 +132,7 @@ static void valid_alerts_are_kept_beside_invalid_ones(void **state)
     assert_str(in.errors, "at least one label pair required\nstart time must be before end time");
 }
 
-static void classic_mode_rejects_utf8_names(void **state)
+static void classic_mode_rejects_utf8_label_names_in_alerts(void **state)
 {
     (void)state;
     const char *body = "[{\"labels\":{\"a-b\":\"c\"}}]";
@@ -142,7 +142,7 @@ static void classic_mode_rejects_utf8_names(void **state)
     assert_str(in.errors, "invalid label set: invalid name \"a-b\"");
 }
 
-static void annotations_keep_empty_values_and_last_duplicate(void **state)
+static void alert_annotations_keep_empty_values_and_last_duplicate(void **state)
 {
     (void)state;
     struct decoded_alerts in =
@@ -154,7 +154,7 @@ static void annotations_keep_empty_values_and_last_duplicate(void **state)
     assert_str(in.specs[0].annotations.v[0].value, "2");
 }
 
-static void generator_url_is_validated_without_fragment(void **state)
+static void alert_generator_url_is_validated_without_fragment(void **state)
 {
     (void)state;
     static const char form[] = "[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"%s\"}]";
@@ -228,7 +228,7 @@ static void check(const char *const (*cases)[2], size_t n, bool classic)
 #define PLAIN        " 0 300000 by timeout; "
 #define NO_JSON      "400 400 parsing alerts body from \"\" failed, because "
 
-static void times_keep_zone_and_alert_resolves_at_its_end(void **state)
+static void alert_times_keep_zone_and_alert_resolves_at_its_end(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -251,7 +251,7 @@ static void times_keep_zone_and_alert_resolves_at_its_end(void **state)
     check(cases, ARRAY_LEN(cases), false);
 }
 
-static void members_are_decoded_like_go_json(void **state)
+static void posted_alert_fields_are_decoded_like_go_json(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -277,7 +277,7 @@ static void members_are_decoded_like_go_json(void **state)
     check(cases, ARRAY_LEN(cases), false);
 }
 
-static void first_schema_error_rejects_body_unless_json_is_bad(void **state)
+static void first_alert_schema_error_rejects_body_unless_json_is_bad(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -319,7 +319,7 @@ static void each_invalid_alert_reports_its_first_error(void **state)
     check(classic, ARRAY_LEN(classic), true);
 }
 
-static void label_sets_are_limited_but_alert_count_is_not(void **state)
+static void alert_label_sets_are_limited_but_alert_count_is_not(void **state)
 {
     (void)state;
     struct buf pairs = { 0 }, alerts = { 0 };
@@ -347,19 +347,19 @@ static void label_sets_are_limited_but_alert_count_is_not(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(missing_times_default_to_now_and_resolve_timeout),
-        cmocka_unit_test(zero_time_is_missing_and_start_defaults_to_end),
-        cmocka_unit_test(empty_time_string_is_the_epoch),
-        cmocka_unit_test(schema_errors_use_go_openapi_texts),
+        cmocka_unit_test(missing_alert_times_default_to_now_and_resolve_timeout),
+        cmocka_unit_test(zero_alert_time_is_missing_and_start_defaults_to_end),
+        cmocka_unit_test(empty_alert_time_string_is_the_epoch),
+        cmocka_unit_test(posted_alert_schema_errors_use_go_openapi_texts),
         cmocka_unit_test(valid_alerts_are_kept_beside_invalid_ones),
-        cmocka_unit_test(classic_mode_rejects_utf8_names),
-        cmocka_unit_test(annotations_keep_empty_values_and_last_duplicate),
-        cmocka_unit_test(generator_url_is_validated_without_fragment),
-        cmocka_unit_test(times_keep_zone_and_alert_resolves_at_its_end),
-        cmocka_unit_test(members_are_decoded_like_go_json),
-        cmocka_unit_test(first_schema_error_rejects_body_unless_json_is_bad),
+        cmocka_unit_test(classic_mode_rejects_utf8_label_names_in_alerts),
+        cmocka_unit_test(alert_annotations_keep_empty_values_and_last_duplicate),
+        cmocka_unit_test(alert_generator_url_is_validated_without_fragment),
+        cmocka_unit_test(alert_times_keep_zone_and_alert_resolves_at_its_end),
+        cmocka_unit_test(posted_alert_fields_are_decoded_like_go_json),
+        cmocka_unit_test(first_alert_schema_error_rejects_body_unless_json_is_bad),
         cmocka_unit_test(each_invalid_alert_reports_its_first_error),
-        cmocka_unit_test(label_sets_are_limited_but_alert_count_is_not),
+        cmocka_unit_test(alert_label_sets_are_limited_but_alert_count_is_not),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

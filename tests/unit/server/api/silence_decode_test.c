@@ -38,7 +38,7 @@ static void assert_rejected(const char *body, int status, int code, const char *
 
 #define TIMES "\"startsAt\":\"2024-01-01T00:00:00Z\",\"endsAt\":\"2024-01-02T00:00:00Z\""
 
-static void missing_members_are_reported_in_upstream_order(void **state)
+static void missing_silence_fields_are_reported_in_upstream_order(void **state)
 {
     (void)state;
     assert_rejected("", 422, 602, "silence in body is required");
@@ -81,7 +81,7 @@ static void complete_silence_is_decoded_with_operators(void **state)
     assert_int_equal(spec.annotations.v[0].name.p[0], 'a');
 }
 
-static void invalid_time_range_is_rejected(void **state)
+static void invalid_silence_time_range_is_rejected(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -127,7 +127,7 @@ static const char *describe_decoded(const char *text)
 #define USUAL   "[] c by me, 60 to 86400:"
 #define NO_JSON "400 400 parsing silence body from \"\" failed, because "
 
-static void members_are_decoded_like_go_json(void **state)
+static void silence_fields_are_decoded_like_go_json(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -158,7 +158,7 @@ static void members_are_decoded_like_go_json(void **state)
         assert_string_equal(describe_decoded(cases[i][0]), cases[i][1]);
 }
 
-static void null_member_counts_as_missing(void **state)
+static void null_silence_field_counts_as_missing(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -180,7 +180,7 @@ static void null_member_counts_as_missing(void **state)
                         "422 612 matchers in body should have at least 1 items");
 }
 
-static void matchers_and_annotations_are_limited_to_1000(void **state)
+static void silence_matchers_and_annotations_are_limited_to_1000(void **state)
 {
     (void)state;
     struct buf matchers = { 0 }, annotations = { 0 };
@@ -216,12 +216,12 @@ static void silence_may_end_now_but_not_before_its_start(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(missing_members_are_reported_in_upstream_order),
+        cmocka_unit_test(missing_silence_fields_are_reported_in_upstream_order),
         cmocka_unit_test(complete_silence_is_decoded_with_operators),
-        cmocka_unit_test(invalid_time_range_is_rejected),
-        cmocka_unit_test(members_are_decoded_like_go_json),
-        cmocka_unit_test(null_member_counts_as_missing),
-        cmocka_unit_test(matchers_and_annotations_are_limited_to_1000),
+        cmocka_unit_test(invalid_silence_time_range_is_rejected),
+        cmocka_unit_test(silence_fields_are_decoded_like_go_json),
+        cmocka_unit_test(null_silence_field_counts_as_missing),
+        cmocka_unit_test(silence_matchers_and_annotations_are_limited_to_1000),
         cmocka_unit_test(silence_may_end_now_but_not_before_its_start),
     };
     return cmocka_run_group_tests(tests, setup, teardown);

@@ -8,7 +8,7 @@
 
 #include "server/api/time_param.h"
 
-static void date_times_parse_and_format_like_strfmt(void **state)
+static void api_date_times_parse_and_format_like_strfmt(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -65,7 +65,7 @@ static void date_times_parse_and_format_like_strfmt(void **state)
     buf_deinit(&b);
 }
 
-static void extreme_go_times_are_accepted(void **state)
+static void api_accepts_minimum_and_maximum_go_times(void **state)
 {
     (void)state;
     wall_ms ms;
@@ -79,7 +79,7 @@ static void extreme_go_times_are_accepted(void **state)
     assert_false(api_time_parse(STR("now"), &ms));
 }
 
-static void date_times_outside_years_0_to_9999_are_rejected(void **state)
+static void api_date_times_outside_years_0_to_9999_are_rejected(void **state)
 {
     (void)state;
     static const struct {
@@ -110,7 +110,7 @@ static void date_times_outside_years_0_to_9999_are_rejected(void **state)
     }
 }
 
-static void time_accepts_rounded_seconds_or_rfc3339(void **state)
+static void time_parameter_accepts_rounded_seconds_or_rfc3339(void **state)
 {
     (void)state;
     static const struct {
@@ -146,7 +146,7 @@ static void time_accepts_rounded_seconds_or_rfc3339(void **state)
         assert_false(api_time_parse(str_c(others[i]), &ms));
 }
 
-static void underscore_check_ignores_bytes_outside_the_input(void **state)
+static void time_parameter_parser_does_not_read_past_its_input(void **state)
 {
     (void)state;
     wall_ms ms;
@@ -154,7 +154,7 @@ static void underscore_check_ignores_bytes_outside_the_input(void **state)
     assert_false(api_time_parse(str_sub(STR("1_1"), 1, 2), &ms));
 }
 
-static void duration_accepts_bounded_seconds_or_units(void **state)
+static void duration_parameter_accepts_bounded_seconds_or_units(void **state)
 {
     (void)state;
     static const struct {
@@ -191,12 +191,12 @@ static void duration_accepts_bounded_seconds_or_units(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(date_times_parse_and_format_like_strfmt),
-        cmocka_unit_test(extreme_go_times_are_accepted),
-        cmocka_unit_test(date_times_outside_years_0_to_9999_are_rejected),
-        cmocka_unit_test(time_accepts_rounded_seconds_or_rfc3339),
-        cmocka_unit_test(underscore_check_ignores_bytes_outside_the_input),
-        cmocka_unit_test(duration_accepts_bounded_seconds_or_units),
+        cmocka_unit_test(api_date_times_parse_and_format_like_strfmt),
+        cmocka_unit_test(api_accepts_minimum_and_maximum_go_times),
+        cmocka_unit_test(api_date_times_outside_years_0_to_9999_are_rejected),
+        cmocka_unit_test(time_parameter_accepts_rounded_seconds_or_rfc3339),
+        cmocka_unit_test(time_parameter_parser_does_not_read_past_its_input),
+        cmocka_unit_test(duration_parameter_accepts_bounded_seconds_or_units),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -103,7 +103,7 @@ static void check(struct storage *st, const char *path, const char *query, int s
     "takes.\"}]"
 #define OK(data) "{\"status\":\"success\",\"data\":" data "}"
 
-static void metadata_lists_recent_series_by_family(void **state)
+static void metadata_api_lists_recent_series_by_family(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -130,7 +130,7 @@ static void ruler_serves_neither_targets_nor_wal_replay(void **state)
     memory_storage_free(st);
 }
 
-static void series_over_limit_are_truncated_with_warning(void **state)
+static void series_api_truncates_at_limit_with_warning(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -143,7 +143,7 @@ static void series_over_limit_are_truncated_with_warning(void **state)
 
 #define BAD(text) "{\"status\":\"error\",\"errorType\":\"bad_data\",\"error\":\"" text "\"}"
 
-static void unusual_parameters_behave_as_in_prometheus(void **state)
+static void unusual_api_parameters_behave_as_in_prometheus(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -251,7 +251,7 @@ static bool corrupted_querier(struct storage *st, struct arena *a, int64_t mint,
     return err_set(err, ERR_CORRUPT, "block X: checksum mismatch");
 }
 
-static void corrupt_block_is_an_execution_error(void **state)
+static void corrupt_block_is_a_query_execution_error(void **state)
 {
     (void)state;
     static const struct storage_ops ops = { .querier = corrupted_querier };
@@ -264,7 +264,7 @@ static void corrupt_block_is_an_execution_error(void **state)
 }
 
 /* The body has seven bytes and declares a decompressed size of 100 MB. */
-static void oversized_compressed_requests_are_rejected(void **state)
+static void oversized_compressed_api_requests_are_rejected(void **state)
 {
     (void)state;
     struct arena a;
@@ -290,7 +290,7 @@ static void oversized_compressed_requests_are_rejected(void **state)
     arena_deinit(&a);
 }
 
-static void failed_reload_is_notified_until_one_succeeds(void **state)
+static void failed_reload_is_shown_in_api_until_one_succeeds(void **state)
 {
     (void)state;
     struct api_v1 v = { 0 };
@@ -343,7 +343,7 @@ static void self_metrics_use_protobuf_json_mapping(void **state)
     metric_registry_free(v.registry);
 }
 
-static void lists_count_against_query_budget_until_sent(void **state)
+static void api_lists_count_against_query_memory_until_sent(void **state)
 {
     (void)state;
     static const char *const paths[] = { "/series", "/label/__name__/values" };
@@ -393,7 +393,7 @@ static void run_stopped(void *arg, struct api_call *c)
     run_at_once(arg, c);
 }
 
-static void empty_selects_stop_when_client_disconnects(void **state)
+static void api_selects_without_results_stop_when_client_disconnects(void **state)
 {
     (void)state;
     static const char *const paths[] = { "/series", "/labels" };
@@ -409,18 +409,18 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(openapi_lists_only_served_endpoints),
-        cmocka_unit_test(metadata_lists_recent_series_by_family),
-        cmocka_unit_test(series_over_limit_are_truncated_with_warning),
+        cmocka_unit_test(metadata_api_lists_recent_series_by_family),
+        cmocka_unit_test(series_api_truncates_at_limit_with_warning),
         cmocka_unit_test(ruler_serves_neither_targets_nor_wal_replay),
-        cmocka_unit_test(unusual_parameters_behave_as_in_prometheus),
+        cmocka_unit_test(unusual_api_parameters_behave_as_in_prometheus),
         cmocka_unit_test(delete_series_accepts_match_all_selector),
-        cmocka_unit_test(oversized_compressed_requests_are_rejected),
-        cmocka_unit_test(corrupt_block_is_an_execution_error),
-        cmocka_unit_test(failed_reload_is_notified_until_one_succeeds),
+        cmocka_unit_test(oversized_compressed_api_requests_are_rejected),
+        cmocka_unit_test(corrupt_block_is_a_query_execution_error),
+        cmocka_unit_test(failed_reload_is_shown_in_api_until_one_succeeds),
         cmocka_unit_test(wal_replay_progress_is_reported_in_segments),
         cmocka_unit_test(self_metrics_use_protobuf_json_mapping),
-        cmocka_unit_test(lists_count_against_query_budget_until_sent),
-        cmocka_unit_test(empty_selects_stop_when_client_disconnects),
+        cmocka_unit_test(api_lists_count_against_query_memory_until_sent),
+        cmocka_unit_test(api_selects_without_results_stop_when_client_disconnects),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -64,7 +64,7 @@ static bool message(const struct config *c, enum receiver_kind kind, const char 
     return str_eq(*(const struct str *)field(c, kind, path), str_c(want));
 }
 
-static void sections_select_the_components(void **state)
+static void config_sections_enable_alertmanager_or_prometheus(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL);
@@ -98,7 +98,7 @@ static void sections_select_the_components(void **state)
             "global scrape timeout greater than scrape interval");
 }
 
-static void null_or_absent_global_uses_defaults(void **state)
+static void null_or_absent_global_section_uses_defaults(void **state)
 {
     (void)state;
     static const char *const texts[] = { MINIMAL "rule_files: []\n",
@@ -115,7 +115,7 @@ static void null_or_absent_global_uses_defaults(void **state)
     }
 }
 
-static void first_error_is_reported(void **state)
+static void first_config_error_is_reported(void **state)
 {
     (void)state;
     rejects("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, "
@@ -138,7 +138,7 @@ static void first_error_is_reported(void **state)
             "empty or null route in routes");
 }
 
-static void errors_name_their_line(void **state)
+static void config_errors_name_their_line(void **state)
 {
     (void)state;
     struct config_options options = { 0 };
@@ -211,7 +211,7 @@ static void http_config_is_inherited_as_a_whole(void **state)
     config_release(c);
 }
 
-static void relative_paths_resolve_against_the_file(void **state)
+static void config_relative_paths_resolve_against_the_file(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL "templates: ['t/*.tmpl', '/abs/x.tmpl', '../y']\n"
@@ -256,7 +256,7 @@ static void jira_fields_accept_string_and_object_forms(void **state)
     config_release(c);
 }
 
-static void matcher_parsing_follows_the_mode(void **state)
+static void config_matcher_syntax_follows_the_feature_flag(void **state)
 {
     (void)state;
     const char *text =
@@ -282,7 +282,7 @@ static void matcher_parsing_follows_the_mode(void **state)
     notices_deinit(&notices);
 }
 
-static void an_error_has_its_line_and_field(void **state)
+static void config_error_has_its_line_and_field(void **state)
 {
     (void)state;
     static const struct {
@@ -317,7 +317,7 @@ static void an_error_has_its_line_and_field(void **state)
     }
 }
 
-static void inactive_settings_produce_notices(void **state)
+static void config_settings_without_effect_produce_warnings(void **state)
 {
     (void)state;
     struct notices notices;
@@ -343,7 +343,7 @@ static void inactive_settings_produce_notices(void **state)
     notices_deinit(&notices);
 }
 
-static void dump_loads_to_the_same_configuration(void **state)
+static void config_dump_loads_to_the_same_configuration(void **state)
 {
     (void)state;
     struct config *c =
@@ -389,7 +389,7 @@ static void time_intervals_and_mute_time_intervals_are_compiled(void **state)
     config_release(c);
 }
 
-static void snapshots_are_reference_counted(void **state)
+static void config_snapshots_are_reference_counted(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL);
@@ -414,7 +414,7 @@ static void count_secrets(void *arg, struct str path, const struct bind_type *ow
     ++*(size_t *)arg;
 }
 
-static void every_field_is_documented_and_secrets_are_hidden(void **state)
+static void every_config_field_is_documented_and_secrets_are_hidden(void **state)
 {
     (void)state;
     size_t rows = 0;
@@ -422,7 +422,7 @@ static void every_field_is_documented_and_secrets_are_hidden(void **state)
     assert_true(rows > 1000);
 }
 
-static void dump_with_inherited_values_can_be_loaded(void **state)
+static void config_dump_with_inherited_values_can_be_loaded(void **state)
 {
     (void)state;
     struct config *c =
@@ -460,7 +460,7 @@ static void shows(const char *text, const char *part)
     config_release(c);
 }
 
-static void key_beside_yaml_merge_extends_merged_value(void **state)
+static void config_key_beside_yaml_merge_extends_merged_value(void **state)
 {
     (void)state;
     shows("receivers: [{name: r}]\n"
@@ -482,7 +482,7 @@ static void key_beside_yaml_merge_extends_merged_value(void **state)
             "yaml: unmarshal errors:\n  line 2: key \"a\" already set in map");
 }
 
-static void custom_field_keys_are_strings(void **state)
+static void jira_custom_field_keys_are_strings(void **state)
 {
     (void)state;
     shows("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j', "
@@ -491,7 +491,7 @@ static void custom_field_keys_are_strings(void **state)
           "    fields:\n      \"010\": b\n      \"on\": a\n");
 }
 
-static void merged_root_route_combines_group_by_labels(void **state)
+static void yaml_merge_in_root_route_combines_group_by_labels(void **state)
 {
     (void)state;
     struct config *c = load("<<: {route: {receiver: r, group_by: [b, c]}}\nroute: {group_by: "
@@ -509,26 +509,26 @@ static void merged_root_route_combines_group_by_labels(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sections_select_the_components),
-        cmocka_unit_test(null_or_absent_global_uses_defaults),
-        cmocka_unit_test(first_error_is_reported),
-        cmocka_unit_test(errors_name_their_line),
+        cmocka_unit_test(config_sections_enable_alertmanager_or_prometheus),
+        cmocka_unit_test(null_or_absent_global_section_uses_defaults),
+        cmocka_unit_test(first_config_error_is_reported),
+        cmocka_unit_test(config_errors_name_their_line),
         cmocka_unit_test(receivers_inherit_global_defaults),
         cmocka_unit_test(http_config_is_inherited_as_a_whole),
-        cmocka_unit_test(relative_paths_resolve_against_the_file),
+        cmocka_unit_test(config_relative_paths_resolve_against_the_file),
         cmocka_unit_test(receivers_carry_their_name_as_a_label),
         cmocka_unit_test(jira_fields_accept_string_and_object_forms),
-        cmocka_unit_test(matcher_parsing_follows_the_mode),
-        cmocka_unit_test(an_error_has_its_line_and_field),
-        cmocka_unit_test(inactive_settings_produce_notices),
-        cmocka_unit_test(dump_loads_to_the_same_configuration),
+        cmocka_unit_test(config_matcher_syntax_follows_the_feature_flag),
+        cmocka_unit_test(config_error_has_its_line_and_field),
+        cmocka_unit_test(config_settings_without_effect_produce_warnings),
+        cmocka_unit_test(config_dump_loads_to_the_same_configuration),
         cmocka_unit_test(time_intervals_and_mute_time_intervals_are_compiled),
-        cmocka_unit_test(snapshots_are_reference_counted),
-        cmocka_unit_test(every_field_is_documented_and_secrets_are_hidden),
-        cmocka_unit_test(dump_with_inherited_values_can_be_loaded),
-        cmocka_unit_test(key_beside_yaml_merge_extends_merged_value),
-        cmocka_unit_test(custom_field_keys_are_strings),
-        cmocka_unit_test(merged_root_route_combines_group_by_labels),
+        cmocka_unit_test(config_snapshots_are_reference_counted),
+        cmocka_unit_test(every_config_field_is_documented_and_secrets_are_hidden),
+        cmocka_unit_test(config_dump_with_inherited_values_can_be_loaded),
+        cmocka_unit_test(config_key_beside_yaml_merge_extends_merged_value),
+        cmocka_unit_test(jira_custom_field_keys_are_strings),
+        cmocka_unit_test(yaml_merge_in_root_route_combines_group_by_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -50,7 +50,7 @@ static void assert_findings(const char *text, const char *places, const char *me
     memfs_free(fs);
 }
 
-static void missing_rule_file_is_found_unless_it_is_a_pattern(void **state)
+static void config_lint_reports_missing_rule_file_unless_a_pattern(void **state)
 {
     (void)state;
     assert_findings("rule_files:\n- rules.yml\n- none/*.yml\n- missing.yml\n", "4 rule_files[2]\n",
@@ -64,7 +64,7 @@ static void broken_template_file_is_named_with_its_line(void **state)
                     "/etc/bad.tmpl:2:");
 }
 
-static void broken_templates_are_found_in_every_kind_of_field(void **state)
+static void config_lint_finds_broken_templates_in_every_field_kind(void **state)
 {
     (void)state;
     assert_findings(RECEIVER "  slack_configs:\n"
@@ -84,7 +84,7 @@ static void broken_templates_are_found_in_every_kind_of_field(void **state)
                     "nosuchfunction");
 }
 
-static void valid_unused_and_literal_values_are_accepted(void **state)
+static void config_lint_accepts_valid_unused_and_literal_values(void **state)
 {
     (void)state;
     assert_findings(RECEIVER "  slack_configs:\n"
@@ -94,7 +94,7 @@ static void valid_unused_and_literal_values_are_accepted(void **state)
                     "", "");
 }
 
-static void secret_value_is_not_quoted(void **state)
+static void config_lint_does_not_print_secret_values(void **state)
 {
     (void)state;
     assert_findings(RECEIVER "  pagerduty_configs: [{routing_key: '{{hunter2}}'}]\n",
@@ -105,11 +105,11 @@ static void secret_value_is_not_quoted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(missing_rule_file_is_found_unless_it_is_a_pattern),
+        cmocka_unit_test(config_lint_reports_missing_rule_file_unless_a_pattern),
         cmocka_unit_test(broken_template_file_is_named_with_its_line),
-        cmocka_unit_test(broken_templates_are_found_in_every_kind_of_field),
-        cmocka_unit_test(valid_unused_and_literal_values_are_accepted),
-        cmocka_unit_test(secret_value_is_not_quoted),
+        cmocka_unit_test(config_lint_finds_broken_templates_in_every_field_kind),
+        cmocka_unit_test(config_lint_accepts_valid_unused_and_literal_values),
+        cmocka_unit_test(config_lint_does_not_print_secret_values),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

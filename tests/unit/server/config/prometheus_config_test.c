@@ -42,7 +42,7 @@ static void rejects(const char *text, uint32_t line, const char *want)
     assert_int_equal(err.line, line);
 }
 
-static void job_inherits_unset_fields_from_global(void **state)
+static void scrape_job_inherits_unset_fields_from_global(void **state)
 {
     (void)state;
     struct config *c = load(
@@ -117,7 +117,7 @@ static void scrape_config_files_add_jobs(void **state)
     memfs_free(m);
 }
 
-static void invalid_configs_fail_with_upstream_errors(void **state)
+static void invalid_prometheus_configs_fail_with_upstream_errors(void **state)
 {
     (void)state;
     rejects("scrape_configs:\n- {job_name: a}\n- {job_name: a}\n", 3,
@@ -167,7 +167,7 @@ static void shows(const char *text, const char *part)
     config_release(c);
 }
 
-static void key_beside_yaml_merge_extends_merged_value(void **state)
+static void prometheus_config_key_beside_yaml_merge_extends_value(void **state)
 {
     (void)state;
     const char *jobs = "scrape_configs:\n"
@@ -185,7 +185,7 @@ static void key_beside_yaml_merge_extends_merged_value(void **state)
           "  external_labels:\n    a: c\n");
 }
 
-static void host_may_contain_colons(void **state)
+static void config_host_may_contain_colons(void **state)
 {
     (void)state;
     shows("remote_write: [{url: 'http://fd00::1:9090/w'}]\n", "- url: http://fd00::1:9090/w\n");
@@ -213,7 +213,7 @@ static void discovery_configs_are_dumped_like_upstream(void **state)
           "    labels:\n      a2: \"\"\n      a10: x\n");
 }
 
-static void empty_values_are_dumped_like_upstream(void **state)
+static void empty_config_values_are_dumped_like_upstream(void **state)
 {
     (void)state;
     shows(JOB("proxy_url: '', http_headers: {}"), "  proxy_url: \"\"\n  http_headers: {}\n");
@@ -228,14 +228,14 @@ static void empty_values_are_dumped_like_upstream(void **state)
             "\"\" is not a valid label name");
 }
 
-static void consul_dump_with_password_can_be_loaded(void **state)
+static void consul_sd_config_dump_with_password_can_be_loaded(void **state)
 {
     (void)state;
     shows(JOB("consul_sd_configs: [{username: u, password: p}]"),
           "    basic_auth:\n      username: u\n      password: <secret>\n");
 }
 
-static void feature_flags_set_defaults_with_explicit_global(void **state)
+static void feature_flags_set_config_defaults_with_explicit_global(void **state)
 {
     (void)state;
     const struct config_options options = { .extra_scrape_metrics = true, .start_zeros = true };
@@ -254,17 +254,17 @@ static void feature_flags_set_defaults_with_explicit_global(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(job_inherits_unset_fields_from_global),
+        cmocka_unit_test(scrape_job_inherits_unset_fields_from_global),
         cmocka_unit_test(external_labels_expand_environment_variables),
         cmocka_unit_test(scrape_config_files_add_jobs),
-        cmocka_unit_test(invalid_configs_fail_with_upstream_errors),
+        cmocka_unit_test(invalid_prometheus_configs_fail_with_upstream_errors),
         cmocka_unit_test(remote_write_disables_http2_by_default),
-        cmocka_unit_test(key_beside_yaml_merge_extends_merged_value),
-        cmocka_unit_test(host_may_contain_colons),
+        cmocka_unit_test(prometheus_config_key_beside_yaml_merge_extends_value),
+        cmocka_unit_test(config_host_may_contain_colons),
         cmocka_unit_test(discovery_configs_are_dumped_like_upstream),
-        cmocka_unit_test(empty_values_are_dumped_like_upstream),
-        cmocka_unit_test(consul_dump_with_password_can_be_loaded),
-        cmocka_unit_test(feature_flags_set_defaults_with_explicit_global),
+        cmocka_unit_test(empty_config_values_are_dumped_like_upstream),
+        cmocka_unit_test(consul_sd_config_dump_with_password_can_be_loaded),
+        cmocka_unit_test(feature_flags_set_config_defaults_with_explicit_global),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

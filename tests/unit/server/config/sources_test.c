@@ -40,7 +40,7 @@ static void assert_rejected(const char *first, const char *second, const char *m
     assert_string_equal(err.text, message);
 }
 
-static void global_keys_of_both_files_apply(void **state)
+static void global_keys_of_both_config_files_apply(void **state)
 {
     (void)state;
     struct config *c =
@@ -51,7 +51,7 @@ static void global_keys_of_both_files_apply(void **state)
     config_release(c);
 }
 
-static void relative_paths_start_at_their_own_file(void **state)
+static void relative_paths_start_at_their_own_config_file(void **state)
 {
     (void)state;
     static const char prometheus[] =
@@ -93,7 +93,7 @@ static void relative_paths_start_at_their_own_file(void **state)
     config_release(c);
 }
 
-static void conflict_names_both_files_and_lines(void **state)
+static void config_conflict_names_both_files_and_lines(void **state)
 {
     (void)state;
     assert_rejected(ROUTE, "rule_files: []\n\nreceivers:\n- name: x\n",
@@ -102,7 +102,7 @@ static void conflict_names_both_files_and_lines(void **state)
                     "global.scrape_interval is defined in both /a/first.yml:2 and /b/second.yml:4");
 }
 
-static void tracing_null_sections_and_empty_files_do_not_conflict(void **state)
+static void tracing_null_sections_and_empty_configs_do_not_conflict(void **state)
 {
     (void)state;
     config_release(load("tracing: {endpoint: 'a:1'}\n" ROUTE, "tracing: {endpoint: 'b:1'}\n"));
@@ -110,7 +110,7 @@ static void tracing_null_sections_and_empty_files_do_not_conflict(void **state)
     config_release(load("", ROUTE));
 }
 
-static void error_names_the_file_that_causes_it(void **state)
+static void config_error_names_the_file_that_causes_it(void **state)
 {
     (void)state;
     assert_rejected(
@@ -125,7 +125,7 @@ static void error_names_the_file_that_causes_it(void **state)
                     "/a/first.yml: found multiple scrape configs with job name \"j\"");
 }
 
-static void notices_go_once_to_their_own_file(void **state)
+static void config_warnings_are_reported_once_for_their_own_file(void **state)
 {
     (void)state;
     struct notices notices[2];
@@ -141,7 +141,7 @@ static void notices_go_once_to_their_own_file(void **state)
     notices_deinit(&notices[1]);
 }
 
-static void hash_covers_only_alertmanager_settings(void **state)
+static void config_hash_covers_only_alertmanager_settings(void **state)
 {
     (void)state;
     struct config *c = load("global: {external_labels: {replica: a}}\nrule_files: []\n", ROUTE);
@@ -156,13 +156,13 @@ static void hash_covers_only_alertmanager_settings(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(global_keys_of_both_files_apply),
-        cmocka_unit_test(relative_paths_start_at_their_own_file),
-        cmocka_unit_test(conflict_names_both_files_and_lines),
-        cmocka_unit_test(tracing_null_sections_and_empty_files_do_not_conflict),
-        cmocka_unit_test(error_names_the_file_that_causes_it),
-        cmocka_unit_test(notices_go_once_to_their_own_file),
-        cmocka_unit_test(hash_covers_only_alertmanager_settings),
+        cmocka_unit_test(global_keys_of_both_config_files_apply),
+        cmocka_unit_test(relative_paths_start_at_their_own_config_file),
+        cmocka_unit_test(config_conflict_names_both_files_and_lines),
+        cmocka_unit_test(tracing_null_sections_and_empty_configs_do_not_conflict),
+        cmocka_unit_test(config_error_names_the_file_that_causes_it),
+        cmocka_unit_test(config_warnings_are_reported_once_for_their_own_file),
+        cmocka_unit_test(config_hash_covers_only_alertmanager_settings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -134,7 +134,7 @@ static void end(struct reload_fixture *fixture)
     loop_free(fixture->loop);
 }
 
-static void rejection_by_any_participant_changes_nothing(void **state)
+static void reload_rejected_by_any_component_changes_nothing(void **state)
 {
     struct reload_fixture fixture;
     struct api_op q;
@@ -164,7 +164,7 @@ static void rejection_by_any_participant_changes_nothing(void **state)
     end(&fixture);
 }
 
-static void unreadable_file_reaches_no_participant(void **state)
+static void reload_of_unreadable_config_reaches_no_component(void **state)
 {
     struct reload_fixture fixture;
     struct api_op q;
@@ -178,7 +178,7 @@ static void unreadable_file_reaches_no_participant(void **state)
     end(&fixture);
 }
 
-static void stop_fails_requests_and_prevents_reloads(void **state)
+static void shutdown_fails_pending_reloads_and_prevents_new_ones(void **state)
 {
     struct reload_fixture fixture;
     struct api_op before = { .done = done, .user = &fixture }, after = before;
@@ -197,9 +197,9 @@ static void stop_fails_requests_and_prevents_reloads(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(rejection_by_any_participant_changes_nothing),
-        cmocka_unit_test(unreadable_file_reaches_no_participant),
-        cmocka_unit_test(stop_fails_requests_and_prevents_reloads),
+        cmocka_unit_test(reload_rejected_by_any_component_changes_nothing),
+        cmocka_unit_test(reload_of_unreadable_config_reaches_no_component),
+        cmocka_unit_test(shutdown_fails_pending_reloads_and_prevents_new_ones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

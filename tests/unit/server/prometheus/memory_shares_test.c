@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void shares_add_up_to_the_total(void **state)
+static void memory_budget_shares_add_up_to_the_total(void **state)
 {
     uint64_t sum = 0;
     (void)state;
@@ -19,7 +19,7 @@ static void shares_add_up_to_the_total(void **state)
     assert_int_equal(sum, 1000000000);
 }
 
-static void shedding_lasts_five_minutes_after_a_rejection(void **state)
+static void load_shedding_status_lasts_five_minutes_after_rejection(void **state)
 {
     static const struct {
         int64_t ms;
@@ -46,8 +46,8 @@ static void shedding_lasts_five_minutes_after_a_rejection(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shares_add_up_to_the_total),
-        cmocka_unit_test(shedding_lasts_five_minutes_after_a_rejection),
+        cmocka_unit_test(memory_budget_shares_add_up_to_the_total),
+        cmocka_unit_test(load_shedding_status_lasts_five_minutes_after_rejection),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -30,7 +30,7 @@ static void run(struct query_job *base)
     query_job_ended(base);
 }
 
-static void client_jobs_run_in_order_and_never_block_rules(void **state)
+static void api_queries_run_in_order_and_never_block_rule_queries(void **state)
 {
     (void)state;
     struct query_pool *pool;
@@ -78,7 +78,7 @@ static void assert_times_out(struct query_pool *pool)
     assert_int_equal(job.stop, PROMQL_TIMED_OUT);
 }
 
-static void one_watchdog_enforces_timeouts_in_all_pools(void **state)
+static void one_watchdog_enforces_query_timeouts_in_all_thread_pools(void **state)
 {
     (void)state;
     struct query_pool *pools[3];
@@ -100,8 +100,8 @@ static void one_watchdog_enforces_timeouts_in_all_pools(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(client_jobs_run_in_order_and_never_block_rules),
-        cmocka_unit_test(one_watchdog_enforces_timeouts_in_all_pools),
+        cmocka_unit_test(api_queries_run_in_order_and_never_block_rule_queries),
+        cmocka_unit_test(one_watchdog_enforces_query_timeouts_in_all_thread_pools),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

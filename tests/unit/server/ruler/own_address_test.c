@@ -15,7 +15,7 @@ static bool matches(const char *address, const char *listener)
     return own_address_matches(str_c(address), (struct str_list){ listeners, 2 }, STR("myhost"));
 }
 
-static void wildcard_listener_matches_local_addresses(void **state)
+static void own_address_check_accepts_local_ips_for_wildcard_listener(void **state)
 {
     (void)state;
     assert_true(matches("localhost:9093", "[::]:9093"));
@@ -27,7 +27,7 @@ static void wildcard_listener_matches_local_addresses(void **state)
     assert_false(matches("localhost", "[::]:9093"));
 }
 
-static void specific_listener_matches_only_its_address(void **state)
+static void own_address_check_accepts_only_ip_of_specific_listener(void **state)
 {
     (void)state;
     assert_true(matches("127.0.0.2:9093", "127.0.0.2:9093"));
@@ -40,8 +40,8 @@ static void specific_listener_matches_only_its_address(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(wildcard_listener_matches_local_addresses),
-        cmocka_unit_test(specific_listener_matches_only_its_address),
+        cmocka_unit_test(own_address_check_accepts_local_ips_for_wildcard_listener),
+        cmocka_unit_test(own_address_check_accepts_only_ip_of_specific_listener),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

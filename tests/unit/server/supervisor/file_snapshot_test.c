@@ -31,7 +31,7 @@ static size_t count_matches(struct fs *fs, const char *pattern)
     return n;
 }
 
-static void later_changes_are_invisible_until_cleared(void **state)
+static void config_file_snapshot_hides_later_changes_until_cleared(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
@@ -76,7 +76,7 @@ static void later_changes_are_invisible_until_cleared(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(later_changes_are_invisible_until_cleared),
+        cmocka_unit_test(config_file_snapshot_hides_later_changes_until_cleared),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,7 +18,7 @@ static void check(struct metrics_merge *m, const char *own, const char *child, c
     buf_deinit(&out);
 }
 
-static void families_stay_sorted_and_common_series_add_up(void **state)
+static void metrics_of_two_processes_merge_sorted_and_add_up(void **state)
 {
     (void)state;
     struct metrics_merge m = { 0 };
@@ -32,7 +32,7 @@ static void families_stay_sorted_and_common_series_add_up(void **state)
     metrics_merge_deinit(&m);
 }
 
-static void common_counters_never_decrease(void **state)
+static void counters_summed_over_two_processes_never_decrease(void **state)
 {
     (void)state;
     struct metrics_merge m = { 0 };
@@ -53,8 +53,8 @@ static void common_counters_never_decrease(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(families_stay_sorted_and_common_series_add_up),
-        cmocka_unit_test(common_counters_never_decrease),
+        cmocka_unit_test(metrics_of_two_processes_merge_sorted_and_add_up),
+        cmocka_unit_test(counters_summed_over_two_processes_never_decrease),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-static void restart_delay_doubles_up_to_its_limit(void **state)
+static void metrics_process_restart_delay_doubles_up_to_its_limit(void **state)
 {
     (void)state;
     assert_int_equal(policy_restart_delay_ms(1), 250);
@@ -21,7 +21,7 @@ static void restart_delay_doubles_up_to_its_limit(void **state)
     assert_int_equal(policy_count_failure(4, 300000), 1);
 }
 
-static void silence_is_a_hang_sooner_than_a_stall(void **state)
+static void missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread(void **state)
 {
     (void)state;
     assert_false(policy_is_hung(&(struct liveness){ .silent = 9, .stalled = 39 }));
@@ -29,7 +29,7 @@ static void silence_is_a_hang_sooner_than_a_stall(void **state)
     assert_true(policy_is_hung(&(struct liveness){ .stalled = 40 }));
 }
 
-static void memory_is_measured_more_often_near_the_limit(void **state)
+static void supervisor_measures_memory_more_often_near_the_limit(void **state)
 {
     (void)state;
     const uint64_t mib = 1 << 20;
@@ -39,7 +39,7 @@ static void memory_is_measured_more_often_near_the_limit(void **state)
     assert_int_equal(policy_memory_check_ms(300 * mib, 230 * mib), 10);
 }
 
-static void startup_waits_longer_while_a_peer_is_ready(void **state)
+static void startup_waits_longer_for_metrics_while_a_peer_is_ready(void **state)
 {
     (void)state;
     static const struct {
@@ -60,10 +60,10 @@ static void startup_waits_longer_while_a_peer_is_ready(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(restart_delay_doubles_up_to_its_limit),
-        cmocka_unit_test(silence_is_a_hang_sooner_than_a_stall),
-        cmocka_unit_test(memory_is_measured_more_often_near_the_limit),
-        cmocka_unit_test(startup_waits_longer_while_a_peer_is_ready),
+        cmocka_unit_test(metrics_process_restart_delay_doubles_up_to_its_limit),
+        cmocka_unit_test(missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread),
+        cmocka_unit_test(supervisor_measures_memory_more_often_near_the_limit),
+        cmocka_unit_test(startup_waits_longer_for_metrics_while_a_peer_is_ready),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

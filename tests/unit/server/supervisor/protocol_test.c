@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-static void alerts_round_trip_and_invalid_ones_are_left_out(void **state)
+static void alerts_between_processes_round_trip_without_invalid_ones(void **state)
 {
     (void)state;
     const struct label labels[] = { { STR("alertname"), STR("A") }, { STR("cut"), STR("\xc3") } },
@@ -47,7 +47,7 @@ static void alerts_round_trip_and_invalid_ones_are_left_out(void **state)
     arena_deinit(&a);
 }
 
-static void condition_lists_concatenate_up_to_the_limit(void **state)
+static void health_problems_of_processes_concatenate_up_to_the_limit(void **state)
 {
     (void)state;
     const struct label file = { STR("file"), STR("a.yml") };
@@ -69,8 +69,8 @@ static void condition_lists_concatenate_up_to_the_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(alerts_round_trip_and_invalid_ones_are_left_out),
-        cmocka_unit_test(condition_lists_concatenate_up_to_the_limit),
+        cmocka_unit_test(alerts_between_processes_round_trip_without_invalid_ones),
+        cmocka_unit_test(health_problems_of_processes_concatenate_up_to_the_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void requests_round_trip_and_invalid_ones_fail(void **state)
+static void thanos_grpc_queries_round_trip_and_invalid_ones_fail(void **state)
 {
     const struct str replica = STR("replica");
     const struct query_request given[] = {
@@ -69,7 +69,7 @@ static bool take(void *arg, struct str message)
     return true;
 }
 
-static void responses_are_encoded_and_decoded(void **state)
+static void thanos_grpc_query_responses_are_encoded_and_decoded(void **state)
 {
     const struct label job = { STR("job"), STR("a") };
     const int64_t t = 1000;
@@ -107,7 +107,9 @@ static void responses_are_encoded_and_decoded(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(requests_round_trip_and_invalid_ones_fail),
-                                        cmocka_unit_test(responses_are_encoded_and_decoded) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(thanos_grpc_queries_round_trip_and_invalid_ones_fail),
+        cmocka_unit_test(thanos_grpc_query_responses_are_encoded_and_decoded)
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,7 +18,7 @@ static bool read(struct arena *a, const char *query, int64_t step_ms, struct vie
     return query_params_read(&ps, &d, step_ms, a, o, err);
 }
 
-static void parameters_are_parsed_and_validated(void **state)
+static void thanos_query_parameters_are_parsed_and_validated(void **state)
 {
     struct arena a;
     struct view_options o;
@@ -42,7 +42,7 @@ static void parameters_are_parsed_and_validated(void **state)
     arena_deinit(&a);
 }
 
-static void lookback_is_extended_for_coarse_resolutions(void **state)
+static void query_lookback_is_extended_for_coarse_resolutions(void **state)
 {
     (void)state;
     assert_int_equal(query_lookback(300000, 0), 300000);
@@ -53,8 +53,9 @@ static void lookback_is_extended_for_coarse_resolutions(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(parameters_are_parsed_and_validated),
-                                        cmocka_unit_test(
-                                            lookback_is_extended_for_coarse_resolutions) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(thanos_query_parameters_are_parsed_and_validated),
+        cmocka_unit_test(query_lookback_is_extended_for_coarse_resolutions)
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static bool read(struct response *a, const char *body)
     return query_response_read(&a->arena, str_c(body), &a->found, &a->warnings, &a->err);
 }
 
-static void vector_and_scalar_results_are_parsed(void **state)
+static void ruler_parses_vector_and_scalar_query_results(void **state)
 {
     struct response a;
     (void)state;
@@ -43,7 +43,7 @@ static void vector_and_scalar_results_are_parsed(void **state)
     arena_deinit(&a.arena);
 }
 
-static void errors_and_malformed_responses_are_rejected(void **state)
+static void ruler_rejects_query_errors_and_malformed_responses(void **state)
 {
     static const struct {
         const char *body, *why;
@@ -73,8 +73,9 @@ static void errors_and_malformed_responses_are_rejected(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(vector_and_scalar_results_are_parsed),
-                                        cmocka_unit_test(
-                                            errors_and_malformed_responses_are_rejected) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ruler_parses_vector_and_scalar_query_results),
+        cmocka_unit_test(ruler_rejects_query_errors_and_malformed_responses)
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,7 +26,7 @@ static void time_flag_accepts_timestamp_or_duration(void **state)
     assert_int_equal(err.code, ERR_INVALID);
 }
 
-static void comma_separated_lists_are_flattened(void **state)
+static void comma_separated_flag_values_are_flattened(void **state)
 {
     (void)state;
     const struct str given[] = { STR("a, b"), STR("c"), STR(","), STR("d") };
@@ -42,7 +42,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(time_flag_accepts_timestamp_or_duration),
-        cmocka_unit_test(comma_separated_lists_are_flattened),
+        cmocka_unit_test(comma_separated_flag_values_are_flattened),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -83,7 +83,7 @@ static void ruler_labels_are_applied_to_alerts(void **state)
     teardown(&f);
 }
 
-static void invalid_label_flags_are_rejected(void **state)
+static void invalid_ruler_label_flags_are_rejected(void **state)
 {
     static const char *const bad[] = { "a", "a=b", "=\"b\"", "a=\"b", "a=" };
     struct arena a;
@@ -144,7 +144,7 @@ static void alertmanagers_config_file_is_parsed(void **state)
     teardown(&f);
 }
 
-static void invalid_config_files_are_rejected(void **state)
+static void invalid_ruler_config_files_are_rejected(void **state)
 {
     static const char *const bad[] = { "alertmanager: []", "- a", "alertmanagers: {a: 1}",
                                        "alertmanagers: [{api_version: v1}]",
@@ -160,7 +160,7 @@ static void invalid_config_files_are_rejected(void **state)
     }
 }
 
-static void query_template_is_split_at_expression(void **state)
+static void ruler_alert_source_template_is_split_at_expression(void **state)
 {
     static const char *const bad[] = { "/graph", "/{{.Other}}", "/{{.Expr}}/{{.Expr}}", "/}}{{",
                                        "/{{.Expr" };
@@ -173,7 +173,7 @@ static void query_template_is_split_at_expression(void **state)
         assert_false(ruler_template_split(str_c(bad[i]), &before, &after, &err));
 }
 
-static void querier_settings_are_parsed(void **state)
+static void ruler_querier_settings_are_parsed(void **state)
 {
     struct arena a;
     struct ruler_peers p;
@@ -193,12 +193,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ruler_labels_are_applied_to_alerts),
-        cmocka_unit_test(invalid_label_flags_are_rejected),
+        cmocka_unit_test(invalid_ruler_label_flags_are_rejected),
         cmocka_unit_test(alertmanager_url_flags_are_parsed),
         cmocka_unit_test(alertmanagers_config_file_is_parsed),
-        cmocka_unit_test(invalid_config_files_are_rejected),
-        cmocka_unit_test(querier_settings_are_parsed),
-        cmocka_unit_test(query_template_is_split_at_expression),
+        cmocka_unit_test(invalid_ruler_config_files_are_rejected),
+        cmocka_unit_test(ruler_querier_settings_are_parsed),
+        cmocka_unit_test(ruler_alert_source_template_is_split_at_expression),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

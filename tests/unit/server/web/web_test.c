@@ -90,7 +90,7 @@ static void starting_server_is_healthy_but_not_ready(void **state)
     deinit(&f);
 }
 
-static void early_requests_wait_for_startup(void **state)
+static void early_http_requests_wait_for_startup(void **state)
 {
     (void)state;
     struct fixture f;
@@ -110,7 +110,7 @@ static void early_requests_wait_for_startup(void **state)
     deinit(&f);
 }
 
-static void failed_startup_rejects_waiting_requests(void **state)
+static void failed_startup_rejects_waiting_http_requests(void **state)
 {
     (void)state;
     struct fixture f;
@@ -125,7 +125,7 @@ static void failed_startup_rejects_waiting_requests(void **state)
     deinit(&f);
 }
 
-static void root_redirects_to_prefix_only_for_get(void **state)
+static void root_url_redirects_to_route_prefix_only_for_get(void **state)
 {
     (void)state;
     const struct {
@@ -193,7 +193,7 @@ static void silence_id_accepts_every_uuid_form(void **state)
     deinit(&f);
 }
 
-static void prefix_is_empty_or_has_one_leading_slash(void **state)
+static void route_prefix_is_empty_or_has_one_leading_slash(void **state)
 {
     struct arena a;
     (void)state;
@@ -207,11 +207,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(starting_server_is_healthy_but_not_ready),
-        cmocka_unit_test(early_requests_wait_for_startup),
-        cmocka_unit_test(failed_startup_rejects_waiting_requests),
-        cmocka_unit_test(root_redirects_to_prefix_only_for_get),
+        cmocka_unit_test(early_http_requests_wait_for_startup),
+        cmocka_unit_test(failed_startup_rejects_waiting_http_requests),
+        cmocka_unit_test(root_url_redirects_to_route_prefix_only_for_get),
         cmocka_unit_test(silence_id_accepts_every_uuid_form),
-        cmocka_unit_test(prefix_is_empty_or_has_one_leading_slash),
+        cmocka_unit_test(route_prefix_is_empty_or_has_one_leading_slash),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

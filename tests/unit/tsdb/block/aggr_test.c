@@ -18,7 +18,7 @@ static struct xor_chunk chunk_of(const int64_t *t, const double *v, size_t n)
     return c;
 }
 
-static void aggregate_parts_round_trip(void **state)
+static void downsampled_chunk_parts_round_trip(void **state)
 {
     (void)state;
     const int64_t t[] = { 1000, 299999, 299999 };
@@ -53,7 +53,7 @@ static void aggregate_parts_round_trip(void **state)
 
 /* The counter resets between two chunks, which only the last raw value of the first chunk reveals.
  */
-static void counter_replay_continues_across_chunks(void **state)
+static void downsampled_counter_continues_across_chunks(void **state)
 {
     (void)state;
     static const struct {
@@ -75,7 +75,7 @@ static void counter_replay_continues_across_chunks(void **state)
     }
 }
 
-static void non_xor_parts_are_decoded_or_rejected(void **state)
+static void non_xor_parts_of_downsampled_chunk_are_decoded_or_rejected(void **state)
 {
     (void)state;
     const struct str newer = bits_of("16:1 8:0 8:2 f:5"), older = bits_of("16:1 8:4 f:6");
@@ -95,7 +95,7 @@ static void non_xor_parts_are_decoded_or_rejected(void **state)
     columns_deinit(&c);
 }
 
-static void column_replay_matches_point_replay(void **state)
+static void downsampled_counter_reads_alike_in_bulk_and_by_sample(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 50; seed++) {
@@ -124,10 +124,10 @@ static void column_replay_matches_point_replay(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(aggregate_parts_round_trip),
-        FIXTURE_TEST(counter_replay_continues_across_chunks),
-        FIXTURE_TEST(non_xor_parts_are_decoded_or_rejected),
-        FIXTURE_TEST(column_replay_matches_point_replay),
+        FIXTURE_TEST(downsampled_chunk_parts_round_trip),
+        FIXTURE_TEST(downsampled_counter_continues_across_chunks),
+        FIXTURE_TEST(non_xor_parts_of_downsampled_chunk_are_decoded_or_rejected),
+        FIXTURE_TEST(downsampled_counter_reads_alike_in_bulk_and_by_sample),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

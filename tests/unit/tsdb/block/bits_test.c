@@ -42,7 +42,7 @@ static void expect_unsigned(uint64_t v, size_t k)
     assert_int_equal(bit_reader_varbit_uint(&r), v);
 }
 
-static void varbit_uses_smallest_width_class(void **state)
+static void chunk_varbit_integer_uses_smallest_width(void **state)
 {
     (void)state;
     expect_signed(0, 0);
@@ -62,7 +62,7 @@ static void varbit_uses_smallest_width_class(void **state)
     }
 }
 
-static void xor_column_reuses_window_while_changes_fit(void **state)
+static void xor_encoding_reuses_bit_window_while_changes_fit(void **state)
 {
     (void)state;
     static const struct {
@@ -91,7 +91,7 @@ static void xor_column_reuses_window_while_changes_fit(void **state)
     }
 }
 
-static void invalid_window_fails_and_changes_nothing(void **state)
+static void invalid_xor_bit_window_fails_and_changes_nothing(void **state)
 {
     (void)state;
     const struct str bytes = bits_of("11 5:2 6:63 64:-1 64:-1");
@@ -104,9 +104,9 @@ static void invalid_window_fails_and_changes_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(varbit_uses_smallest_width_class),
-        FIXTURE_TEST(xor_column_reuses_window_while_changes_fit),
-        FIXTURE_TEST(invalid_window_fails_and_changes_nothing),
+        FIXTURE_TEST(chunk_varbit_integer_uses_smallest_width),
+        FIXTURE_TEST(xor_encoding_reuses_bit_window_while_changes_fit),
+        FIXTURE_TEST(invalid_xor_bit_window_fails_and_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,7 +29,7 @@ static void block_size_is_sum_of_its_files(void **state)
     tombstones_release(NULL);
 }
 
-static void open_error_names_block_and_cause(void **state)
+static void block_open_error_names_block_and_cause(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -76,7 +76,7 @@ static const char *deleted(struct block *b)
     return taken(&text);
 }
 
-static void deletion_is_clamped_per_series_and_durable(void **state)
+static void block_deletion_is_clamped_per_series_and_durable(void **state)
 {
     (void)state;
     static const struct {
@@ -122,7 +122,7 @@ static bool delete_more(void)
     return block_delete(block, matchers_of("a=1"), 30, 32, &changed, &w.err);
 }
 
-static void deletion_is_visible_only_to_new_readers_after_write(void **state)
+static void series_deletion_is_visible_only_to_new_block_readers(void **state)
 {
     (void)state;
     block = given_block('A', series);
@@ -135,7 +135,7 @@ static void deletion_is_visible_only_to_new_readers_after_write(void **state)
     block_release(block);
 }
 
-static void corrupt_index_prevents_deletion(void **state)
+static void corrupt_index_prevents_series_deletion(void **state)
 {
     (void)state;
     struct block *b = with_damage(given_block('A', series), "index", 34);
@@ -153,11 +153,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         FIXTURE_TEST(block_size_is_sum_of_its_files),
-        FIXTURE_TEST(open_error_names_block_and_cause),
+        FIXTURE_TEST(block_open_error_names_block_and_cause),
         FIXTURE_TEST(blocks_sort_by_metadata),
-        FIXTURE_TEST(deletion_is_clamped_per_series_and_durable),
-        FIXTURE_TEST(deletion_is_visible_only_to_new_readers_after_write),
-        FIXTURE_TEST(corrupt_index_prevents_deletion),
+        FIXTURE_TEST(block_deletion_is_clamped_per_series_and_durable),
+        FIXTURE_TEST(series_deletion_is_visible_only_to_new_block_readers),
+        FIXTURE_TEST(corrupt_index_prevents_series_deletion),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -31,7 +31,7 @@ static const char *samples(const char *kind, int64_t from, int64_t to)
     return taken(&b);
 }
 
-static void decode_returns_samples_in_range(void **state)
+static void chunk_decode_returns_samples_in_range(void **state)
 {
     (void)state;
     for (int64_t last = 2; last <= 18; last += 2) {
@@ -46,7 +46,7 @@ static void decode_returns_samples_in_range(void **state)
     }
 }
 
-static void encodings_are_classified(void **state)
+static void chunk_encodings_are_classified(void **state)
 {
     (void)state;
     for (uint8_t e = 0; e < 8; e++) {
@@ -59,7 +59,7 @@ static void encodings_are_classified(void **state)
     assert_int_equal(chunk_samples(CHUNK_AGGR, bytes_of("02 01 0007 00 00 00")), 0);
 }
 
-static void corrupt_chunk_appends_nothing(void **state)
+static void corrupt_chunk_yields_no_samples(void **state)
 {
     (void)state;
     static const struct {
@@ -88,9 +88,9 @@ static void corrupt_chunk_appends_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(decode_returns_samples_in_range),
-        FIXTURE_TEST(encodings_are_classified),
-        FIXTURE_TEST(corrupt_chunk_appends_nothing),
+        FIXTURE_TEST(chunk_decode_returns_samples_in_range),
+        FIXTURE_TEST(chunk_encodings_are_classified),
+        FIXTURE_TEST(corrupt_chunk_yields_no_samples),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -36,7 +36,7 @@ static const char *merged(int64_t mint, int64_t maxt, struct compact_options o)
 
 static const struct compact_options plain;
 
-static void merged_series_are_sorted_and_unique(void **state)
+static void compacted_series_are_sorted_and_unique(void **state)
 {
     (void)state;
     static const char *const cases[][4] = {
@@ -59,7 +59,7 @@ static void merged_series_are_sorted_and_unique(void **state)
     }
 }
 
-static void tombstone_applies_to_own_block_and_skips_reads(void **state)
+static void compaction_applies_tombstone_to_own_block_and_skips_reads(void **state)
 {
     (void)state;
     given("a=1: 1=1 2=1|3=1 4=1|5=1 6=1|8=1; a=2: 2=1");
@@ -69,7 +69,7 @@ static void tombstone_applies_to_own_block_and_skips_reads(void **state)
     assert_string_equal(merged(0, 10, plain), "a=1: 1=1|4=2|6=1|8=1");
 }
 
-static void partly_deleted_chunk_must_be_decodable(void **state)
+static void compaction_requires_partly_deleted_chunk_to_decode(void **state)
 {
     (void)state;
     given("a=1: 1=1 2=1");
@@ -110,7 +110,7 @@ static bool keep_last(void *left, const struct chunk_list *in, struct chunk_list
     return take_few(left, NULL, err) && chunk_list_add(out, &in->v[in->n - 1], err);
 }
 
-static void custom_merge_and_rewrite_are_applied(void **state)
+static void compaction_applies_custom_merge_and_rewrite_callbacks(void **state)
 {
     (void)state;
     for (size_t n = 1; n <= 2; n++) {
@@ -148,7 +148,7 @@ static void compaction_stops_on_io_error_or_cancellation(void **state)
 
 #define CHUNK " 01 02 00 08"
 
-static void both_index_versions_are_validated_and_merged(void **state)
+static void compaction_validates_and_merges_both_index_versions(void **state)
 {
     (void)state;
     static const struct {
@@ -192,7 +192,7 @@ static void both_index_versions_are_validated_and_merged(void **state)
 }
 
 /* The index has a series without chunks every 64 KiB. */
-static void index_pages_are_evicted_during_merge(void **state)
+static void compaction_evicts_mapped_index_pages(void **state)
 {
     (void)state;
     struct buf series = { 0 };
@@ -210,7 +210,7 @@ static void index_pages_are_evicted_during_merge(void **state)
                         text_of("0+%zu 0+196608 0+458752 196608+393216 0+%zu ", size, size).p);
 }
 
-static void chunk_pages_are_evicted_after_series_is_written(void **state)
+static void compaction_evicts_chunk_pages_after_writing_a_series(void **state)
 {
     (void)state;
     w.padding_bytes = 70000 - 19;
@@ -220,7 +220,7 @@ static void chunk_pages_are_evicted_after_series_is_written(void **state)
     assert_string_equal(taken(&w.forgotten), text_of("0+%zu 0+210008 0+280008 ", size).p);
 }
 
-static void merged_meta_covers_parents_and_their_sources(void **state)
+static void compacted_block_meta_covers_parents_and_their_sources(void **state)
 {
     (void)state;
     struct block x = { .meta = block_meta_first(ulid_of('B'), 5, 20) },
@@ -252,7 +252,7 @@ static bool note_memory(void *text, const struct chunk_list *in, struct chunk_li
     return chunk_list_add(out, in->v, err);
 }
 
-static void memory_use_is_bounded_by_one_series(void **state)
+static void compaction_memory_use_is_bounded_by_one_series(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -264,17 +264,17 @@ static void memory_use_is_bounded_by_one_series(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(merged_series_are_sorted_and_unique),
-        FIXTURE_TEST(tombstone_applies_to_own_block_and_skips_reads),
-        FIXTURE_TEST(partly_deleted_chunk_must_be_decodable),
+        FIXTURE_TEST(compacted_series_are_sorted_and_unique),
+        FIXTURE_TEST(compaction_applies_tombstone_to_own_block_and_skips_reads),
+        FIXTURE_TEST(compaction_requires_partly_deleted_chunk_to_decode),
         FIXTURE_TEST(lossless_compaction_rejects_chunk_outside_range),
-        FIXTURE_TEST(custom_merge_and_rewrite_are_applied),
+        FIXTURE_TEST(compaction_applies_custom_merge_and_rewrite_callbacks),
         FIXTURE_TEST(compaction_stops_on_io_error_or_cancellation),
-        FIXTURE_TEST(both_index_versions_are_validated_and_merged),
-        FIXTURE_TEST(index_pages_are_evicted_during_merge),
-        FIXTURE_TEST(chunk_pages_are_evicted_after_series_is_written),
-        FIXTURE_TEST(merged_meta_covers_parents_and_their_sources),
-        FIXTURE_TEST(memory_use_is_bounded_by_one_series),
+        FIXTURE_TEST(compaction_validates_and_merges_both_index_versions),
+        FIXTURE_TEST(compaction_evicts_mapped_index_pages),
+        FIXTURE_TEST(compaction_evicts_chunk_pages_after_writing_a_series),
+        FIXTURE_TEST(compacted_block_meta_covers_parents_and_their_sources),
+        FIXTURE_TEST(compaction_memory_use_is_bounded_by_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

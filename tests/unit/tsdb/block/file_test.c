@@ -12,7 +12,7 @@ static struct file_out small_out(void)
     return o;
 }
 
-static void paths_are_formatted_and_truncated(void **state)
+static void block_file_paths_are_formatted_and_truncated(void **state)
 {
     (void)state;
     struct path p = { 0 };
@@ -24,7 +24,7 @@ static void paths_are_formatted_and_truncated(void **state)
     assert_int_equal(PATH("%5000d", 1).n, 4096);
 }
 
-static void output_is_buffered_until_full(void **state)
+static void block_file_output_is_buffered_until_full(void **state)
 {
     (void)state;
     memfs_put(w.disk, STR("f"), STR("what was there before"));
@@ -49,7 +49,7 @@ static void output_is_buffered_until_full(void **state)
     assert_text(file(STR("f")), "abcdef");
 }
 
-static void first_write_error_is_kept(void **state)
+static void block_file_keeps_first_write_error(void **state)
 {
     (void)state;
     struct file_out o = small_out();
@@ -63,7 +63,7 @@ static void first_write_error_is_kept(void **state)
     assert_int_equal(memfs_syncs(w.disk), 0);
 }
 
-static void truncated_file_is_detected(void **state)
+static void truncated_block_file_is_detected(void **state)
 {
     (void)state;
     struct file_out o = small_out();
@@ -90,7 +90,7 @@ static bool map_file(void)
     return true;
 }
 
-static void only_non_empty_files_are_mapped(void **state)
+static void only_non_empty_block_files_are_mapped(void **state)
 {
     (void)state;
     memfs_put(w.disk, STR("f"), STR("a"));
@@ -99,7 +99,7 @@ static void only_non_empty_files_are_mapped(void **state)
     assert_int_equal(check_each_fault_is_reported(map_file), 2);
 }
 
-static void eviction_includes_earlier_pages_within_file(void **state)
+static void mapped_file_eviction_includes_earlier_pages(void **state)
 {
     (void)state;
     const struct file_map m = { .fs = w.fs, .map.n = 1000000 };
@@ -112,7 +112,7 @@ static void eviction_includes_earlier_pages_within_file(void **state)
     assert_string_equal(taken(&w.forgotten), "0+9 1+299999 100000+900000 ");
 }
 
-static void names_are_iterated_and_parsed_as_numbers(void **state)
+static void block_file_names_are_iterated_and_parsed_as_numbers(void **state)
 {
     (void)state;
     struct str rest = STR("000012\0"
@@ -134,13 +134,13 @@ static void names_are_iterated_and_parsed_as_numbers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(paths_are_formatted_and_truncated),
-        FIXTURE_TEST(output_is_buffered_until_full),
-        FIXTURE_TEST(first_write_error_is_kept),
-        FIXTURE_TEST(truncated_file_is_detected),
-        FIXTURE_TEST(only_non_empty_files_are_mapped),
-        FIXTURE_TEST(eviction_includes_earlier_pages_within_file),
-        FIXTURE_TEST(names_are_iterated_and_parsed_as_numbers),
+        FIXTURE_TEST(block_file_paths_are_formatted_and_truncated),
+        FIXTURE_TEST(block_file_output_is_buffered_until_full),
+        FIXTURE_TEST(block_file_keeps_first_write_error),
+        FIXTURE_TEST(truncated_block_file_is_detected),
+        FIXTURE_TEST(only_non_empty_block_files_are_mapped),
+        FIXTURE_TEST(mapped_file_eviction_includes_earlier_pages),
+        FIXTURE_TEST(block_file_names_are_iterated_and_parsed_as_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

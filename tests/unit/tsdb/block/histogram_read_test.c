@@ -76,7 +76,7 @@ static const struct {
       "0:  | 1: on | 2: on | 3: on" },
 };
 
-static void valid_chunks_decode_to_expected_samples(void **state)
+static void valid_histogram_chunks_decode_to_expected_samples(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
@@ -84,7 +84,7 @@ static void valid_chunks_decode_to_expected_samples(void **state)
     assert_string_equal(shown(2, bits_of("16:0 8:0")), "");
 }
 
-static void truncated_chunks_are_rejected(void **state)
+static void truncated_histogram_chunks_are_rejected(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
@@ -92,7 +92,7 @@ static void truncated_chunks_are_rejected(void **state)
             assert_non_null(strchr(shown(whole[i].encoding, bytes), '!'));
 }
 
-static void corruption_errors_name_the_cause(void **state)
+static void histogram_chunk_corruption_errors_name_the_cause(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -124,7 +124,7 @@ static void corruption_errors_name_the_cause(void **state)
                     text_of("%zu %s", i, cases[i][1]).p);
 }
 
-static void layout_over_memory_limit_is_rejected(void **state)
+static void histogram_chunk_layout_over_memory_limit_is_rejected(void **state)
 {
     (void)state;
     const struct str bytes = bits_of(whole[2].bits);
@@ -146,10 +146,10 @@ static void layout_over_memory_limit_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(valid_chunks_decode_to_expected_samples),
-        FIXTURE_TEST(truncated_chunks_are_rejected),
-        FIXTURE_TEST(corruption_errors_name_the_cause),
-        FIXTURE_TEST(layout_over_memory_limit_is_rejected),
+        FIXTURE_TEST(valid_histogram_chunks_decode_to_expected_samples),
+        FIXTURE_TEST(truncated_histogram_chunks_are_rejected),
+        FIXTURE_TEST(histogram_chunk_corruption_errors_name_the_cause),
+        FIXTURE_TEST(histogram_chunk_layout_over_memory_limit_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -61,7 +61,7 @@ static const char *read_back(enum kind kind, struct str bytes)
 
 #define T100 " 1110 9:100 "
 
-static void integer_chunks_hold_deltas_of_deltas(void **state)
+static void integer_histogram_chunks_hold_deltas_of_deltas(void **state)
 {
     (void)state;
     assert_bytes(chunk_bytes(INTEGER,
@@ -76,7 +76,7 @@ static void integer_chunks_hold_deltas_of_deltas(void **state)
                          "110 6:10 0 0 11 5:2 6:61 61:2303591209400008705"));
 }
 
-static void float_chunks_xor_each_field_separately(void **state)
+static void float_histogram_chunks_xor_each_field_separately(void **state)
 {
     (void)state;
     assert_bytes(
@@ -89,7 +89,7 @@ static void float_chunks_xor_each_field_separately(void **state)
             "110 6:10 11 5:1 6:12 12:2049 11 5:1 6:12 12:2049 11 5:2 6:61 61:2304717109306851329"));
 }
 
-static void chunk_starting_stale_has_no_layout(void **state)
+static void histogram_chunk_starting_stale_has_no_layout(void **state)
 {
     (void)state;
     static const char stale[] = "schema=2 threshold=1 zero=1 count=2 sum=stale +0:1";
@@ -97,7 +97,7 @@ static void chunk_starting_stale_has_no_layout(void **state)
     assert_bytes(chunk_bytes(FLOAT, stale), bits_of("16:1 8:0 8:0 0 0 0" T100 "f:0 f:0 f:stale"));
 }
 
-static void thresholds_and_bounds_use_short_forms(void **state)
+static void histogram_chunk_thresholds_and_bounds_use_short_forms(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -121,7 +121,7 @@ static void thresholds_and_bounds_use_short_forms(void **state)
 
 /* Each case gives the flag of the new chunk after a rejected append and after a full chunk, first
  * for integer and then for float histograms. */
-static void reason_for_new_chunk_sets_its_reset_flag(void **state)
+static void reason_for_new_histogram_chunk_sets_its_reset_flag(void **state)
 {
     (void)state;
     static const char *const cases[][6] = {
@@ -181,7 +181,7 @@ static void reason_for_new_chunk_sets_its_reset_flag(void **state)
     }
 }
 
-static void chunk_layout_is_union_of_sample_layouts(void **state)
+static void histogram_chunk_layout_is_union_of_sample_layouts(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -222,7 +222,7 @@ static void write_side(struct buf *b, char sign, const uint64_t counts[12], uint
     }
 }
 
-static void gauges_with_any_layout_round_trip(void **state)
+static void gauge_histograms_with_any_layout_round_trip(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 200; seed++) {
@@ -252,7 +252,7 @@ static void gauges_with_any_layout_round_trip(void **state)
     }
 }
 
-static void last_sample_is_available_without_decoding(void **state)
+static void histogram_chunk_last_sample_is_available_without_decoding(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -276,7 +276,7 @@ static void last_sample_is_available_without_decoding(void **state)
     }
 }
 
-static void full_chunk_rejects_samples_and_can_be_restarted(void **state)
+static void full_histogram_chunk_rejects_samples_and_can_be_restarted(void **state)
 {
     (void)state;
     struct histogram_chunk c = chunk_of(INTEGER, "count=1");
@@ -295,15 +295,15 @@ static void full_chunk_rejects_samples_and_can_be_restarted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(integer_chunks_hold_deltas_of_deltas),
-        FIXTURE_TEST(float_chunks_xor_each_field_separately),
-        FIXTURE_TEST(chunk_starting_stale_has_no_layout),
-        FIXTURE_TEST(thresholds_and_bounds_use_short_forms),
-        FIXTURE_TEST(reason_for_new_chunk_sets_its_reset_flag),
-        FIXTURE_TEST(chunk_layout_is_union_of_sample_layouts),
-        FIXTURE_TEST(gauges_with_any_layout_round_trip),
-        FIXTURE_TEST(last_sample_is_available_without_decoding),
-        FIXTURE_TEST(full_chunk_rejects_samples_and_can_be_restarted),
+        FIXTURE_TEST(integer_histogram_chunks_hold_deltas_of_deltas),
+        FIXTURE_TEST(float_histogram_chunks_xor_each_field_separately),
+        FIXTURE_TEST(histogram_chunk_starting_stale_has_no_layout),
+        FIXTURE_TEST(histogram_chunk_thresholds_and_bounds_use_short_forms),
+        FIXTURE_TEST(reason_for_new_histogram_chunk_sets_its_reset_flag),
+        FIXTURE_TEST(histogram_chunk_layout_is_union_of_sample_layouts),
+        FIXTURE_TEST(gauge_histograms_with_any_layout_round_trip),
+        FIXTURE_TEST(histogram_chunk_last_sample_is_available_without_decoding),
+        FIXTURE_TEST(full_histogram_chunk_rejects_samples_and_can_be_restarted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -71,7 +71,7 @@ static bool count_value(void *arg, struct str value, uint64_t list_at)
     return true;
 }
 
-static void each_series_is_found_by_its_labels(void **state)
+static void block_index_finds_each_series_by_its_labels(void **state)
 {
     (void)state;
     struct fixture w;
@@ -100,7 +100,7 @@ static void each_series_is_found_by_its_labels(void **state)
     end(&w);
 }
 
-static void label_values_and_postings_are_complete(void **state)
+static void block_index_label_values_and_postings_are_complete(void **state)
 {
     (void)state;
     struct fixture w;
@@ -128,7 +128,7 @@ static void label_values_and_postings_are_complete(void **state)
     end(&w);
 }
 
-static void corrupt_offset_table_is_rejected(void **state)
+static void corrupt_block_index_offset_table_is_rejected(void **state)
 {
     (void)state;
     struct fixture w;
@@ -147,9 +147,9 @@ static void corrupt_offset_table_is_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_series_is_found_by_its_labels),
-        cmocka_unit_test(label_values_and_postings_are_complete),
-        cmocka_unit_test(corrupt_offset_table_is_rejected),
+        cmocka_unit_test(block_index_finds_each_series_by_its_labels),
+        cmocka_unit_test(block_index_label_values_and_postings_are_complete),
+        cmocka_unit_test(corrupt_block_index_offset_table_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

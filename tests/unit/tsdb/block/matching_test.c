@@ -68,7 +68,7 @@ static bool select_series(void)
     return p;
 }
 
-static void selector_makes_only_necessary_lookups(void **state)
+static void selector_makes_only_necessary_index_lookups(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -106,7 +106,7 @@ static void selector_makes_only_necessary_lookups(void **state)
     }
 }
 
-static void matcher_pairs_select_their_intersection(void **state)
+static void matcher_pairs_select_intersection_of_postings(void **state)
 {
     (void)state;
     static const char *const texts[] = { "", "x", "z", ".*", ".+", "x|y", "|x", "x.*", ".*y" };
@@ -133,7 +133,7 @@ static bool select_by_many(size_t n, struct str value)
     return select_series();
 }
 
-static void matcher_and_scan_counts_are_limited(void **state)
+static void index_selector_limits_matchers_and_label_value_scans(void **state)
 {
     (void)state;
     assert_true(select_by_many(4096, STR("x")));
@@ -148,9 +148,9 @@ static void matcher_and_scan_counts_are_limited(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(selector_makes_only_necessary_lookups),
-        FIXTURE_TEST(matcher_pairs_select_their_intersection),
-        FIXTURE_TEST(matcher_and_scan_counts_are_limited),
+        FIXTURE_TEST(selector_makes_only_necessary_index_lookups),
+        FIXTURE_TEST(matcher_pairs_select_intersection_of_postings),
+        FIXTURE_TEST(index_selector_limits_matchers_and_label_value_scans),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ static const char text[] =
     "\t\t\"hints\": [\"from-out-of-order\"]\n\t},\n\t\"version\": 1,\n\t\"thanos\": {\"labels\": "
     "{\"a\": \"b\"}}\n}";
 
-static void meta_round_trips(void **state)
+static void block_meta_json_round_trips(void **state)
 {
     (void)state;
     struct block_meta m = { 0 }, back = { 0 }, copy = { 0 };
@@ -49,7 +49,7 @@ static void meta_round_trips(void **state)
     buf_deinit(&twice);
 }
 
-static void invalid_meta_is_rejected(void **state)
+static void invalid_block_meta_json_is_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -69,7 +69,7 @@ static void invalid_meta_is_rejected(void **state)
     }
 }
 
-static void sources_are_sorted_and_unique(void **state)
+static void block_meta_sources_are_sorted_and_unique(void **state)
 {
     (void)state;
     struct block_meta m = { 0 };
@@ -103,7 +103,7 @@ static const char *rewritten(const char *members)
     return taken(&b);
 }
 
-static void every_member_is_written_as_prometheus_writes_it(void **state)
+static void every_meta_json_field_is_written_as_prometheus_writes_it(void **state)
 {
     (void)state;
     static const char whole[] =
@@ -134,7 +134,7 @@ static void every_member_is_written_as_prometheus_writes_it(void **state)
     block_meta_deinit(&copy);
 }
 
-static void unusual_members_are_skipped_or_normalized(void **state)
+static void unusual_meta_json_fields_are_skipped_or_normalized(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -165,7 +165,7 @@ static void unusual_members_are_skipped_or_normalized(void **state)
     assert_rejected(block_meta_decode(STR("{\"version\": 1}"), &m, &w.err), ERR_INVALID, "no ulid");
 }
 
-static void unknown_member_can_be_read_replaced_or_added(void **state)
+static void unknown_meta_json_field_can_be_read_replaced_or_added(void **state)
 {
     (void)state;
     struct block_meta m = { 0 };
@@ -181,7 +181,7 @@ static void unknown_member_can_be_read_replaced_or_added(void **state)
     block_meta_deinit(&m);
 }
 
-static void new_meta_is_own_source_and_sorts_by_time_then_ulid(void **state)
+static void new_block_is_own_source_and_sorts_by_time_then_ulid(void **state)
 {
     (void)state;
     const struct ulid a = { A }, b = { B };
@@ -200,13 +200,13 @@ static void new_meta_is_own_source_and_sorts_by_time_then_ulid(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(meta_round_trips),
-        FIXTURE_TEST(invalid_meta_is_rejected),
-        FIXTURE_TEST(sources_are_sorted_and_unique),
-        FIXTURE_TEST(every_member_is_written_as_prometheus_writes_it),
-        FIXTURE_TEST(unusual_members_are_skipped_or_normalized),
-        FIXTURE_TEST(unknown_member_can_be_read_replaced_or_added),
-        FIXTURE_TEST(new_meta_is_own_source_and_sorts_by_time_then_ulid),
+        FIXTURE_TEST(block_meta_json_round_trips),
+        FIXTURE_TEST(invalid_block_meta_json_is_rejected),
+        FIXTURE_TEST(block_meta_sources_are_sorted_and_unique),
+        FIXTURE_TEST(every_meta_json_field_is_written_as_prometheus_writes_it),
+        FIXTURE_TEST(unusual_meta_json_fields_are_skipped_or_normalized),
+        FIXTURE_TEST(unknown_meta_json_field_can_be_read_replaced_or_added),
+        FIXTURE_TEST(new_block_is_own_source_and_sorts_by_time_then_ulid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ static void push(struct raw_samples *s, int64_t from, int64_t to, int64_t step)
 
 /* One replica has a gap from 80 to 120 s. The merge switches after two missed intervals and stays
  * with the other replica. */
-static void merge_switches_replica_only_at_a_gap(void **state)
+static void penalty_deduplication_switches_replica_only_at_a_gap(void **state)
 {
     (void)state;
     struct raw_samples a = { 0 }, b = { 0 }, out = { 0 };
@@ -60,7 +60,7 @@ static void expect(const int64_t *a, const int64_t *b, const int64_t *want)
 }
 #define TIMES(...) ((const int64_t[]){ __VA_ARGS__, 0 })
 
-static void penalty_end_is_exact_to_the_millisecond(void **state)
+static void deduplication_penalty_end_is_exact_to_the_millisecond(void **state)
 {
     (void)state;
     expect(TIMES(1), TIMES(1, 5001, 5002, 5003), TIMES(1, -5002, -5003));
@@ -69,7 +69,7 @@ static void penalty_end_is_exact_to_the_millisecond(void **state)
     expect(TIMES(1, 10001), TIMES(2, 10002, 30001, 30002), TIMES(1, 10001, -30002));
 }
 
-static void replica_switch_clears_histogram_reset_hint(void **state)
+static void deduplication_clears_histogram_reset_hint_on_replica_switch(void **state)
 {
     (void)state;
     const struct float_histogram h = { .hint = RESET_NO };
@@ -95,9 +95,9 @@ static void replica_switch_clears_histogram_reset_hint(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(merge_switches_replica_only_at_a_gap),
-        cmocka_unit_test(penalty_end_is_exact_to_the_millisecond),
-        cmocka_unit_test(replica_switch_clears_histogram_reset_hint),
+        cmocka_unit_test(penalty_deduplication_switches_replica_only_at_a_gap),
+        cmocka_unit_test(deduplication_penalty_end_is_exact_to_the_millisecond),
+        cmocka_unit_test(deduplication_clears_histogram_reset_hint_on_replica_switch),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,7 +82,7 @@ static struct model random_tree(struct rng *r, int depth)
     return m;
 }
 
-static void random_trees_return_their_set_in_order(void **state)
+static void random_postings_expressions_return_their_set_in_order(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 500; seed++) {
@@ -106,7 +106,7 @@ static void random_trees_return_their_set_in_order(void **state)
     }
 }
 
-static void seek_finds_every_position_within_bounds(void **state)
+static void postings_seek_finds_every_position_within_bounds(void **state)
 {
     (void)state;
     for (uint32_t n = 1; n < 20; n++) {
@@ -124,7 +124,7 @@ static void seek_finds_every_position_within_bounds(void **state)
     }
 }
 
-static void trivial_operands_are_elided_and_shortest_leads(void **state)
+static void postings_skip_trivial_operands_and_start_with_shortest(void **state)
 {
     (void)state;
     struct postings *none = postings_empty(&w.arena), *two = series_of(1, 1, 2),
@@ -143,7 +143,7 @@ static void trivial_operands_are_elided_and_shortest_leads(void **state)
     assert_true(v[0] == two && v[1] == three && v[2] == four);
 }
 
-static void large_dense_union_uses_a_bitmap(void **state)
+static void large_dense_postings_union_uses_a_bitmap(void **state)
 {
     (void)state;
     static const struct {
@@ -174,7 +174,7 @@ static void large_dense_union_uses_a_bitmap(void **state)
     }
 }
 
-static void unsorted_list_stays_within_bitmap(void **state)
+static void unsorted_postings_list_stays_within_bitmap(void **state)
 {
     (void)state;
     static const uint32_t wild[] = { 64, 128, 0, UINT32_MAX, 65 }, backwards[] = { 640, 1 };
@@ -189,7 +189,7 @@ static void unsorted_list_stays_within_bitmap(void **state)
     assert_int_equal(postings_union(&w.arena, many, ARRAY_LEN(many), &w.err)->u.bits.n, 1);
 }
 
-static void value_list_grows_until_memory_limit(void **state)
+static void label_value_list_grows_until_memory_limit(void **state)
 {
     (void)state;
     struct arena small;
@@ -209,12 +209,12 @@ static void value_list_grows_until_memory_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(random_trees_return_their_set_in_order),
-        FIXTURE_TEST(seek_finds_every_position_within_bounds),
-        FIXTURE_TEST(trivial_operands_are_elided_and_shortest_leads),
-        FIXTURE_TEST(large_dense_union_uses_a_bitmap),
-        FIXTURE_TEST(unsorted_list_stays_within_bitmap),
-        FIXTURE_TEST(value_list_grows_until_memory_limit),
+        FIXTURE_TEST(random_postings_expressions_return_their_set_in_order),
+        FIXTURE_TEST(postings_seek_finds_every_position_within_bounds),
+        FIXTURE_TEST(postings_skip_trivial_operands_and_start_with_shortest),
+        FIXTURE_TEST(large_dense_postings_union_uses_a_bitmap),
+        FIXTURE_TEST(unsorted_postings_list_stays_within_bitmap),
+        FIXTURE_TEST(label_value_list_grows_until_memory_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

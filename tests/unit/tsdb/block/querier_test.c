@@ -62,7 +62,7 @@ static void expect(struct block *b, struct query x, const char *samples, const c
         .matchers = m, .mint = a, .maxt = b, .from = c, .to = d, __VA_ARGS__                       \
     }
 
-static void select_returns_matching_series_in_range(void **state)
+static void block_select_returns_matching_series_in_range(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -83,7 +83,7 @@ static void select_returns_matching_series_in_range(void **state)
     block_release(b);
 }
 
-static void deleted_samples_are_hidden(void **state)
+static void block_querier_hides_deleted_samples(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -95,7 +95,7 @@ static void deleted_samples_are_hidden(void **state)
     block_release(b);
 }
 
-static void querier_retains_block_and_appends_to_columns(void **state)
+static void block_querier_retains_block_and_appends_to_sample_arrays(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -153,7 +153,7 @@ static const char *listed(struct block *block, const char *name, const char *mat
     return taken(&b);
 }
 
-static void label_names_and_values_respect_matchers(void **state)
+static void block_label_names_and_values_respect_matchers(void **state)
 {
     (void)state;
     static const struct {
@@ -186,7 +186,7 @@ static struct block *wide_block(struct buf *numbers)
     return given_block('A', taken(&text));
 }
 
-static void long_label_lists_are_complete(void **state)
+static void block_querier_returns_long_label_lists_completely(void **state)
 {
     (void)state;
     struct buf numbers = { 0 };
@@ -197,7 +197,7 @@ static void long_label_lists_are_complete(void **state)
     block_release(b);
 }
 
-static void query_over_memory_limit_fails(void **state)
+static void block_query_over_memory_limit_fails(void **state)
 {
     (void)state;
     static const char series_rejected[] = "too many series: the query's memory is full";
@@ -232,7 +232,7 @@ static void query_over_memory_limit_fails(void **state)
     block_release(b);
 }
 
-static void corrupt_index_is_reported_by_each_operation(void **state)
+static void corrupt_block_index_is_reported_by_each_operation(void **state)
 {
     (void)state;
     struct block *b = with_index(given_block('A', series), (struct index_parts)SMALL_INDEX);
@@ -258,7 +258,7 @@ static void corrupt_index_is_reported_by_each_operation(void **state)
     block_release(b);
 }
 
-static void query_over_two_hours_evicts_scanned_pages(void **state)
+static void block_query_over_two_hours_evicts_mapped_pages(void **state)
 {
     (void)state;
     enum { HOURS_2 = 7200000 };
@@ -274,15 +274,15 @@ static void query_over_two_hours_evicts_scanned_pages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(select_returns_matching_series_in_range),
-        FIXTURE_TEST(deleted_samples_are_hidden),
-        FIXTURE_TEST(querier_retains_block_and_appends_to_columns),
+        FIXTURE_TEST(block_select_returns_matching_series_in_range),
+        FIXTURE_TEST(block_querier_hides_deleted_samples),
+        FIXTURE_TEST(block_querier_retains_block_and_appends_to_sample_arrays),
         FIXTURE_TEST(chunks_are_read_lazily_and_corruption_marks_block),
-        FIXTURE_TEST(label_names_and_values_respect_matchers),
-        FIXTURE_TEST(long_label_lists_are_complete),
-        FIXTURE_TEST(query_over_memory_limit_fails),
-        FIXTURE_TEST(corrupt_index_is_reported_by_each_operation),
-        FIXTURE_TEST(query_over_two_hours_evicts_scanned_pages),
+        FIXTURE_TEST(block_label_names_and_values_respect_matchers),
+        FIXTURE_TEST(block_querier_returns_long_label_lists_completely),
+        FIXTURE_TEST(block_query_over_memory_limit_fails),
+        FIXTURE_TEST(corrupt_block_index_is_reported_by_each_operation),
+        FIXTURE_TEST(block_query_over_two_hours_evicts_mapped_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

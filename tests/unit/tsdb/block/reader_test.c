@@ -58,7 +58,7 @@ static const char *all_but(const char *name, const char *value)
     return ok ? shown_postings(postings_union(&w.arena, l.v, l.n, &w.err)) : rejection();
 }
 
-static void small_index_is_read_completely(void **state)
+static void small_block_index_is_read_completely(void **state)
 {
     (void)state;
     struct index_series s = { 0 };
@@ -89,7 +89,7 @@ static void small_index_is_read_completely(void **state)
     assert_true(!s.symbols && !r.p);
 }
 
-static void in_version_one_references_are_offsets(void **state)
+static void block_index_version_1_references_are_offsets(void **state)
 {
     (void)state;
     struct index_series s = { 0 };
@@ -110,7 +110,7 @@ static void in_version_one_references_are_offsets(void **state)
     index_reader_close(&r);
 }
 
-static void string_cache_is_not_shared_between_indexes(void **state)
+static void symbol_cache_is_not_shared_between_block_indexes(void **state)
 {
     (void)state;
     struct index_parts other = SMALL_INDEX;
@@ -145,7 +145,7 @@ static struct str with_toc(struct str bytes, size_t entry, uint64_t v)
     return str_of(p, bytes.n);
 }
 
-static void header_and_toc_are_checked_on_open(void **state)
+static void block_index_header_and_toc_are_checked_on_open(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
@@ -179,7 +179,7 @@ static void header_and_toc_are_checked_on_open(void **state)
         assert_string_equal(opening(index_of(x)), versions[x.version]);
 }
 
-static void symbols_and_the_table_are_checked_at_opening(void **state)
+static void block_index_symbols_and_offset_table_are_checked_on_open(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -201,7 +201,7 @@ static void symbols_and_the_table_are_checked_at_opening(void **state)
             cases[i][2]);
 }
 
-static void a_series_is_checked_when_it_is_read(void **state)
+static void block_index_series_is_checked_when_it_is_read(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -232,7 +232,7 @@ static void a_series_is_checked_when_it_is_read(void **state)
     index_series_deinit(&s);
 }
 
-static void postings_list_is_validated_when_read(void **state)
+static void block_index_postings_list_is_validated_when_read(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
@@ -262,7 +262,7 @@ static bool note_value(void *text, struct str value, uint64_t list_at)
     return b->n < 3 * strlen("00@0 ");
 }
 
-static void value_lookup_uses_sampled_offsets(void **state)
+static void block_index_value_lookup_uses_sampled_offsets(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -294,14 +294,14 @@ static void value_lookup_uses_sampled_offsets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(small_index_is_read_completely),
-        FIXTURE_TEST(in_version_one_references_are_offsets),
-        FIXTURE_TEST(string_cache_is_not_shared_between_indexes),
-        FIXTURE_TEST(header_and_toc_are_checked_on_open),
-        FIXTURE_TEST(symbols_and_the_table_are_checked_at_opening),
-        FIXTURE_TEST(a_series_is_checked_when_it_is_read),
-        FIXTURE_TEST(postings_list_is_validated_when_read),
-        FIXTURE_TEST(value_lookup_uses_sampled_offsets),
+        FIXTURE_TEST(small_block_index_is_read_completely),
+        FIXTURE_TEST(block_index_version_1_references_are_offsets),
+        FIXTURE_TEST(symbol_cache_is_not_shared_between_block_indexes),
+        FIXTURE_TEST(block_index_header_and_toc_are_checked_on_open),
+        FIXTURE_TEST(block_index_symbols_and_offset_table_are_checked_on_open),
+        FIXTURE_TEST(block_index_series_is_checked_when_it_is_read),
+        FIXTURE_TEST(block_index_postings_list_is_validated_when_read),
+        FIXTURE_TEST(block_index_value_lookup_uses_sampled_offsets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

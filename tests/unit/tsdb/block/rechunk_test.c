@@ -22,7 +22,7 @@ static struct encoded_chunk cut_short(struct encoded_chunk c)
     return c;
 }
 
-static void decode_skips_deleted_and_out_of_range_samples(void **state)
+static void chunk_decode_skips_deleted_and_out_of_range_samples(void **state)
 {
     (void)state;
     static const char *const chunks[] = {
@@ -81,7 +81,7 @@ static struct raw_samples decoded(const char *text)
     return s;
 }
 
-static void merge_prefers_first_input_and_clears_reset_hints(void **state)
+static void chunk_merge_prefers_first_input_and_clears_reset_hints(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -138,7 +138,7 @@ static void chunks_end_at_limit_type_change_or_reset(void **state)
     }
 }
 
-static void chunk_after_reset_has_reset_flag(void **state)
+static void chunk_after_counter_reset_has_reset_flag(void **state)
 {
     (void)state;
     struct chunk_list l = chunks_of(STR("1=h2 2=h1 3=H1"));
@@ -148,7 +148,7 @@ static void chunk_after_reset_has_reset_flag(void **state)
     chunk_list_deinit(&l);
 }
 
-static void unlimited_chunk_ends_at_maximum_count(void **state)
+static void chunk_without_limit_ends_at_maximum_sample_count(void **state)
 {
     (void)state;
     struct raw_samples s = { 0 };
@@ -161,7 +161,7 @@ static void unlimited_chunk_ends_at_maximum_count(void **state)
     chunk_list_deinit(&l);
 }
 
-static void visitor_error_stops_encoding(void **state)
+static void callback_error_stops_chunk_encoding(void **state)
 {
     (void)state;
     struct raw_samples s = samples_of(STR("1=1 2=h2 3=h1 4=h0 5=1"));
@@ -233,7 +233,7 @@ static void last_wins(const struct raw_samples *x, const struct raw_samples *y, 
     raw_merge(y, x, a, out);
 }
 
-static void custom_merger_receives_run_and_next_chunk(void **state)
+static void chunk_merge_callback_receives_merged_samples_and_next_chunk(void **state)
 {
     (void)state;
     struct chunk_list in = chunks_of(STR("3=3|2=2 3=2|1=1 2=1|0=1|1=1 2=1")),
@@ -245,7 +245,7 @@ static void custom_merger_receives_run_and_next_chunk(void **state)
     assert_string_equal(shown_list(&in), "1=1 2=1|2=2 3=2|3=3");
 }
 
-static void columns_drop_deleted_samples_from_offset(void **state)
+static void sample_arrays_drop_deleted_samples_from_given_offset(void **state)
 {
     (void)state;
     struct columns c = { 0 };
@@ -264,17 +264,17 @@ static void columns_drop_deleted_samples_from_offset(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(decode_skips_deleted_and_out_of_range_samples),
+        FIXTURE_TEST(chunk_decode_skips_deleted_and_out_of_range_samples),
         FIXTURE_TEST(corrupt_chunk_fails_decode_trim_and_merge),
-        FIXTURE_TEST(merge_prefers_first_input_and_clears_reset_hints),
+        FIXTURE_TEST(chunk_merge_prefers_first_input_and_clears_reset_hints),
         FIXTURE_TEST(chunks_end_at_limit_type_change_or_reset),
-        FIXTURE_TEST(chunk_after_reset_has_reset_flag),
-        FIXTURE_TEST(unlimited_chunk_ends_at_maximum_count),
-        FIXTURE_TEST(visitor_error_stops_encoding),
+        FIXTURE_TEST(chunk_after_counter_reset_has_reset_flag),
+        FIXTURE_TEST(chunk_without_limit_ends_at_maximum_sample_count),
+        FIXTURE_TEST(callback_error_stops_chunk_encoding),
         FIXTURE_TEST(deleting_samples_does_not_split_chunk),
         FIXTURE_TEST(only_overlapping_or_partial_chunks_are_reencoded),
-        FIXTURE_TEST(custom_merger_receives_run_and_next_chunk),
-        FIXTURE_TEST(columns_drop_deleted_samples_from_offset),
+        FIXTURE_TEST(chunk_merge_callback_receives_merged_samples_and_next_chunk),
+        FIXTURE_TEST(sample_arrays_drop_deleted_samples_from_given_offset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -52,7 +52,7 @@ static bool write_series(uint64_t limit_bytes, const char *series, struct buf *p
 }
 
 /* A chunk has 6 bytes of overhead, but the size estimate assumes 10. */
-static void a_series_stays_in_one_file_where_it_fits(void **state)
+static void series_stays_in_one_chunk_segment_file_where_it_fits(void **state)
 {
     (void)state;
     static const struct {
@@ -74,7 +74,7 @@ static void a_series_stays_in_one_file_where_it_fits(void **state)
     }
 }
 
-static void files_are_numbered_and_durable(void **state)
+static void chunk_segment_files_are_numbered_and_durable(void **state)
 {
     (void)state;
     assert_true(write_series(20, "2|3", &w.forgotten));
@@ -90,7 +90,7 @@ static bool write_three_files(void)
     return write_series(20, "2|2 2", &w.forgotten);
 }
 
-static void io_errors_are_reported(void **state)
+static void chunk_segment_io_errors_are_reported(void **state)
 {
     (void)state;
     assert_int_equal(check_each_fault_is_reported(write_three_files), 2 + 3 * 3 + 1 + 3 * 3);
@@ -104,7 +104,7 @@ static void io_errors_are_reported(void **state)
     segments_writer_abandon(&x);
 }
 
-static void header_is_required_and_other_files_are_ignored(void **state)
+static void chunk_segment_needs_header_and_other_files_are_ignored(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -134,7 +134,7 @@ static bool list_many(struct fs *fs, struct str path, struct buf *out, struct er
     return true;
 }
 
-static void file_count_is_limited(void **state)
+static void chunk_segment_file_count_is_limited(void **state)
 {
     (void)state;
     struct segments_reader r;
@@ -195,7 +195,7 @@ static void chunk_is_fetched_and_bounds_and_checksum_verified(void **state)
 
 /* Offsets are relative to 256 KiB, because each eviction starts that much earlier. The second file
  * ends at 150. */
-static void only_long_scans_evict_pages(void **state)
+static void only_long_chunk_scans_evict_mapped_pages(void **state)
 {
     (void)state;
     enum { BASE = 262144 };
@@ -229,13 +229,13 @@ static void only_long_scans_evict_pages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(a_series_stays_in_one_file_where_it_fits),
-        FIXTURE_TEST(files_are_numbered_and_durable),
-        FIXTURE_TEST(io_errors_are_reported),
-        FIXTURE_TEST(header_is_required_and_other_files_are_ignored),
-        FIXTURE_TEST(file_count_is_limited),
+        FIXTURE_TEST(series_stays_in_one_chunk_segment_file_where_it_fits),
+        FIXTURE_TEST(chunk_segment_files_are_numbered_and_durable),
+        FIXTURE_TEST(chunk_segment_io_errors_are_reported),
+        FIXTURE_TEST(chunk_segment_needs_header_and_other_files_are_ignored),
+        FIXTURE_TEST(chunk_segment_file_count_is_limited),
         FIXTURE_TEST(chunk_is_fetched_and_bounds_and_checksum_verified),
-        FIXTURE_TEST(only_long_scans_evict_pages),
+        FIXTURE_TEST(only_long_chunk_scans_evict_mapped_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

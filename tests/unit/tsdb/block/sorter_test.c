@@ -43,7 +43,7 @@ static void postings_are_complete_after_spilling_to_disk(void **state)
     }
 }
 
-static void spill_read_error_ends_output(void **state)
+static void read_error_of_spilled_postings_ends_sorted_output(void **state)
 {
     (void)state;
     for (uint32_t sound = 0; sound < 2; sound++) {
@@ -74,7 +74,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(postings_are_complete_after_spilling_to_disk),
-        cmocka_unit_test(spill_read_error_ends_output),
+        cmocka_unit_test(read_error_of_spilled_postings_ends_sorted_output),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

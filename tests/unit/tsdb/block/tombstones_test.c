@@ -8,7 +8,7 @@
 
 enum { MOMENTS = 64 };
 
-static void intervals_match_a_set_of_timestamps(void **state)
+static void tombstone_intervals_match_a_set_of_timestamps(void **state)
 {
     (void)state;
     struct rng rng;
@@ -41,7 +41,7 @@ static void intervals_match_a_set_of_timestamps(void **state)
     }
 }
 
-static void file_round_trips_and_corruption_is_detected(void **state)
+static void tombstone_file_round_trips_and_corruption_is_detected(void **state)
 {
     (void)state;
     struct tombstones t = { 0 }, back = { 0 };
@@ -75,7 +75,7 @@ static struct str file_of(const char *entries)
     return bytes_of(text_of("0130ba30 01 %s %08x", entries, crc32c(0, bytes.p, bytes.n)).p);
 }
 
-static void file_bytes_match_format(void **state)
+static void tombstone_file_bytes_match_format(void **state)
 {
     (void)state;
     struct tombstones t = { 0 };
@@ -94,7 +94,7 @@ static void file_bytes_match_format(void **state)
     tombstones_deinit(&clone);
 }
 
-static void missing_file_is_empty_and_corrupt_file_is_named(void **state)
+static void missing_tombstone_file_is_empty_and_corrupt_one_is_named(void **state)
 {
     (void)state;
     const struct {
@@ -118,7 +118,7 @@ static void missing_file_is_empty_and_corrupt_file_is_named(void **state)
     assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err));
 }
 
-static void tombstone_body_requires_version_1(void **state)
+static void tombstone_file_requires_format_version_1(void **state)
 {
     (void)state;
     struct tombstones t = { 0 };
@@ -132,7 +132,7 @@ static void tombstone_body_requires_version_1(void **state)
     tombstones_deinit(&t);
 }
 
-static void intervals_merge_at_int64_limits(void **state)
+static void tombstone_intervals_merge_at_int64_limits(void **state)
 {
     (void)state;
     struct intervals s = { 0 };
@@ -147,12 +147,12 @@ static void intervals_merge_at_int64_limits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(intervals_match_a_set_of_timestamps),
-        FIXTURE_TEST(file_round_trips_and_corruption_is_detected),
-        FIXTURE_TEST(file_bytes_match_format),
-        FIXTURE_TEST(missing_file_is_empty_and_corrupt_file_is_named),
-        FIXTURE_TEST(tombstone_body_requires_version_1),
-        FIXTURE_TEST(intervals_merge_at_int64_limits),
+        FIXTURE_TEST(tombstone_intervals_match_a_set_of_timestamps),
+        FIXTURE_TEST(tombstone_file_round_trips_and_corruption_is_detected),
+        FIXTURE_TEST(tombstone_file_bytes_match_format),
+        FIXTURE_TEST(missing_tombstone_file_is_empty_and_corrupt_one_is_named),
+        FIXTURE_TEST(tombstone_file_requires_format_version_1),
+        FIXTURE_TEST(tombstone_intervals_merge_at_int64_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

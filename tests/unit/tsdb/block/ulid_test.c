@@ -21,7 +21,7 @@ static void new_ulid_has_timestamp_and_random_suffix(void **state)
     assert_int_equal(ulid_time(&(struct ulid){ "00000001?2" }), 32 * 32 + 2);
 }
 
-static void parse_requires_26_base32_characters(void **state)
+static void ulid_parser_requires_26_base32_characters(void **state)
 {
     (void)state;
     static const struct str bad[] = {
@@ -39,7 +39,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         FIXTURE_TEST(new_ulid_has_timestamp_and_random_suffix),
-        FIXTURE_TEST(parse_requires_26_base32_characters),
+        FIXTURE_TEST(ulid_parser_requires_26_base32_characters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

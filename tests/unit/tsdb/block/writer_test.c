@@ -25,7 +25,7 @@ static bool write_small_index(void)
            index_writer_finish(&x, &w.err);
 }
 
-static void index_bytes_match_format(void **state)
+static void block_index_bytes_match_format(void **state)
 {
     (void)state;
     assert_true(check_each_fault_is_reported(write_small_index) > 6);
@@ -33,7 +33,7 @@ static void index_bytes_match_format(void **state)
     assert_string_equal(listing("."), "index ");
 }
 
-static void series_and_chunks_must_ascend(void **state)
+static void block_writer_requires_ascending_series_and_chunks(void **state)
 {
     (void)state;
     static const struct {
@@ -64,7 +64,7 @@ static void series_and_chunks_must_ascend(void **state)
     }
 }
 
-static void first_series_may_be_unlabeled_and_limit_is_64_gib(void **state)
+static void block_index_allows_unlabeled_first_series_and_64_gib(void **state)
 {
     (void)state;
     static const uint32_t labels[] = { 0, 2, 1, 2 };
@@ -77,7 +77,7 @@ static void first_series_may_be_unlabeled_and_limit_is_64_gib(void **state)
     index_writer_abandon(&x);
 }
 
-static void write_error_is_reported_by_next_series(void **state)
+static void block_write_error_is_reported_by_next_series(void **state)
 {
     (void)state;
     struct index_writer x;
@@ -103,7 +103,7 @@ static bool write_whole_block(void)
     return ok && written;
 }
 
-static void a_block_is_durable_or_leaves_nothing(void **state)
+static void written_block_is_durable_or_leaves_no_files(void **state)
 {
     (void)state;
     assert_true(check_each_fault_is_reported(write_whole_block) > 20);
@@ -128,7 +128,7 @@ static void block_stats_count_written_data(void **state)
     assert_memory_equal(&meta.stats, &wanted, sizeof wanted);
 }
 
-static void aggregates_count_as_neither_floats_nor_histograms(void **state)
+static void downsampled_chunks_count_as_neither_floats_nor_histograms(void **state)
 {
     (void)state;
     struct block_meta meta = { .ulid = ulid_of('A') };
@@ -154,13 +154,13 @@ static void block_without_samples_is_not_created(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(index_bytes_match_format),
-        FIXTURE_TEST(series_and_chunks_must_ascend),
-        FIXTURE_TEST(first_series_may_be_unlabeled_and_limit_is_64_gib),
-        FIXTURE_TEST(write_error_is_reported_by_next_series),
-        FIXTURE_TEST(a_block_is_durable_or_leaves_nothing),
+        FIXTURE_TEST(block_index_bytes_match_format),
+        FIXTURE_TEST(block_writer_requires_ascending_series_and_chunks),
+        FIXTURE_TEST(block_index_allows_unlabeled_first_series_and_64_gib),
+        FIXTURE_TEST(block_write_error_is_reported_by_next_series),
+        FIXTURE_TEST(written_block_is_durable_or_leaves_no_files),
         FIXTURE_TEST(block_stats_count_written_data),
-        FIXTURE_TEST(aggregates_count_as_neither_floats_nor_histograms),
+        FIXTURE_TEST(downsampled_chunks_count_as_neither_floats_nor_histograms),
         FIXTURE_TEST(block_without_samples_is_not_created),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

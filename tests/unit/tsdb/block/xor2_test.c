@@ -22,7 +22,7 @@ static const double values[] = {
     1, 1, 1, 2, 3, 3, 0, 3, -0.25, 1e300, 0, 1e300, 1.5e300
 }; /* 0 stands for a staleness marker. */
 
-static void chunks_decode_and_truncation_is_an_error(void **state)
+static void xor2_chunks_decode_and_truncation_is_an_error(void **state)
 {
     (void)state;
     for (size_t k = 0; k < ARRAY_LEN(chunks); k++) {
@@ -60,7 +60,7 @@ static const char *last_of(unsigned n, const char *bits)
         .p;
 }
 
-static void each_prefix_decodes_its_time_and_value(void **state)
+static void each_xor2_bit_prefix_decodes_its_time_and_value(void **state)
 {
     (void)state;
     static const struct {
@@ -86,7 +86,7 @@ static void each_prefix_decodes_its_time_and_value(void **state)
         assert_string_equal(last_of(cases[i].n, cases[i].bits), cases[i].last);
 }
 
-static void decoder_skips_start_times_and_never_xors_with_stale_nan(void **state)
+static void xor2_decoder_skips_start_times_and_never_xors_with_stale_nan(void **state)
 {
     (void)state;
     const struct str bytes =
@@ -102,9 +102,9 @@ static void decoder_skips_start_times_and_never_xors_with_stale_nan(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(chunks_decode_and_truncation_is_an_error),
-        FIXTURE_TEST(each_prefix_decodes_its_time_and_value),
-        FIXTURE_TEST(decoder_skips_start_times_and_never_xors_with_stale_nan),
+        FIXTURE_TEST(xor2_chunks_decode_and_truncation_is_an_error),
+        FIXTURE_TEST(each_xor2_bit_prefix_decodes_its_time_and_value),
+        FIXTURE_TEST(xor2_decoder_skips_start_times_and_never_xors_with_stale_nan),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

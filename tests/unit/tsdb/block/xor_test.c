@@ -70,7 +70,7 @@ static int64_t random_step(struct rng *r, int kind)
     return kind == 0 ? 15000 : 1 + (int64_t)rng_below(r, spans[rng_below(r, 9)]);
 }
 
-static void random_samples_round_trip(void **state)
+static void random_samples_round_trip_through_xor_chunk(void **state)
 {
     (void)state;
     struct rng r;
@@ -100,7 +100,7 @@ static void random_samples_round_trip(void **state)
     }
 }
 
-static void corrupt_times_are_not_reported_as_ascending(void **state)
+static void corrupt_xor_chunk_times_are_not_reported_as_ascending(void **state)
 {
     (void)state;
     struct rng r;
@@ -126,7 +126,7 @@ static void corrupt_times_are_not_reported_as_ascending(void **state)
     assert_true(fell > 100);
 }
 
-static void trailing_bytes_are_ignored(void **state)
+static void xor_chunk_trailing_bytes_are_ignored(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -141,7 +141,7 @@ static void trailing_bytes_are_ignored(void **state)
     assert_int_equal(t[2], 2000);
 }
 
-static void truncation_is_detected_or_harmless(void **state)
+static void xor_chunk_truncation_is_detected_or_harmless(void **state)
 {
     (void)state;
     struct rng r;
@@ -161,7 +161,7 @@ static void truncation_is_detected_or_harmless(void **state)
 
 /* This is the common case: a constant interval, and windows of every width that change
  * occasionally. */
-static void regular_counters_round_trip_and_detect_truncation(void **state)
+static void xor_chunk_of_counter_round_trips_and_detects_truncation(void **state)
 {
     (void)state;
     enum { N = 600 };
@@ -189,7 +189,7 @@ static void regular_counters_round_trip_and_detect_truncation(void **state)
     }
 }
 
-static void invalid_window_is_corrupt(void **state)
+static void xor_chunk_with_invalid_bit_window_is_corrupt(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -205,7 +205,7 @@ static void invalid_window_is_corrupt(void **state)
     buf_deinit(&b);
 }
 
-static void counters_at_a_fixed_interval_stay_small(void **state)
+static void xor_chunk_of_counter_at_fixed_interval_stays_small(void **state)
 {
     (void)state;
     static struct chunk c;
@@ -219,7 +219,7 @@ static void counters_at_a_fixed_interval_stay_small(void **state)
     assert_true(xor_bytes(&c.state) < 52);
 }
 
-static void fast_path_writes_identical_bytes(void **state)
+static void xor_chunk_fast_path_writes_identical_bytes(void **state)
 {
     (void)state;
     static struct chunk usual, steady;
@@ -250,7 +250,7 @@ static void fast_path_writes_identical_bytes(void **state)
     assert_true(taken > 64 * 500 / 2);
 }
 
-static void both_encoders_use_shortest_deltas_and_reuse_xor_window(void **state)
+static void both_xor_encoders_use_shortest_deltas_and_reuse_window(void **state)
 {
     (void)state;
     static const struct {
@@ -291,7 +291,7 @@ static void both_encoders_use_shortest_deltas_and_reuse_xor_window(void **state)
     mem_free(at_once.bytes);
 }
 
-static void times_are_reported_ascending_if_overflow_is_impossible(void **state)
+static void xor_chunk_times_count_as_ascending_if_they_cannot_overflow(void **state)
 {
     (void)state;
     const int64_t calm = INT64_C(1) << 46, far = INT64_MAX - 65535 * (calm - 1);
@@ -329,16 +329,16 @@ static void times_are_reported_ascending_if_overflow_is_impossible(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        FIXTURE_TEST(random_samples_round_trip),
-        FIXTURE_TEST(corrupt_times_are_not_reported_as_ascending),
-        FIXTURE_TEST(trailing_bytes_are_ignored),
-        FIXTURE_TEST(truncation_is_detected_or_harmless),
-        FIXTURE_TEST(regular_counters_round_trip_and_detect_truncation),
-        FIXTURE_TEST(invalid_window_is_corrupt),
-        FIXTURE_TEST(counters_at_a_fixed_interval_stay_small),
-        FIXTURE_TEST(fast_path_writes_identical_bytes),
-        FIXTURE_TEST(both_encoders_use_shortest_deltas_and_reuse_xor_window),
-        FIXTURE_TEST(times_are_reported_ascending_if_overflow_is_impossible),
+        FIXTURE_TEST(random_samples_round_trip_through_xor_chunk),
+        FIXTURE_TEST(corrupt_xor_chunk_times_are_not_reported_as_ascending),
+        FIXTURE_TEST(xor_chunk_trailing_bytes_are_ignored),
+        FIXTURE_TEST(xor_chunk_truncation_is_detected_or_harmless),
+        FIXTURE_TEST(xor_chunk_of_counter_round_trips_and_detects_truncation),
+        FIXTURE_TEST(xor_chunk_with_invalid_bit_window_is_corrupt),
+        FIXTURE_TEST(xor_chunk_of_counter_at_fixed_interval_stays_small),
+        FIXTURE_TEST(xor_chunk_fast_path_writes_identical_bytes),
+        FIXTURE_TEST(both_xor_encoders_use_shortest_deltas_and_reuse_window),
+        FIXTURE_TEST(xor_chunk_times_count_as_ascending_if_they_cannot_overflow),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -68,7 +68,7 @@ static void assert_place(void (*request)(struct wal *w, uint32_t *segment, uint6
     assert_int_equal(o, offset);
 }
 
-static void record_starts_new_segment_only_if_it_does_not_fit(void **state)
+static void wal_record_starts_new_segment_only_if_it_does_not_fit(void **state)
 {
     static const struct {
         size_t first, second;
@@ -110,7 +110,7 @@ static void wal_buffer_is_written_when_it_reaches_threshold(void **state)
     assert_int_equal(memfs_writes(disk), 2);
 }
 
-static void buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
+static void wal_buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
 {
     (void)state;
     start((struct wal_options){ .pending_max_bytes = 30 });
@@ -132,7 +132,7 @@ static void buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
     assert_place(wal_written, 0, PAGE + 107);
 }
 
-static void write_retry_backs_off_with_backlog_size_and_frees_buffer(void **state)
+static void wal_write_retry_backs_off_with_backlog_and_frees_buffer(void **state)
 {
     (void)state;
     start((struct wal_options){ .segment_bytes = PAGE });
@@ -144,7 +144,7 @@ static void write_retry_backs_off_with_backlog_size_and_frees_buffer(void **stat
     assert_true(put(1) && w.segment == 1 && w.pending.capacity > 0);
 }
 
-static void failed_rotation_extends_current_segment(void **state)
+static void failed_wal_rotation_extends_current_segment(void **state)
 {
     (void)state;
     start((struct wal_options){ .segment_bytes = PAGE });
@@ -155,7 +155,7 @@ static void failed_rotation_extends_current_segment(void **state)
     assert_string_equal(err.text, "open w/00000001: is a directory");
 }
 
-static void at_most_eight_finished_segments_await_sync(void **state)
+static void at_most_eight_finished_wal_segments_await_sync(void **state)
 {
     (void)state;
     start((struct wal_options){ 0 });
@@ -183,7 +183,7 @@ static void at_most_eight_finished_segments_await_sync(void **state)
     assert_int_equal(memfs_syncs(disk), 12 + 4);
 }
 
-static void record_is_compressed_from_32_bytes_if_smaller(void **state)
+static void wal_record_is_compressed_from_32_bytes_if_smaller(void **state)
 {
     static const char same[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
                       other[] = "qwertyuiopasdfghjklzxcvbnm0192837465";
@@ -202,7 +202,7 @@ static void record_is_compressed_from_32_bytes_if_smaller(void **state)
     }
 }
 
-static void dir_size_includes_one_level_of_subdirectories(void **state)
+static void wal_dir_size_includes_one_level_of_subdirectories(void **state)
 {
     (void)state;
     memfs_put(disk, STR("w/a"), STR("1"));
@@ -260,7 +260,7 @@ static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
     return buf_view(&bytes).p;
 }
 
-static void reader_reports_corruption_and_last_record_end(void **state)
+static void wal_reader_reports_corruption_and_last_record_end(void **state)
 {
 #define AT "| corruption in segment w/00000001 at "
     static const char *const cases[][2] = {
@@ -302,7 +302,7 @@ static void reader_reports_corruption_and_last_record_end(void **state)
         "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
 }
 
-static void segment_truncated_during_read_is_corrupt(void **state)
+static void wal_segment_truncated_during_read_is_corrupt(void **state)
 {
     struct wal_reader r;
     struct str record;
@@ -324,7 +324,7 @@ static void segment_truncated_during_read_is_corrupt(void **state)
     wal_reader_close(&r);
 }
 
-static void record_type_is_visible_unless_zstd_compressed(void **state)
+static void wal_record_type_is_visible_unless_zstd_compressed(void **state)
 {
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
     (void)state;
@@ -340,7 +340,7 @@ static void record_type_is_visible_unless_zstd_compressed(void **state)
     }
 }
 
-static void segments_are_sorted_and_repair_is_durable(void **state)
+static void wal_segments_are_sorted_and_repair_is_durable(void **state)
 {
     struct wal_segments s;
     (void)state;
@@ -366,7 +366,7 @@ static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t 
     assert_true(b.mint == wanted.mint && b.maxt == wanted.maxt);
 }
 
-static void time_index_keeps_time_ranges_until_truncation(void **state)
+static void wal_time_index_keeps_time_ranges_until_truncation(void **state)
 {
     struct wal_times t = { 0 }, copy;
     (void)state;
@@ -415,7 +415,7 @@ static void put_samples(int64_t first, int64_t second, struct wal_bounds noted)
                 wal_cut(&w, &err));
 }
 
-static void checkpoint_uses_time_index_and_builds_its_own(void **state)
+static void wal_checkpoint_uses_time_index_and_builds_its_own(void **state)
 {
     static const struct {
         int64_t first, second;
@@ -448,7 +448,7 @@ static void checkpoint_uses_time_index_and_builds_its_own(void **state)
     }
 }
 
-static void checkpoint_skips_segments_covered_by_previous_one(void **state)
+static void wal_checkpoint_skips_segments_covered_by_previous_one(void **state)
 {
     struct wal_times times = { 0 };
     struct checkpoint_plan p = { .fs = fs,
@@ -483,33 +483,36 @@ static void checkpoint_skips_segments_covered_by_previous_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(record_starts_new_segment_only_if_it_does_not_fit, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(wal_record_starts_new_segment_only_if_it_does_not_fit,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(wal_buffer_is_written_when_it_reaches_threshold, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(buffer_limit_is_exact_and_flush_precedes_rejection, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(write_retry_backs_off_with_backlog_size_and_frees_buffer,
+        cmocka_unit_test_setup_teardown(wal_buffer_limit_is_exact_and_flush_precedes_rejection,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(failed_rotation_extends_current_segment, setup, teardown),
-        cmocka_unit_test_setup_teardown(at_most_eight_finished_segments_await_sync, setup,
+        cmocka_unit_test_setup_teardown(wal_write_retry_backs_off_with_backlog_and_frees_buffer,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_wal_rotation_extends_current_segment, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(record_is_compressed_from_32_bytes_if_smaller, setup,
+        cmocka_unit_test_setup_teardown(at_most_eight_finished_wal_segments_await_sync, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(dir_size_includes_one_level_of_subdirectories, setup,
+        cmocka_unit_test_setup_teardown(wal_record_is_compressed_from_32_bytes_if_smaller, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(reader_reports_corruption_and_last_record_end, setup,
+        cmocka_unit_test_setup_teardown(wal_dir_size_includes_one_level_of_subdirectories, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(segment_truncated_during_read_is_corrupt, setup, teardown),
-        cmocka_unit_test_setup_teardown(record_type_is_visible_unless_zstd_compressed, setup,
+        cmocka_unit_test_setup_teardown(wal_reader_reports_corruption_and_last_record_end, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(segments_are_sorted_and_repair_is_durable, setup, teardown),
-        cmocka_unit_test_setup_teardown(time_index_keeps_time_ranges_until_truncation, setup,
+        cmocka_unit_test_setup_teardown(wal_segment_truncated_during_read_is_corrupt, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(checkpoint_uses_time_index_and_builds_its_own, setup,
+        cmocka_unit_test_setup_teardown(wal_record_type_is_visible_unless_zstd_compressed, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(checkpoint_skips_segments_covered_by_previous_one, setup,
+        cmocka_unit_test_setup_teardown(wal_segments_are_sorted_and_repair_is_durable, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(wal_time_index_keeps_time_ranges_until_truncation, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(wal_checkpoint_uses_time_index_and_builds_its_own, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(wal_checkpoint_skips_segments_covered_by_previous_one,
+                                        setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

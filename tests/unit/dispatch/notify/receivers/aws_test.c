@@ -41,7 +41,7 @@ static void check_publishes_with(struct drive *d, const char *key, const char *t
     assert_str(header_of(d, "X-Amz-Security-Token"), token);
 }
 
-static void environment_takes_precedence_over_instance_metadata(void **state)
+static void aws_environment_keys_override_instance_metadata(void **state)
 {
     static const char *const pairs[] = { "AWS_ACCESS_KEY_ID",
                                          "EK",
@@ -60,7 +60,7 @@ static void environment_takes_precedence_over_instance_metadata(void **state)
     drive_end(&d);
 }
 
-static void instance_metadata_uses_token_and_caches_keys(void **state)
+static void aws_instance_metadata_uses_token_and_caches_keys(void **state)
 {
     static const char *const pairs[] = { "AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://imds:8/",
                                          NULL };
@@ -88,7 +88,7 @@ static void instance_metadata_uses_token_and_caches_keys(void **state)
     drive_end(&d);
 }
 
-static void instance_without_tokens_falls_back_to_imdsv1(void **state)
+static void aws_instance_without_tokens_falls_back_to_imdsv1(void **state)
 {
     static const char *const pairs[] = { NULL };
     static const char *const strict[] = { "AWS_EC2_METADATA_V1_DISABLED", "true", NULL };
@@ -115,7 +115,7 @@ static void instance_without_tokens_falls_back_to_imdsv1(void **state)
     drive_end(&d);
 }
 
-static void container_endpoint_is_queried_with_its_token(void **state)
+static void aws_container_endpoint_is_queried_with_its_token(void **state)
 {
     static const char *const relative[] = { "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/x",
                                             NULL };
@@ -159,7 +159,7 @@ static void container_endpoint_is_queried_with_its_token(void **state)
     drive_end(&d);
 }
 
-static void web_identity_yields_credentials_then_assumes_role(void **state)
+static void aws_web_identity_yields_credentials_then_assumes_role(void **state)
 {
     static const char *const pairs[] = { "AWS_WEB_IDENTITY_TOKEN_FILE",
                                          "/secret",
@@ -200,7 +200,7 @@ static void web_identity_yields_credentials_then_assumes_role(void **state)
     drive_end(&d);
 }
 
-static void rejected_web_identity_is_retried(void **state)
+static void rejected_aws_web_identity_is_retried(void **state)
 {
     static const char *const pairs[] = { "AWS_WEB_IDENTITY_TOKEN_FILE", "/secret", "AWS_ROLE_ARN",
                                          "arn:web", NULL };
@@ -222,12 +222,12 @@ static void rejected_web_identity_is_retried(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(environment_takes_precedence_over_instance_metadata),
-        cmocka_unit_test(instance_metadata_uses_token_and_caches_keys),
-        cmocka_unit_test(instance_without_tokens_falls_back_to_imdsv1),
-        cmocka_unit_test(container_endpoint_is_queried_with_its_token),
-        cmocka_unit_test(web_identity_yields_credentials_then_assumes_role),
-        cmocka_unit_test(rejected_web_identity_is_retried),
+        cmocka_unit_test(aws_environment_keys_override_instance_metadata),
+        cmocka_unit_test(aws_instance_metadata_uses_token_and_caches_keys),
+        cmocka_unit_test(aws_instance_without_tokens_falls_back_to_imdsv1),
+        cmocka_unit_test(aws_container_endpoint_is_queried_with_its_token),
+        cmocka_unit_test(aws_web_identity_yields_credentials_then_assumes_role),
+        cmocka_unit_test(rejected_aws_web_identity_is_retried),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

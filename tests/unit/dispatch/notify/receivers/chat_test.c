@@ -131,7 +131,7 @@ static void mattermost_with_attachments_has_top_level_text(void **state)
     drive_end(&d);
 }
 
-static void rocketchat_requires_success_and_prefers_files(void **state)
+static void rocketchat_requires_success_and_prefers_token_files(void **state)
 {
     struct drive d;
     (void)state;
@@ -155,7 +155,7 @@ static void rocketchat_requires_success_and_prefers_files(void **state)
     drive_end(&d);
 }
 
-static void secret_load_error_names_its_field(void **state)
+static void receiver_secret_load_error_names_its_field(void **state)
 {
     struct yaml_doc doc = { 0 };
     struct receiver_env env = { .read_file = drive_read_file };
@@ -296,8 +296,8 @@ int main(void)
         cmocka_unit_test(slack_title_is_truncated),
         cmocka_unit_test(mattermost_priority_is_normalized),
         cmocka_unit_test(mattermost_with_attachments_has_top_level_text),
-        cmocka_unit_test(rocketchat_requires_success_and_prefers_files),
-        cmocka_unit_test(secret_load_error_names_its_field),
+        cmocka_unit_test(rocketchat_requires_success_and_prefers_token_files),
+        cmocka_unit_test(receiver_secret_load_error_names_its_field),
         cmocka_unit_test(telegram_outcome_depends_on_response_body),
         cmocka_unit_test(telegram_replaces_html_that_is_too_long),
         cmocka_unit_test(discord_omits_invalid_avatar_url),

@@ -37,7 +37,7 @@ static void expect(const char *text, const char *want)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)                                                  \
     expect((cases)[i][0], (cases)[i][1])
 
-static void spaces_comments_and_empty_elements_are_skipped(void **state)
+static void email_address_list_skips_spaces_comments_and_empty_items(void **state)
 {
     static const char *const cases[][2] = {
         { " \ta@b\t ", "a@b" },
@@ -63,7 +63,7 @@ static void spaces_comments_and_empty_elements_are_skipped(void **state)
     EXPECT_ALL(cases);
 }
 
-static void atom_allows_visible_characters_and_single_dots(void **state)
+static void email_address_atom_allows_visible_characters_and_single_dots(void **state)
 {
     static const char *const cases[][2] = {
         { "!a.b~@c.d", "!a.b~@c.d" },
@@ -92,7 +92,7 @@ static void atom_allows_visible_characters_and_single_dots(void **state)
     EXPECT_ALL(cases);
 }
 
-static void local_part_stays_quoted_only_if_necessary(void **state)
+static void email_address_local_part_stays_quoted_only_if_necessary(void **state)
 {
     static const char *const cases[][2] = {
         { "\"a.b+é\"@x", "a.b+é@x" },
@@ -114,7 +114,7 @@ static void local_part_stays_quoted_only_if_necessary(void **state)
     EXPECT_ALL(cases);
 }
 
-static void display_name_requires_an_address(void **state)
+static void email_address_display_name_requires_an_address(void **state)
 {
     static const char *const cases[][2] = {
         { "A. \"B, C\" .D. <a@b>", "a@b" },
@@ -133,7 +133,7 @@ static void display_name_requires_an_address(void **state)
     EXPECT_ALL(cases);
 }
 
-static void groups_yield_members_and_do_not_nest(void **state)
+static void email_address_groups_yield_members_and_do_not_nest(void **state)
 {
     static const char *const cases[][2] = {
         { "g:;", "" },
@@ -151,7 +151,7 @@ static void groups_yield_members_and_do_not_nest(void **state)
     EXPECT_ALL(cases);
 }
 
-static void list_is_limited_to_1000_addresses(void **state)
+static void email_address_list_is_limited_to_1000_addresses(void **state)
 {
     struct buf list = { 0 }, want = { 0 };
     (void)state;
@@ -169,12 +169,12 @@ static void list_is_limited_to_1000_addresses(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(spaces_comments_and_empty_elements_are_skipped),
-        cmocka_unit_test(atom_allows_visible_characters_and_single_dots),
-        cmocka_unit_test(local_part_stays_quoted_only_if_necessary),
-        cmocka_unit_test(display_name_requires_an_address),
-        cmocka_unit_test(groups_yield_members_and_do_not_nest),
-        cmocka_unit_test(list_is_limited_to_1000_addresses),
+        cmocka_unit_test(email_address_list_skips_spaces_comments_and_empty_items),
+        cmocka_unit_test(email_address_atom_allows_visible_characters_and_single_dots),
+        cmocka_unit_test(email_address_local_part_stays_quoted_only_if_necessary),
+        cmocka_unit_test(email_address_display_name_requires_an_address),
+        cmocka_unit_test(email_address_groups_yield_members_and_do_not_nest),
+        cmocka_unit_test(email_address_list_is_limited_to_1000_addresses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

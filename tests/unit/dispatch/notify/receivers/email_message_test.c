@@ -37,7 +37,7 @@ static void expect_all(void (*write)(struct buf *out, struct str text),
     }
 }
 
-static void encoded_word_is_at_most_75_bytes(void **state)
+static void email_encoded_word_is_at_most_75_bytes(void **state)
 {
     static const char *const cases[][2] = {
         { "", "" },
@@ -58,7 +58,7 @@ static void write_header(struct buf *out, struct str value)
     email_write_header(out, STR("To"), value);
 }
 
-static void header_is_folded_at_last_space_within_998_bytes(void **state)
+static void email_header_is_folded_at_last_space_within_998_bytes(void **state)
 {
     static const char *const cases[][2] = {
         { "", "To: \r\n" },
@@ -74,7 +74,7 @@ static void header_is_folded_at_last_space_within_998_bytes(void **state)
     expect_all(write_header, cases, ARRAY_LEN(cases));
 }
 
-static void quoted_line_is_at_most_76_bytes_no_trailing_space(void **state)
+static void quoted_printable_line_has_76_bytes_and_no_trailing_space(void **state)
 {
     static const char *const cases[][2] = {
         { "", "" },
@@ -97,9 +97,9 @@ static void quoted_line_is_at_most_76_bytes_no_trailing_space(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(encoded_word_is_at_most_75_bytes),
-        cmocka_unit_test(header_is_folded_at_last_space_within_998_bytes),
-        cmocka_unit_test(quoted_line_is_at_most_76_bytes_no_trailing_space),
+        cmocka_unit_test(email_encoded_word_is_at_most_75_bytes),
+        cmocka_unit_test(email_header_is_folded_at_last_space_within_998_bytes),
+        cmocka_unit_test(quoted_printable_line_has_76_bytes_and_no_trailing_space),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

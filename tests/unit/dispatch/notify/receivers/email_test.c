@@ -9,7 +9,7 @@
 #include "io/smtp/smtp.h"
 #include "unit/dispatch/notify/receivers/drive.h"
 
-static void headers_that_are_not_ascii_become_encoded_words(void **state)
+static void non_ascii_email_headers_become_encoded_words(void **state)
 {
     struct buf b = { 0 };
     (void)state;
@@ -25,7 +25,7 @@ static void headers_that_are_not_ascii_become_encoded_words(void **state)
     buf_deinit(&b);
 }
 
-static void bodies_are_quoted_printable(void **state)
+static void email_bodies_are_quoted_printable(void **state)
 {
     struct buf b = { 0 };
     (void)state;
@@ -47,7 +47,7 @@ static void begin_mail(struct drive *d, struct smtp_job *job, const char *yaml)
     *job = *d->next.smtp;
 }
 
-static void a_message_has_its_headers_and_parts(void **state)
+static void email_has_its_headers_and_mime_parts(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -74,7 +74,7 @@ static void a_message_has_its_headers_and_parts(void **state)
     drive_end(&d);
 }
 
-static void message_that_fails_to_render_is_not_sent(void **state)
+static void email_that_fails_to_render_is_not_sent(void **state)
 {
     static const struct {
         const char *yaml, *error;
@@ -101,7 +101,7 @@ static void message_that_fails_to_render_is_not_sent(void **state)
     }
 }
 
-static void secrets_are_read_from_files_and_errors_reported(void **state)
+static void email_secrets_are_read_from_files_and_errors_reported(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -136,7 +136,7 @@ static void smtp_result_determines_retry(void **state)
     drive_end(&d);
 }
 
-static void header_lines_stay_within_length_limit(void **state)
+static void email_header_lines_stay_within_length_limit(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -158,7 +158,7 @@ static void header_lines_stay_within_length_limit(void **state)
     drive_end(&d);
 }
 
-static void failing_part_does_not_remove_other_part(void **state)
+static void failing_email_mime_part_does_not_remove_the_other(void **state)
 {
     static const struct {
         const char *yaml, *body, *error;
@@ -190,7 +190,7 @@ static struct str boundary_of(struct drive *d, struct smtp_job job)
     return str_sub(str_from(job.message, str_find(job.message, STR("boundary="))), 0, 69);
 }
 
-static void boundary_differs_by_time_and_group(void **state)
+static void mime_boundary_differs_by_time_and_alert_group(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -209,15 +209,15 @@ static void boundary_differs_by_time_and_group(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(headers_that_are_not_ascii_become_encoded_words),
-        cmocka_unit_test(bodies_are_quoted_printable),
-        cmocka_unit_test(a_message_has_its_headers_and_parts),
-        cmocka_unit_test(message_that_fails_to_render_is_not_sent),
-        cmocka_unit_test(secrets_are_read_from_files_and_errors_reported),
+        cmocka_unit_test(non_ascii_email_headers_become_encoded_words),
+        cmocka_unit_test(email_bodies_are_quoted_printable),
+        cmocka_unit_test(email_has_its_headers_and_mime_parts),
+        cmocka_unit_test(email_that_fails_to_render_is_not_sent),
+        cmocka_unit_test(email_secrets_are_read_from_files_and_errors_reported),
         cmocka_unit_test(smtp_result_determines_retry),
-        cmocka_unit_test(header_lines_stay_within_length_limit),
-        cmocka_unit_test(failing_part_does_not_remove_other_part),
-        cmocka_unit_test(boundary_differs_by_time_and_group),
+        cmocka_unit_test(email_header_lines_stay_within_length_limit),
+        cmocka_unit_test(failing_email_mime_part_does_not_remove_the_other),
+        cmocka_unit_test(mime_boundary_differs_by_time_and_alert_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

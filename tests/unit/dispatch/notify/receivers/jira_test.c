@@ -14,7 +14,7 @@
     "{\"issues\":[{\"key\":\"P-1\",\"fields\":{\"status\":{\"statusCategory\":{\"key\":"           \
     "\"" category "\"}}}}]}"
 
-static void a_new_group_creates_an_issue(void **state)
+static void new_alert_group_creates_a_jira_issue(void **state)
 {
     struct drive d;
     (void)state;
@@ -38,7 +38,7 @@ static void a_new_group_creates_an_issue(void **state)
     drive_end(&d);
 }
 
-static void resolved_group_creates_no_issue(void **state)
+static void resolved_alert_group_creates_no_jira_issue(void **state)
 {
     struct drive d;
     (void)state;
@@ -48,7 +48,7 @@ static void resolved_group_creates_no_issue(void **state)
     drive_end(&d);
 }
 
-static void existing_issue_is_updated_and_transitioned(void **state)
+static void existing_jira_issue_is_updated_and_transitioned(void **state)
 {
     struct drive d;
     (void)state;
@@ -80,7 +80,7 @@ static void existing_issue_is_updated_and_transitioned(void **state)
     drive_end(&d);
 }
 
-static void update_skips_fields_with_updates_disabled(void **state)
+static void jira_update_skips_fields_with_updates_disabled(void **state)
 {
     struct drive d;
     (void)state;
@@ -96,7 +96,7 @@ static void update_skips_fields_with_updates_disabled(void **state)
     drive_end(&d);
 }
 
-static void search_includes_reopenable_issues(void **state)
+static void jira_search_includes_reopenable_issues(void **state)
 {
     struct drive d;
     (void)state;
@@ -111,7 +111,7 @@ static void search_includes_reopenable_issues(void **state)
     drive_end(&d);
 }
 
-static void cloud_uses_v3_search_and_document_description(void **state)
+static void jira_cloud_uses_v3_search_and_document_description(void **state)
 {
     struct drive d;
     (void)state;
@@ -138,7 +138,7 @@ static void cloud_uses_v3_search_and_document_description(void **state)
     drive_end(&d);
 }
 
-static void custom_field_names_are_sent_as_written(void **state)
+static void jira_custom_field_names_are_sent_as_written(void **state)
 {
     struct drive d;
     (void)state;
@@ -154,7 +154,7 @@ static void custom_field_names_are_sent_as_written(void **state)
     drive_end(&d);
 }
 
-static void error_names_failed_operation(void **state)
+static void jira_error_names_failed_operation(void **state)
 {
     struct drive d;
     (void)state;
@@ -180,7 +180,7 @@ static void error_names_failed_operation(void **state)
     drive_end(&d);
 }
 
-static void empty_issue_type_is_sent_without_name(void **state)
+static void empty_jira_issue_type_is_sent_without_name(void **state)
 {
     struct drive d;
     (void)state;
@@ -197,15 +197,15 @@ static void empty_issue_type_is_sent_without_name(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_new_group_creates_an_issue),
-        cmocka_unit_test(resolved_group_creates_no_issue),
-        cmocka_unit_test(existing_issue_is_updated_and_transitioned),
-        cmocka_unit_test(update_skips_fields_with_updates_disabled),
-        cmocka_unit_test(search_includes_reopenable_issues),
-        cmocka_unit_test(cloud_uses_v3_search_and_document_description),
-        cmocka_unit_test(custom_field_names_are_sent_as_written),
-        cmocka_unit_test(error_names_failed_operation),
-        cmocka_unit_test(empty_issue_type_is_sent_without_name),
+        cmocka_unit_test(new_alert_group_creates_a_jira_issue),
+        cmocka_unit_test(resolved_alert_group_creates_no_jira_issue),
+        cmocka_unit_test(existing_jira_issue_is_updated_and_transitioned),
+        cmocka_unit_test(jira_update_skips_fields_with_updates_disabled),
+        cmocka_unit_test(jira_search_includes_reopenable_issues),
+        cmocka_unit_test(jira_cloud_uses_v3_search_and_document_description),
+        cmocka_unit_test(jira_custom_field_names_are_sent_as_written),
+        cmocka_unit_test(jira_error_names_failed_operation),
+        cmocka_unit_test(empty_jira_issue_type_is_sent_without_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

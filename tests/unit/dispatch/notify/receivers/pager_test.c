@@ -48,7 +48,7 @@ static void pagerduty_v2_has_structured_details(void **state)
     drive_end(&d);
 }
 
-static void non_json_error_response_adds_no_detail(void **state)
+static void pagerduty_non_json_error_response_adds_no_detail(void **state)
 {
     static const char *const bodies[] = { "",
                                           "[]",
@@ -67,7 +67,7 @@ static void non_json_error_response_adds_no_detail(void **state)
     drive_end(&d);
 }
 
-static void pagerduty_v1_with_a_service_key(void **state)
+static void pagerduty_uses_v1_api_with_a_service_key(void **state)
 {
     struct drive d;
     (void)state;
@@ -149,7 +149,7 @@ static void opsgenie_creates_then_updates_and_stops_at_a_failure(void **state)
     drive_end(&d);
 }
 
-static void opsgenie_closes_and_trims_its_key_file(void **state)
+static void opsgenie_closes_alert_and_trims_its_key_file(void **state)
 {
     struct drive d;
     (void)state;
@@ -337,12 +337,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(pagerduty_v2_has_structured_details),
-        cmocka_unit_test(non_json_error_response_adds_no_detail),
-        cmocka_unit_test(pagerduty_v1_with_a_service_key),
+        cmocka_unit_test(pagerduty_non_json_error_response_adds_no_detail),
+        cmocka_unit_test(pagerduty_uses_v1_api_with_a_service_key),
         cmocka_unit_test(pagerduty_drops_details_that_are_too_large),
         cmocka_unit_test(pagerduty_keys_must_not_be_empty),
         cmocka_unit_test(opsgenie_creates_then_updates_and_stops_at_a_failure),
-        cmocka_unit_test(opsgenie_closes_and_trims_its_key_file),
+        cmocka_unit_test(opsgenie_closes_alert_and_trims_its_key_file),
         cmocka_unit_test(victorops_defaults_unknown_type_and_reports_errors),
         cmocka_unit_test(pushover_sends_parameters_in_query),
         cmocka_unit_test(incidentio_error_includes_response_details),

@@ -7,7 +7,7 @@
 
 #include "unit/dispatch/notify/receivers/drive.h"
 
-static void http_status_determines_retry(void **state)
+static void webhook_http_status_determines_retry(void **state)
 {
     static const struct {
         int status;
@@ -33,7 +33,7 @@ static void http_status_determines_retry(void **state)
     drive_end(&d);
 }
 
-static void transport_errors_are_retried_and_name_their_timeout(void **state)
+static void webhook_transport_errors_are_retried_and_name_their_timeout(void **state)
 {
     struct drive d;
     (void)state;
@@ -51,7 +51,7 @@ static void transport_errors_are_retried_and_name_their_timeout(void **state)
     drive_end(&d);
 }
 
-static void url_is_a_template_or_a_file(void **state)
+static void webhook_url_is_a_template_or_a_file(void **state)
 {
     struct drive d;
     (void)state;
@@ -78,7 +78,7 @@ static void url_is_a_template_or_a_file(void **state)
     drive_end(&d);
 }
 
-static void max_alerts_truncates_and_reports_count(void **state)
+static void webhook_max_alerts_truncates_and_reports_count(void **state)
 {
     struct drive d;
     (void)state;
@@ -93,7 +93,7 @@ static void max_alerts_truncates_and_reports_count(void **state)
     drive_end(&d);
 }
 
-static void payload_strings_are_decoded_after_rendering(void **state)
+static void webhook_payload_strings_are_decoded_after_rendering(void **state)
 {
     static const struct {
         const char *value, *json;
@@ -137,7 +137,7 @@ static void payload_strings_are_decoded_after_rendering(void **state)
     }
 }
 
-static void payload_invalid_as_json_fails_permanently(void **state)
+static void webhook_payload_invalid_as_json_fails_permanently(void **state)
 {
     struct drive d;
     (void)state;
@@ -155,12 +155,12 @@ static void payload_invalid_as_json_fails_permanently(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(http_status_determines_retry),
-        cmocka_unit_test(transport_errors_are_retried_and_name_their_timeout),
-        cmocka_unit_test(url_is_a_template_or_a_file),
-        cmocka_unit_test(max_alerts_truncates_and_reports_count),
-        cmocka_unit_test(payload_strings_are_decoded_after_rendering),
-        cmocka_unit_test(payload_invalid_as_json_fails_permanently),
+        cmocka_unit_test(webhook_http_status_determines_retry),
+        cmocka_unit_test(webhook_transport_errors_are_retried_and_name_their_timeout),
+        cmocka_unit_test(webhook_url_is_a_template_or_a_file),
+        cmocka_unit_test(webhook_max_alerts_truncates_and_reports_count),
+        cmocka_unit_test(webhook_payload_strings_are_decoded_after_rendering),
+        cmocka_unit_test(webhook_payload_invalid_as_json_fails_permanently),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

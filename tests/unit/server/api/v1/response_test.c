@@ -150,7 +150,7 @@ static size_t check(const struct shape *s, bool narrow)
     return pieces;
 }
 
-static void chunk_boundaries_do_not_change_the_document(void **state)
+static void http_chunk_boundaries_do_not_change_the_api_response(void **state)
 {
     (void)state;
     static const struct shape shapes[] = {
@@ -167,7 +167,7 @@ static void chunk_boundaries_do_not_change_the_document(void **state)
 
 /* The first chunk has the envelope. After that, labels are written with the first float, further
  * floats in batches of 128, and histograms one at a time. */
-static void streamed_response_advances_unless_chunk_is_full(void **state)
+static void streamed_api_response_advances_unless_chunk_is_full(void **state)
 {
     (void)state;
     static const struct {
@@ -185,7 +185,7 @@ static void streamed_response_advances_unless_chunk_is_full(void **state)
         assert_int_equal(check(&cases[i].shape, true), cases[i].pieces);
 }
 
-static void list_can_be_split_between_any_elements(void **state)
+static void api_response_list_can_be_split_between_any_elements(void **state)
 {
     (void)state;
     static struct str texts[] = { STR_INIT("a"), STR_INIT("\""), STR_INIT("") };
@@ -202,7 +202,7 @@ static void list_can_be_split_between_any_elements(void **state)
         1 + 2);
 }
 
-static void timestamps_have_three_decimals_or_none(void **state)
+static void api_timestamps_have_three_decimals_or_none(void **state)
 {
     (void)state;
     struct buf got = { 0 }, wanted = { 0 };
@@ -221,7 +221,7 @@ static void timestamps_have_three_decimals_or_none(void **state)
 #define NO_SERIES "{\"status\":\"success\",\"data\":{\"resultType\":\"vector\",\"result\":[]"
 #define TEN       "\"0\",\"1\",\"2\",\"3\",\"4\",\"5\",\"6\",\"7\",\"8\",\"9\""
 
-static void annotations_beyond_ten_are_only_counted(void **state)
+static void query_warnings_beyond_ten_are_only_counted(void **state)
 {
     (void)state;
     struct promql_result *r = result(PROMQL_VECTOR, 0);
@@ -275,11 +275,11 @@ static void query_statistics_are_encoded_as_requested(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(chunk_boundaries_do_not_change_the_document),
-        cmocka_unit_test(streamed_response_advances_unless_chunk_is_full),
-        cmocka_unit_test(list_can_be_split_between_any_elements),
-        cmocka_unit_test(timestamps_have_three_decimals_or_none),
-        cmocka_unit_test(annotations_beyond_ten_are_only_counted),
+        cmocka_unit_test(http_chunk_boundaries_do_not_change_the_api_response),
+        cmocka_unit_test(streamed_api_response_advances_unless_chunk_is_full),
+        cmocka_unit_test(api_response_list_can_be_split_between_any_elements),
+        cmocka_unit_test(api_timestamps_have_three_decimals_or_none),
+        cmocka_unit_test(query_warnings_beyond_ten_are_only_counted),
         cmocka_unit_test(query_statistics_are_encoded_as_requested),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
