@@ -99,8 +99,8 @@ static bool can_run(const struct discovery_walk *w, struct str consumer)
     struct err err = { 0 };
     if (http_client_config_check_build(&w->config->http, &err))
         return true;
-    log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", w->kind->name),
-              LOG_STR("config", consumer));
+    log_error("Failed to create service discovery provider", LOG_ERR(&err),
+              LOG_CSTR("type", w->kind->name), LOG_STR("config", consumer));
     return false;
 }
 
@@ -168,8 +168,8 @@ static void make_statics(struct consumer *c)
 
         const struct target_group *made = group_builder_finish(&g, &err);
         if (!made) {
-            log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", "static"),
-                      LOG_STR("config", c->spec.name));
+            log_error("Failed to create service discovery provider", LOG_ERR(&err),
+                      LOG_CSTR("type", "static"), LOG_STR("config", c->spec.name));
             continue;
         }
 

@@ -106,7 +106,7 @@ static void finish_refresh(struct refresher *f, bool ok)
         publish(f);
     } else {
         counter_add_shared(failures, 1);
-        log_error("Unable to refresh target groups", LOG_ERR(&f->current.err),
+        log_error("Service discovery failed to refresh its targets", LOG_ERR(&f->current.err),
                   LOG_CSTR("discovery", m->kind->name), LOG_STR("config", m->consumer));
     }
 

@@ -126,8 +126,8 @@ static void sync_target(struct sync *s, const struct target_set *set,
     if (!target_labels(s->config, discovered, &s->memory, &ls, &dropped, &err)) {
         s->failed++;
         err_wrap(&err, "instance %u in group %.*s", position.at, STR_ARG(g->source));
-        log_error("Creating target failed", LOG_STR("scrape_pool", s->config->job_name),
-                  LOG_ERR(&err));
+        log_error("Failed to create scrape target from discovered labels",
+                  LOG_STR("scrape_pool", s->config->job_name), LOG_ERR(&err));
     } else if (dropped) {
         drop_target(s, position);
     } else {

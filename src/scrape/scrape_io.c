@@ -290,7 +290,8 @@ static bool commit(struct scrape *s)
     struct err err = { 0 };
     bool ok = append_commit(s->appender, &err);
     if (!ok)
-        log_error("Scrape commit failed", LOG_STR("target", s->target->url), LOG_ERR(&err));
+        log_error("Failed to commit scraped samples to storage", LOG_STR("target", s->target->url),
+                  LOG_ERR(&err));
     s->appender = NULL;
     return ok;
 }

@@ -186,7 +186,8 @@ static void delete_block(struct tsdb *db, const struct block *b)
         !fs_remove_tree(db->fs, to, &err))
         log_warn("Deleting a block failed", LOG_STR("dir", dir), LOG_ERR(&err));
     else
-        log_info("Deleting obsolete block", LOG_CSTR("block", b->meta.ulid.text));
+        log_info("Deleting TSDB block that is past retention or was replaced by compaction",
+                 LOG_CSTR("block", b->meta.ulid.text));
 }
 
 /* Renames a corrupt block, so that neither tocsin nor Prometheus loads or deletes it. Returns false
@@ -209,10 +210,10 @@ static bool quarantine_block(struct tsdb *db, const struct corrupt_block *b)
     struct err err = { 0 };
     const bool ok = db->fs->rename(db->fs, from, buf_view(&to.text), &err);
     if (ok)
-        log_error("Quarantined a corrupt block; its samples cannot be queried",
+        log_error("Moved a corrupt block out of use; its samples cannot be queried",
                   LOG_STR("dir", buf_view(&to.text)), LOG_ERR(&b->err));
     else
-        log_error("Failed to quarantine a corrupt block", LOG_STR("dir", from), LOG_ERR(&err));
+        log_error("Failed to move a corrupt block out of use", LOG_STR("dir", from), LOG_ERR(&err));
     path_deinit(&to);
     return ok;
 }
@@ -325,7 +326,7 @@ static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
         if (!is_temporary(name))
             continue;
         struct str p = PATH("%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));
-        log_info("Found and deleted tmp block dir", LOG_STR("dir", p));
+        log_info("Deleted leftover temporary block directory", LOG_STR("dir", p));
         ok = fs_remove_tree(db->fs, p, err);
     }
     buf_deinit(&names);
@@ -339,8 +340,7 @@ static bool lock_data_dir(struct tsdb *db, struct err *err)
     bool left = fs_exists(db->fs, p);
     gauge_set(&db->stats.clean_start, left ? 0 : 1);
     if (left)
-        log_warn("A lock file from a previous execution already existed. It was replaced",
-                 LOG_STR("file", p));
+        log_warn("Replaced the TSDB lock file that a previous run left behind", LOG_STR("file", p));
 
     bool opened = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err),
          ok = opened && db->fs->lock(db->fs, db->lock_file, err);
@@ -356,7 +356,7 @@ static void unlock_data_dir(struct tsdb *db)
     if (!db->lock_file)
         return;
     if (!db->fs->remove(db->fs, PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db))), &err))
-        log_warn("Removing the lock file failed", LOG_ERR(&err));
+        log_warn("Failed to remove the TSDB lock file", LOG_ERR(&err));
     db->fs->close(db->fs, db->lock_file);
 }
 
@@ -519,14 +519,15 @@ static void write_snapshot(struct tsdb *db)
     wal_position(&h->wal, &position.segment, &position.offset);
     position.offset = (position.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
     if (!mapper_sync(&h->mapper, &err) || !wal_maintain(&h->wal, &err)) {
-        log_warn("Skipping chunk snapshot: failed to sync the WAL or head chunks", LOG_ERR(&err));
+        log_warn("Skipping snapshot of the TSDB head: failed to sync the WAL or head chunks",
+                 LOG_ERR(&err));
         return;
     }
 
     wal_close(&h->wal);
     h->has_wal = false;
     if (!head_snapshot_write(h, &position, &err))
-        log_warn("Writing the chunk snapshot failed", LOG_ERR(&err));
+        log_warn("Failed to write snapshot of the TSDB head", LOG_ERR(&err));
 }
 
 void tsdb_close(struct tsdb *db)
@@ -575,7 +576,7 @@ void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retentio
         h->has_wbl =
             wal_open(&h->wbl, db->fs, PATH("%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))), &o, &err);
         if (!h->has_wbl)
-            log_error("Opening the write-behind log failed", LOG_ERR(&err));
+            log_error("Failed to open the WAL for out-of-order samples (WBL)", LOG_ERR(&err));
     }
 
     atomic_store(&h->ooo_window, out_of_order_ms);

@@ -94,8 +94,9 @@ static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
         counter_add(&db->stats.compactions, written);
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
         if (written)
-            log_info("write block", LOG_INT("mint", mint), LOG_INT("maxt", maxt),
-                     LOG_CSTR("ulid", meta.ulid.text), LOG_INT("samples", meta.stats.samples),
+            log_info("Wrote samples from the TSDB head to a new block", LOG_INT("mint", mint),
+                     LOG_INT("maxt", maxt), LOG_CSTR("ulid", meta.ulid.text),
+                     LOG_INT("samples", meta.stats.samples),
                      LOG_F64("duration_seconds", stopwatch_seconds(w)));
         head_truncate(h, maxt);
         head_collect(h);
@@ -244,7 +245,7 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
     }
 
     if (h->has_wbl && !wal_truncate(&h->wbl, segment, &err))
-        log_warn("Failed to truncate the write-behind log", LOG_ERR(&err));
+        log_warn("Failed to truncate the WAL for out-of-order samples (WBL)", LOG_ERR(&err));
 
     h->ooo_drop_counts = counts;
     h->ooo_drop_n = n;
@@ -331,21 +332,21 @@ static bool merge_blocks(struct tsdb *db, wall_ms now, struct block **v, size_t 
         counter_add(&db->stats.compactions, 1);
         counter_add(&db->stats.vertical_compactions, any_overlap(v, n));
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
-        log_info("compact blocks", LOG_INT("count", n), LOG_INT("mint", meta.mint),
-                 LOG_INT("maxt", meta.maxt), LOG_CSTR("ulid", ulid.text),
-                 LOG_F64("duration_seconds", stopwatch_seconds(w)));
+        log_info("Compacted TSDB blocks into a new block", LOG_INT("count", n),
+                 LOG_INT("mint", meta.mint), LOG_INT("maxt", meta.maxt),
+                 LOG_CSTR("ulid", ulid.text), LOG_F64("duration_seconds", stopwatch_seconds(w)));
         if (!written)
             mark(db, v, n, DELETABLE);
     } else if (err.code != ERR_CANCELLED) {
         counter_add(&db->stats.compactions_failed, 1);
-        log_error("compaction failed", LOG_ERR(&err));
+        log_error("Failed to compact TSDB blocks", LOG_ERR(&err));
         if (err.code == ERR_CORRUPT || err.code == ERR_INVALID)
             mark(db, v, n, FAILED);
     }
     block_meta_deinit(&meta);
 
     if (ok && !tsdb_reload(db, &err)) {
-        log_error("Reloading blocks failed", LOG_ERR(&err));
+        log_error("Failed to reload the list of TSDB blocks", LOG_ERR(&err));
         ok = false;
     }
     return ok;
@@ -431,6 +432,6 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 
     struct err reload_err = { 0 };
     if (!stopped(stop) && !tsdb_reload(db, &reload_err))
-        log_error("Reloading blocks failed", LOG_ERR(&reload_err));
+        log_error("Failed to reload the list of TSDB blocks", LOG_ERR(&reload_err));
     mutex_unlock(&db->work);
 }

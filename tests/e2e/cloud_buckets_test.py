@@ -353,7 +353,7 @@ def test_bucket_listing_that_does_not_advance_is_an_error():
 def test_redirected_bucket_upload_fails():
     shipper = server(make_data(2), free_port(), "--objstore.config=" + Redirecting().config)
     wait_for("the complaint", lambda: "302 Found" in shipper.output())
-    assert "upload new block" not in shipper.output()
+    assert "Uploaded block to the bucket" not in shipper.output()
 
 
 def peak_of_shipping(file_bytes):

@@ -79,7 +79,10 @@ def there_and_back(tls, **more):
     )
     wait_for(
         "the uploads",
-        lambda: shipper.output().count("upload new block") == 6 or "WARN" in shipper.output(),
+        lambda: (
+            shipper.output().count("Uploaded block to the bucket") == 6
+            or "WARN" in shipper.output()
+        ),
         deadline=120,
     )
     assert "-6&#34;</ETag>" in minio.curl()[1], shipper.output()  # The upload had six parts.

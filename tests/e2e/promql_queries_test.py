@@ -304,7 +304,7 @@ def test_query_active_at_crash_is_logged_at_next_start():
     server.kill()
     slow.close()
     again = Store(server.data)
-    line = next(l for l in again.output().splitlines() if "didn't finish" in l)
+    line = next(l for l in again.output().splitlines() if "were still running" in l)
     assert "max_over_time" in line and "timestamp_sec" in line, line
     assert open(path, "rb").read(2) == b"[\0"
     assert len(open(path, "rb").read()) == 1 + 20 * 1000

@@ -177,7 +177,10 @@ def test_remote_write_authentication_errors_are_reported():
         AWS_ENDPOINT_URL_STS="http://127.0.0.1:1",
     )
     put(sender, "m")
-    wait_for("three complaints", lambda: sender.output().count("Failed to send batch") == 3)
+    wait_for(
+        "three complaints",
+        lambda: sender.output().count("Failed to send remote write request") == 3,
+    )
     ends_well(sender)
     assert all(why in sender.output() for why in ways) and not endpoint.passed, sender.output()
 

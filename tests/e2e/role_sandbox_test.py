@@ -71,7 +71,12 @@ def test_all_thanos_components_work_in_the_sandbox():
         f"--reloader.config-envsubst-file={prometheus.config}",
     )
     wait_for("the uploads", lambda: len(list(metas(bucket))) == 6, deadline=60)
-    wait_for("the reload", lambda: "Reload triggered" in sidecar.output())
+    wait_for(
+        "the reload",
+        lambda: (
+            "Triggered a reload of Prometheus after its configuration changed" in sidecar.output()
+        ),
+    )
 
     code, _, log = run(
         [

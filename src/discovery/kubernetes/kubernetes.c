@@ -469,8 +469,8 @@ static void start(struct mechanism *m)
     k->own = role_of(config_of(k)->role)->resource;
 
     if (!k8s_client_find(&k->arena, config_of(k), m->env, &k->client, &err)) {
-        log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", "kubernetes"),
-                  LOG_STR("config", m->consumer));
+        log_error("Failed to create service discovery provider", LOG_ERR(&err),
+                  LOG_CSTR("type", "kubernetes"), LOG_STR("config", m->consumer));
         return;
     }
 

@@ -336,7 +336,7 @@ static void count_response(struct k8s_watch *w, const struct sd_response *r)
 static void fail(struct k8s_watch *w, const struct err *err)
 {
     counter_add_shared(&w->m->env->stats->kubernetes_failures, 1);
-    log_error("Failed to list or watch", LOG_ERR(err),
+    log_error("Failed to list or watch Kubernetes objects", LOG_ERR(err),
               LOG_CSTR("resource", resources[w->resource].name),
               LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
     retry(w);

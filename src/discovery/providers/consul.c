@@ -435,9 +435,9 @@ static void on_response(struct mechanism *m, struct sd_request *a)
     bool ok = handle_response(s, q, &a->response, &err);
     if (!ok) {
         counter_add_shared(&m->env->stats->consul_rpc_failures, 1);
-        log_error(looked_for_datacenter ? "Error retrieving datacenter name"
-                  : q->service.n        ? "Error refreshing service"
-                                        : "Error refreshing service list",
+        log_error(looked_for_datacenter ? "Failed to get the datacenter name from Consul"
+                  : q->service.n        ? "Failed to refresh the targets of a Consul service"
+                                        : "Failed to refresh the list of Consul services",
                   LOG_STR("service", q->service), LOG_ERR(&err), LOG_CSTR("discovery", "consul"),
                   LOG_STR("config", m->consumer));
     }

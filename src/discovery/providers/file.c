@@ -127,7 +127,7 @@ static bool read_file(struct mechanism *m, struct str path, size_t *groups)
         gauge_set(metric_vec_gauge(m->env->stats->file_mtime, &path), (double)(st.mtime_ms / 1000));
     } else {
         counter_add_shared(&m->env->stats->file_read_errors, 1);
-        log_error("Error reading file", LOG_STR("path", path), LOG_ERR(&err),
+        log_error("Failed to read file_sd target file", LOG_STR("path", path), LOG_ERR(&err),
                   LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     }
 
@@ -169,8 +169,8 @@ static void list_files(struct mechanism *m, struct arena *a, struct buf *names)
                                  ? http_path_clean(a, c->files.v[i])
                                  : c->files.v[i];
         if (!glob_list(m->env->fs, pattern, names, &err))
-            log_error("Error expanding glob", LOG_STR("glob", c->files.v[i]), LOG_ERR(&err),
-                      LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
+            log_error("Failed to expand file_sd file pattern", LOG_STR("glob", c->files.v[i]),
+                      LOG_ERR(&err), LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     }
 }
 
@@ -267,8 +267,9 @@ static void on_watch_failed(struct mechanism *m, struct sd_request *a)
     struct file_sd *f = (struct file_sd *)m;
     const struct file_config *c = (const void *)m->config;
     counter_add_shared(&m->env->stats->file_watcher_errors, 1);
-    log_error("Error adding file watch", LOG_STR("path", a->url), LOG_ERR(&a->response.err),
-              LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
+    log_error("Failed to watch file_sd directory for changes", LOG_STR("path", a->url),
+              LOG_ERR(&a->response.err), LOG_CSTR("discovery", "file"),
+              LOG_STR("config", m->consumer));
     for (size_t i = 0; i < c->files.n; i++)
         if (f->dir_watches[i] == a)
             f->dir_watches[i] = NULL;

@@ -91,7 +91,7 @@ static struct str render(struct send_render *r, struct str text, bool html)
     if (r->failed)
         send_record_template_error(r->at, field_of(r->at, text), &r->err);
     if (!r->failed && data.alerts_count < r->data.alerts_count)
-        log_warn("Rendered template with fewer alerts because it exceeded a limit",
+        log_warn("Rendered notification template with fewer alerts because it exceeded a limit",
                  LOG_STR("receiver", r->at->n->receiver), LOG_INT("given", data.alerts_count),
                  LOG_INT("num_alerts", r->data.alerts_count), LOG_ERR(&r->err));
 
@@ -146,9 +146,11 @@ struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const
 {
     if (s.n <= n || utf8_count(s) <= n) /* The byte length test avoids counting in most cases. */
         return s;
-    log_warn(arena_printf(at->arena, "Truncated %s", what).p,
-             LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
-             LOG_INT("max_runes", n));
+    log_warn(
+        arena_printf(at->arena, "Truncated the %s of a notification to the receiver's limit", what)
+            .p,
+        LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
+        LOG_INT("max_runes", n));
     return append_mark(at->arena, utf8_prefix(s, n - 1), "…");
 }
 

@@ -414,7 +414,8 @@ static void log_library(void *arg, const char *fmt, va_list ap)
         return;
     int n = vsnprintf(text, sizeof text, fmt, ap);
     if (n > 0)
-        log_debug("Message from libmicrohttpd", LOG_STR("detail", str_trim(str_c(text))));
+        log_debug("Message from the HTTP server library (libmicrohttpd)",
+                  LOG_STR("detail", str_trim(str_c(text))));
 }
 
 /* Disables the library's URL decoding, because routing uses the raw target. */

@@ -55,7 +55,8 @@ static bool expire(struct compactor *c, const struct block_group *g, const struc
     struct buf text = { 0 };
     buf_c(&text, "block exceeding retention of ");
     duration_write(&text, retention_ms(c, b));
-    log_info("applying retention: marking block for deletion", LOG_CSTR("block", b->ulid.text));
+    log_info("Marking block for deletion because it is older than the retention period",
+             LOG_CSTR("block", b->ulid.text));
     bool ok = mark(c, &b->ulid, MARK_DELETION, "", buf_view(&text), err);
     buf_deinit(&text);
     return ok;
@@ -122,7 +123,7 @@ static bool keep_if_only_copy(struct compactor *c, const struct bucket_block *b)
         return false;
 
     if (bucket_block_unmark(c->o.bucket, &b->ulid, MARK_DELETION, &err))
-        log_warn("Removed deletion mark because the replacement block is missing",
+        log_warn("Removed deletion mark from block because the block that replaces it is missing",
                  LOG_CSTR("block", b->ulid.text));
     else
         log_warn("Failed to remove deletion mark from block whose replacement is missing, keeping "
@@ -151,12 +152,12 @@ bool clean_bucket(struct compactor *c, struct err *err)
         counter_add(&c->stats.partial_removals, abandoned);
         if (bucket_block_remove(c->o.bucket, &b->ulid, &remove_err)) {
             counter_add(&c->stats.blocks_cleaned, 1);
-            log_info(abandoned ? "deleted aborted partial upload"
-                               : "deleted block marked for deletion",
+            log_info(abandoned ? "Deleted incompletely uploaded block from the bucket"
+                               : "Deleted block that was marked for deletion from the bucket",
                      LOG_CSTR("block", b->ulid.text));
         } else {
             counter_add(&c->stats.cleanup_failures, 1);
-            log_warn("failed to delete block; will retry in next iteration",
+            log_warn("Failed to delete block from the bucket, retrying in the next compactor run",
                      LOG_CSTR("block", b->ulid.text), LOG_ERR(&remove_err));
         }
     }

@@ -161,9 +161,9 @@ static bool compact(struct work *w, bool vertical, struct err *err)
         count_by_resolution(c->stats.compactions, w->group->resolution_ms);
         if (vertical)
             count_by_resolution(c->stats.vertical_compactions, w->group->resolution_ms);
-        log_info("compacted blocks", LOG_CSTR("new", u.text), LOG_INT("sources", w->n),
-                 LOG_STR("group", buf_view(&w->group->key)), LOG_INT("samples", m.stats.samples),
-                 LOG_BOOL("overlapping_blocks", vertical));
+        log_info("Compacted blocks in the bucket into a new block", LOG_CSTR("new", u.text),
+                 LOG_INT("sources", w->n), LOG_STR("group", buf_view(&w->group->key)),
+                 LOG_INT("samples", m.stats.samples), LOG_BOOL("overlapping_blocks", vertical));
     }
     block_meta_deinit(&m);
     return ok;
@@ -286,7 +286,7 @@ static bool downsample(struct work *w, int64_t to_ms, struct err *err)
               (!written || upload_output(w, &m, w->group->labels, to_ms, STR_EMPTY, err));
 
     if (ok && written)
-        log_info("downsampled block", LOG_CSTR("from", w->v[0]->ulid.text),
+        log_info("Created downsampled copy of block", LOG_CSTR("from", w->v[0]->ulid.text),
                  LOG_CSTR("to", m.ulid.text), LOG_INT("resolution", to_ms));
     if (ok && !written)
         ok = mark(c, &w->v[0]->ulid, MARK_NO_DOWNSAMPLE, "manual",

@@ -65,8 +65,7 @@ static void report_corruption(struct compactor *c, const struct block_group *g, 
 {
     struct buf labels = { 0 };
     labels_write(&labels, g->labels);
-    log_error("critical error detected; quarantined until its blocks change, continuing with other "
-              "groups",
+    log_error("Found corrupt or overlapping blocks, skipping their compaction until they change",
               LOG_STR("group", buf_view(&g->key)), LOG_STR("labels", buf_view(&labels)),
               LOG_STR("what", what), LOG_ERR(cause));
     counter_add(&c->stats.run_failures, 1);
@@ -95,7 +94,8 @@ bool job_handle_result(struct job *j, struct err *err)
         return true;
     }
 
-    log_error("retriable error", LOG_STR("what", what), LOG_ERR(&j->err));
+    log_error("Failed to compact, downsample or rewrite blocks, retrying in the next compactor run",
+              LOG_STR("what", what), LOG_ERR(&j->err));
     counter_add(&c->stats.retries, 1);
     if (c->first_error.code == ERR_NONE)
         c->first_error = j->err;

@@ -41,7 +41,8 @@ static bool drop_redundant(struct compactor *c, struct block_group *g, struct er
         if (!is_redundant[i]) {
             g->v[n++] = b;
         } else if (!b->marked[MARK_DELETION]) {
-            log_info("marking outdated block for deletion", LOG_CSTR("block", b->ulid.text));
+            log_info("Marking block for deletion because another block contains its data",
+                     LOG_CSTR("block", b->ulid.text));
             counter_add(&c->stats.garbage, 1);
             ok = mark(c, &b->ulid, MARK_DELETION, "", STR(MARK_DETAILS_OUTDATED), err);
         }

@@ -84,8 +84,8 @@ static void record_probe(struct arena *a, struct endpoint *p, struct grpc_reques
         p->known = true;
     }
     if (!before || before->error.n == 0)
-        log_warn("Info request to store failed", LOG_STR("address", p->address),
-                 LOG_STR("err", p->error));
+        log_warn("Failed to get the labels and time range of a StoreAPI endpoint",
+                 LOG_STR("address", p->address), LOG_STR("err", p->error));
 }
 
 static void publish(struct endpoints *e, struct endpoints_view *fresh)
@@ -168,7 +168,7 @@ static bool reload_configured(struct endpoints *e)
     bool complete;
     const bool ok = read_configured(&e->o, &fresh, &complete, &err) && complete;
     if (!ok && !e->files_are_broken)
-        log_warn("Failed to read store discovery file, keeping the previous addresses",
+        log_warn("Failed to read StoreAPI endpoint discovery file, keeping the previous addresses",
                  LOG_ERR(&err));
     e->files_are_broken = !ok;
     if (!ok) {

@@ -378,7 +378,7 @@ static bool ship(struct shipper *s, const struct block_meta *m, struct labels ex
     *uploaded = v == SHIP;
     if (*uploaded) {
         counter_add(&s->stats.uploads, 1);
-        log_info("upload new block", LOG_CSTR("id", m->ulid.text));
+        log_info("Uploaded block to the bucket", LOG_CSTR("id", m->ulid.text));
     }
     mark_done(s, (struct done){ .ulid = m->ulid,
                                 .uploaded = v == SHIP || v == ALREADY_THERE,

@@ -219,7 +219,7 @@ static void sent(void *arg, const struct http_result *r)
         if (r->arrived)
             err_set(&err, ERR_UNAVAILABLE, "bad response status %d %.*s", r->status,
                     STR_ARG(http_status_text(r->status)));
-        log_error("Error sending alerts", LOG_STR("component", STR("notifier")),
+        log_error("Failed to send alerts to Alertmanager", LOG_STR("component", STR("notifier")),
                   LOG_STR("alertmanager", p->url), LOG_INT("count", n), LOG_ERR(&err));
         counter_add_shared(p->errors, n);
         counter_add_shared(p->dropped, n);
@@ -314,8 +314,8 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
     target_set_release(set);
 
     if (err.code != ERR_NONE)
-        log_error("Creating discovered Alertmanagers failed", LOG_STR("component", STR("notifier")),
-                  LOG_ERR(&err));
+        log_error("Failed to build Alertmanager URLs from discovered targets",
+                  LOG_STR("component", STR("notifier")), LOG_ERR(&err));
 
     for (size_t i = 0; i < s->targets.urls_count; i++)
         if (!find_endpoint(f, at, s->targets.urls[i]))

@@ -159,7 +159,7 @@ static void post_done(void *arg, const struct http_result *res)
     }
 
     if (++p->attempts >= tries || o->r->stopping) {
-        log_error("Failed to send events to webhook, dropping them",
+        log_error("Event recorder failed to send events to webhook, dropping them",
                   LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
                   LOG_INT("events", p->events), LOG_INT("status", res->status), LOG_ERR(&res->err));
         post_finish(p);
@@ -258,8 +258,9 @@ static void kafka_failed(void *arg, struct str category, struct str why)
     struct output *o = arg;
     const struct str labels[] = { o->name, category };
     counter_add_shared(metric_vec_counter(o->r->stats.kafka_errors, labels), 1);
-    log_warn("Failed to deliver event to Kafka", LOG_STR("component", STR("eventrecorder")),
-             LOG_STR("output", o->name), LOG_STR("err", why));
+    log_warn("Event recorder failed to deliver event to Kafka",
+             LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+             LOG_STR("err", why));
 }
 
 /* Sends an event with the host name as its key, so that a host's events stay ordered in one
@@ -329,8 +330,9 @@ static void write_lines(struct output *o, struct str lines)
         ok = (fwrite(buf_view(&text).p, 1, text.n, stdout) == text.n && fflush(stdout) == 0) ||
              err_set(&err, ERR_IO, "failed to write to standard output");
     if (!ok)
-        log_error("Failed to write event", LOG_STR("component", STR("eventrecorder")),
-                  LOG_STR("output", o->name), LOG_ERR(&err));
+        log_error("Failed to write event to the event recorder's output",
+                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+                  LOG_ERR(&err));
 
     while (events_next(&lines, &type, &json)) {
         if (o->webhook)

@@ -216,7 +216,7 @@ static void begin_reload(void *arg)
     if (!r->o.load(r->o.arg, &c, &r->err))
         reject_config(r, "Loading configuration file failed");
     else if (!prepare_all(r, c))
-        reject_config(r, "one or more config change subscribers failed to apply new config");
+        reject_config(r, "Failed to apply the new configuration");
     else
         commit_all(r);
 }

@@ -25,7 +25,7 @@ static const struct {
     { "event-recorder", FEATURE_EVENT_RECORDER, "Event recorder enabled" },
     { "exemplar-storage", FEATURE_EXEMPLAR_STORAGE, "Exemplars are kept in memory (experimental)" },
     { "memory-snapshot-on-shutdown", FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN,
-      "The head is saved at shutdown to speed up the next start (experimental)" },
+      "The TSDB head is saved at shutdown to speed up the next start (experimental)" },
     { "promql-experimental-functions", FEATURE_PROMQL_EXPERIMENTAL_FUNCTIONS,
       "Queries may call experimental PromQL functions" },
     { "promql-delayed-name-removal", FEATURE_PROMQL_DELAYED_NAME_REMOVAL,

@@ -48,7 +48,8 @@ static const struct metric_desc metrics[] = {
 static void log_unfinished_queries(void *arg, struct str json)
 {
     (void)arg;
-    log_info("These queries didn't finish in prometheus' last run:", LOG_STR("queries", json));
+    log_info("These queries were still running when the server last stopped",
+             LOG_STR("queries", json));
 }
 
 static void measure(struct query_log_stats *s, const char *slice, double seconds)
@@ -70,7 +71,7 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
     slots = slots < 2 * QUERIES_RUNNING_MAX ? slots : 2 * QUERIES_RUNNING_MAX;
     if (dir.n &&
         !active_query_tracker_open(fs, dir, slots, log_unfinished_queries, NULL, &l->active, &err))
-        log_error("Error opening the log of active queries", LOG_ERR(&err));
+        log_error("Failed to open the log of active queries", LOG_ERR(&err));
 
     metric_stats_init(metrics, ARRAY_LEN(metrics), &l->stats);
     metric_registry_add(registry, metrics, ARRAY_LEN(metrics), &l->stats, NULL, NULL);

@@ -158,7 +158,7 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     if (ok && (s->grpc = grpc_server_start(&g, err)) != NULL) {
         struct buf at = { 0 };
         addr_write(&at, grpc_server_address(s->grpc));
-        log_info("listening for StoreAPI gRPC", LOG_CSTR("service", "gRPC/server"),
+        log_info("Listening for StoreAPI gRPC requests", LOG_CSTR("service", "gRPC/server"),
                  LOG_STR("address", buf_view(&at)));
         buf_deinit(&at);
         return s;

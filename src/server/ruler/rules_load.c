@@ -26,7 +26,7 @@ static void report_error(struct rules_loaded *l, const struct rules_load_options
     if (o->report)
         o->report(o->report_arg, file, error);
     else
-        log_error("loading groups failed", LOG_STR("component", STR("rule manager")),
+        log_error("Failed to load rule groups", LOG_STR("component", STR("rule manager")),
                   LOG_STR("err", buf_view(&b)));
     buf_deinit(&b);
 }

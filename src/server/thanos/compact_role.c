@@ -180,7 +180,7 @@ static int64_t run_round(void *arg)
         return PERIODIC_SUSPEND;
 
     if (!ok)
-        log_error("Compaction round failed", LOG_ERR(&err));
+        log_error("Compactor run failed", LOG_ERR(&err));
     if (compactor_quarantined_count(r->compactor))
         log_error("Compaction is halted for corrupt or overlapping blocks until they are repaired "
                   "or deleted",
@@ -199,7 +199,7 @@ static int64_t run_round(void *arg)
 static bool start_rounds(void *arg, struct err *err)
 {
     struct compact_role *r = arg;
-    log_info("starting compact node");
+    log_info("Starting the bucket compactor");
     return periodic_task_start(&r->rounds, "compact", run_round, r, err);
 }
 

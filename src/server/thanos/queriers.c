@@ -68,7 +68,7 @@ static void report_warnings(struct queriers *s, const struct rule_remote_query *
 {
     bool partial = false;
     for (size_t i = 0; i < warnings->n; i++) {
-        log_warn("Query returned a warning", LOG_STR("warning", warnings->v[i]),
+        log_warn("Querier returned a warning for a rule query", LOG_STR("warning", warnings->v[i]),
                  LOG_STR("query", q->query));
         partial |= !str_starts(warnings->v[i], STR("PromQL "));
     }

@@ -175,11 +175,11 @@ static bool trigger_reload(struct reloader *r)
 
     if (ok) {
         gauge_set(&r->stats.at, (double)clock_wall_ms() / 1000);
-        log_info("Reload triggered", LOG_STR("cfg_in", r->o.config_file),
-                 LOG_STR("cfg_out", r->o.output_file));
+        log_info("Triggered a reload of Prometheus after its configuration changed",
+                 LOG_STR("cfg_in", r->o.config_file), LOG_STR("cfg_out", r->o.output_file));
     } else if (err.code != ERR_CANCELLED) {
         counter_add(&r->stats.failures, 1);
-        log_error("Failed to trigger reload. Retrying.", LOG_ERR(&err));
+        log_error("Failed to trigger a reload of Prometheus, retrying", LOG_ERR(&err));
     }
     return ok;
 }

@@ -10,7 +10,7 @@
 #include "model/duration.h"
 
 #define TEXT_BYTES_MAX  ((size_t)1 << 20)
-#define FAILURE_MESSAGE "running command failed"
+#define FAILURE_MESSAGE "Thanos component exited with error"
 
 /* ---- running ---- */
 
@@ -52,7 +52,7 @@ void role_set_ready(struct role_context *c, bool ready)
 {
     if (runtime_is_quitting(c->runtime) || atomic_exchange(&c->ready, ready) == ready)
         return;
-    log_info("changing probe status", LOG_CSTR("status", ready ? "ready" : "not-ready"));
+    log_info("Readiness status changed", LOG_CSTR("status", ready ? "ready" : "not-ready"));
     if (ready)
         (void)systemd_notify(STR("READY=1"));
 }

@@ -68,7 +68,7 @@ static bool start_listener(void *arg, struct err *err)
     if (!h->server || !http_server_start(h->server, err))
         return false;
 
-    log_info("listening for requests and metrics", LOG_CSTR("service", "http/server"),
+    log_info("Listening for HTTP requests", LOG_CSTR("service", "http/server"),
              LOG_STR("address", http_server_address(h->server, 0)));
     return true;
 }

@@ -383,7 +383,7 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
                                       o->alert_timeout_ns / 1000000, &out->v[out->n], err))
             return false;
     if (out->n == 0)
-        log_warn("no alertmanager configured");
+        log_warn("No Alertmanager is configured, so alerts from rules are not sent");
     return true;
 }
 
@@ -489,7 +489,7 @@ static bool open_bucket(struct rule_role *r, struct err *err)
     if (r->is_stateless) {
         log_info("Remote write is configured, block uploads are disabled");
     } else if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
-        log_info("no supported bucket was configured, uploads will be disabled");
+        log_info("No object storage bucket is configured, block uploads are disabled");
     } else {
         if (!role_bucket_open(&r->bucket, &o->bucket, r->context.registry, "rule", 1, err))
             return false;

@@ -256,8 +256,8 @@ static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
             STR_ARG(longest), STR_ARG(shortest));
 
     if (!str_eq(shortest, STR("2h")))
-        log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus; compaction is planned "
-                 "for such blocks",
+        log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus, because the compactor "
+                 "expects blocks of two hours",
                  LOG_STR("block-time", shortest));
     return true;
 }
@@ -287,7 +287,7 @@ static bool fetch_identity(struct sidecar *s, struct arena *a, struct err *err)
     if (!same) {
         struct buf text = { 0 };
         labels_write_prometheus(&text, labels);
-        log_info("successfully loaded prometheus external labels",
+        log_info("Loaded external labels from Prometheus",
                  LOG_STR("external_labels", buf_view(&text)));
         buf_deinit(&text);
     }
@@ -392,7 +392,7 @@ static bool open_bucket(struct sidecar *s, struct err *err)
 {
     const struct sidecar_options *o = s->o;
     if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
-        log_info("no supported bucket was configured, uploads will be disabled");
+        log_info("No object storage bucket is configured, block uploads are disabled");
         return true;
     }
 

@@ -151,7 +151,7 @@ static int64_t sync_blocks(void *arg)
     if (ok)
         role_set_ready(&r->context, true);
     else
-        log_error("Failed to sync blocks, will retry", LOG_ERR(&err));
+        log_error("Failed to refresh the list of blocks in the bucket, retrying", LOG_ERR(&err));
     return role_is_ready(&r->context) ? r->o->sync_ns / 1000000 : RETRY_MS;
 }
 

@@ -234,7 +234,8 @@ static bool remove_chunk_files(struct replay *r, uint32_t from, struct err *err)
 
     /* No series refers to the files yet (R4). */
     ASSERT(r->found.count == 0 && h->series_count == 0);
-    log_info("Deleting mmapped chunk files", LOG_INT("from", from));
+    log_info("Deleting head chunk files after corruption, their samples are replayed from the WAL",
+             LOG_INT("from", from));
     counter_add(&h->stats.mmap_corruptions, 1);
     r->removed_chunks = true;
 
@@ -251,7 +252,7 @@ static bool load_chunks(struct replay *r, struct err *err)
     struct err cause = { 0 };
     uint32_t bad = 0;
     if (!mapper_walk(&r->h->mapper, remember_chunk, r, &bad, &cause)) {
-        log_error("Loading on-disk chunks failed", LOG_ERR(&cause));
+        log_error("Failed to load head chunk files", LOG_ERR(&cause));
         found_free(r);
         r->out_of_sequence = false;
         if (!remove_chunk_files(r, bad, err))
@@ -265,7 +266,7 @@ static bool load_chunks(struct replay *r, struct err *err)
     }
 
     if (r->out_of_sequence) {
-        log_error("Loading on-disk chunks failed",
+        log_error("Failed to load head chunk files",
                   LOG_CSTR("err", "out of sequence m-mapped chunk"));
         found_free(r);
         return remove_chunk_files(r, 0, err);
@@ -812,8 +813,8 @@ static void report_unknown(const struct replay *r)
     if (all == 0 || r->filter) /* The series that a filter skips are unknown by design. */
         return;
     counter_add(&st->unknown_refs, all);
-    log_warn("Unknown series references", LOG_INT("samples", r->unknown_samples),
-             LOG_INT("exemplars", r->unknown_exemplars),
+    log_warn("WAL replay skipped records that refer to unknown series",
+             LOG_INT("samples", r->unknown_samples), LOG_INT("exemplars", r->unknown_exemplars),
              LOG_INT("histograms", r->unknown_histograms), LOG_INT("metadata", r->unknown_metadata),
              LOG_INT("tombstones", r->unknown_tombstones),
              LOG_INT("mmap_markers", r->unknown_markers));
@@ -882,7 +883,7 @@ static bool replay_files(struct head *h, int64_t min_valid, const struct replay_
     /* Some markers refer to chunks that were lost in a crash. New chunks may get the same
      * references, so the markers must be removed. */
     if (ok && r.lost_chunks && h->has_wbl && !head_rewrite_wbl(h, &rewrite_err))
-        log_warn("Failed to rewrite the write-behind log", LOG_ERR(&rewrite_err));
+        log_warn("Failed to rewrite the WAL for out-of-order samples (WBL)", LOG_ERR(&rewrite_err));
 
     if (ok) {
         report_unknown(&r);

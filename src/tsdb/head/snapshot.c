@@ -68,7 +68,7 @@ void head_snapshots_remove(struct head *h)
     struct err err = { 0 };
     while (find_last(h, &position, &path)) {
         if (!fs_remove_tree(h->fs, buf_view(&path.text), &err)) {
-            log_warn("Removing a chunk snapshot failed", LOG_ERR(&err));
+            log_warn("Failed to remove snapshot of the TSDB head", LOG_ERR(&err));
             break;
         }
     }
@@ -457,12 +457,13 @@ bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded,
     arena_init(&l.arena, ARENA_NO_LIMIT);
     struct str dir = buf_view(&path.text);
     if (!wal_reaches(h, from)) {
-        log_warn("Removing chunk snapshot that is newer than the WAL", LOG_STR("dir", dir));
+        log_warn("Removing snapshot of the TSDB head that is newer than the WAL",
+                 LOG_STR("dir", dir));
         if (!h->o.read_only)
             head_snapshots_remove(h);
     } else if (!load_all(&l, dir, &cause)) {
-        log_warn("Failed to load chunk snapshot, replaying the whole WAL", LOG_STR("dir", dir),
-                 LOG_ERR(&cause));
+        log_warn("Failed to load snapshot of the TSDB head, replaying the whole WAL",
+                 LOG_STR("dir", dir), LOG_ERR(&cause));
     } else {
         l.replay = r;
         *loaded = load_all(&l, dir, err) || err_wrap(err, "load chunk snapshot");

@@ -52,8 +52,9 @@ static bool is_url(struct send_attempt *at, struct str s)
     struct err err = { 0 };
     if (http_url_parse_request(at->arena, s, &url, &err))
         return true;
-    log_warn("Bad avatar url", LOG_CSTR("integration", "discord"),
-             LOG_STR("receiver", at->n->receiver), LOG_ERR(&err));
+    log_warn("Omitting invalid avatar URL from Discord notification",
+             LOG_CSTR("integration", "discord"), LOG_STR("receiver", at->n->receiver),
+             LOG_ERR(&err));
     return false;
 }
 

@@ -122,7 +122,7 @@ static enum send_outcome step(struct send_attempt *at, const struct send_respons
     size_t truncated = at->n->alerts_count - r.data.alerts_count;
     struct str body = send_data_body(&r, "1", truncated);
     if (body.n > BODY_BYTES_MAX) {
-        log_warn("Request body is too large, sending only the first alert",
+        log_warn("Notification exceeds the size limit of incident.io, sending only the first alert",
                  LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
                  LOG_INT("original_size", body.n));
         r.data.alerts_count = r.data.alerts_count > 0;

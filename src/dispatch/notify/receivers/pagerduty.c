@@ -203,8 +203,9 @@ static struct str without_details(struct send_attempt *at, const struct event *e
 {
     const struct str parts[] = { str_sub(body, 0, e->details_at), STR(DETAILS_REMOVED),
                                  str_from(body, e->details_at + e->details.n) };
-    log_warn("Truncated Details", LOG_CSTR("integration", at->type->name),
-             LOG_STR("group_key", at->n->group_key), LOG_INT("original_size", body.n));
+    log_warn("Dropped the details of a PagerDuty event that exceeds the size limit",
+             LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
+             LOG_INT("original_size", body.n));
     return arena_concat(at->arena, parts, ARRAY_LEN(parts));
 }
 

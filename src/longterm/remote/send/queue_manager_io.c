@@ -338,7 +338,7 @@ void queue_manager_tick(struct queue_manager *f)
     bool healthy = mono_before(now, mono_add(f->sent_at, SHARDING_INTERVAL_MS)) &&
                    !mono_before(now, f->no_resharding_until);
     if (healthy && !f->resuming && n != f->shards_count && f->shards_next == f->shards_count) {
-        log_info("Remote storage resharding", LOG_STR("remote_name", f->name),
+        log_info("Changing the number of remote write shards", LOG_STR("remote_name", f->name),
                  LOG_INT("from", f->shards_count), LOG_INT("to", n));
         f->shards_next = n;
     }

@@ -292,7 +292,7 @@ static void on_retryable_error(void *arg, const struct err *why, int64_t pause_m
         f->no_resharding_until = until;
 
     if (f->warned_at.ms == 0 || !mono_before(now, mono_add(f->warned_at, WARN_INTERVAL_MS))) {
-        log_warn("Failed to send batch, retrying", LOG_STR("remote_name", f->name),
+        log_warn("Failed to send remote write request, retrying", LOG_STR("remote_name", f->name),
                  LOG_STR("url", f->url), LOG_ERR(why));
         f->warned_at = now;
     }

@@ -252,7 +252,8 @@ static void notification_text_truncation_is_logged(void **state)
     close(fds[1]);
     assert_true(read(fds[0], line, sizeof line - 1) > 0);
     close(fds[0]);
-    assert_non_null(strstr(line, "msg=\"Truncated message\" integration=opsgenie"));
+    assert_non_null(strstr(line, "msg=\"Truncated the message of a notification to the receiver's "
+                                 "limit\" integration=opsgenie"));
     assert_non_null(strstr(line, "max_runes=130"));
     drive_end(&d);
 }
@@ -363,9 +364,10 @@ static void shortened_notification_is_logged_and_next_field_gets_64_kib(void **s
     close(fds[1]);
     assert_true(read(fds[0], line, sizeof line - 1) > 0);
     close(fds[0]);
-    assert_non_null(
-        strstr(line, "msg=\"Rendered template with fewer alerts because it exceeded a limit\" "
-                     "receiver=team given=1 num_alerts=2"));
+    assert_non_null(strstr(
+        line,
+        "msg=\"Rendered notification template with fewer alerts because it exceeded a limit\" "
+        "receiver=team given=1 num_alerts=2"));
     assert_string_equal(strchr(line, '\n'), "\n");
     drive_end(&d);
 }
