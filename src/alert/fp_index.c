@@ -1,4 +1,5 @@
-/* The fingerprint index uses linear probing with backward-shift deletion, like base/map.c.
+/* Finds the slot of an alert by its fingerprint. The fingerprint index uses linear probing with
+ * backward-shift deletion, like base/map.c.
  *
  * Invariant X1: no bucket is free between an entry's home bucket and its actual one. */
 #include "alert/fp_index_int.h"

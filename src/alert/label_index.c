@@ -1,4 +1,5 @@
-/* The label index uses linear probing over 32-bit hashes with backward-shift deletion, like
+/* Finds the alerts that have a given label, so that a new silence is matched against few alerts.
+ * The label index uses linear probing over 32-bit hashes with backward-shift deletion, like
  * base/map.c. The code maintains these invariants:
  *
  * - X1: A slot is in the list of each of its labels from add to remove. After removal, it may stay

@@ -1,6 +1,7 @@
-/* Each alertname has a bucket with an unsorted array of fingerprints. The bucket keeps a lower
- * bound of their end times, so a flood of alerts over the limit is rejected without a scan while
- * none can have resolved.
+/* Limits the number of alerts with the same alertname (--alerts.per-alertname-limit). Each
+ * alertname has a bucket with an unsorted array of fingerprints. The bucket keeps a lower bound of
+ * their end times, so a flood of alerts over the limit is rejected without a scan while none can
+ * have resolved.
  *
  * Invariant L1: first_end is not after the end of any counted alert. */
 #include "alert/limit_int.h"

@@ -1,5 +1,6 @@
-/* Markers of resolved notifications. A marker survives at least one full garbage collection that
- * started after it was added, which is the one that removes its alert. */
+/* Records which groups have sent the resolved notification for an alert. A marker survives at least
+ * one full garbage collection that started after it was added, which is the one that removes its
+ * alert. */
 #include "alert/resolved_notified_int.h"
 
 #include "base/bytes.h"

@@ -1,4 +1,5 @@
-/* Shared label schemas. The code maintains these invariants:
+/* Lets alerts with the same label names share one copy of those names, called a schema. The code
+ * maintains these invariants:
  *
  * - F1: Only the table's owner takes references to its schemas, and other threads only release
  *   theirs. A schema in the table with a count of 1 is therefore unused and stays unused.

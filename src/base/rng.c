@@ -1,5 +1,6 @@
-/* Implements xoshiro256** 1.0 by Blackman and Vigna. The seed is expanded with SplitMix64, so
- * similar seeds produce unrelated sequences and the state is never all zero. */
+/* Generates reproducible pseudorandom numbers. Implements xoshiro256** 1.0 by Blackman and Vigna.
+ * The seed is expanded with SplitMix64, so similar seeds produce unrelated sequences and the state
+ * is never all zero. */
 #include "base/rng.h"
 
 #include "base/compiler.h"

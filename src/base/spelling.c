@@ -1,5 +1,6 @@
-/* Compares words by their optimal string alignment distance, the restricted form of the
- * Damerau-Levenshtein distance. The dynamic program keeps only its last three rows. */
+/* Finds the known name that a misspelled word most likely means. Compares words by their optimal
+ * string alignment distance, the restricted form of the Damerau-Levenshtein distance. The dynamic
+ * program keeps only its last three rows. */
 #include "base/spelling.h"
 
 #define WORD_BYTES_MAX 48

@@ -1,5 +1,5 @@
-/* The outbox for lease messages. The list of per-peer batches is short, so it is searched linearly.
- */
+/* Batches outgoing lease messages, so that a burst of notifications needs few packets. The list of
+ * per-peer batches is short, so it is searched linearly. */
 #include "cluster/lease_outbox.h"
 
 #include "base/mem.h"

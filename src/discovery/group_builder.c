@@ -1,5 +1,6 @@
-/* Collects labels in an arena and normalizes them when the group is finished. Exceeding a limit
- * only sets a flag, so callers check for errors once, at the end. */
+/* Builds a target group from the labels that a discovery provider reports. Collects labels in an
+ * arena and normalizes them when the group is finished. Exceeding a limit only sets a flag, so
+ * callers check for errors once, at the end. */
 #include "discovery/group_builder.h"
 
 #include "base/mem.h"

@@ -1,5 +1,6 @@
-/* Finds the ends of JSON values by tracking strings and bracket depth. The state persists between
- * chunks, so a chunk may end at any byte. */
+/* Splits a JSON stream into values, so that a long list is never held in memory at once. Finds the
+ * ends of JSON values by tracking strings and bracket depth. The state persists between chunks, so
+ * a chunk may end at any byte. */
 #include "discovery/json_split.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Implements paginated fetching. Each round processes one page of every unfinished list and
- * requests the next page. */
+/* Fetches lists from the paginated APIs of cloud providers. Each round processes one page of every
+ * unfinished list and requests the next page. */
 #include "discovery/pagination.h"
 
 #include "base/json/xml.h"

@@ -1,4 +1,5 @@
-/* The broadcast queue, as one array of pointers that is sorted by rank.
+/* Queues gossip messages until they have been broadcast often enough. The broadcast queue, as one
+ * array of pointers that is sorted by rank.
  *
  * The highest rank is at the end of the array. New messages are inserted near that end, so an
  * insertion moves few pointers, and pruning cuts off a prefix. Serial numbers make the order total,

@@ -1,5 +1,6 @@
-/* Implements the select cache as a storage that wraps another one. A cache entry is a list of
- * series with their decoded float samples. All operations except selection are delegated. */
+/* Caches selector results during one evaluation of a rule group. Implements the select cache as a
+ * storage that wraps another one. A cache entry is a list of series with their decoded float
+ * samples. All operations except selection are delegated. */
 #include "rules/select_cache.h"
 
 /* A cached series with its samples. */

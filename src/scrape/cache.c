@@ -1,7 +1,7 @@
-/* The scrape cache. While a response matches the previous one, a round touches only the cache
- * entries: it records no order, builds no index and needs no search for stale series. At the first
- * unexpected line it builds a hash index of all entries and starts recording the order of the
- * lines. */
+/* Remembers the lines of a target's previous response, so that a scrape need not parse them again.
+ * While a response matches the previous one, a round touches only the cache entries: it records no
+ * order, builds no index and needs no search for stale series. At the first unexpected line it
+ * builds a hash index of all entries and starts recording the order of the lines. */
 #include "scrape/cache_int.h"
 
 #include "base/mem.h"

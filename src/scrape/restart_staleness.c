@@ -1,6 +1,7 @@
-/* Storage does not record which target a series came from. This file attributes a series to a
- * target if it has the target's labels and its last sample has exactly the timestamp of the
- * target's last "up" sample. */
+/* Writes staleness markers for series that disappeared while this replica was down. Storage does
+ * not record which target a series came from. This file attributes a series to a target if it has
+ * the target's labels and its last sample has exactly the timestamp of the target's last "up"
+ * sample. */
 #include "scrape/restart_staleness_int.h"
 
 #include "scrape/series_int.h"

@@ -1,5 +1,5 @@
-/* Applies the rule in data_dirs.h. A component has data in a directory if one of the files that it
- * always creates is there. */
+/* Chooses the data directories of a server that runs both components, by the rule in data_dirs.h. A
+ * component has data in a directory if one of the files that it always creates is there. */
 #include "server/data_dirs.h"
 
 #include "base/log.h"

@@ -1,5 +1,5 @@
-/* The silencer caches, for each alert, the silences that match it. The code maintains these
- * invariants:
+/* Decides which silences mute an alert. The silencer caches, for each alert, the silences that
+ * match it. The code maintains these invariants:
  *
  * - M1: A slot's cache is NULL before the first query, and afterwards a list of retained entries
  *   that match its labels, whatever their state, ordered by ID. The labels of a slot and the

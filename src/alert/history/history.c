@@ -1,5 +1,6 @@
-/* The alert history. An event is encoded as varints and strings followed by its length, so that a
- * block can be read backwards. The code maintains these invariants:
+/* Stores the alert history: when alerts fired and resolved, and how they were notified. An event is
+ * encoded as varints and strings followed by its length, so that a block can be read backwards. The
+ * code maintains these invariants:
  *
  * - B1: Only the newest block changes, and only after `used`. A view remembers the value of `used`
  *   at its creation.

@@ -1,4 +1,5 @@
-/* LZW (Welch, 1984) in the variable-width form of GIF89a, appendix F.
+/* Compresses and decompresses gossip messages. LZW (Welch, 1984) in the variable-width form of
+ * GIF89a, appendix F.
  *
  * The data consists of segments that are separated by clear codes. Within a segment, codes are
  * numbered from 1, and everything follows from that position: the width of the code, and the

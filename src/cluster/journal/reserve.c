@@ -1,5 +1,6 @@
-/* The journal's reserve. Errors are not reported, because the journal uses the reserve only after a
- * write of its own has failed, and reports that error. */
+/* Keeps preallocated space in which the journal can write when the disk is full. Errors are not
+ * reported, because the journal uses the reserve only after a write of its own has failed, and
+ * reports that error. */
 #include "cluster/journal/reserve_int.h"
 
 enum { ZEROS_BYTES = 64 * 1024 };

@@ -1,5 +1,5 @@
-/* Writes events according to the protobuf JSON mapping: names are in camel case, 64-bit numbers are
- * strings, and empty values are omitted.
+/* Encodes events for Alertmanager's event recorder. Writes events according to the protobuf JSON
+ * mapping: names are in camel case, 64-bit numbers are strings, and empty values are omitted.
  *
  * In the buffer, an event consists of its type (1 byte), its length (4 bytes, big-endian) and its
  * JSON text including the newline. */

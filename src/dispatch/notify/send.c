@@ -1,6 +1,7 @@
-/* Implements the helpers for integrations. Templates keep intermediate values in the renderer, and
- * only their output goes into the attempt's arena. The arena is therefore bounded by
- * SEND_TEXT_BYTES_MAX and the request bodies built from that text. */
+/* Provides what all integrations need: template rendering, truncation, secrets and the
+ * classification of responses. Templates keep intermediate values in the renderer, and only their
+ * output goes into the attempt's arena. The arena is therefore bounded by SEND_TEXT_BYTES_MAX and
+ * the request bodies built from that text. */
 #include "dispatch/notify/send.h"
 
 #include "base/crypto/hash.h"

@@ -1,4 +1,4 @@
-/* Maps nghttp2 streams to gRPC calls.
+/* Implements the gRPC server. Maps nghttp2 streams to gRPC calls.
  *
  * - A call has one reference from its stream and one from its handler. Either may be released
  *   first.

@@ -1,4 +1,4 @@
-/* Proxy selection.
+/* Selects the proxy for an outgoing HTTP request.
  *
  * The destination of a request and each entry of no_proxy are parsed into the same structure, an
  * endpoint. The list is short and is parsed again for every request, without allocating. */

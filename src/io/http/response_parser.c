@@ -1,4 +1,5 @@
-/* The response parser is a state machine. It skips 1xx responses.
+/* Parses HTTP/1.x responses incrementally. The response parser is a state machine. It skips 1xx
+ * responses.
  *
  *   HEADERS --> LENGTH -------------------------------> DONE
  *         \---> UNTIL_EOF --(connection closes)---------^

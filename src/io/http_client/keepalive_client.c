@@ -1,5 +1,5 @@
-/* The keep-alive client. It is either idle or has one request in flight, and in both states it may
- * or may not have a connection.
+/* A minimal HTTP/1.1 client for repeated requests to one server over one connection. It is either
+ * idle or has one request in flight, and in both states it may or may not have a connection.
  *
  * - L1: The client owns tcp, which may be NULL. It closes the connection if the server does not
  *   allow reuse or sends unsolicited data.

@@ -1,4 +1,5 @@
-/* An HTTP/1.1 client for one request per connection. A transfer has two stages:
+/* Forwards HTTP requests to a server in another process. An HTTP/1.1 client for one request per
+ * connection. A transfer has two stages:
  *
  * 1. The loop's thread writes the request and reads until the response is complete or has filled
  *    the buffer. It then hands the response to the caller. The transfer is in the forwarder's list

@@ -1,4 +1,5 @@
-/* Loads librdkafka at run time and translates the producer options into its configuration. */
+/* Publishes messages to a Kafka topic. Loads librdkafka at run time and translates the producer
+ * options into its configuration. */
 #include "io/kafka/kafka_producer.h"
 
 #include "base/buf.h"

@@ -1,4 +1,5 @@
-/* Passes lookups to the dns thread, and their results back to the loops that started them.
+/* Resolves names without blocking an event loop. Passes lookups to the dns thread, and their
+ * results back to the loops that started them.
  *
  * c-ares uses non-blocking sockets, but it reads /etc/hosts and /etc/resolv.conf synchronously. It
  * therefore runs on one thread of its own (see dns_search.c), which starts with the first lookup of

@@ -1,4 +1,5 @@
-/* Implements file sets with a process-wide pool of worker threads.
+/* Reads small files, such as secrets and certificates, without blocking an event loop. Implements
+ * file sets with a process-wide pool of worker threads.
  *
  * A struct file is one read of a path. It is queued, then read by a worker, and then immutable.
  * Each entry of a set refers to a file, and waits for it until it is read or the set times out.

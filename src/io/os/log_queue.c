@@ -1,7 +1,8 @@
-/* Implements the log queue with two buffers. Threads append lines to one while the writer writes
- * the other, and the writer swaps them when it is done. Only the used part of a buffer occupies
- * memory. Each line is passed to its own write(2) call, so the lines of processes that share a pipe
- * do not interleave.
+/* Queues log lines, so that a blocked log output does not block the threads that log. Implements
+ * the log queue with two buffers. Threads append lines to one while the writer writes the other,
+ * and the writer swaps them when it is done. Only the used part of a buffer occupies memory. Each
+ * line is passed to its own write(2) call, so the lines of processes that share a pipe do not
+ * interleave.
  *
  * This file calls pthread directly and asserts nothing while it holds the lock, because a failed
  * assertion logs a line itself. */

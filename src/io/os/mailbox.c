@@ -1,4 +1,4 @@
-/* Implements mailboxes with a lock-free stack.
+/* Passes messages from any thread to an event loop. Implements mailboxes with a lock-free stack.
  *
  * - Senders push onto the stack. The reader detaches the whole stack and reverses it, which
  *   restores each sender's order.

@@ -1,4 +1,5 @@
-/* Implements a parallel loop. Temporary threads fetch task indexes from a shared atomic counter. */
+/* Runs slow or blocking tasks in parallel. Temporary threads fetch task indexes from a shared
+ * atomic counter. */
 #include "io/os/parallel.h"
 
 #include "io/os/thread.h"

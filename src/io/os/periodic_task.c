@@ -1,4 +1,5 @@
-/* The thread sleeps on a condition variable until the task is due.
+/* Repeats a blocking background task on its own thread. The thread sleeps on a condition variable
+ * until the task is due.
  *
  * The due time is cleared before each run, and afterwards only moves to earlier times. A call of
  * periodic_task_run_within() during a run is therefore not lost, whatever delay the task returns. */

@@ -1,4 +1,5 @@
-/* Keeps the list of monitored threads and the time for which each has made no progress. */
+/* Detects threads that have stopped making progress. Keeps the list of monitored threads and the
+ * time for which each has made no progress. */
 #include "io/os/progress.h"
 
 #include "base/lock.h"

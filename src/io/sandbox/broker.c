@@ -1,4 +1,5 @@
-/* Implements the broker over SOCK_SEQPACKET socket pairs.
+/* The broker stays outside the sandbox and performs the operations that a sandboxed process cannot.
+ * Implements the broker over SOCK_SEQPACKET socket pairs.
  *
  * The server and the current child each have a socket for files. A request is a NUL-terminated
  * path. The response is an errno value and, if that is 0, a descriptor. The server has a second

@@ -1,5 +1,5 @@
-/* Divides one series into batches, each of which becomes one downsampled chunk. floats.c and
- * histograms.c compute the aggregates of a batch.
+/* Downsamples a series to a lower resolution. Divides one series into batches, each of which
+ * becomes one downsampled chunk. floats.c and histograms.c compute the aggregates of a batch.
  *
  * The chunks of the series are first split into runs that hold only floats or only histograms. A
  * run is then divided into batches of about equal size. A batch of raw samples ends at the end of a

@@ -1,5 +1,6 @@
-/* Decodes the chunks of a lane. Each chunk is decoded to the end of the output arrays and then
- * trimmed in place, so a series without overlapping chunks needs no intermediate copy. */
+/* Decodes a lane, which is a sequence of chunks that is read as the samples of one replica. Each
+ * chunk is decoded to the end of the output arrays and then trimmed in place, so a series without
+ * overlapping chunks needs no intermediate copy. */
 #include "longterm/querier/lane_int.h"
 
 #include "base/mem.h"

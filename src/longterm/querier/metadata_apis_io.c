@@ -1,4 +1,5 @@
-/* Sends a request to every store that supports the API, and collects the results and warnings. */
+/* Queries the stores for rules, targets, metadata and exemplars. Sends a request to every store
+ * that supports the API, and collects the results and warnings. */
 #include "longterm/querier/metadata_apis_io.h"
 
 #include "base/wire/pb.h"

@@ -1,4 +1,5 @@
-/* Deduplication by interval (--deduplication.func=interval).
+/* Merges the samples of the replicas of a series into one sequence. Deduplication by interval
+ * (--deduplication.func=interval).
  *
  * The output follows one replica as long as its next sample is at most half a scrape interval late
  * and is not a staleness marker. Otherwise the earliest next sample of any replica follows. A

@@ -1,6 +1,7 @@
-/* Chunk files are created as sparse files of their full length, and each page is downloaded before
- * it is read. Two readers may download the same page, which is harmless because they write the same
- * bytes. No file stays open, because a store can have more blocks than file descriptors. */
+/* Caches one block of a bucket in a local directory. Chunk files are created as sparse files of
+ * their full length, and each page is downloaded before it is read. Two readers may download the
+ * same page, which is harmless because they write the same bytes. No file stays open, because a
+ * store can have more blocks than file descriptors. */
 #include "longterm/store_gateway/block_cache_int.h"
 
 #include "base/mem.h"

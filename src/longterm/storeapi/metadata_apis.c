@@ -1,5 +1,6 @@
-/* Converts requests to HTTP paths, and JSON responses to protobuf. One table per message maps JSON
- * members to fields. */
+/* Serves the Thanos gRPC APIs for rules, targets, metadata and exemplars from the Prometheus HTTP
+ * API. Converts requests to HTTP paths, and JSON responses to protobuf. One table per message maps
+ * JSON members to fields. */
 #include "longterm/storeapi/metadata_apis_int.h"
 
 #include "base/json/reader.h"

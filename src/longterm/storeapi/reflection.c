@@ -1,5 +1,6 @@
-/* Builds protobuf descriptors from a table on request. Each package is one file. Fields that tocsin
- * does not use are omitted. */
+/* Implements gRPC server reflection, which tools such as grpcurl need. Builds protobuf descriptors
+ * from a table on request. Each package is one file. Fields that tocsin does not use are
+ * omitted. */
 #include "longterm/storeapi/reflection.h"
 
 #include "base/num.h"

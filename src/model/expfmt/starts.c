@@ -1,5 +1,6 @@
-/* Matches `_created` lines to their series. The lines of one metric share a hash of the family name
- * and the labels. The hash excludes the name suffix, __type__, __unit__, and le or quantile. */
+/* Finds the start times of OpenMetrics series. Matches `_created` lines to their series. The lines
+ * of one metric share a hash of the family name and the labels. The hash excludes the name suffix,
+ * __type__, __unit__, and le or quantile. */
 #include "model/expfmt/starts.h"
 
 #include "model/expfmt/parse_int.h"

@@ -1,6 +1,6 @@
-/* The in-memory store. A map from the encoded labels finds a series. An array sorted by labels is
- * rebuilt on the first read after a series is added. An appender buffers its samples and applies
- * them on commit.
+/* An in-memory storage for rule unit tests and for tests of code that uses storage.h. A map from
+ * the encoded labels finds a series. An array sorted by labels is rebuilt on the first read after a
+ * series is added. An appender buffers its samples and applies them on commit.
  *
  * The samples of a series are in strictly ascending time order. A reference is the series number
  * plus 1 and is valid as long as the store. There are no size limits, because the input comes from

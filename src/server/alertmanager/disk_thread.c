@@ -1,5 +1,5 @@
-/* The disk thread. Jobs arrive in one mailbox and return through another, so the owner never
- * blocks. */
+/* The disk thread performs the file operations of the alert thread. Jobs arrive in one mailbox and
+ * return through another, so the owner never blocks. */
 #include "server/alertmanager/disk_thread.h"
 
 #include "base/mem.h"

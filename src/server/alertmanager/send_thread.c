@@ -1,5 +1,5 @@
-/* The send thread. Attempts and cancellations share one mailbox, so a cancellation never overtakes
- * its attempt. */
+/* The send thread renders and sends notifications. Attempts and cancellations share one mailbox, so
+ * a cancellation never overtakes its attempt. */
 #include "server/alertmanager/send_thread.h"
 
 #include "base/mem.h"

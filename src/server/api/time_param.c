@@ -1,5 +1,6 @@
-/* Time parameters. Numbers are parsed like Go's ParseFloat and rounded to milliseconds. Date-times
- * take a fast path for RFC 3339; other forms are tried against a list of layouts. */
+/* Parses and formats the times and durations of API parameters. Numbers are parsed like Go's
+ * ParseFloat and rounded to milliseconds. Date-times take a fast path for RFC 3339; other forms are
+ * tried against a list of layouts. */
 #include "server/api/time_param.h"
 
 #include "base/json/reader.h"

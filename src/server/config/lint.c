@@ -1,4 +1,5 @@
-/* Walks the YAML tree of each configuration file together with the binding tables.
+/* Finds mistakes in a configuration that loads successfully. Walks the YAML tree of each
+ * configuration file together with the binding tables.
  *
  * The tree supplies line numbers and the tables say which fields are templates, so a new receiver
  * field is checked as soon as its table entry is marked `templated`. Templates are only parsed.

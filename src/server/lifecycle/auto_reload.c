@@ -1,4 +1,5 @@
-/* Detects changed files by comparing SHA-256 checksums.
+/* Reloads the configuration when one of its files changes (--config.auto-reload). Detects changed
+ * files by comparing SHA-256 checksums.
  *
  * A file that changes while it is being loaded must be loaded again, so its checksum is recorded
  * before the load. At worst the checksum is outdated, which causes one redundant reload. A failed

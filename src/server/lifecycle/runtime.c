@@ -1,4 +1,4 @@
-/* Runs the phases that runtime.h describes.
+/* Starts, runs and stops the components of a process, in the phases that runtime.h describes.
  *
  * The main loop also runs during startup, while the first configuration is being committed. A
  * request to quit can therefore arrive in any phase. It is recorded in a flag, which is checked

@@ -1,5 +1,6 @@
-/* Each select opens the blocks that it needs, because only its hints determine the acceptable
- * resolution. The blocks are closed with the querier.
+/* Lets queries and rules read the blocks in the object storage bucket. Each select opens the blocks
+ * that it needs, because only its hints determine the acceptable resolution. The blocks are closed
+ * with the querier.
  *
  * Counters in downsampled blocks are read from the max aggregate. Its values continue into the
  * local samples, whereas the counter aggregate, which accumulates across resets, would not. */

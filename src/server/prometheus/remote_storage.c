@@ -1,5 +1,5 @@
-/* A reload takes effect with the next query. Running queries keep the remote_read entries that they
- * started with. */
+/* Lets queries and rules read from the configured remote read endpoints. A reload takes effect with
+ * the next query. Running queries keep the remote_read entries that they started with. */
 #include "server/prometheus/remote_storage.h"
 
 #include "base/version.h"

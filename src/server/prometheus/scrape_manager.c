@@ -1,6 +1,7 @@
-/* A configuration is applied on the "targets" thread in three steps: the scrape failure logs are
- * replaced, the scrape pools get their jobs, and service discovery gets its consumers. Discovered
- * targets are then passed to the pools. */
+/* Connects the configuration, service discovery and the scrape pools. A configuration is applied on
+ * the "targets" thread in three steps: the scrape failure logs are replaced, the scrape pools get
+ * their jobs, and service discovery gets its consumers. Discovered targets are then passed to the
+ * pools. */
 #include "server/prometheus/scrape_manager.h"
 
 #include "base/json/writer.h"

@@ -1,5 +1,5 @@
-/* Each StoreAPI request is served from a single source: local storage, with the external labels of
- * the active configuration. */
+/* Serves local storage through the Thanos StoreAPI. Each StoreAPI request is served from a single
+ * source: local storage, with the external labels of the active configuration. */
 #include "server/prometheus/store_api.h"
 
 #include "server/query/local_api.h"

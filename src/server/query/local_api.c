@@ -1,4 +1,5 @@
-/* Builds an in-memory HTTP request, passes it to the v1 API and waits for the response. */
+/* Calls the process's own HTTP API without a connection, for the gRPC services. Builds an in-memory
+ * HTTP request, passes it to the v1 API and waits for the response. */
 #include "server/query/local_api.h"
 
 #include "io/os/clock_io.h"

@@ -1,5 +1,6 @@
-/* Compares an address with each listener. A listener on a wildcard address accepts connections to
- * every address of the machine, and any other listener only those to its own. */
+/* Decides whether a network address refers to this server. Compares an address with each listener.
+ * A listener on a wildcard address accepts connections to every address of the machine, and any
+ * other listener only those to its own. */
 #include "server/ruler/own_address.h"
 
 #include "base/url/ip.h"

@@ -1,5 +1,5 @@
-/* Calls tsdb_maintain() as a periodic task. The TSDB decides which work is due and logs its own
- * errors. */
+/* Runs the background work of the TSDB, such as compaction. Calls tsdb_maintain() as a periodic
+ * task. The TSDB decides which work is due and logs its own errors. */
 #include "server/storage/maintenance.h"
 
 #include "io/os/clock_io.h"

@@ -1,4 +1,4 @@
-/* Schedules the rounds of the shipper.
+/* Periodically uploads TSDB blocks to the bucket.
  *
  * A round uploads at most one block, so rounds follow each other immediately until one finds
  * nothing to do. Only then is the bucket listed. Uploads come first because the bucket will

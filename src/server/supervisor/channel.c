@@ -1,5 +1,5 @@
-/* Buffers both directions of the socket. A buffer that a large message has grown is freed once it
- * is empty. */
+/* Carries messages between the main process and the metrics process. Buffers both directions of the
+ * socket. A buffer that a large message has grown is freed once it is empty. */
 #include "server/supervisor/channel.h"
 
 #include "base/bytes.h"

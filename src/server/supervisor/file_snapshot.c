@@ -1,5 +1,6 @@
-/* The snapshot is a map from an operation and a path to the result. Its encoding is a protobuf
- * message with one field 1 per entry, which holds { 1 key, 2 result }.
+/* Records the files that a configuration load reads, so that the metrics process can load the same
+ * contents. The snapshot is a map from an operation and a path to the result. Its encoding is a
+ * protobuf message with one field 1 per entry, which holds { 1 key, 2 result }.
  *
  * A failed stat or listing is remembered too, because a pattern must not match a file that was
  * created later. A failed read is not remembered, so that repairing the file has an effect. */

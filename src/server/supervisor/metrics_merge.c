@@ -1,6 +1,7 @@
-/* Merges expositions as text. expfmt_write() sorts families by name and starts each with a HELP and
- * a TYPE line, so two expositions can be merged in one pass, like sorted lists. Within a common
- * family, series are matched by the text before their value. */
+/* Combines the metrics of the main process and the metrics process for /metrics. Merges expositions
+ * as text. expfmt_write() sorts families by name and starts each with a HELP and a TYPE line, so
+ * two expositions can be merged in one pass, like sorted lists. Within a common family, series are
+ * matched by the text before their value. */
 #include "server/supervisor/metrics_merge.h"
 
 #include "base/map.h"

@@ -1,4 +1,5 @@
-/* The thresholds behind policy.h. */
+/* Decides when the metrics process counts as hung, when it is restarted, and how long startup waits
+ * for it. */
 #include "server/supervisor/policy.h"
 
 enum {

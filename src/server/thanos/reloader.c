@@ -1,4 +1,5 @@
-/* Polls the sizes and modification times of the files every second. When they change, or the watch
+/* Makes the Prometheus next to a sidecar reload when its configuration or rule files change. Polls
+ * the sizes and modification times of the files every second. When they change, or the watch
  * interval ends, it hashes the contents. Only changed contents cause a reload. */
 #include "server/thanos/reloader.h"
 

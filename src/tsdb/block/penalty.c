@@ -1,4 +1,5 @@
-/* Penalty deduplication as a chain of stages in an array.
+/* Merges the samples of replicas that scraped the same target, without increasing the sample rate.
+ * Penalty deduplication as a chain of stages in an array.
  *
  * Stage i has two inputs: its own lane i, and stage i - 1 on its left. Every stage holds its
  * current output sample. To advance the last stage, penalty_next() walks along the chain. It steps

@@ -1,4 +1,5 @@
-/* The compaction planner, as one pass over the blocks from the oldest to the newest.
+/* Chooses the blocks for the next compaction. The compaction planner, as one pass over the blocks
+ * from the oldest to the newest.
  *
  * Each block is shown to three trackers, one for each kind of candidate in planner.h. The window
  * tracker keeps one open window per range. Block times come from meta.json files and can have any

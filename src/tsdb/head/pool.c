@@ -1,5 +1,6 @@
-/* A slab allocator with size classes. Above the smallest sizes, a class is at most a third larger
- * than the previous one, so little space is wasted inside blocks. */
+/* Allocates the small objects of the head, such as open chunks and label arrays. A slab allocator
+ * with size classes. Above the smallest sizes, a class is at most a third larger than the previous
+ * one, so little space is wasted inside blocks. */
 #include "tsdb/head/pool_int.h"
 
 #include "base/mem.h"

@@ -1,6 +1,7 @@
-/* The time index of a WAL, stored as a sorted array of stretches. Adding a record takes amortized
- * constant time, because it either falls into the last stretch or starts a new one. Lookups use
- * binary search. */
+/* Records which time range each part of a WAL covers, so that a checkpoint can drop or copy records
+ * without decoding them. The time index of a WAL, stored as a sorted array of stretches. Adding a
+ * record takes amortized constant time, because it either falls into the last stretch or starts a
+ * new one. Lookups use binary search. */
 #include "tsdb/wal/times_int.h"
 
 #include "base/mem.h"

@@ -1,6 +1,7 @@
-/* Version 1.0 sends metadata per metric family, usually in separate requests. It is stored with one
- * series of the family, which suffices because the API reports metadata per family. Senders repeat
- * it every minute, so an entry that cannot be stored is dropped. */
+/* Stores the metric metadata of remote write 1.0 requests. Version 1.0 sends metadata per metric
+ * family, usually in separate requests. It is stored with one series of the family, which suffices
+ * because the API reports metadata per family. Senders repeat it every minute, so an entry that
+ * cannot be stored is dropped. */
 #include "longterm/remote/receive/metadata_int.h"
 
 #include "base/utf8.h"

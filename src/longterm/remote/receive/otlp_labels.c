@@ -1,5 +1,5 @@
-/* A label set that stays sorted while it is built. A name occurs twice only if the request repeats
- * it, and the caller rejects that. */
+/* Builds the labels of a series from OTLP attributes. A label set that stays sorted while it is
+ * built. A name occurs twice only if the request repeats it, and the caller rejects that. */
 #include "longterm/remote/receive/otlp_int.h"
 
 static size_t lower_bound(const struct label_set *s, struct str name)

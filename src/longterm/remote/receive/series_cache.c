@@ -1,5 +1,6 @@
-/* The cache has two generations of open-addressing hash tables. A series that is not looked up
- * during a whole generation is dropped at the next rotation. */
+/* Caches the storage references of received series, so that a known series needs no label decoding
+ * or index lookup. The cache has two generations of open-addressing hash tables. A series that is
+ * not looked up during a whole generation is dropped at the next rotation. */
 #include "longterm/remote/receive/series_cache_int.h"
 
 #include "base/mem.h"

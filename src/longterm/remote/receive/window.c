@@ -1,4 +1,6 @@
-/* The failover buffer is one list for all clusters, so expired requests are always at its front. */
+/* Buffers the remote write requests of non-elected replicas, to fill the gap that a failover
+ * leaves. The failover buffer is one list for all clusters, so expired requests are always at its
+ * front. */
 #include "longterm/remote/receive/window_int.h"
 
 #include "base/mem.h"

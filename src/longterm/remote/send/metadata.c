@@ -1,5 +1,5 @@
-/* The table of metric families. A refresh builds a second map and then replaces the first, so that
- * no family is missing in between. */
+/* Keeps the type, help text and unit of each metric family for remote write. A refresh builds a
+ * second map and then replaces the first, so that no family is missing in between. */
 #include "longterm/remote/send/metadata_int.h"
 
 #include "base/mem.h"

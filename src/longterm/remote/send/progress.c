@@ -1,5 +1,6 @@
-/* Reads and writes the progress file. Each shard has its own checksummed entry, which is smaller
- * than a page, so an update is a single write that affects no other shard. */
+/* Saves the WAL position of remote write, so that sending resumes there after a restart. Reads and
+ * writes the progress file. Each shard has its own checksummed entry, which is smaller than a page,
+ * so an update is a single write that affects no other shard. */
 #include "longterm/remote/send/progress_int.h"
 
 #include "base/bytes.h"

@@ -1,4 +1,5 @@
-/* Sorts postings in fixed-size runs and merges the runs with a heap.
+/* Sorts the postings of a new block index in bounded memory. Sorts postings in fixed-size runs and
+ * merges the runs with a heap.
  *
  * - P1: While a run is collected, a hash table maps each key to its list, which is a linked chain
  *   of entries.
