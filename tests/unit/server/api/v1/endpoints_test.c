@@ -65,8 +65,7 @@ static void print_job(struct api_call *c)
         [API_V1_QUERIES] = "queries", [API_V1_WRITES] = "writes", [API_V1_READS] = "reads"
     };
     const struct api_v1_job *j = c->job;
-    scenario_print("a job of %s%s, %lld ms at most", threads[j->threads],
-                   j->is_admin ? " that is never shed" : "", (long long)j->timeout_ms);
+    scenario_print("a job of %s, %lld ms at most", threads[j->threads], (long long)j->timeout_ms);
     if (j->is_query)
         scenario_print(
             "a query%s that read %llu samples; failure: %s", j->run.budget ? " on a budget" : "",
