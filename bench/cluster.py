@@ -363,18 +363,18 @@ def run(opt):
     show(
         "three nodes",
         [
-            ("idle, empty: CPU a second", a["idle CPU"], b["idle CPU"], "ms", False, "<= 0.5 ms"),
+            ("idle: CPU time per second", a["idle CPU"], b["idle CPU"], "ms", False, "<= 0.5 ms"),
             (
-                "idle, empty: bytes a second and node",
+                "idle: bytes per second and node",
                 a["idle bytes"],
                 b["idle bytes"],
                 "B",
                 False,
                 "<= 300",
             ),
-            ("1 silence on all", a["1 silence"], b["1 silence"], "ms", False, "<= 10 ms"),
+            ("1 silence replicated", a["1 silence"], b["1 silence"], "ms", False, "<= 10 ms"),
             (
-                "100 silences on all",
+                "100 silences replicated",
                 a["100 silences"] * 1000,
                 b["100 silences"] * 1000,
                 "ms",
@@ -382,14 +382,21 @@ def run(opt):
                 "<= 50 ms",
             ),
             (
-                f"{n:,} silences on all, with their posting",
+                f"{n:,} silences posted and replicated",
                 a["many silences"],
                 b["many silences"],
                 "s",
                 False,
                 "<= 2 s",
             ),
-            ("  of it after the last response", a["many after"], b["many after"], "s", False, ""),
+            (
+                "  of which after the last response",
+                a["many after"],
+                b["many after"],
+                "s",
+                False,
+                "",
+            ),
             (
                 f"a fourth node has {n:,}, from its start",
                 a["joiner"],
@@ -401,18 +408,18 @@ def run(opt):
         ],
     )
     x, y = (ten(binary, kind) for binary, kind in both)
-    show("ten nodes", [("1 silence on all", x, y, "ms", False, "<= 30 ms")])
+    show("ten nodes", [("1 silence replicated", x, y, "ms", False, "<= 30 ms")])
     seconds = 15 if opt.quick else 60
     (x, lost_x), (y, lost_y) = (rolling_groups(binary, kind, seconds) for binary, kind in both)
     show(
-        f"200 new groups a second, {seconds} s, peer timeout 5 s",
+        f"200 new groups per second, {seconds} s, peer timeout 5 s",
         [
-            ("duplicates per 100", x, y, "", False, "0"),
+            ("duplicates per 100 groups", x, y, "", False, "0"),
             ("not notified", lost_x, lost_y, "", False, "0"),
         ],
     )
     x, y = (resends(binary, kind, 60 if opt.quick else 180) for binary, kind in both)
     show(
         "10,000 alerts re-sent each minute to all three",
-        [("gossip messages: bytes per second and node", x, y, "B", False, "<= 20,000")],
+        [("gossip bytes per second and node", x, y, "B", False, "<= 20,000")],
     )

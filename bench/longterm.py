@@ -222,7 +222,7 @@ def run(opt):
             )
         )
     show(
-        f"Thanos's roles: {days} days of {series:,} series every {STEP} s, in {len(blocks)} blocks",
+        f"Thanos components: {days} days of {series:,} series every {STEP} s, in {len(blocks)} blocks",
         [
             (
                 f"store gateway, ready with {servers * len(blocks)} blocks",
@@ -232,9 +232,9 @@ def run(opt):
                 False,
                 "2 s",
             ),
-            ("resident then", started[0][1], started[1][1], "MiB", False, "200 MiB"),
+            ("memory when ready", started[0][1], started[1][1], "MiB", False, "200 MiB"),
             ("query over everything", requested[0][0], requested[1][0], "s", False, "5x"),
-            ("its CPU, store and querier", requested[0][1], requested[1][1], "s", False, ""),
+            ("its CPU time, store and querier", requested[0][1], requested[1][1], "s", False, ""),
             (
                 "compacting and downsampling, CPU",
                 compacted[0][0],
@@ -243,7 +243,7 @@ def run(opt):
                 False,
                 "5x",
             ),
-            ("peak resident meanwhile", compacted[0][1], compacted[1][1], "MiB", False, ""),
+            ("peak memory during compaction", compacted[0][1], compacted[1][1], "MiB", False, ""),
             ("the same with a fifth of the days", smaller[0][1], smaller[1][1], "MiB", False, ""),
             *by_width,
         ],

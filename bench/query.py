@@ -310,7 +310,7 @@ def run(opt):
         instant = [pair for (span, _), pair in zip(QUERIES, found) if span is None]
         rows.append(
             (
-                "CPU of the instant ones",
+                "instant queries, CPU",
                 sum(p[1] for p, _ in instant),
                 sum(o[1] for _, o in instant),
                 "ms",
@@ -318,14 +318,14 @@ def run(opt):
                 "10x",
             )
         )
-        for what, k in (("all of them", 0), ("CPU of all of them", 1)):
+        for what, k in (("all queries, duration", 0), ("all queries, CPU", 1)):
             rows.append(
                 (what, sum(p[k] for p, _ in found), sum(o[k] for _, o in found), "ms", False, "8x")
             )
         rows.append(("peak memory", peers[0].memory()[2], peers[1].memory()[2], "MiB", False, "4x"))
         for what, query, target in (
-            ("large response encoded and sent, per CPU second", REQUESTS, "1 GB"),
-            ("the same of rates, with 17 digits each", f"rate({REQUESTS}[5m])", "1x"),
+            ("response bytes encoded per CPU second", REQUESTS, "1 GB"),
+            ("the same for 17-digit values", f"rate({REQUESTS}[5m])", "1x"),
         ):
             rows.append((what, *(encoding(p, query) for p in peers), "GB", True, target))
         show(f"{count} series, {HOURS} h at {STEP} s", rows)

@@ -108,10 +108,10 @@ def run(opt):
     sent = [statistics.mean(of_one) for of_one in zip(*rounds)]
     memory = [resident(binary, name, opt, tocsin, held) for binary, name in peers]
     show(
-        f"Remote write beside Prometheus: {series:,} series received, {targets * 1000:,} samples a second sent",
+        f"Remote write compared with Prometheus: {series:,} series received, {targets * 1000:,} samples per second sent",
         [
-            ("receiving, CPU s a million samples", got[0], got[1], "s", False, "12x"),
-            ("sending, CPU s a million samples", sent[0], sent[1], "s", False, "8x"),
+            ("receiving, CPU s per million samples", got[0], got[1], "s", False, "12x"),
+            ("sending, CPU s per million samples", sent[0], sent[1], "s", False, "8x"),
             (f"resident while sending {held:,} series", memory[0], memory[1], "MiB", False, "4x"),
         ],
     )

@@ -161,16 +161,16 @@ def run(opt):
             "50 targets of 2,000 series every second",
             [
                 ("first scrapes, CPU seconds", theirs[0], ours[0], "s", False, ""),
-                ("CPU seconds a million samples", theirs[1], ours[1], "s", False, "10x"),
+                ("CPU seconds per million samples", theirs[1], ours[1], "s", False, "10x"),
                 ("resident", theirs[2], ours[2], "MiB", False, "4x"),
             ],
         )
         if opt.vmagent:
             theirs = steady(opt.vmagent, "vmagent", opt)
             show(
-                "The same beside vmagent",
+                "The same compared with vmagent",
                 [
-                    ("CPU seconds a million samples", theirs[1], ours[1], "s", False, "1x"),
+                    ("CPU seconds per million samples", theirs[1], ours[1], "s", False, "1x"),
                     ("resident", theirs[2], ours[2], "MiB", False, ""),
                 ],
             )

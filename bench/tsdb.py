@@ -2,7 +2,7 @@
 
 Memory, appending and decoding are measured on the TSDB alone (bench/tsdb.c). For replay and
 compaction, both servers get the same directory. For remote write, both get the same requests, and
-tocsin alone also gets a million series. On a busy machine, rely on the CPU seconds. --only runs the
+tocsin alone also gets per million series. On a busy machine, rely on the CPU seconds. --only runs the
 parts whose title contains the given text.
 """
 
@@ -103,10 +103,10 @@ def remote_write(binary, name, program, series, scrapes):
 def alone(program, series, scrapes, data):
     own, decoded = figures(program, "fill", data, series, scrapes), figures(program, "decode", 1000)
     rows = [
-        ("resident, all in, a series", own["resident_per_series"], "B", "700"),
-        ("append, memory through log, a CPU second", own["append_per_cpu_s"] / 1e6, "M", "5"),
-        ("new series a CPU second", own["create_per_cpu_s"] / 1e6, "M", ""),
-        ("XOR decoding, samples a second", decoded["decode_per_s"] / 1e6, "M", "150"),
+        ("resident bytes per series, in total", own["resident_per_series"], "B", "700"),
+        ("samples appended per CPU second", own["append_per_cpu_s"] / 1e6, "M", "5"),
+        ("new series per CPU second", own["create_per_cpu_s"] / 1e6, "M", ""),
+        ("XOR decoding, samples per second", decoded["decode_per_s"] / 1e6, "M", "150"),
     ]
     print(f"\nThe store alone, {series:,} series, {scrapes} scrapes of 15 s")
     for what, value, unit, target in rows:
@@ -121,11 +121,11 @@ def show_replay(opt, program, tocsin, series, scrapes):
     million = series * scrapes / 1e6
     shutil.rmtree(data)
     show(
-        f"Replay beside Prometheus, {series:,} series x {scrapes}",
+        f"Replay compared with Prometheus, {series:,} series x {scrapes}",
         [
             ("replay, CPU seconds", theirs[0], ours[0], "s", False, "5x"),
             ("replay, exec to ready", theirs[1], ours[1], "s", False, "5x"),
-            ("replay, samples a second", million / theirs[1], million / ours[1], "M", True, "5x"),
+            ("replay, samples per second", million / theirs[1], million / ours[1], "M", True, "5x"),
             (
                 "replay, peak memory",
                 theirs[2],
@@ -147,10 +147,10 @@ def show_compaction(opt, program, tocsin, series):
     )
     shutil.rmtree(data)
     show(
-        f"Compaction beside Prometheus, {series:,} series x 800",
+        f"Compaction compared with Prometheus, {series:,} series x 800",
         [
             ("head to 2 h block, CPU seconds", theirs[0], ours[0], "s", False, "4x"),
-            ("block, bytes a sample", theirs[1], ours[1], "B", False, "1x"),
+            ("block, bytes per sample", theirs[1], ours[1], "B", False, "1x"),
         ],
     )
 
@@ -159,10 +159,10 @@ def show_remote_write(opt, program, tocsin, series):
     theirs = remote_write(opt.prometheus, "prometheus", program, series, 120)
     ours = remote_write(tocsin, "tocsin", program, series, 120)
     show(
-        f"Remote write beside Prometheus, {series:,} series x 120",
+        f"Remote write compared with Prometheus, {series:,} series x 120",
         [
-            ("resident bytes a series", theirs[0], ours[0], "B", False, "700 B"),
-            ("CPU s a million samples", theirs[1], ours[1], "s", False, ""),
+            ("resident bytes per series", theirs[0], ours[0], "B", False, "700 B"),
+            ("CPU s per million samples", theirs[1], ours[1], "s", False, ""),
         ],
     )
 
@@ -170,8 +170,8 @@ def show_remote_write(opt, program, tocsin, series):
 def show_million(_, program, tocsin, series):
     resident, cpu = remote_write(tocsin, "tocsin", program, series, 120)
     print(f"\nRemote write, tocsin alone, {series:,} series x 120")
-    print(f"  {'resident, the whole server, a series':44}{resident:>11.2f} B   target 700")
-    print(f"  {'CPU s a million samples':44}{cpu:>11.2f} s")
+    print(f"  {'resident bytes per series, whole server':44}{resident:>11.2f} B   target 700")
+    print(f"  {'CPU s per million samples':44}{cpu:>11.2f} s")
 
 
 def run(opt):
@@ -181,7 +181,7 @@ def run(opt):
         (f"compaction {n}", show_compaction, (n,))
         for n in ([20_000] if opt.quick else [20_000, 100_000, 300_000])
     ]
-    parts.append(("remote write beside", show_remote_write, (20_000 if opt.quick else 100_000,)))
+    parts.append(("remote write compared", show_remote_write, (20_000 if opt.quick else 100_000,)))
     if not opt.quick:
         parts.append(("remote write alone", show_million, (1_000_000,)))
     for title, part, words in parts:
