@@ -403,6 +403,7 @@ components:
       properties:
         name: {type: string}
         address: {type: string}
+        host: {type: string, description: The host name and address of a member whose name is a generated one.}
         self: {type: boolean}
         up: {type: boolean}
         version: {type: string}

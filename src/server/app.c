@@ -150,10 +150,12 @@ static bool read_config(struct app *a, struct fs *fs, enum notice_handling notic
         ok = false;
     }
 
+    if (!ok && a->o->config_check)
+        check_print_load_errors(inputs, files->n, err);
     for (size_t i = 0; i < files->n; i++) {
         if (notices == LOG_NOTICES)
             log_notices(inputs[i].notices, inputs[i].path);
-        if (!ok)
+        if (!ok && !a->o->config_check)
             append_explanation(err, &inputs[i]);
         notices_deinit(inputs[i].notices);
     }

@@ -2,6 +2,7 @@
  * that a configuration that passes the check does not fail on those files at startup. */
 #include "server/check.h"
 
+#include "base/log.h"
 #include "base/num.h"
 #include "base/url/ip.h"
 #include "gossip/gossip.h"
@@ -25,14 +26,53 @@
 #include <stdio.h>
 #include <unistd.h>
 
-static bool check_web_file(const struct options *o, bool *tls, struct err *err)
+/* Sets the error that follows the printed ones, and returns false. */
+static bool fail_with_count(size_t count, struct err *err)
 {
-    struct web_access *access = web_access_open(fs_posix(), o->web_config_file, err);
-    if (!access)
-        return false;
-    *tls = web_access_tls(access);
-    web_access_close(access);
-    return true;
+    return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count,
+                   count == 1 ? "" : "s");
+}
+
+/* Prints the notices of one kind as "label: FILE:LINE: text", and returns their number. */
+static size_t print_notices(const struct config_input *input, enum notice_kind kind,
+                            const char *label)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < input->notices->n; i++) {
+        const struct notice *n = &input->notices->v[i];
+        if (n->kind != kind)
+            continue;
+
+        /* A notice about an included file has the location in its text (config/locate.h). */
+        const struct str separator = STR(": line ");
+        size_t at = n->line ? STR_NPOS : str_find(n->text, separator);
+        if (at == STR_NPOS)
+            fprintf(stderr, "%s: %.*s:%u: %.*s\n", label, STR_ARG(input->path), n->line,
+                    STR_ARG(n->text));
+        else
+            fprintf(stderr, "%s: %.*s:%.*s\n", label, STR_ARG(str_sub(n->text, 0, at)),
+                    STR_ARG(str_from(n->text, at + separator.n)));
+        count++;
+    }
+    return count;
+}
+
+void check_print_load_errors(const struct config_input *inputs, size_t count, struct err *err)
+{
+    size_t errors = 0;
+    for (size_t i = 0; i < count; i++) {
+        errors += print_notices(&inputs[i], NOTICE_LOCATION, "error");
+        print_notices(&inputs[i], NOTICE_HINT, "hint");
+    }
+
+    /* The line is unknown. If there are several files, the loader has already named the file. */
+    if (errors == 0) {
+        if (count == 1)
+            err_wrap(err, "%.*s", STR_ARG(inputs[0].path));
+        fprintf(stderr, "error: %s\n", err->text);
+        errors = 1;
+    }
+    fail_with_count(errors, err);
 }
 
 /* Checks only the syntax. Whether an address is local and free is known only when it is bound. */
@@ -60,7 +100,7 @@ static bool check_advertised(struct str address, struct err *err)
            err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(address));
 }
 
-static bool check_cluster(const struct options *o, struct err *err)
+static bool check_cluster(const struct options *o, struct web_access *web, struct err *err)
 {
     struct gossip_io_options io = { 0 };
     if (!check_addresses("cluster.listen-address",
@@ -70,11 +110,16 @@ static bool check_cluster(const struct options *o, struct err *err)
         return false;
     if (!gossip_options_fill(o, fs_posix(), &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
+
+    if (!gossip_may_share_state(&(struct process){ .options = o, .web = web }, io.authenticated))
+        fprintf(stderr, "warning: alerts are not shared with peers, because the cluster has no "
+                        "secret and the web configuration or --cluster.require-secret requires "
+                        "one; set --cluster.secret-key-file or --cluster.tls-config\n");
     gossip_options_release(&io);
     return true;
 }
 
-static bool report_cluster(const struct options *o, struct err *err)
+static bool report_cluster(const struct options *o, struct web_access *web, struct err *err)
 {
     if (o->cluster_listen_address.n == 0) {
         printf("  cluster: disabled\n");
@@ -85,7 +130,7 @@ static bool report_cluster(const struct options *o, struct err *err)
            o->cluster_tls_config.n        ? ", mutual TLS"
            : o->cluster_secret_key_file.n ? ", encrypted"
                                           : "");
-    return check_cluster(o, err);
+    return check_cluster(o, web, err);
 }
 
 /* Checks that existing data files are accessible. They often are not after the server's user has
@@ -116,7 +161,8 @@ static void report_secret_error(void *arg, struct str field, const struct err *e
         err_set(first, ERR_NOT_FOUND, "%.*s: %s", STR_ARG(field), err->text);
 }
 
-static bool report_alertmanager(const struct config *c, const struct options *o, struct err *err)
+static bool report_alertmanager(const struct config *c, const struct options *o,
+                                struct web_access *web, struct err *err)
 {
     if (!c->has_alertmanager) {
         printf("Alertmanager component: no (the configuration has no route)\n");
@@ -137,7 +183,8 @@ static bool report_alertmanager(const struct config *c, const struct options *o,
            c->receivers_count, c->inhibit_rules_count, c->templates.n);
     printf("  data: %.*s\n", STR_ARG(o->storage_path));
     static const char *const data_files[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
-    return check_existing_files(o->storage_path, data_files, R_OK, err) && report_cluster(o, err);
+    return check_existing_files(o->storage_path, data_files, R_OK, err) &&
+           report_cluster(o, web, err);
 }
 
 static bool report_bucket(const struct config *c, const struct options *o, struct err *err)
@@ -216,8 +263,7 @@ static bool check_templates_and_rules(const struct config *c, const struct featu
         rules_loaded_free(rules);
 
     if (count)
-        return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count,
-                       count == 1 ? "" : "s");
+        return fail_with_count(count, err);
     return ok;
 }
 
@@ -272,8 +318,19 @@ static bool check_directory(const char *flag, struct str path, struct err *err)
     return writable_dir(path, err) || err_wrap(err, "--%s", flag);
 }
 
+/* A replica that ignores its peers works alone, which is easy to mistake for a cluster. */
+static void warn_of_unused_peers(const struct config *c, const struct options *o)
+{
+    if (o->cluster_peers.n == 0 || (c->has_alertmanager && o->cluster_listen_address.n))
+        return;
+    log_warn("--cluster.peer has no effect, and this server joins no cluster",
+             LOG_CSTR("reason", c->has_alertmanager ? "--cluster.listen-address is empty"
+                                                    : "the configuration has no route section"));
+}
+
 bool check_flags(const struct config *c, const struct options *o, struct err *err)
 {
+    warn_of_unused_peers(c, o);
     if (c->has_alertmanager && !check_directory("storage.path", o->storage_path, err))
         return false;
     return !c->prometheus.present ||
@@ -289,16 +346,21 @@ bool check_flags(const struct config *c, const struct options *o, struct err *er
 bool check_and_print_config(const struct config *c, const struct options *o,
                             const struct features *f, struct err *err)
 {
-    bool tls = false;
     if (!check_templates_and_rules(c, f, err))
         return false;
 
     for (size_t i = 0; i < o->config_files.n; i++)
         printf("configuration: %.*s\n", STR_ARG(o->config_files.v[i]));
-    if (!report_alertmanager(c, o, err) || !check_web_file(o, &tls, err) ||
-        !check_addresses("web.listen-address", o->web_listen_addresses, err))
-        return false;
-    if (!report_prometheus(c, o, err))
+
+    struct web_access *web = web_access_open(fs_posix(), o->web_config_file, err);
+    if (!web) {
+        fprintf(stderr, "error: %s\n", err->text);
+        return fail_with_count(1, err);
+    }
+    bool tls = web_access_tls(web), ok = report_alertmanager(c, o, web, err);
+    web_access_close(web);
+    if (!ok || !check_addresses("web.listen-address", o->web_listen_addresses, err) ||
+        !report_prometheus(c, o, err))
         return false;
 
     struct err secret = { 0 };

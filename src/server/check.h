@@ -11,8 +11,12 @@
 #include <stdbool.h>
 
 /* Validates data directories and flags whose errors would otherwise appear only after WAL replay or
- * at the first write. Both a normal startup and --config.check call this. */
+ * at the first write. Logs a warning if --cluster.peer has no effect. Both a normal startup and --config.check call this. */
 MUST_CHECK bool check_flags(const struct config *c, const struct options *o, struct err *err);
+
+/* Prints the reasons for a failed load to stderr, one per line, as "error: FILE:LINE: message". The
+ * inputs hold the notices of that load. err is its error, and is replaced with a count. */
+void check_print_load_errors(const struct config_input *inputs, size_t count, struct err *err);
 
 /* Validates templates, rule files and the other files that the loaded configuration refers to, and
  * prints the components, sections and listen addresses to stdout. Returns false and sets err if a

@@ -1039,7 +1039,7 @@ def test_config_check_reports_what_would_run():
     code, _, err = run(
         [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={directory}/data"]
     )
-    assert code == 1 and 'undefined receiver \\"nobody\\" used in route' in err, (code, err)
+    assert code == 1 and 'undefined receiver "nobody" used in route' in err, (code, err)
     for flag in ("--web.config.file", "--cluster.tls-config", "--cluster.secret-key-file"):
         for path in (bad, "/nowhere"):
             code, _, err = run([TOCSIN, "--dry-run", f"--config.file={good}", f"{flag}={path}"])

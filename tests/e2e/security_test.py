@@ -96,6 +96,7 @@ def test_web_password_disables_alert_gossip_without_key():
     a = Member(web=with_password())
     b = Member(a)
     assert "The cluster has no secret" in a.output() and "level=WARN" in a.output()
+    assert "alerts are not shared" in a.output()
     exchange(a, b)
     time.sleep(0.5)  # An alert travels as fast as the silence, which has arrived.
     assert a.names() == {"FromA"} and b.names() == {"FromB"}

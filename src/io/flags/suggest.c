@@ -151,6 +151,11 @@ struct str command_line_flag_hint(const struct command_line *cl, struct str name
     if (!negated)
         consider_names(&spelling, "help", "help-long,help-man,version");
 
+    /* A name that is one edit away is more likely than a longer name that contains the word. */
+    if (spelling.best.n && spelling.edits == 1) {
+        buf_reset(&s.text);
+        s.count = 0;
+    }
     if (s.count == 0 && spelling.best.n)
         suggest(&s, arena_printf(cl->arena, "%s%.*s", dashes, STR_ARG(spelling.best)));
     return suggestions_finish(&s, cl->arena);

@@ -291,11 +291,18 @@ static bool hash_check(struct str hash, struct err *err)
     return true;
 }
 
-static bool users_check(const struct str_map *users, struct err *err)
+/* Upstream's error names neither the user nor the remedy, so a hint accompanies it. */
+static bool users_check(const struct str_map *users, struct notices *notices, struct err *err)
 {
-    for (size_t i = 0; i < users->n; i++)
-        if (!hash_check(users->v[i].value, err))
-            return false;
+    for (size_t i = 0; i < users->n; i++) {
+        if (hash_check(users->v[i].value, err))
+            continue;
+        notice_add(notices, NOTICE_HINT, 0, NULL, 0,
+                   "basic_auth_users.%.*s must be a bcrypt hash of the password; create one with: "
+                   "htpasswd -nBC 10 USER",
+                   STR_ARG(users->v[i].key));
+        return false;
+    }
     return true;
 }
 
@@ -360,7 +367,7 @@ bool web_config_parse(struct arena *a, struct str text, struct str base, struct 
     *out = (struct web_config){ 0 };
 
     bool ok = parse_file(a, text, notices, &web_config_bind, out, &root, &doc, err) &&
-              headers_check(&out->http.headers, err) && users_check(&out->users, err);
+              headers_check(&out->http.headers, err) && users_check(&out->users, notices, err);
     out->tls_enabled = ok && tls_is_configured(&out->tls);
     ok = ok && (!out->tls_enabled || tls_check(&out->tls, err));
 

@@ -506,6 +506,14 @@ static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool
         send_link(m, name, true);
 }
 
+static struct str display_name_of(const struct peer_view *v, struct str name)
+{
+    for (size_t i = 0; i < v->send_order_count; i++)
+        if (str_eq(v->send_order[i], name))
+            return v->display_names[i];
+    return name;
+}
+
 static void store_status(struct gossip_thread *m, const struct peer_view *v)
 {
     mutex_lock(&m->lock);
@@ -513,7 +521,9 @@ static void store_status(struct gossip_thread *m, const struct peer_view *v)
     struct api_peer *peers = arena_alloc_array(&m->status_arena, v->members_count, sizeof *peers);
     for (size_t i = 0; i < v->members_count; i++)
         peers[i] = (struct api_peer){ arena_str(&m->status_arena, v->members[i].name),
-                                      arena_str(&m->status_arena, v->members[i].address) };
+                                      arena_str(&m->status_arena, v->members[i].address),
+                                      arena_str(&m->status_arena,
+                                                display_name_of(v, v->members[i].name)) };
     m->status = (struct api_cluster){ .name = arena_str(&m->status_arena, v->name),
                                       .status = v->ready ? STR("ready") : STR("settling"),
                                       .peers = peers,
@@ -639,9 +649,9 @@ static void log_unauthenticated(const struct gossip_thread *m)
     LOG_AT(!local || web_access_requires_auth(m->process->web) ? LOG_WARN : LOG_INFO,
            shares_alerts(m) ? "The cluster has no secret: anyone who can reach its port can read "
                               "and change alerts, silences and the notification log"
-
-                            : "The cluster has no secret: anyone who can reach its port can read "
-                              "and change silences and the notification log",
+                            : "The cluster has no secret: alerts are not shared with peers, and "
+                              "anyone who can reach its port can read and change silences and the "
+                              "notification log",
            LOG_STR("component", STR("cluster")),
            LOG_STR("address", m->process->options->cluster_listen_address),
            LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
@@ -760,7 +770,8 @@ void gossip_thread_status(struct gossip_thread *m, struct arena *a, struct api_c
     struct api_peer *peers = arena_alloc_array(a, m->status.peers_count, sizeof *peers);
     for (size_t i = 0; i < m->status.peers_count; i++)
         peers[i] = (struct api_peer){ arena_str(a, m->status.peers[i].name),
-                                      arena_str(a, m->status.peers[i].address) };
+                                      arena_str(a, m->status.peers[i].address),
+                                      arena_str(a, m->status.peers[i].host) };
     *out = (struct api_cluster){ .name = arena_str(a, m->status.name),
                                  .status = arena_str(a, m->status.status),
                                  .peers = peers,

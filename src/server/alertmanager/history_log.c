@@ -246,7 +246,7 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
         .kind = sent ? HISTORY_SENT : HISTORY_FAILED,
         .at = now,
         .group = n->group_key,
-        .text = n->err,
+        .text = str_trim(n->err), /* A response body often ends with a newline. */
         .receiver = buf_view(&l->receiver),
         .count = n->alerts,
         .seconds = n->seconds,

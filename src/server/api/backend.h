@@ -39,6 +39,7 @@ enum api_op_type {
 
 struct api_peer {
     struct str name, address;
+    struct str host; /* A readable name: the configured one, or the host name and address. */
 };
 struct api_cluster {              /* The cluster status, allocated in the request's arena. */
     struct str name, status;      /* "ready", "settling", "disabled" */

@@ -25,6 +25,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/url/url.h"
+#include "server/config/locate.h"
 
 /* ---- receivers ---- */
 
@@ -359,15 +360,6 @@ static void adopt_sections(struct config *c, const struct config *sections)
     atomic_init(&c->refs, 1);
 }
 
-/* Adds a notice with the location of an error. Type errors contain their own line numbers and have
- * no err->line. */
-static void notice_location(struct notices *notices, struct str field, const struct err *err)
-{
-    if (err->line)
-        notice_add(notices, NOTICE_LOCATION, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field),
-                   field.n ? ": " : "", err->text);
-}
-
 static bool finish_prometheus_config(struct config *c, const struct yaml_node *root,
                                      const struct config_options *options,
                                      struct config_cursor *cursor, struct err *err)
@@ -395,7 +387,7 @@ static bool bind_sections(struct binding *b, const struct yaml_node *root, struc
 {
     bool ok = bind_document(b, &config_bind, root, sections, err);
     if (!ok)
-        notice_location(b->notices, b->field, err);
+        config_locate_error(b, STR_EMPTY, err);
     return ok;
 }
 
@@ -425,8 +417,11 @@ static bool parse_sources(struct config *c, struct config_cursor *cursor,
         source->path = arena_str(&c->arena, cursor->inputs[i].path);
         source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
         config_cursor_set(cursor, source);
-        if (!yaml_parse(&source->doc, cursor->inputs[i].text, err) ||
-            (cursor->count > 1 && !check_source(cursor, err)))
+        if (!yaml_parse(&source->doc, cursor->inputs[i].text, err)) {
+            config_locate_error(cursor->binding, STR_EMPTY, err);
+            return false;
+        }
+        if (cursor->count > 1 && !check_source(cursor, err))
             return false;
     }
 
@@ -479,7 +474,9 @@ static bool load(struct config *c, const struct config_options *options,
     prepare(c, options, cursor);
     if ((c->has_alertmanager && !finish_alertmanager_config(c, cursor, err)) ||
         (c->prometheus.present && !finish_prometheus_config(c, root, options, cursor, err))) {
-        notice_location(cursor->binding->notices, STR_EMPTY, err);
+        if (err->line)
+            notice_add(cursor->binding->notices, NOTICE_LOCATION, err->line, NULL, 0, "%s",
+                       err->text);
         return false;
     }
     resolve_paths(c, cursor);

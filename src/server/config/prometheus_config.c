@@ -9,6 +9,7 @@
 #include "model/sizes.h"
 #include "server/config/config.h"
 #include "server/config/environment.h"
+#include "server/config/locate.h"
 
 /* ---- storage ---- */
 
@@ -224,10 +225,9 @@ static bool read_scrape_file(struct jobs *j, struct str path, struct err *err)
               bind_document(b, &scrape_file_bind, file->doc.root, f, err) &&
               add_file_jobs(j, arena_str(b->arena, path), f, err);
     buf_deinit(&text);
-    if (!ok && err->line) { /* The line number refers to this file, not to the main file. */
-        notice_add(b->notices, NOTICE_LOCATION, 0, NULL, 0, "%.*s: line %u: %.*s%s%s",
-                   STR_ARG(path), err->line, STR_ARG(b->field), b->field.n ? ": " : "", err->text);
-        err->line = 0;
+    if (!ok) {
+        config_locate_error(b, path, err);
+        err->line = 0; /* The line number refers to this file, not to the main file. */
     }
     return ok || err_wrap(err, "%s", bind_quote(path).text);
 }

@@ -80,7 +80,8 @@ static const struct flag flags[] = {
     FLAGS_HEADING("Alerts and silences"),
     F(STR, storage_path, "storage.path", "data/",
       "Directory for silences, alerts, the notification log and their journal. In combined mode it "
-      "also holds the TSDB, unless --storage.tsdb.path is given.",
+      "also holds the TSDB, unless --storage.tsdb.path is given, or this directory has no TSDB and "
+      "the default of that flag has one. Set both flags to be independent of existing data.",
       .placeholder = "DIR"),
     F(GO_DURATION, data_retention_ns, "data.retention", "120h",
       "How long expired silences and notification log entries are kept. It should exceed every "
@@ -171,7 +172,8 @@ static const struct flag flags[] = {
     FLAGS_HEADING("Time series storage"),
     F(STR, tsdb_path, "storage.tsdb.path", "data/",
       "Directory for the TSDB: its blocks, head chunks and WAL. In combined mode it holds all "
-      "data, unless --storage.path is given.",
+      "data, unless --storage.path is given, or this directory has no silences and the default of "
+      "that flag has them.",
       .placeholder = "DIR"),
     F(PROM_DURATION, tsdb_retention_ms, "storage.tsdb.retention.time", NULL,
       "Delete blocks that are older than this. If neither retention flag is set, blocks are kept "

@@ -42,6 +42,7 @@ struct web_access {
      * unchanged. */
     bool broken;
     struct err logged_error; /* The last error that was logged. */
+    struct buf hints;        /* Advice on the error of the last load. Each item begins with "; ". */
 };
 
 static struct http_auth *make_guard(struct arena *arena, const struct web_config *c)
@@ -58,6 +59,14 @@ static struct http_auth *make_guard(struct arena *arena, const struct web_config
                                                    .headers_count = c->http.headers.n,
                                                    .rate_interval_ns = c->rate_limit.interval_ns,
                                                    .rate_burst = (uint64_t)c->rate_limit.burst });
+}
+
+/* Adds the file name and the hints of the last load to an error. The result is only for the
+ * operator: it can contain a user name, so it must not be sent to a client. */
+static void explain_error(const struct web_access *a, struct err *err)
+{
+    err_set(err, err->code, "%.*s: %s%.*s", STR_ARG(buf_view(&a->path)), err->text,
+            STR_ARG(buf_view(&a->hints)));
 }
 
 /* Parses the file. On success, the caller owns *guard and *tls. *tls is NULL without TLS. */
@@ -89,6 +98,9 @@ static bool load(struct web_access *a, struct str text, struct http_auth **guard
         atomic_store(&a->guarded, c.users.n > 0 || certificates);
     }
 
+    for (size_t i = 0; !ok && i < notices.n; i++)
+        if (notices.v[i].kind == NOTICE_HINT)
+            buf_printf(&a->hints, "; %.*s", STR_ARG(notices.v[i].text));
     for (size_t i = 0; ok && !a->warned_http2 && i < notices.n; i++)
         log_warn("Ignoring setting in the web configuration", LOG_STR("file", path),
                  LOG_INT("line", notices.v[i].line), LOG_STR("notice", notices.v[i].text));
@@ -103,6 +115,7 @@ static bool read_text(struct web_access *a, struct buf *text, bool *same, struct
 {
     uint8_t digest[SHA256_BYTES];
     a->read_at = clock_mono();
+    buf_reset(&a->hints);
     if (!a->fs->stat(a->fs, buf_view(&a->path), &a->seen, err) ||
         !fs_read_file(a->fs, buf_view(&a->path), FILE_BYTES_MAX, text, err))
         return false;
@@ -154,8 +167,11 @@ static void refresh(struct web_access *a)
 
     if (a->broken && str_eq(err_text(&err), err_text(&a->logged_error)))
         return;
+
+    struct err explained = err;
+    explain_error(a, &explained);
     log_error("Failed to load web configuration, rejecting all requests until it is fixed",
-              LOG_ERR(&err));
+              LOG_ERR(&explained));
     a->broken = true;
     atomic_store(&a->guarded, true);
     a->logged_error = err;
@@ -200,6 +216,7 @@ struct web_access *web_access_open(struct fs *fs, struct str path, struct err *e
         a->tls_enabled = a->tls != NULL;
         return a;
     }
+    explain_error(a, err);
     web_access_close(a);
     return NULL;
 }
@@ -211,6 +228,7 @@ void web_access_close(struct web_access *a)
     http_auth_release(a->guard);
     tls_server_release(a->tls);
     buf_deinit(&a->path);
+    buf_deinit(&a->hints);
     mutex_deinit(&a->lock);
     mem_free(a);
 }

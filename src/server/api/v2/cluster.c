@@ -90,6 +90,11 @@ static bool write_node(struct json_writer *w, const struct api_op *q, const stru
     jw_object(w);
     jw_kv(w, STR("name"), n->name);
     jw_kv(w, STR("address"), n->address);
+    for (size_t i = 0; i < q->cluster.peers_count; i++) {
+        const struct api_peer *peer = &q->cluster.peers[i];
+        if (str_eq(peer->name, n->name) && peer->host.n && !str_eq(peer->host, n->name))
+            jw_kv(w, STR("host"), peer->host);
+    }
     jw_kv_bool(w, STR("self"), n->self);
     jw_kv_bool(w, STR("up"), n->up);
     if (n->tocsin) {

@@ -329,8 +329,8 @@ static void node(void)
 /* cluster [--failed=N] */
 static void cluster(void)
 {
-    static const struct api_peer peers[] = { { STR_INIT("a"), STR_INIT("a:9094") },
-                                             { STR_INIT("b"), STR_INIT("b:9094") } };
+    static const struct api_peer peers[] = { { STR_INIT("a"), STR_INIT("a:9094"), STR_INIT("a") },
+                                             { STR_INIT("b"), STR_INIT("b:9094"), STR_INIT("b") } };
     w.cluster = (struct api_cluster){ STR("a"), STR("ready"), peers, ARRAY_LEN(peers),
                                       (size_t)scenario_number("failed", 0) };
 }

@@ -317,6 +317,33 @@ static void config_error_has_its_line_and_field(void **state)
     }
 }
 
+static void config_syntax_and_type_errors_have_their_line(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *text, *place;
+    } cases[] = {
+        { "route:\n\treceiver: r\n",
+          "line 2: invalid YAML: found character that cannot start any token" },
+        { "route:\n  receiver: r\n  colour: red\n",
+          "line 3: field colour not found in type config.plain" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct notices notices;
+        struct config *c;
+        struct err err = { 0 };
+        struct buf text = { 0 };
+        notices_init(&notices);
+        assert_false(load_with(cases[i].text, &(struct config_options){ 0 }, &c, &notices, &err));
+        assert_int_equal(notices.n, 1);
+        assert_int_equal(notices.v[0].kind, NOTICE_LOCATION);
+        notice_write(&text, &notices.v[0]);
+        assert_string_equal(text.p, cases[i].place);
+        buf_deinit(&text);
+        notices_deinit(&notices);
+    }
+}
+
 static void config_settings_without_effect_produce_warnings(void **state)
 {
     (void)state;
@@ -520,6 +547,7 @@ int main(void)
         cmocka_unit_test(jira_fields_accept_string_and_object_forms),
         cmocka_unit_test(config_matcher_syntax_follows_the_feature_flag),
         cmocka_unit_test(config_error_has_its_line_and_field),
+        cmocka_unit_test(config_syntax_and_type_errors_have_their_line),
         cmocka_unit_test(config_settings_without_effect_produce_warnings),
         cmocka_unit_test(config_dump_loads_to_the_same_configuration),
         cmocka_unit_test(time_intervals_and_mute_time_intervals_are_compiled),
