@@ -290,3 +290,18 @@ def test_tocsinctl_listen_prints_received_notifications():
     assert re.search(
         r"NOTIFICATION  firing .* to me.*\n +firing .*Down.*  it is down\n", listener.output()
     ), listener.output()
+
+
+def test_listener_escapes_control_characters_in_a_pipe():
+    text = "\x1b[2J\x9b2J\nforged"
+    payload = {"receiver": text, "alerts": [{"annotations": {"summary": text}}]}
+    body = json.dumps(payload, ensure_ascii=False, indent="\t").replace("\n", "\r\n").encode()
+    for output in ("simple", "json"):
+        port = free_port()
+        listener = Process([TOCSINCTL, "listen", f"127.0.0.1:{port}", "--count=1", "-o", output])
+        wait_for("the listener", lambda port=port: call(port, "GET", "/")[0] == 405, 60)
+        assert call(port, "POST", "/", body)[0] == 200 and listener.p.wait(60) == 0
+
+        shown = listener.output()
+        assert shown.count("forged") == 2 and not re.search("\x1b|\x9b|\r|\nforged", shown), shown
+    assert json.loads(shown.splitlines()[-1]) == payload

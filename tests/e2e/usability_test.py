@@ -9,6 +9,7 @@ import pytest
 from harness import (
     TOCSIN,
     TOCSINCTL,
+    Process,
     Server,
     alert,
     free_port,
@@ -17,6 +18,9 @@ from harness import (
     run,
     wait_for,
 )
+from local_servers import Authority
+
+ROUTE = "route: {receiver: r}\nreceivers: [{name: r}]\n"
 
 # Nothing listens on port 1, so every notification fails immediately.
 CONFIG = """
@@ -95,6 +99,7 @@ def test_command_line_typos_get_a_suggestion(ctl, tmp_path):
 
     for argv, hint in (
         (["--config.fiel=x"], "Did you mean --config.file?"),
+        (["--cluster.peers=x"], "Did you mean --cluster.peer?"),
         (["compcat"], 'Did you mean "tocsin compact"?'),
         (["silence"], 'Did you mean "tocsinctl silence"?'),
         (["store", "--data-dri=x"], "Did you mean --data-dir?"),
@@ -128,6 +133,88 @@ def test_common_command_line_errors_get_a_hint(ctl):
         assert code == 1 and hint in errors.splitlines()[-1], (command, errors)
 
 
+def test_tls_mistakes_get_a_hint(ctl, tmp_path):
+    crt, key = Authority("ca").issue("server")
+    (tmp_path / "web.yml").write_text(f"tls_server_config: {{cert_file: {crt}, key_file: {key}}}")
+    (tmp_path / "tocsin.yml").write_text(ROUTE)
+    address = f"127.0.0.1:{free_port()}"
+    server = Process(
+        [
+            TOCSIN,
+            f"--config.file={tmp_path}/tocsin.yml",
+            f"--web.config.file={tmp_path}/web.yml",
+            f"--storage.path={tmp_path}/data",
+            f"--web.listen-address={address}",
+            "--cluster.listen-address=",
+        ]
+    )
+    wait_for("the listener", lambda: "TLS is enabled" in server.output())
+
+    for scheme, hint in (("", "https://."), ("http://", "https://."), ("https://", "ca_file")):
+        errors = ctl("--verbose", "alert", url=scheme + address)[2]
+        assert hint in errors.splitlines()[-1], errors
+
+
+def test_config_check_prints_each_error_with_file_and_line(tmp_path):
+    (tmp_path / "jobs.yml").write_text("scrape_configs:\n- {job_name: a, colour: red}\n")
+    (tmp_path / "other.yml").write_text("")
+    for text, *expected in (
+        ("route: {receiver: x}\nreceivers: [{name: r}]", 'error: c.yml:1: undefined receiver "x"'),
+        ("route:\n  group_wait: 30", "error: c.yml:2: route.group_wait: "),
+        ("route:\n\treceiver: r", "error: c.yml:2: invalid YAML: "),
+        ("scrape_config_files: [jobs.yml]", "error: jobs.yml:2: field colour not found"),
+        ("receivers: []", "error: "),
+        (
+            "rout: {}\ncolour: red",
+            "error: c.yml:1: field rout not found",
+            "error: c.yml:2: field colour not found",
+            "hint: c.yml:1: field rout: did you mean route?",
+        ),
+    ):
+        (tmp_path / "c.yml").write_text(text)
+        for more in ([], ["--config.file=other.yml"]):
+            argv = [TOCSIN, "--config.check", *more, "--config.file=c.yml"]
+            code, _, errors = run(argv, cwd=tmp_path)
+            lines = errors.splitlines()[:-1]  # The last line is the log message with the count.
+            assert code == 1 and len(lines) == len(expected), errors
+            assert all(map(str.startswith, lines, expected)), errors
+
+
+def test_config_check_explains_passwords_and_unused_peers(tmp_path):
+    def check(config, password, *flags):
+        (tmp_path / "c.yml").write_text(config)
+        (tmp_path / "web.yml").write_text(f"basic_auth_users: {{ann: {password}}}")
+        files = ["--config.file=c.yml", "--web.config.file=web.yml", "--cluster.peer=b:9094"]
+        return run([TOCSIN, "--config.check", *files, *flags], cwd=tmp_path)[::2]
+
+    code, errors = check(ROUTE, "hunter2")
+    assert code == 1 and errors.startswith("error: web.yml: ") and "hunter2" not in errors
+    assert "basic_auth_users.ann" in errors and "htpasswd" in errors
+
+    hashed = "$2y$04$" + "a" * 53
+    (tmp_path / "keys").write_text("A" * 43 + "=\n")
+    assert check(ROUTE, hashed, "--cluster.secret-key-file=keys") == (0, "")
+    for config, flags, warning in (
+        (ROUTE, [], "alerts are not shared"),
+        (ROUTE, ["--cluster.listen-address="], "--cluster.peer has no effect"),
+        ("scrape_configs: []", [], "--cluster.peer has no effect"),
+    ):
+        code, errors = check(config, hashed, *flags)
+        assert code == 0 and warning in errors, errors
+
+
+def test_history_omits_the_newline_after_a_response_body(ctl):
+    receiver = Server(ROUTE)  # Its response for an unknown path ends with a newline.
+    server = Server(CONFIG.replace(":1/", f":{receiver.port}/absent"))
+    post_alerts(server.port, alert("DiskFull"))
+
+    def why():
+        return ctl("alert", "why", "DiskFull", url=f"127.0.0.1:{server.port}")[1]
+
+    wait_for("the failure", lambda: "page not found" in why())
+    assert "\\u000a" not in why()
+
+
 def test_invalid_rule_file_fails_even_if_no_test_runs(ctl, tmp_path):
     (tmp_path / "rules.yml").write_text("groups: [{name: g, rules: [{alert: A, expr: 'a +'}]}]\n")
     (tmp_path / "test.yml").write_text("rule_files: [rules.yml]\ntests: [{name: skipped}]\n")
@@ -149,6 +236,11 @@ def test_cluster_peers_are_shown_by_host_name(ctl):
     wait_for("the peer's event", lambda: host_a in ctl("alert", "history", "--failed", url=url)[1])
     why = ctl("alert", "why", "DiskFull", url=url)[1]
     assert host_a in why or host_b in why, why
+
+    show = (f"--alertmanager.url=http://{url}", "cluster", "show", "-o")
+    host = f" ({socket.gethostname()})"
+    assert ctl(*show, "extended")[1].count(host) == 3
+    assert host not in ctl(*show, "json")[1] + ctl(*show, "extended", name="amtool")[1]
 
     b.stop()
     events = "/api/v2/tocsin/events?kind=cluster"

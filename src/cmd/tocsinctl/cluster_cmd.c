@@ -10,6 +10,7 @@
 
 struct member {
     struct str address, name;
+    struct str host, problems; /* Only /tocsin/cluster has these. problems is a JSON array. */
 };
 
 struct members {
@@ -22,8 +23,11 @@ static void read_member(struct json_reader *r, void *arg)
     struct members *all = arg;
     ARENA_RESERVE(r->arena, all->v, all->capacity, all->n + 1);
     struct member *m = &all->v[all->n++];
+    *m = (struct member){ .host = STR_EMPTY, .problems = STR("[]") };
     ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &m->address },
                                               { "name", .text = &m->name },
+                                              { "host", .text = &m->host },
+                                              { "problems", .raw = &m->problems },
                                               { 0 } });
 }
 
@@ -53,35 +57,47 @@ static int by_address(const void *a, const void *b)
     return order ? order : (x.port > y.port) - (x.port < y.port);
 }
 
-/* Prints a warning for each problem that is reported for one replica. */
-static void print_replica_problems(struct json_reader *r, void *arg)
+/* Requests the replicas as a tocsin server describes them. Errors are ignored and give an empty
+ * list, because Alertmanager lacks this endpoint. */
+static struct members get_replicas(struct ctl *c)
 {
-    struct ctl *c = arg;
-    struct str address = STR_EMPTY, problems = STR("[]"), problem;
-    struct json_reader list;
-    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &address },
-                                              { "problems", .raw = &problems },
-                                              { 0 } });
-
-    json_reader_init(&list, problems, c->arena);
-    for (jr_array(&list); jr_element(&list) && jr_str(&list, &problem);)
-        ctl_warn(c, arena_printf(c->arena, "%.*s %.*s", STR_ARG(address), STR_ARG(problem)));
-}
-
-/* Prints the problems that a tocsin server reports for its cluster. The status "ready" only means
- * that the node has stopped waiting for peers, not that it found them. Errors are ignored, because
- * Alertmanager lacks this endpoint. */
-static void print_cluster_problems(struct ctl *c)
-{
+    struct members replicas = { 0 };
     struct err saved_err = c->err;
     struct str body;
     if (ctl_api_ok(c, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster",
                    &body))
-        ctl_read_json(c->arena, body,
-                      (struct ctl_member[]){
-                          { "replicas", .each = print_replica_problems, .arg = c }, { 0 } },
-                      &c->err);
+        ctl_read_json(
+            c->arena, body,
+            (struct ctl_member[]){ { "replicas", .each = read_member, .arg = &replicas }, { 0 } },
+            &c->err);
     c->err = saved_err;
+    return replicas;
+}
+
+/* Prints a warning for each problem of a replica. The status "ready" only means that the node has
+ * stopped waiting for peers, not that it found them. */
+static void print_problems(struct ctl *c, const struct member *replica)
+{
+    struct json_reader list;
+    struct str problem;
+    json_reader_init(&list, replica->problems, c->arena);
+    for (jr_array(&list); jr_element(&list) && jr_str(&list, &problem);)
+        ctl_warn(c,
+                 arena_printf(c->arena, "%.*s %.*s", STR_ARG(replica->address), STR_ARG(problem)));
+}
+
+/* Returns a member's name, followed by its host name in parentheses if the name is a generated one.
+ * The server reports such a host as "host name (address)". amtool prints only the name. */
+static struct str name_with_host(struct ctl *c, const struct members *replicas, struct str name)
+{
+    for (size_t i = 0; c->persona == CTL_TOCSINCTL && i < replicas->n; i++) {
+        const struct member *m = &replicas->v[i];
+        size_t end = str_find(m->host, STR(" ("));
+        if (str_eq(m->name, name) && end != STR_NPOS)
+            return arena_printf(c->arena, "%.*s (%.*s)", STR_ARG(name),
+                                STR_ARG(str_sub(m->host, 0, end)));
+    }
+    return name;
 }
 
 int ctl_cluster_show(struct ctl *c)
@@ -97,10 +113,15 @@ int ctl_cluster_show(struct ctl *c)
 
     if (!ctl_status(c, (struct ctl_member[]){ { "cluster", .raw = &cluster }, { 0 } }, &body))
         return ctl_fail(c);
-    if (isatty(2) || c->f.verbose)
-        print_cluster_problems(c);
 
-    if (str_eq(c->f.output, STR("json"))) {
+    const bool is_json = str_eq(c->f.output, STR("json")), warns = isatty(2) || c->f.verbose;
+    struct members replicas = { 0 };
+    if (warns || (c->persona == CTL_TOCSINCTL && !is_json))
+        replicas = get_replicas(c);
+    for (size_t i = 0; warns && i < replicas.n; i++)
+        print_problems(c, &replicas.v[i]);
+
+    if (is_json) {
         buf_str(&c->out, cluster);
         buf_byte(&c->out, '\n');
         return 0;
@@ -108,6 +129,10 @@ int ctl_cluster_show(struct ctl *c)
 
     if (!ctl_read_json(c->arena, cluster, cluster_members, &c->err))
         return ctl_fail(c);
+    name = name_with_host(c, &replicas, name);
+    for (size_t i = 0; i < members.n; i++)
+        members.v[i].name = name_with_host(c, &replicas, members.v[i].name);
+
     buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n", STR_ARG(status),
                STR_ARG(name));
     if (!str_eq(c->f.output, STR("extended")))

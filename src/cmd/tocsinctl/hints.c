@@ -6,6 +6,7 @@
 #include "cmd/tocsinctl/ctl.h"
 
 #define SILENCE_IDS "\"tocsinctl silence list\" shows the IDs of silences."
+#define USE_HTTPS   "If the server uses TLS, begin its URL with https://."
 
 static const struct {
     const char *error, *hint;
@@ -29,12 +30,28 @@ static const struct {
     { "client error: 404",
       "Check the path in --url, and that the server runs the Prometheus component." },
     { "connection refused", "Check that the server is running, and that --url has its HTTP port." },
+    { "malformed HTTP response", "Check that --url has the HTTP port, not the cluster port." },
+    { "HTTP request to an HTTPS server", USE_HTTPS },
+    { "HTTP response to HTTPS client", "The server does not use TLS. Begin its URL with http://." },
+    { "signed by unknown authority",
+      "Name the server's CA in --http.config.file, as in: tls_config: {ca_file: ca.crt}" },
+    { "failed to verify certificate",
+      "Check that the server's certificate has not expired and is valid for the host in --url." },
 };
+
+/* Returns whether the server closed a plain HTTP connection without a response, as a TLS port does.
+ * The error depends on whether the client was writing or reading at that time. */
+static bool is_closed_plain_connection(struct str error)
+{
+    return str_contains(error, STR(" \"http://")) &&
+           (str_ends(error, STR(": EOF")) || str_ends(error, STR(": broken pipe")) ||
+            str_ends(error, STR(": connection reset by peer")));
+}
 
 struct str ctl_error_hint(const struct err *err)
 {
     for (size_t i = 0; i < ARRAY_LEN(hints); i++)
         if (str_contains(err_text(err), str_c(hints[i].error)))
             return str_c(hints[i].hint);
-    return STR_EMPTY;
+    return is_closed_plain_connection(err_text(err)) ? STR(USE_HTTPS) : STR_EMPTY;
 }

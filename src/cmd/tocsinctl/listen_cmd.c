@@ -3,6 +3,9 @@
  *
  * The HTTP server thread prints each notification with a single write, so notifications do not
  * interleave. The main thread waits until --count notifications have arrived or stdout is closed.
+ *
+ * Control characters are escaped even in a pipe, because the output usually reaches a terminal
+ * through tee or tail, and no upstream program defines its format.
  */
 #include "cmd/tocsinctl/alerts_int.h"
 
@@ -20,6 +23,31 @@ struct listener {
     int ended[2];         /* A pipe that is written after the last notification. */
 };
 
+/* Appends text as one line, with every control character escaped. */
+static void append_line(struct buf *out, struct str text)
+{
+    for (size_t size; text.n; text = str_from(text, size)) {
+        rune r = utf8_decode(text, &size);
+        if (ctl_is_control(r))
+            buf_printf(out, "\\u%04x", (unsigned)r);
+        else
+            utf8_append(out, r);
+    }
+    buf_byte(out, '\n');
+}
+
+/* Appends a valid JSON text as one line. Its tabs and line breaks are outside of strings, where an
+ * escape would be invalid, so they become spaces. */
+static void append_json_line(struct buf *out, struct str json)
+{
+    struct buf line = { 0 };
+    for (size_t i = 0; i < json.n; i++)
+        buf_append(&line, str_find_byte(STR("\t\r\n"), json.p[i]) == STR_NPOS ? &json.p[i] : " ",
+                   1);
+    append_line(out, buf_view(&line));
+    buf_deinit(&line);
+}
+
 static void format_alert(struct json_reader *r, void *out)
 {
     struct labels labels = { 0 }, annotations = { 0 };
@@ -33,8 +61,9 @@ static void format_alert(struct json_reader *r, void *out)
 
     ctl_read_object(r, members);
     struct str summary = alerts_map_value(annotations, STR("summary"));
-    buf_printf(out, "    %-8.*s %.*s%s%.*s\n", STR_ARG(status),
-               STR_ARG(alerts_map_text(r->arena, labels)), summary.n ? "  " : "", STR_ARG(summary));
+    struct str names = alerts_map_text(r->arena, labels);
+    append_line(out, arena_printf(r->arena, "    %-8.*s %.*s%s%.*s", STR_ARG(status),
+                                  STR_ARG(names), summary.n ? "  " : "", STR_ARG(summary)));
 }
 
 /* Formats a webhook payload as a header line and one line per alert. */
@@ -54,11 +83,11 @@ static bool format_notification(struct arena *a, struct str body, struct buf *ou
 
     bool ok = ctl_read_json(a, body, members, err);
     go_time_format(out, STR("15:04:05"), &(struct go_time){ .t = clock_wall() });
-    buf_printf(out, "  NOTIFICATION  %.*s  %.*s  to %.*s", STR_ARG(status),
-               STR_ARG(alerts_map_text(a, group)), STR_ARG(receiver));
+    struct str names = alerts_map_text(a, group);
     if (reason.n)
-        buf_printf(out, "  (%.*s)", STR_ARG(reason));
-    buf_byte(out, '\n');
+        reason = arena_printf(a, "  (%.*s)", STR_ARG(reason));
+    append_line(out, arena_printf(a, "  NOTIFICATION  %.*s  %.*s  to %.*s%.*s", STR_ARG(status),
+                                  STR_ARG(names), STR_ARG(receiver), STR_ARG(reason)));
     buf_str(out, buf_view(&alerts));
     buf_deinit(&alerts);
     return ok;
@@ -85,13 +114,15 @@ static void handle_request(void *arg, struct http_exchange *x)
         http_response_text(&x->response, 405, STR("text/plain"),
                            STR("Send notifications with POST.\n"));
     } else if (!format_notification(x->request.arena, x->request.body, &out, &err)) {
-        fprintf(stderr, "%s: invalid webhook payload: %s\n", l->c->name, err.text);
+        buf_reset(&out);
+        buf_printf(&out, "%s: invalid webhook payload: ", l->c->name);
+        append_line(&out, err_text(&err));
+        (void)ctl_write(stderr, buf_view(&out));
         http_response_text(&x->response, 400, STR("text/plain"), str_c(err.text));
     } else {
         if (str_eq(l->c->f.output, STR("json"))) {
             buf_reset(&out);
-            buf_str(&out, str_trim(x->request.body));
-            buf_byte(&out, '\n');
+            append_json_line(&out, str_trim(x->request.body));
         }
         (void)ctl_write(stdout, buf_view(&out));
         http_response_text(&x->response, 200, STR("text/plain"), STR_EMPTY);
