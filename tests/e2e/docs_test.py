@@ -144,6 +144,9 @@ def run_page(path, then=""):
     if code != 0:
         raise AssertionError(f"{os.path.relpath(path, ROOT)}: {code}\n{text[-3000:]}")
 
+    # A page writes its files below build/, which Git ignores.
+    assert set(os.listdir(directory)) == {"build", "config", "deploy", "home", "output", "page.sh"}
+
 
 @pytest.mark.parametrize(
     "page", [os.path.relpath(path, ROOT) for path in pages()[1:] if blocks(path, "sh")]
@@ -157,6 +160,18 @@ def test_readme_example_sends_a_notification():
         os.path.join(ROOT, "README.md"),
         "\nuntil grep -q '^ *firing .*TargetDown' ../../output; do sleep 0.1; done",
     )
+
+
+def test_failed_snapshot_request_changes_no_file(tmp_path):
+    """The recipe runs without `set -e`, as in a reader's shell. A stub replaces a failing curl."""
+    page = os.path.join(ROOT, "docs", "guides", "backup.md")
+    (recipe,) = [block for block in blocks(page, "sh") if "tsdb/snapshot" in block]
+    older = tmp_path / "data" / "snapshots" / "older"
+    older.mkdir(parents=True)
+    (tmp_path / "samples.tar").write_text("good")
+
+    assert run(["bash", "-c", "curl() { return 22; }\n" + recipe], cwd=tmp_path)[0] != 0
+    assert older.exists() and (tmp_path / "samples.tar").read_text() == "good"
 
 
 def test_untested_documented_commands_are_listed_with_a_reason():
