@@ -239,8 +239,9 @@ def test_cluster_peers_are_shown_by_host_name(ctl):
 
     show = (f"--alertmanager.url=http://{url}", "cluster", "show", "-o")
     host = f" ({socket.gethostname()})"
-    assert ctl(*show, "extended")[1].count(host) == 3
-    assert host not in ctl(*show, "json")[1] + ctl(*show, "extended", name="amtool")[1]
+    assert ctl(*show, "extended", "-v")[1].count(host) == 3
+    assert host not in ctl(*show, "extended")[1]
+    assert host not in ctl(*show, "json", "-v")[1] + ctl(*show, "extended", "-v", name="amtool")[1]
 
     b.stop()
     events = "/api/v2/tocsin/events?kind=cluster"

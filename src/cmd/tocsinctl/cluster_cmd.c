@@ -87,10 +87,12 @@ static void print_problems(struct ctl *c, const struct member *replica)
 }
 
 /* Returns a member's name, followed by its host name in parentheses if the name is a generated one.
- * The server reports such a host as "host name (address)". amtool prints only the name. */
+ * The server reports such a host as "host name (address)". Scripts get only the name, as from
+ * amtool. */
 static struct str name_with_host(struct ctl *c, const struct members *replicas, struct str name)
 {
-    for (size_t i = 0; c->persona == CTL_TOCSINCTL && i < replicas->n; i++) {
+    const bool shows_host = c->persona == CTL_TOCSINCTL && (isatty(1) || c->f.verbose);
+    for (size_t i = 0; shows_host && i < replicas->n; i++) {
         const struct member *m = &replicas->v[i];
         size_t end = str_find(m->host, STR(" ("));
         if (str_eq(m->name, name) && end != STR_NPOS)
@@ -115,9 +117,7 @@ int ctl_cluster_show(struct ctl *c)
         return ctl_fail(c);
 
     const bool is_json = str_eq(c->f.output, STR("json")), warns = isatty(2) || c->f.verbose;
-    struct members replicas = { 0 };
-    if (warns || (c->persona == CTL_TOCSINCTL && !is_json))
-        replicas = get_replicas(c);
+    const struct members replicas = warns ? get_replicas(c) : (struct members){ 0 };
     for (size_t i = 0; warns && i < replicas.n; i++)
         print_problems(c, &replicas.v[i]);
 
