@@ -84,7 +84,9 @@ def main(action, program):
         options += ["-runs=0"]
 
     with tempfile.TemporaryDirectory() as tempfile.tempdir:
-        status = subprocess.run([program, *options, *input_directories(name)], check=False).returncode
+        status = subprocess.run(
+            [program, *options, *input_directories(name)], check=False
+        ).returncode
         if status == 0 and action == "search" and os.environ.get("TOCSIN_KEEP"):
             keep(program, found)
     return status
