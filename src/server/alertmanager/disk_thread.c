@@ -3,15 +3,12 @@
 #include "server/alertmanager/disk_thread.h"
 
 #include "base/mem.h"
+#include "io/os/disk_space.h"
 #include "io/os/loop_thread.h"
-
-#include <sys/statvfs.h>
 
 #define JOBS_MAX 1024
 
 #define MEASURE_INTERVAL_MS 10000
-#define AMPLE_BYTES         (UINT64_C(1) << 30)
-#define INODES_MIN          32
 
 const struct metric_desc disk_metrics[] = {
     METRIC(GAUGE, struct disk_stats, available_bytes, "tocsin_storage_available_bytes",
@@ -37,17 +34,13 @@ struct disk_thread {
 static void measure_space(void *arg)
 {
     struct disk_thread *d = arg;
-    struct statvfs fs;
+    struct disk_space space;
     loop_timer_in(d->loop, &d->measure_timer, MEASURE_INTERVAL_MS);
-    if (statvfs(d->dir.p, &fs) != 0)
+    if (!disk_space_measure(buf_view(&d->dir), &space))
         return;
 
-    /* A file system without a fixed size or number of inodes reports a total of 0. */
-    uint64_t available = (uint64_t)fs.f_bavail * fs.f_frsize;
-    bool few_blocks = fs.f_bavail < fs.f_blocks / 10 && available < AMPLE_BYTES;
-    bool few_inodes = fs.f_files > 0 && fs.f_favail < INODES_MIN;
-    gauge_set(&d->stats->available_bytes, (double)available);
-    gauge_set(&d->stats->nearly_full, few_blocks || few_inodes);
+    gauge_set(&d->stats->available_bytes, (double)space.available_bytes);
+    gauge_set(&d->stats->nearly_full, space.is_nearly_full);
 }
 
 static void perform(void *arg, struct mailbox_message *envelope)
