@@ -12,6 +12,7 @@
  * exactly the classes that hold a charge. */
 #include "alert/budget.h"
 
+#include "alert/builtin.h"
 #include "base/map.h"
 #include "base/mem.h"
 
@@ -176,6 +177,9 @@ bool alert_budget_charge(struct alert_budget *b, const struct alert_spec *spec,
         return true;
 
     alert_budget_release(b, charge);
+    if (builtin_alert_matches(spec))
+        return true;
+
     for (enum pool pool = POOL_COMMON; pool < POOLS; pool++) {
         *charge =
             (struct alert_charge){ (uint32_t)cost_in(pool, alert_bytes), account_of(pool, spec) };

@@ -10,7 +10,8 @@
  *
  * An alert is rejected only if no reserve has room for its class. A flood exhausts a reserve only
  * if it varies that attribute, so an alert still gets in if it differs from the flood in one
- * attribute that the flood does not vary. Stored alerts are never evicted.
+ * attribute that the flood does not vary. Stored alerts are never evicted. The
+ * built-in alerts (builtin.h) are always admitted and hold no charge.
  *
  * The policy knows nothing of how alerts are stored or merged. The owner of an alert keeps the
  * charge that admitted it and returns it when the alert is freed. A budget must be used by one

@@ -17,6 +17,7 @@
  * annotations and two assignments. */
 #include "alert/store.h"
 
+#include "alert/builtin.h"
 #include "alert/fp_index_int.h"
 #include "alert/label_index_int.h"
 #include "alert/limit_int.h"
@@ -375,7 +376,8 @@ static bool admit(struct alert_store *st, struct wire_time now, const struct ale
 {
     struct str alertname = labels_get(spec->labels, STR("alertname"));
     bool room = st->used - st->free_count < ALERT_SLOTS_MAX &&
-                alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, st);
+                (alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, st) ||
+                 builtin_alert_matches(spec));
     if (!room)
         counter_add(&st->stats.limited, 1);
     if (!room && st->names_in_metrics)

@@ -7,7 +7,8 @@
  * 2. The Alertmanager component restores its stores and binds the gossip port.
  * 3. The Prometheus component opens the TSDB. In combined mode a supervisor takes its place, and
  *    runs it in a child process (metrics_process.c) once alerting works.
- * 4. The routes are enabled once the first configuration has been applied.
+ * 4. The self-monitor evaluates the built-in alerts, if they are enabled.
+ * 5. The routes are enabled once the first configuration has been applied.
  *
  * Shutdown runs in the reverse order. It closes the listeners, stops the rules, waits up to
  * DRAIN_MS for notification attempts, leaves the cluster and writes the snapshots. */
@@ -33,6 +34,7 @@
 #include "server/options/features.h"
 #include "server/options/flag_list.h"
 #include "server/sandbox.h"
+#include "server/self_monitor.h"
 #include "server/supervisor/supervisor.h"
 #include "server/web/web_access.h"
 #include "server/web/web_ui.h"
@@ -339,6 +341,33 @@ static void drain_supervisor(void *arg)
 static void free_supervisor(void *arg)
 {
     supervisor_free(((struct app *)arg)->supervisor);
+}
+
+static bool has_builtin_alerts(const struct app *a)
+{
+    const struct str choice = a->o->builtin_alerts;
+    return str_eq(choice, STR("auto")) ? is_combined(a) : str_eq(choice, STR("on"));
+}
+
+static bool serve_monitor(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    const struct self_monitor_options options = { .runtime = a->runtime,
+                                                  .process = &a->process,
+                                                  .alerts = a->alerts,
+                                                  .supervisor = a->supervisor,
+                                                  .prometheus = a->prometheus };
+    return self_monitor_start(&options, &a->monitor, err);
+}
+
+static void drain_monitor(void *arg)
+{
+    self_monitor_stop(((struct app *)arg)->monitor);
+}
+
+static void free_monitor(void *arg)
+{
+    self_monitor_free(((struct app *)arg)->monitor);
 }
 
 /* ---- HTTP ---- */
@@ -698,7 +727,7 @@ int app_run_components(struct app *a, const struct component *components, size_t
 /* Runs the components that the configuration selects, and takes over the reference to c. */
 static int run(struct app *a, struct config *c)
 {
-    struct component components[5];
+    struct component components[6];
     size_t n = 0;
     if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
         components[n++] = (struct component){ a, start_auto_reload, .free = free_auto_reload };
@@ -713,6 +742,9 @@ static int run(struct app *a, struct config *c)
     else if (a->has_prometheus)
         components[n++] = (struct component){ a, app_start_prometheus, .drain = drain_prometheus,
                                               .stop = app_stop_prometheus };
+    if (has_builtin_alerts(a))
+        components[n++] = (struct component){ a, .serve = serve_monitor, .drain = drain_monitor,
+                                              .free = free_monitor };
     components[n++] = (struct component){ a, .serve = open_routes, .drain = app_close_routes };
 
     app_create_runtime(

@@ -44,10 +44,12 @@ struct app {
     struct alertmanager *alerts;
     struct prometheus *prometheus;
     struct supervisor *supervisor; /* Only in the main process in combined mode. */
+    struct self_monitor *monitor;  /* NULL if built-in alerts are disabled. */
 
     /* Only in the metrics process. The sockets are indexed by enum child_socket. */
     struct parent_link *link;
     const int *parent_fds;
+    struct loop_timer conditions_timer;
 
     bool routes_open;
     atomic_bool ready;

@@ -9,7 +9,8 @@
  * 2. An HTTP server for forwarded requests. It reports the progress of WAL replay.
  * 3. The Prometheus component.
  * 4. The first configuration. It is requested again, because WAL replay can outlast a reload.
- * 5. The routes. */
+ * 5. The reports of its conditions, from which the main process derives built-in alerts.
+ * 6. The routes. */
 #include "server/app_int.h"
 
 #include "base/crypto/aead.h"
@@ -23,6 +24,8 @@
 
 /* A rule sends an alert with an end time that is this many intervals ahead. */
 #define ALERT_LIFETIME_INTERVALS 4
+
+#define CONDITIONS_INTERVAL_MS 2000
 
 static bool load_from_parent(struct app *a, struct config **c, struct err *err)
 {
@@ -113,6 +116,33 @@ static bool apply_first_config(void *arg, struct err *err)
     return load_from_parent(a, &c, err) && reload_first(a->process.reload, c, err);
 }
 
+static void report_conditions(void *arg)
+{
+    struct app *a = arg;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct builtin_conditions conditions = prometheus_get_conditions(a->prometheus, &arena);
+    a->process.alerting->set_conditions(a->process.alerting->arg, &conditions);
+    arena_deinit(&arena);
+}
+
+/* The first report precedes readiness, so that a restart does not interrupt a lasting condition. */
+static bool begin_reports(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    (void)err;
+    report_conditions(a);
+    a->conditions_timer = (struct loop_timer){ .fire = report_conditions, .arg = a };
+    loop_timer_every(a->process.loop, &a->conditions_timer, CONDITIONS_INTERVAL_MS);
+    return true;
+}
+
+static void end_reports(void *arg)
+{
+    struct app *a = arg;
+    loop_timer_stop(a->process.loop, &a->conditions_timer);
+}
+
 static void note_interval(void *arg, const struct rule_group_view *g)
 {
     int64_t *longest_ms = arg;
@@ -170,6 +200,7 @@ int metrics_process_main(void *arg, const int *fds)
         { a, start_listener, .free = app_free_listeners },
         { a, start_prometheus, .drain = drain_prometheus, .stop = app_stop_prometheus },
         { a, .start = apply_first_config },
+        { a, .serve = begin_reports, .drain = end_reports },
         { a, .serve = open_routes, .drain = app_close_routes },
     };
     return app_run_components(a, components, ARRAY_LEN(components), NULL);

@@ -405,7 +405,7 @@ def test_alert_flood_is_rejected_while_other_alerts_are_notified():
     sink = Sink()
     config = GROUPED.replace("'...'", "alertname") % sink.url
     limit = ["--memory.limit=32MiB"]
-    server = Server(config, extra=limit)
+    server = Server(config, extra=[*limit, "--alerts.builtin=on"])
 
     def flood(batch, *others):
         text = {"text": "x" * 2000}
@@ -422,13 +422,14 @@ def test_alert_flood_is_rejected_while_other_alerts_are_notified():
     assert flood(0)[0] == 200, "an update of stored alerts was rejected"
     assert samples(server.port)["tocsin_alerts_rejected_total"] >= 400
     wait_for("the unrelated alert is notified", lambda: notified("Unrelated"))
+    wait_for("the flood is reported", lambda: notified("TocsinAlertsRejected"))
 
     tiny_alerts = [alert("A")] * 17_000
     assert call(server.port, "POST", "/api/v2/alerts", tiny_alerts)[0] == 413
 
     server.kill()
     server = Server(config, storage=server.directory, extra=limit)
-    assert active_names(server.port) == {"Flood", "Unrelated"}
+    assert active_names(server.port) == {"Flood", "Unrelated", "TocsinAlertsRejected"}
     post_alerts(server.port, alert("AfterRestart"))
     wait_for("an alert is notified after the restart", lambda: notified("AfterRestart"))
     assert server.stop() == 0, server.output()[-1000:]

@@ -17,6 +17,13 @@ from harness import *
 
 PATIENCE = 60
 SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}
+DOWN = "TocsinMetricsProcessDown"
+BUILTIN_ROUTE = {
+    "matchers": ["alertname=~Tocsin.*"],
+    "group_wait": "1s",
+    "group_interval": "3s",
+    "repeat_interval": "1h",
+}
 RULES = [
     {"alert": "Watchdog", "expr": "vector(1)"},
     {"alert": "Inhibitor", "expr": "vector(1)"},
@@ -26,7 +33,7 @@ RULES = [
 
 class Replica(Server):
     """A combined server that scrapes itself. Its rule alerts expire about four seconds after they were last
-    sent, and every notification is repeated after a second.
+    sent, and every notification except those of built-in alerts is repeated after a second.
     """
 
     def __init__(self, sink, *flags, directory=None, **how):
@@ -37,6 +44,7 @@ class Replica(Server):
             f"--storage.tsdb.path={directory}/tsdb",
             "--rules.alert.resend-delay=950ms",
             "--scrape.discovery-reload-interval=100ms",
+            "--alerts.builtin-keep-firing-for=4s",
             "--web.enable-lifecycle",
             *flags,
         ]
@@ -55,6 +63,7 @@ class Replica(Server):
                     "group_wait": "0s",
                     "group_interval": "500ms",
                     "repeat_interval": "1s",
+                    "routes": [BUILTIN_ROUTE],
                 },
                 "inhibit_rules": [
                     {
@@ -109,6 +118,37 @@ def wait_for_more(sink, name, count=1):
     )
 
 
+def builtin_notifications(sink):
+    return [b for b in sink.bodies() if b["groupLabels"]["alertname"].startswith("Tocsin")]
+
+
+def expect_one_outage(sink, before):
+    """Waits for the end of an outage that began after `before` built-in notifications. Returns the
+    annotations that the receiver got.
+    """
+    wait_for(
+        "the resolved notification",
+        lambda: "resolved" in [b["status"] for b in builtin_notifications(sink)[before:]],
+        PATIENCE,
+    )
+    bodies = builtin_notifications(sink)[before:]
+    assert [(b["status"], [a["labels"]["alertname"] for a in b["alerts"]]) for b in bodies] == [
+        ("firing", [DOWN]),
+        ("resolved", [DOWN]),
+    ]
+    return bodies[0]["commonAnnotations"]
+
+
+def start_cluster(sink, count, **how):
+    addresses = [f"127.0.0.1:{free_port()}" for _ in range(count)]
+    # A shorter peer wait would cause duplicates on a busy machine.
+    flags = [f"--cluster.peer={addresses[0]}", "--cluster.peer-timeout=5s"]
+    return [
+        Replica(sink, *flags, f"--cluster.peer-name=replica{i}", cluster=address, **how)
+        for i, address in enumerate(addresses)
+    ]
+
+
 def is_running(pid):
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
@@ -135,20 +175,11 @@ def hold_wal():
 
 @pytest.mark.parametrize("env", [{}, SANDBOX], ids=["plain", "sandbox"])
 def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
-    sink, addresses = Sink(), [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    replicas = [
-        Replica(
-            sink,
-            f"--cluster.peer={addresses[0]}",
-            "--cluster.peer-timeout=1s",
-            cluster=address,
-            env=env,
-        )
-        for address in addresses
-    ]
+    sink = Sink()
+    replicas = start_cluster(sink, 3, env=env)
     wait_for_more(sink, "Scraped")
 
-    for fault in (signal.SIGSEGV, signal.SIGKILL, signal.SIGSTOP):
+    for number, fault in enumerate((signal.SIGSEGV, signal.SIGKILL, signal.SIGSTOP)):
         victims = [replica.child() for replica in replicas]
         for pid in victims:
             os.kill(pid, fault)
@@ -161,14 +192,40 @@ def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
             replica.wait_for_scrape()
         wait_for_more(sink, "Watchdog")
 
+        annotations = expect_one_outage(sink, before=2 * number)
+        assert re.fullmatch(r"replica\d", annotations["replica"])
+        # The sanitizer turns a segmentation fault into an exit code.
+        causes = ("SIGSEGV|exited", "SIGKILL", "no heartbeat")
+        assert re.search(causes[number], annotations["description"])
+
     assert [replica.failures("hang") for replica in replicas] == [1, 1, 1]
-    assert not [b for b in sink.bodies() if b["status"] == "resolved"]
+    assert [b for b in sink.bodies() if b["status"] == "resolved"] == notifications(
+        sink, DOWN, "resolved"
+    )
     assert [replica.stop(PATIENCE) for replica in replicas] == [0, 0, 0]
+    assert len(builtin_notifications(sink)) == 6
+
+
+def test_builtin_alert_fires_until_the_last_replica_leaves_its_crash_loop():
+    sink = Sink()
+    recovering, looping = start_cluster(sink, 2)
+    assert recovering.reload()[0] == 200
+    wait_for_more(sink, "Scraped")
+    assert not builtin_notifications(sink)
+
+    # The back-off makes the loop last for 16 seconds, about twice as long as the other alert.
+    os.kill(recovering.child(), signal.SIGKILL)
+    for _ in range(6):
+        pid = looping.child()
+        os.kill(pid, signal.SIGKILL)
+        wait_for("a restart", lambda: looping.child() != pid, PATIENCE)
+    assert not notifications(sink, DOWN, "resolved")
+    expect_one_outage(sink, before=0)
 
 
 def test_metrics_outage_resolves_nothing_but_stops_repeats_and_inhibition(hold_wal):
     sink = Sink()
-    s = Replica(sink)
+    s = Replica(sink, "--alerts.builtin=off")
     wait_for_more(sink, "Scraped")
     post_alerts(s.port, alert("Inhibited"))
     cpu_seconds = samples(s.port)["process_cpu_seconds_total"]

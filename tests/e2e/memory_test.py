@@ -103,10 +103,10 @@ class Node:
         groups = get_json(self.port, "/api/v1/rules")["data"]["groups"]
         return {r["name"]: r.get("lastError", "") for g in groups for r in g["rules"]}
 
-    def wait_for_notification(self):
+    def wait_for_notification(self, name="Trouble"):
         wait_for(
-            "the notification",
-            lambda: any(b["groupLabels"]["alertname"] == "Trouble" for b in self.sink.bodies()),
+            "the notification for " + name,
+            lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
             PATIENCE,
         )
 
@@ -168,6 +168,8 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
         assert metrics[f'tocsin_load_shedding{{share="{share}"}}'] == 1, share
         assert metrics[f'tocsin_memory_share_rejections_total{{share="{share}"}}'] > 0, share
 
+    node.wait_for_notification("TocsinLoadShedding")
+
     # A target recovers as soon as its response fits again.
     targets.pages["metadata"] = lambda: b"# HELP m x\nm 1\n"
     wait_for("recovery", lambda: node.values("up{job='metadata'}") == [1], PATIENCE)
@@ -196,6 +198,8 @@ def test_server_with_alertmanager_starts_despite_bad_files():
 
     assert node.write(__name__="trouble")[0] == 204
     node.wait_for_notification()
+    node.wait_for_notification("TocsinBlockQuarantined")
+    node.wait_for_notification("TocsinRuleFileSkipped")
     assert list(node.rule_errors()) == ["Trouble"]
     assert not block.exists() and (Path(f"{block}.1.quarantined") / "index").exists()
     metrics = samples(node.port)
@@ -214,3 +218,18 @@ def test_prometheus_only_server_rejects_bad_files():
         damage(node)
         node.launch()
         assert node.process.p.wait(PATIENCE) == 1 and message in node.process.output()
+
+
+def test_prometheus_mode_sends_builtin_alerts_to_its_alertmanagers_on_request():
+    node = Node(alerting=False)
+    config = json.loads((node.home / "config.yml").read_text())
+    targets = [{"targets": [f"127.0.0.1:{node.sink.port}"]}]
+    config["alerting"] = {"alertmanagers": [{"static_configs": targets}]}
+    (node.home / "config.yml").write_text(json.dumps(config))
+    node.add_rules("bad", {"record": "expensive", "expr": EXPENSIVE})
+    node.start("--memory.limit=56MB", "--alerts.builtin=on")
+
+    (sent,) = wait_for("an alert", node.sink.bodies, PATIENCE)[0]
+    assert sent["labels"] == {"alertname": "TocsinLoadShedding", "severity": "critical"}
+    assert "rules" in sent["annotations"]["description"]
+    assert node.process.stop() == 0

@@ -110,10 +110,11 @@ def test_metrics_reference_agrees_with_a_running_server():
         assert (declared[name].type, declared[name].help) == (kind, help_text), name
 
 
-def test_every_alert_of_the_mixin_has_a_runbook():
+def test_every_alert_has_a_runbook():
     alerts = re.findall(r"- alert: (\w+)", text_of("deploy/mixin/alerts.yml"))
     runbooks = re.findall(r"^## (\w+)$", text_of("docs/guides/runbooks.md"), re.M)
-    assert alerts and set(alerts) <= set(runbooks)
+    builtin = re.findall(r'"(Tocsin\w+)"', text_of("src/alert/builtin.c"))
+    assert alerts and builtin and {*alerts, *builtin} <= set(runbooks)
 
 
 def test_every_dashboard_query_returns_data():

@@ -27,9 +27,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         alert_release(alert_new(NULL, &g.alerts[i]));
     }
 
-    const struct condition_list conditions = protocol_conditions_read(&a, bytes);
-    for (size_t i = 0; i < conditions.n; i++)
-        check_sorted_and_valid(conditions.v[i].labels);
+    const struct builtin_conditions conditions = protocol_conditions_read(&a, bytes);
+    for (size_t i = 0; i < BUILTIN_KINDS; i++)
+        if (!utf8_valid(conditions.text[i]))
+            abort();
     arena_deinit(&a);
 
     struct metrics_merge merge = { 0 };

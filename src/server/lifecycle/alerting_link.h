@@ -5,19 +5,8 @@
 #ifndef TOCSIN_SERVER_LIFECYCLE_ALERTING_LINK_H
 #define TOCSIN_SERVER_LIFECYCLE_ALERTING_LINK_H
 
-#include "alert/alert.h"
+#include "alert/builtin.h"
 #include "base/arena.h"
-
-/* A problem that lasts for some time and that an operator should know about. */
-struct condition {
-    struct str name;        /* The kind of problem, in CamelCase like an alert name. */
-    struct labels labels;   /* Distinguishes conditions of one kind, for example by file. */
-    struct str description; /* One or two sentences. */
-};
-struct condition_list {
-    const struct condition *v;
-    size_t n;
-};
 
 struct alerting_link {
     void *arg;
@@ -37,8 +26,8 @@ struct alerting_link {
      * is maintained only with --query.replica-label. */
     struct str_list (*replicas)(void *arg, struct arena *a);
 
-    /* Replaces all conditions called `name` with the given ones, which must have that name. */
-    void (*set_conditions)(void *arg, struct str name, struct condition_list conditions);
+    /* Replaces the conditions from which the built-in alerts are derived. */
+    void (*set_conditions)(void *arg, const struct builtin_conditions *conditions);
 };
 
 #endif

@@ -114,6 +114,14 @@ static const struct flag flags[] = {
       "Must be positive, but is otherwise unused: the flush that empties an aggregation group also "
       "removes it."),
 
+    FLAGS_HEADING("Built-in alerts"),
+    F(ENUM, builtin_alerts, "alerts.builtin", "auto",
+      "Whether the server sends alerts about its own faults, such as a crash of the metrics "
+      "process or a nearly full disk. With auto, it does so only in combined mode.",
+      .choices = "auto,on,off"),
+    F(PROM_DURATION, builtin_keep_firing_ms, "alerts.builtin-keep-firing-for", "5m",
+      "How long a built-in alert keeps firing after its cause has ended."),
+
     FLAGS_HEADING("Cluster"),
     F(STR, cluster_listen_address, "cluster.listen-address", "0.0.0.0:9094",
       "TCP and UDP address for gossip between replicas. An empty value turns clustering off.",

@@ -44,6 +44,8 @@ struct options {
     bool log_silences;
     int64_t alerts_gc_interval_ns;
     int64_t alerts_per_alertname_limit;
+    struct str builtin_alerts; /* "auto", "on" or "off". */
+    int64_t builtin_keep_firing_ms;
     int64_t dispatch_maintenance_interval_ns;
     int64_t dispatch_start_delay_ns;
 

@@ -9,6 +9,7 @@
 #include "base/version.h"
 #include "discovery/stats.h"
 #include "io/os/clock_io.h"
+#include "io/os/disk_space.h"
 #include "server/options/flag_list.h"
 #include "server/prometheus/bucket_storage.h"
 #include "server/prometheus/feature_list.h"
@@ -28,7 +29,6 @@
 #include "tsdb/tsdb.h"
 
 #include <malloc.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 /* The block duration in agent mode. The head holds up to one and a half times this range. */
@@ -114,17 +114,6 @@ struct settings {
     size_t exemplars_max;
 };
 
-/* Returns the total size of the file system that holds path, or 0 if it is unknown. */
-static uint64_t disk_bytes(struct str path)
-{
-    struct buf b = { 0 };
-    struct statvfs fs;
-    buf_str(&b, path);
-    uint64_t bytes = statvfs(b.p, &fs) == 0 ? (uint64_t)fs.f_blocks * fs.f_frsize : 0;
-    buf_deinit(&b);
-    return bytes;
-}
-
 static struct settings settings_of(const struct prometheus *p, const struct config *c)
 {
     const struct options *o = p->process->options;
@@ -142,9 +131,9 @@ static struct settings settings_of(const struct prometheus *p, const struct conf
     }
 
     s.retention_bytes = (uint64_t)s.size_bytes;
-    uint64_t disk = s.percentage > 0 ? disk_bytes(o->tsdb_path) : 0;
-    if (disk)
-        s.retention_bytes = (uint64_t)((double)disk * s.percentage / 100);
+    struct disk_space disk;
+    if (s.percentage > 0 && disk_space_measure(o->tsdb_path, &disk) && disk.total_bytes)
+        s.retention_bytes = (uint64_t)((double)disk.total_bytes * s.percentage / 100);
 
     int64_t exemplars = st->exemplars ? st->exemplars->max_exemplars : EXEMPLARS_DEFAULT;
     s.exemplars_max = feature_on(&p->process->features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0
@@ -201,7 +190,14 @@ static struct memory_share_state state_of(struct promql_budget *b)
                                         .rejections = atomic_load(&b->rejections) };
 }
 
-struct prometheus_health prometheus_get_health(struct prometheus *p)
+/* The faults that the component works around. */
+struct prometheus_health {
+    struct memory_share_state shares[SHARES];
+    uint64_t blocks_quarantined, rule_files_skipped;
+};
+
+/* Returns the current state. May be called on any thread. */
+static struct prometheus_health get_health(struct prometheus *p)
 {
     const struct tsdb_health tsdb = tsdb_get_health(p->db);
     struct prometheus_health health = {
@@ -225,13 +221,52 @@ struct prometheus_health prometheus_get_health(struct prometheus *p)
 /* Dates recent rejections even if nothing else reads the state. */
 static void sample_health(void *arg)
 {
-    (void)prometheus_get_health(arg);
+    (void)get_health(arg);
+}
+
+struct builtin_conditions prometheus_get_conditions(struct prometheus *p, struct arena *a)
+{
+    const struct prometheus_health health = get_health(p);
+    struct builtin_conditions c = { 0 };
+    if (health.rule_files_skipped)
+        c.text[BUILTIN_RULE_FILE_SKIPPED] =
+            arena_printf(a,
+                         "Invalid rule files that were skipped at startup: %llu. Their rules are "
+                         "not evaluated. The log names the files and the errors.",
+                         (unsigned long long)health.rule_files_skipped);
+    if (health.blocks_quarantined)
+        c.text[BUILTIN_BLOCK_QUARANTINED] =
+            arena_printf(a,
+                         "Corrupt blocks with the suffix .quarantined in --storage.tsdb.path: "
+                         "%llu. Queries do not return their samples.",
+                         (unsigned long long)health.blocks_quarantined);
+
+    /* A query that is too expensive affects only its client, which receives the error. */
+    struct buf shares = { 0 };
+    for (enum memory_share i = 0; i < SHARES; i++)
+        if (i != SHARE_QUERIES && health.shares[i].is_shedding)
+            buf_printf(&shares, "%s%s", shares.n ? ", " : "", memory_share_name(i));
+    if (shares.n)
+        c.text[BUILTIN_LOAD_SHEDDING] =
+            arena_printf(a, "These shares of the memory budget are rejecting work: %.*s.",
+                         STR_ARG(buf_view(&shares)));
+    buf_deinit(&shares);
+
+    struct disk_space disk;
+    if (disk_space_measure(p->process->options->tsdb_path, &disk) && disk.is_nearly_full)
+        c.text[BUILTIN_DISK_NEARLY_FULL] = STR("The file system of the TSDB is nearly full.");
+    return c;
+}
+
+void prometheus_send_alerts(struct prometheus *p, const struct alert_spec *alerts, size_t n)
+{
+    alert_sink_send(alert_delivery_sink(p->delivery), alerts, n);
 }
 
 static void collect_metrics(void *stats, void *arg)
 {
     struct prometheus_stats *s = stats;
-    const struct prometheus_health health = prometheus_get_health(arg);
+    const struct prometheus_health health = get_health(arg);
 
     for (enum memory_share i = 0; i < SHARES; i++) {
         const struct memory_share_state *state = &health.shares[i];

@@ -5,6 +5,7 @@
 #ifndef TOCSIN_SERVER_PROMETHEUS_PROMETHEUS_H
 #define TOCSIN_SERVER_PROMETHEUS_PROMETHEUS_H
 
+#include "alert/builtin.h"
 #include "base/err.h"
 #include "base/fs.h"
 #include "base/metric.h"
@@ -39,14 +40,14 @@ MUST_CHECK bool prometheus_start(const struct prometheus_options *options, struc
                                  struct err *err);
 struct api_v1 *prometheus_api(struct prometheus *p);
 
-/* The faults that the component works around, and that an operator should be notified of. */
-struct prometheus_health {
-    struct memory_share_state shares[SHARES];
-    uint64_t blocks_quarantined, rule_files_skipped;
-};
+/* Returns the faults that a started component works around and that an operator should be notified
+ * of, with their text in the arena. It examines the TSDB's file system and blocks if that does. May
+ * be called on any thread. */
+struct builtin_conditions prometheus_get_conditions(struct prometheus *p, struct arena *a);
 
-/* Returns the current state of a component that has started. May be called on any thread. */
-struct prometheus_health prometheus_get_health(struct prometheus *p);
+/* Sends alerts as if a rule had produced them, and copies them. May be called on any thread until
+ * prometheus_quiesce(). */
+void prometheus_send_alerts(struct prometheus *p, const struct alert_spec *alerts, size_t n);
 
 /* The gossip keys under which this component exchanges messages with its peers. */
 extern const struct str_list prometheus_gossip_keys;

@@ -44,8 +44,7 @@ struct message_queue {
     size_t bytes;
 };
 
-/* An encoded list that is kept under a key: the unsent alerts of a rule group, or the conditions of
- * one name. */
+/* The unsent alerts of a rule group, under the key of the group. */
 struct keyed_list {
     uint64_t key;
     struct buf encoded;
@@ -65,8 +64,8 @@ struct parent_link {
     struct message_queue inbox, outbox;
     size_t channel_bytes; /* The bytes that the channel had queued when it was last used. */
     bool flush_posted, failure_posted, dropping;
-    struct map64 evaluations, conditions; /* The values are struct keyed_list. */
-    struct buf replicas;                  /* The payload of the last MESSAGE_REPLICAS. */
+    struct map64 evaluations; /* The values are struct keyed_list. */
+    struct buf replicas;      /* The payload of the last MESSAGE_REPLICAS. */
 
     struct mutex gossip_lock; /* Protects the receiver and is held while it runs. */
     void (*receive_gossip)(void *arg, struct str key, struct str bytes);
@@ -268,19 +267,11 @@ static struct str_list list_replicas(void *arg, struct arena *a)
     return hosts;
 }
 
-static void set_conditions(void *arg, struct str name, struct condition_list conditions)
+static void set_conditions(void *arg, const struct builtin_conditions *conditions)
 {
-    struct parent_link *l = arg;
     struct buf status = { 0 };
-    mutex_lock(&l->lock);
-    struct keyed_list *list = list_for(&l->conditions, str_hash(name, 0));
-    buf_reset(&list->encoded);
-    protocol_conditions_write(&list->encoded, conditions);
-
-    for (size_t cursor = 0; (list = map64_next(&l->conditions, &cursor)) != NULL;)
-        buf_str(&status, buf_view(&list->encoded));
-    send_locked(l, MESSAGE_STATUS, &status);
-    mutex_unlock(&l->lock);
+    protocol_conditions_write(&status, conditions);
+    send_message(arg, MESSAGE_STATUS, &status);
 }
 
 /* ---- receiving ---- */
@@ -547,7 +538,6 @@ void parent_link_free(struct parent_link *l)
             queue_take(queues[i], &payload);
 
     lists_free(&l->evaluations);
-    lists_free(&l->conditions);
     buf_deinit(&l->replicas);
     file_snapshot_free(l->files);
     arena_deinit(&l->arena);

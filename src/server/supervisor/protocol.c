@@ -15,8 +15,6 @@ enum {
     ALERT_WITHDRAWN,
     ALERT_FIELDS
 };
-enum { STATUS_CONDITION = 1 };
-enum { CONDITION_NAME = 1, CONDITION_LABEL, CONDITION_DESCRIPTION, CONDITION_FIELDS };
 
 /* The end of the year 9999, the last time that RFC 3339 can express. */
 #define TIME_MS_MAX INT64_C(253402300799999)
@@ -141,35 +139,20 @@ struct group_alerts protocol_alerts_read(struct arena *a, struct str message)
 
 /* ---- status ---- */
 
-void protocol_conditions_write(struct buf *out, struct condition_list conditions)
+void protocol_conditions_write(struct buf *out, const struct builtin_conditions *conditions)
 {
-    for (size_t i = 0; i < conditions.n; i++) {
-        size_t mark = pb_begin(out, STATUS_CONDITION);
-        pb_write_str(out, CONDITION_NAME, conditions.v[i].name);
-        labels_write_pb(out, CONDITION_LABEL, conditions.v[i].labels);
-        pb_write_str(out, CONDITION_DESCRIPTION, conditions.v[i].description);
-        pb_end(out, mark);
-    }
+    for (uint32_t kind = 0; kind < BUILTIN_KINDS; kind++)
+        pb_write_str(out, kind + 1, conditions->text[kind]);
 }
 
-struct condition_list protocol_conditions_read(struct arena *a, struct str message)
+struct builtin_conditions protocol_conditions_read(struct arena *a, struct str message)
 {
-    struct condition *v = NULL;
-    struct pb_reader reader;
-    struct pb_field f[CONDITION_FIELDS];
-    struct str one;
-    size_t n = 0, capacity = 0;
-
-    pb_reader_init(&reader, message);
-    while (n < CONDITIONS_MAX && pb_next_bytes(&reader, STATUS_CONDITION, &one)) {
-        if (!pb_last_fields(one, f, ARRAY_LEN(f)) || f[CONDITION_NAME].bytes.n == 0)
-            continue;
-        ARENA_RESERVE(a, v, capacity, n + 1);
-        v[n++] = (struct condition){ valid_text(a, f[CONDITION_NAME].bytes),
-                                     read_labels(a, one, CONDITION_LABEL),
-                                     valid_text(a, f[CONDITION_DESCRIPTION].bytes) };
-    }
-    return (struct condition_list){ v, n };
+    struct builtin_conditions conditions = { 0 };
+    struct pb_field f[BUILTIN_KINDS + 1];
+    if (pb_last_fields(message, f, ARRAY_LEN(f)))
+        for (size_t kind = 0; kind < BUILTIN_KINDS; kind++)
+            conditions.text[kind] = valid_text(a, f[kind + 1].bytes);
+    return conditions;
 }
 
 struct str_list protocol_strings_read(struct arena *a, struct str message, uint32_t field)

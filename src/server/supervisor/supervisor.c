@@ -165,6 +165,7 @@ static void record_failure(struct supervisor *s, const char *reason, const struc
     mutex_lock(&s->status_lock);
     const uint32_t failures = policy_count_failure(s->status.failures, s->child.ready_ms);
     s->status.failures = failures;
+    s->status.failures_total++;
     buf_reset(&s->last_failure);
     buf_str(&s->last_failure, err_text(detail));
     mutex_unlock(&s->status_lock);

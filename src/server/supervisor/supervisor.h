@@ -74,8 +74,9 @@ struct supervisor_status {
     enum metrics_process_state state;
     mono_ms since;           /* When the process last became ready or stopped being ready. */
     uint32_t failures;       /* The number of consecutive failures. */
+    uint64_t failures_total; /* The number of failures since the server started. */
     struct str last_failure; /* For example "killed by SIGSEGV", or empty if there was none. */
-    struct condition_list conditions; /* As reported by the current process. */
+    struct builtin_conditions conditions; /* As reported by the current process. */
 };
 
 /* Returns the state of the metrics process, with its strings in the arena. May be called on any

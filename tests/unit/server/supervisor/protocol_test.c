@@ -47,21 +47,20 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
     arena_deinit(&a);
 }
 
-static void health_problems_of_processes_concatenate_up_to_the_limit(void **state)
+static void conditions_between_processes_round_trip_as_valid_utf8(void **state)
 {
     (void)state;
-    const struct label file = { STR("file"), STR("a.yml") };
-    const struct condition one = { STR("RuleFileSkipped"), { &file, 1 }, STR("It is invalid.") };
+    const struct builtin_conditions sent = { .text[BUILTIN_RULE_FILE_SKIPPED] = STR("Invalid."),
+                                             .text[BUILTIN_DISK_NEARLY_FULL] = STR("\xff") };
     struct buf message = { 0 };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i <= CONDITIONS_MAX; i++)
-        protocol_conditions_write(&message, (struct condition_list){ &one, 1 });
+    protocol_conditions_write(&message, &sent);
 
-    const struct condition_list list = protocol_conditions_read(&a, buf_view(&message));
-    assert_int_equal(list.n, CONDITIONS_MAX);
-    assert_true(str_eq(list.v[1].name, one.name) && labels_eq(list.v[1].labels, one.labels) &&
-                str_eq(list.v[1].description, one.description));
+    const struct builtin_conditions got = protocol_conditions_read(&a, buf_view(&message));
+    assert_true(str_eq(got.text[BUILTIN_RULE_FILE_SKIPPED], STR("Invalid.")));
+    assert_true(str_eq(got.text[BUILTIN_DISK_NEARLY_FULL], STR("\xef\xbf\xbd")));
+    assert_int_equal(got.text[BUILTIN_LOAD_SHEDDING].n, 0);
     buf_deinit(&message);
     arena_deinit(&a);
 }
@@ -70,7 +69,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(alerts_between_processes_round_trip_without_invalid_ones),
-        cmocka_unit_test(health_problems_of_processes_concatenate_up_to_the_limit),
+        cmocka_unit_test(conditions_between_processes_round_trip_as_valid_utf8),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,96 @@
+/* Built-in alerts, with which the server reports its own faults without a rule or a scrape.
+ *
+ * The alerts behave like those of one rule group. Their only labels are alertname and severity, so
+ * replicas with the same fault report the same alert. It is notified once, and it resolves when no
+ * replica reports it any longer. The annotations name the replica and describe the fault.
+ *
+ * An alert fires as soon as its condition holds. It keeps firing for some time after the condition
+ * has ended, so that a crash loop is one alert, and at least until its groups have been flushed, so
+ * that a brief fault is notified too.
+ *
+ * The module performs no I/O. A struct builtin_alerts must be used by one thread at a time. */
+#ifndef TOCSIN_ALERT_BUILTIN_H
+#define TOCSIN_ALERT_BUILTIN_H
+
+#include "alert/alert.h"
+#include "base/arena.h"
+
+enum builtin_kind {
+    BUILTIN_METRICS_PROCESS_DOWN,
+    BUILTIN_RULE_FILE_SKIPPED,
+    BUILTIN_BLOCK_QUARANTINED,
+    BUILTIN_LOAD_SHEDDING,
+    BUILTIN_ALERTS_REJECTED,
+    BUILTIN_DISK_NEARLY_FULL,
+    BUILTIN_KINDS
+};
+
+/* The faults that a component currently has. Each entry describes one in complete sentences of
+ * valid UTF-8, or is empty. Text beyond BUILTIN_TEXT_RUNES_MAX characters is ignored. */
+#define BUILTIN_TEXT_RUNES_MAX 512
+struct builtin_conditions {
+    struct str text[BUILTIN_KINDS];
+};
+
+/* The state of the server at one time. Fields for a component that does not run are zero. */
+struct builtin_inputs {
+    /* The Prometheus component. Its conditions are unknown while it is not ready, so the last ones
+     * remain in effect. */
+    bool metrics_ready;
+    struct builtin_conditions metrics;
+
+    /* The metrics process in combined mode. */
+    int64_t unready_ms;      /* For how long it has not been ready. */
+    uint64_t failures;       /* The number of failures since the server started. */
+    struct str last_failure; /* For example "killed by SIGSEGV". */
+
+    /* The Alertmanager component. */
+    uint64_t alerts_rejected; /* The number since the server started. */
+    bool storage_nearly_full;
+};
+
+/* A metrics process that has never failed may take this long to start without an alert. */
+#define BUILTIN_STARTUP_MS_MAX (15 * 60 * 1000)
+
+/* Firing alerts are sent again at this interval, and expire after the lifetime if they are not. */
+#define BUILTIN_RESEND_MS   15000
+#define BUILTIN_LIFETIME_MS (4 * 60 * 1000)
+
+/* The strings are borrowed until builtin_alerts_free(). */
+struct builtin_options {
+    struct str replica, external_url;
+
+    /* The generator URL of an alert leads to the query page, as that of a rule does. */
+    bool has_query_page;
+
+    /* How long an alert keeps firing after its condition has ended. */
+    int64_t keep_firing_ms;
+
+    /* Returns the longest time from the start of an alert with these labels until all of its groups
+     * have been flushed. It is called when the alert starts. */
+    int64_t (*flush_delay_ms)(void *arg, struct labels labels);
+    void *arg;
+};
+
+struct builtin_alerts;
+struct builtin_alerts *builtin_alerts_new(const struct builtin_options *options);
+void builtin_alerts_free(struct builtin_alerts *b);
+
+/* Updates the alerts from the inputs, which are copied. It should be called about once a second.
+ *
+ * If the alerts are due to be sent, stores all firing and recently resolved ones in `out` and
+ * returns their number. Otherwise it returns 0. The alerts are allocated in the arena and have no
+ * source. Durations are measured with `now`, and `wall` is used only for timestamps. */
+size_t builtin_alerts_evaluate(struct builtin_alerts *b, mono_ms now, struct wire_time wall,
+                               const struct builtin_inputs *inputs, struct arena *arena,
+                               struct alert_spec out[BUILTIN_KINDS]);
+
+/* Reports that the last alerts were not stored, so that the next evaluation returns them again. */
+void builtin_alerts_retry(struct builtin_alerts *b);
+
+/* Returns true if spec has exactly the labels of a built-in alert and no more text than one could
+ * have. Few such alerts exist and they are small, so the alert store admits them beyond its limits,
+ * whether they come from this replica, a peer or the disk. May be called on any thread. */
+bool builtin_alert_matches(const struct alert_spec *spec);
+
+#endif

@@ -1,0 +1,35 @@
+/* Evaluates the built-in alerts (alert/builtin.h) once a second and sends them like the alerts of a
+ * rule group: to the Alertmanager component or, without one, to the configured Alertmanagers.
+ *
+ * It has its own thread, because the main thread can wait for a hung metrics process during a
+ * reload. The functions must be called on the main thread. */
+#ifndef TOCSIN_SERVER_SELF_MONITOR_H
+#define TOCSIN_SERVER_SELF_MONITOR_H
+
+#include "server/prometheus/prometheus.h"
+#include "server/supervisor/supervisor.h"
+
+/* A component that does not run in this process is NULL. */
+struct self_monitor_options {
+    struct runtime *runtime;
+    const struct process *process;
+    struct alertmanager *alerts;
+    struct supervisor *supervisor;
+    struct prometheus *prometheus;
+};
+
+struct self_monitor;
+
+/* Starts the thread. The first configuration must have been committed. *out is set even on failure,
+ * and must be stopped and freed. */
+MUST_CHECK bool self_monitor_start(const struct self_monitor_options *options,
+                                   struct self_monitor **out, struct err *err);
+
+/* Joins the thread. It must precede the shutdown of the components. Firing alerts are not resolved,
+ * because their cause may outlast the server. m may be NULL. */
+void self_monitor_stop(struct self_monitor *m);
+
+/* Frees m, which may be NULL. The Alertmanager component must have stopped. */
+void self_monitor_free(struct self_monitor *m);
+
+#endif
