@@ -1,6 +1,7 @@
 """Runs three replicas under load while a scheduler injects faults into them and their dependencies.
-At least one replica is healthy at any time. Afterwards, a model that knows only the alerts sent and
-the notifications received reports what is missing.
+In the first test, at least one replica is healthy at any time. In the second, each fault hits all
+replicas at once. Afterwards, a model that knows only the alerts sent and the notifications received
+reports what is missing.
 
 `./dev chaos SECONDS SEED` runs the test for longer. The seed reproduces the fault plan, but not the
 interleaving. With TOCSIN_KEEP=1, the logs and the timeline of a run are kept.
@@ -56,6 +57,14 @@ HALTS, HALTED = (
     "halted in a delivery",
 )  # The notification was delivered, but its sender cannot inform its peers.
 OF_OTHERS = ("receiver", "target", "bucket")
+# The faults that hit all replicas at once, and the built-in alert that must report each.
+OF_ALL = {
+    "metrics_crash": "TocsinMetricsProcessDown",
+    "metrics_hang": "TocsinMetricsProcessDown",
+    "disk": "TocsinDiskNearlyFull",
+    "alert_flood": "TocsinAlertsRejected",
+    "series_flood": "TocsinLoadShedding",
+}
 
 PROMETHEUS = """
 global: {{scrape_interval: 2s, evaluation_interval: 2s, external_labels: {{replica: "${{REPLICA}}"}}}}
@@ -90,6 +99,20 @@ def plan(rng, seconds, kinds):
         busy[kind] = end + (NOTIFIED_WITHIN if kind in OF_OTHERS else 0)
         faults.append(Fault(kind, node, at, end, skew))
     return faults
+
+
+def plan_for_all(rng, seconds, kinds):
+    """Returns faults that hit all replicas, one kind at a time and each kind at least once. They last
+    long enough for a hang to be detected. A target fails last, to show that the rules work again.
+    """
+    faults, deck, at = [], rng.sample(kinds, len(kinds)), 0
+    while deck:
+        kind, end = deck.pop(), at + rng.uniform(12, 15)
+        faults += [Fault(kind, node, at, end) for node in range(3)]
+        at = end + 5
+        if not deck and at < seconds:
+            deck = rng.sample(kinds, len(kinds))
+    return [*faults, Fault("target", None, at, at + TARGET_DOWN)]
 
 
 def write_file(name, text):
@@ -128,6 +151,9 @@ class Replica(NetNode):
             ).returncode
             == 0
         )
+
+    def metrics_pid(self):
+        return int(re.findall(r'"Started the metrics process" pid=(\d+)', self.output())[-1])
 
     def blocks(self):
         return {name for name in os.listdir(self.store) if len(name) == 26}
@@ -169,7 +195,7 @@ class Targets:
 class Fixture(NetCluster):
     """The replicas and their environment. Cleanup actions are registered with `afterwards`."""
 
-    def __init__(self, seconds, afterwards):
+    def __init__(self, seconds, afterwards, more_flags):
         super().__init__(3, start=False, receiver=Receiver, interval=f"{GROUP_INTERVAL}s")
         disks, here = [afterwards.enter_context(Tmpfs("48m")) for _ in self.nodes], f"{NET}.1"
         afterwards.callback(self.end)
@@ -182,6 +208,7 @@ class Fixture(NetCluster):
             "--web.enable-remote-write-receiver",
             "--rules.alert.resend-delay=3s",
             "--sandbox",
+            *more_flags,
             f"--objstore.config={self.bucket.config}",
             *[
                 f"--storage.tsdb.{m}-block-duration={min(seconds // 3, 120)}s"
@@ -368,6 +395,48 @@ class FaultInjector:
         node.signal(signal.SIGSTOP)
         yield
         node.signal(signal.SIGCONT)
+
+    def signal_metrics(self, node, number):
+        os.kill(node.metrics_pid(), number)
+        yield
+        node.signal(signal.SIGHUP)  # A reload ends the back-off, which grows with each fault.
+
+    def metrics_crash(self, node, _):
+        return self.signal_metrics(node, self.rng.choice((signal.SIGSEGV, signal.SIGKILL)))
+
+    def metrics_hang(self, node, _):
+        return self.signal_metrics(node, signal.SIGSTOP)
+
+    def flooding(self, node, path, headers, make_body):
+        """Posts make_body(unique text) repeatedly. The fault lasts until a request is rejected."""
+        ended, rejected = threading.Event(), threading.Event()
+
+        def post():
+            while not ended.wait(0.5 if rejected.is_set() else 0.02):
+                body = make_body(str(time.time_ns()))
+                with contextlib.suppress(OSError, http.client.HTTPException):
+                    if call(WEB, "POST", path, body, headers, host=node.host)[0] >= 400:
+                        rejected.set()
+
+        threading.Thread(target=post, daemon=True).start()
+        yield
+        assert rejected.wait(120), f"{node.name} accepted the whole flood"
+        ended.set()
+
+    def alert_flood(self, node, _):
+        def alerts(unique):
+            text, ends = {"text": "x" * 2000}, time.time() + 20
+            return [alert("Flood", {"id": f"{unique}-{i}"}, text, ends=ends) for i in range(200)]
+
+        return self.flooding(node, "/api/v2/alerts", {}, alerts)
+
+    def series_flood(self, node, _):
+        def series(unique):
+            sample = [(int(time.time() * 1000), 1.0)]
+            names = (f"{unique}-{i}-{'x' * 2000}" for i in range(200))
+            return write_request([({"__name__": "flood", "id": n}, sample) for n in names])
+
+        return self.flooding(node, "/api/v1/write", {"Content-Encoding": "snappy"}, series)
 
     def dropping(self, node, packets):
         self.fixture.net.rules(node.index, packets)
@@ -575,9 +644,20 @@ def not_shipped(fixture, blocks):
     return missing()
 
 
-def play(seconds, seed, kinds):
+def not_reported(faults, notified):
+    """Returns the faults of all replicas whose built-in alert was not firing at the receiver."""
+    missing = []
+    for f in (f for f in faults if f.kind in OF_ALL and f.node == 0):
+        pages = [p for p in notified if p.name == OF_ALL[f.kind]]
+        if not stands(pages, f.end + NOTIFIED_WITHIN):
+            missing.append(f.kind)
+    return missing
+
+
+def play(seconds, seed, faults, flags=()):
+    """Returns the findings, the faults as they were executed, and the notifications."""
     with contextlib.ExitStack() as afterwards:
-        fixture = Fixture(seconds, afterwards)
+        fixture = Fixture(seconds, afterwards, flags)
         load = Load(fixture, random.Random(f"load {seed}"))
         fault = FaultInjector(fixture, load, random.Random(f"damage {seed}"))
         story = {
@@ -592,7 +672,7 @@ def play(seconds, seed, kinds):
         afterwards.callback(lambda: write_file("story.json", json.dumps(story)))
         people = threading.Thread(target=load.go_on, args=(seconds,), daemon=True)
         people.start()
-        fault.follow(plan(random.Random(seed), seconds, kinds))
+        fault.follow(faults)
         people.join()
         for node in fixture.nodes:
             wait_for(f"{node.name} answers", node.status, 30, 0.1)
@@ -637,7 +717,7 @@ def play(seconds, seed, kinds):
         )
         result["starts refused for a damaged block or checkpoint"] = fault.starts_failed
         result["faults"] = dict(collections.Counter(f.kind for f in fault.faults))
-        return result
+        return result, fault.faults, fixture.sink.notified
 
 
 def show(seconds, seed, result):
@@ -653,14 +733,12 @@ def show(seconds, seed, result):
         print(f"| {what} | {found} |", flush=True)
 
 
-def test_random_faults_lose_nothing():
-    seconds = integer_setting("SECONDS", 30)
-    seed = integer_setting(
-        "SEED", 23
-    )  # The first 30 seconds of this seed contain every kind of fault.
+def enabled(kinds):
     excluded = os.environ.get("TOCSIN_CHAOS_WITHOUT", "").split(",")
-    result = play(seconds, seed, [kind for kind in OF_REPLICAS + OF_OTHERS if kind not in excluded])
-    show(seconds, seed, result)
+    return [kind for kind in kinds if kind not in excluded]
+
+
+def assert_nothing_lost(seed, result):
     for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
         assert not result[what], f"seed {seed}: {what}: {result[what]}"
     unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, HALTED)]
@@ -669,3 +747,24 @@ def test_random_faults_lose_nothing():
         assert not [f for f in result[what] if f[-1] == ["nothing"]], (
             f"seed {seed}: {what} without trouble: {result[what]}"
         )
+
+
+def test_random_faults_lose_nothing():
+    # The first 30 seconds of the default seed contain every kind of fault.
+    seconds, seed = integer_setting("SECONDS", 30), integer_setting("SEED", 23)
+    faults = plan(random.Random(seed), seconds, enabled(OF_REPLICAS + OF_OTHERS))
+    result, *_ = play(seconds, seed, faults)
+    show(seconds, seed, result)
+    assert_nothing_lost(seed, result)
+
+
+@pytest.mark.long
+def test_same_fault_on_all_replicas_loses_nothing_and_is_reported():
+    seed = integer_setting("SEED", 23)
+    faults = plan_for_all(random.Random(seed), integer_setting("SECONDS", 30) // 3, enabled(OF_ALL))
+    seconds = math.ceil(faults[-1].begin)
+    result, executed, notified = play(seconds, seed, faults, ["--memory.limit=100MiB"])
+    result["not reported"] = not_reported(executed, notified)
+    show(seconds, seed, result)
+    assert_nothing_lost(seed, result)
+    assert not result["not reported"], f"seed {seed}"
