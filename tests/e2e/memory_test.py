@@ -9,6 +9,9 @@ from pathlib import Path
 from harness import *
 from tsdb_lib import write_request
 
+# The supervisor would count the sanitizer's memory and stop the metrics process.
+pytestmark = pytest.mark.release
+
 PATIENCE = 60
 EXPENSIVE = "quantile_over_time(0.99,vector(time())[1y:1s])"
 
