@@ -381,7 +381,7 @@ def test_restarted_replica_knows_when_an_alert_ended():
     here, away = c.nodes
     post_alerts(here.port, alert("ToNotify"))
     true_reason(away.port, "ToNotify", OUTCOMES["ToNotify"])
-    on_disk(away, b"\x09alertname\x04ToNotify")
+    on_disk(away, b"\x09alertname\x08ToNotify")
     on_disk(away, b"pager/webhook[0]")
     away.kill()
     post_alerts(here.port, alert("ToNotify", ends=time.time()), alert("Missed"))
