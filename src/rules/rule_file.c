@@ -51,7 +51,8 @@ static const struct bind rule_fields[] = {
                 &duration_scalar),
     RULE(BIND_STR_MAP, labels,
          "Labels to add to the result. In alerting rules, the values are templates."),
-    RULE(BIND_STR_MAP, annotations, "Annotations to add to each alert. The values are templates."),
+    RULE(BIND_STR_MAP, annotations,
+         "Descriptive text for the rule's alerts. The values are templates."),
 };
 static const struct bind_type rule_bind =
     BIND_TYPE("rulefmt.Rule", struct rule_file_rule, rule_fields, .title = "rule",

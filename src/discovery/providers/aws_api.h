@@ -33,7 +33,7 @@ extern const struct bind_type aws_filter_bind;
     BIND_STR(struct aws_config, endpoint, "endpoint", "Custom URL of the service.", __VA_ARGS__)
 #define AWS_KEYS                                                                                   \
     BIND_STR(struct aws_config, access_key, "access_key",                                          \
-             "Access key ID. If empty, the default credentials chain is used."),                   \
+             "Access key ID. Without it, tocsin looks for credentials as the AWS CLI does."),      \
         BIND_SECRET(struct aws_config, secret_key, "secret_key", "Secret key."),                   \
         BIND_STR(struct aws_config, profile, "profile",                                            \
                  "Named profile of the shared credentials file."),                                 \

@@ -17,7 +17,7 @@ static const struct bind fields[] = {
     PROVIDER_REFRESH(struct marathon_config, "30s"),
     BIND_SECRET(struct marathon_config, auth_token, "auth_token", "Token of DC/OS."),
     BIND_STR(struct marathon_config, auth_token_file, "auth_token_file",
-             "File of the token; read for each request."),
+             "File that contains the token. It is read for each request."),
     PROVIDER_HTTP(struct marathon_config),
 };
 

@@ -17,7 +17,8 @@
                 .fallback = default_)
 static const struct bind http_fields[] = {
     TIME(idle_conn_timeout, "90s", "How long an unused connection is kept."),
-    TIME(response_header_timeout, "2m", "Maximum time to wait for the response headers."),
+    TIME(response_header_timeout, "2m",
+         "A request fails if its response has not begun after this long."),
     BIND_BOOL(struct rest_http_config, insecure_skip_verify, "insecure_skip_verify",
               "Do not verify the server's certificate."),
     TIME(tls_handshake_timeout, "10s", "How long a TLS handshake may take."),

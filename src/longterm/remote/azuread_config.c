@@ -15,7 +15,8 @@
 IDENTITY(managed, "ManagedIdentityConfig", CLIENT_ID);
 IDENTITY(workload, "WorkloadIdentityConfig", CLIENT_ID, TENANT_ID,
          FIELD(BIND_STR, token_file_path,
-               "File of the token; /var/run/secrets/azure/tokens/azure-identity-token."));
+               "Path of the federated token. The default is "
+               "/var/run/secrets/azure/tokens/azure-identity-token."));
 IDENTITY(oauth, "OAuthConfig", CLIENT_ID, FIELD(BIND_SECRET, client_secret, "Secret."), TENANT_ID);
 IDENTITY(sdk, "SDKConfig", TENANT_ID);
 IDENTITY(certificate, "CertificateConfig", CLIENT_ID, TENANT_ID,

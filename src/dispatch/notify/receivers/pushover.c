@@ -23,7 +23,7 @@ static const struct bind fields[] = {
     BIND_STR(struct pushover_config, user_key_file, "user_key_file", "File of the user key."),
     BIND_SECRET(struct pushover_config, token, "token", "Token of the application.",
                 .templated = true),
-    BIND_STR(struct pushover_config, token_file, "token_file", "File of the token."),
+    BIND_STR(struct pushover_config, token_file, "token_file", "File that contains the token."),
     BIND_STR(struct pushover_config, title, "title", "Title.", .templated = true,
              .fallback = TEMPLATE("title")),
     BIND_STR(struct pushover_config, message, "message", "Text.", .templated = true,
