@@ -110,7 +110,7 @@ enum alert_change {
     ALERT_CHANGED,     /* The alert was known, and its value or its firing state changed. */
     ALERT_NEW,         /* The alert was not listed before. */
     ALERT_OLDER,       /* The update was ignored because it is not newer or is only pending. */
-    ALERT_REJECTED,    /* A limit was reached. The caller logs "error on set alert". */
+    ALERT_REJECTED,    /* A limit was reached. The caller logs it. */
     ALERT_OVER_BUDGET, /* The alert is new, and the memory budget has no room for it. */
     ALERT_UNKNOWN,     /* A time update refers to an alert that is not listed. */
 };

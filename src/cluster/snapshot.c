@@ -168,7 +168,8 @@ void engine_snapshot_done(struct alert_engine *engine, struct engine_time now,
         counter_add(&nfl->maintenance_errors, 1);
         engine->maintenance_at = mono_min(engine->maintenance_at, mono_add(now.mono, RETRY_MS));
         if (!engine->failing) /* A disk that is known to be failing has already been logged. */
-            ENGINE_LOG(engine, LOG_ERROR, "Running maintenance failed", LOG_ERR(&job->err));
+            ENGINE_LOG(engine, LOG_ERROR, "Failed to write snapshot of alerting state",
+                       LOG_ERR(&job->err));
     } else {
         gauge_set(&sil->snapshot_size, (double)job->files[ENGINE_FILE_SILENCES].bytes.n);
         gauge_set(&nfl->snapshot_size, (double)job->files[ENGINE_FILE_NFLOG].bytes.n);

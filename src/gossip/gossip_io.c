@@ -222,7 +222,7 @@ static void report_member(struct gossip_io *io, const struct gossip_effect *e)
                           e->is_self);
     run_peer_step(io, &ev);
     if (!e->is_self)
-        LOG_AT(LOG_DEBUG, e->kind == GOSSIP_MEMBER_LEFT ? "NotifyLeave" : "NotifyJoin",
+        LOG_AT(LOG_DEBUG, e->kind == GOSSIP_MEMBER_LEFT ? "Member left" : "Member joined",
                LOG_CSTR("component", "cluster"), LOG_STR("node", e->name));
 }
 

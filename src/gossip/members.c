@@ -99,7 +99,7 @@ static void suspicion_expired(struct gossip *g, struct gtimer *t)
     const struct suspicion *s = container_of(t, struct suspicion, timer);
     const struct node *n = s->node;
     effect_log(g, LOG_INFO,
-               "Peer %.*s did not refute the suspicion and is declared dead (reporters: %u)",
+               "Peer %.*s did not respond in time and is considered down (reporters: %u)",
                STR_ARG(node_name(n)), s->reporters_count);
     apply(g, &(struct report){ .state = GOSSIP_DEAD,
                                .name = node_name(n),

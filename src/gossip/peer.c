@@ -487,10 +487,11 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
     char text[GOSSIP_ADDR_TEXT_MAX] = "";
     if (j.addr.ip_bytes != 0)
         (void)gossip_addr_text(j.addr, text);
+    const char *peer = text[0] ? text : "a configured peer";
     switch (j.kind) {
     case JOIN_FIRST:
         if (!ok)
-            add_message(p, PEER_LOG, LOG_WARN, "failed to join cluster %s: %.*s", text,
+            add_message(p, PEER_LOG, LOG_WARN, "Failed to join the cluster through %s: %.*s", peer,
                         STR_ARG(why));
         else
             begin_settling(p);
@@ -503,13 +504,19 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
         break;
     case JOIN_RECONNECT:
         counter_add(ok ? &p->stats->reconnections : &p->stats->reconnections_failed, 1);
-        add_message(p, PEER_LOG, LOG_DEBUG, "reconnect %s to %s %.*s", ok ? "success" : "failure",
-                    text, STR_ARG(why));
+        if (ok)
+            add_message(p, PEER_LOG, LOG_DEBUG, "Reconnected to peer %s", peer);
+        else
+            add_message(p, PEER_LOG, LOG_DEBUG, "Failed to reconnect to peer %s: %.*s", peer,
+                        STR_ARG(why));
         break;
     case JOIN_REFRESH:
         counter_add(ok ? &p->stats->refresh_join : &p->stats->refresh_join_failed, 1);
-        add_message(p, PEER_LOG, ok ? LOG_DEBUG : LOG_WARN, "refresh %s for %s %.*s",
-                    ok ? "success" : "failure", text, STR_ARG(why));
+        if (ok)
+            add_message(p, PEER_LOG, LOG_DEBUG, "Joined the cluster through %s", peer);
+        else
+            add_message(p, PEER_LOG, LOG_WARN, "Failed to join the cluster through %s: %.*s", peer,
+                        STR_ARG(why));
         break;
     }
 }

@@ -132,7 +132,7 @@ static void finish_stream(struct gossip *g, struct stream *s, bool ok, struct st
         e->addr = s->addr;
         e->bytes = effect_bytes(g, why);
     } else if (s->role == STREAM_PUSH_PULL && !ok) {
-        effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s",
+        effect_log(g, LOG_DEBUG, "Full state exchange with peer %.*s failed: %.*s",
                    STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
     }
 
@@ -276,7 +276,7 @@ static bool merge(struct gossip *g, struct stream *s, const char **why)
     ASSERT(r->body.n > 0 && r->body.p[0] == MSG_PUSH_PULL); /* The message is complete. */
     if (!members_compatible(g, r->nodes, why)) {
         counter_add(&g->stats->merges_rejected, 1);
-        effect_log(g, LOG_WARN, "Push/Pull not merged: %s", *why);
+        effect_log(g, LOG_WARN, "Ignoring full state received from peer: %s", *why);
         return false;
     }
     members_merge(g, r->nodes);

@@ -116,7 +116,7 @@ static void log_notice(const struct notify_notice *n)
                  LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
         return;
     case NOTIFY_NOTICE_ALERT_REJECTED:
-        log_error("error on set alert", LOG_STR("err", n->err));
+        log_error("Rejected alert because a limit was reached", LOG_STR("err", n->err));
         return;
     }
 }
@@ -563,8 +563,8 @@ static bool can_merge(const struct replicated_state *r, struct str bytes)
     struct err err = { 0 };
     if (!r || r->check(bytes, &err))
         return true;
-    log_warn("merge broadcast", LOG_STR("component", STR("cluster")), LOG_STR("key", r->key),
-             LOG_ERR(&err));
+    log_warn("Failed to merge state received from peer", LOG_STR("component", STR("cluster")),
+             LOG_STR("key", r->key), LOG_ERR(&err));
     return false;
 }
 

@@ -589,7 +589,7 @@ static void on_started(void *arg, const struct err *err)
         atomic_store(&m->started, true);
         return;
     }
-    log_error("unable to join gossip mesh", LOG_STR("component", STR("cluster")), LOG_ERR(err));
+    log_error("Failed to join the cluster", LOG_STR("component", STR("cluster")), LOG_ERR(err));
     m->o.fatal(m->o.arg);
 }
 

@@ -180,7 +180,7 @@ static void started(void *arg, const struct err *err)
 {
     (void)arg;
     if (err && err->code != ERR_NONE)
-        log_error("unable to join gossip mesh", LOG_STR("component", STR("ha-tracker")),
+        log_error("Failed to join the cluster", LOG_STR("component", STR("ha-tracker")),
                   LOG_ERR(err));
 }
 

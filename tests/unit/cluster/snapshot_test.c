@@ -157,7 +157,8 @@ static void failed_snapshot_keeps_journal_and_retries_in_a_minute(void **state)
         run(&w, 100000, true);
         assert_true(file_bytes(&w, "data/journal.0") > 0);
         run(&w, 60000, true);
-        EXPECT(&w, "@100000 snapshot; ERROR Running maintenance failed err=sync: input/output "
+        EXPECT(&w, "@100000 snapshot; ERROR Failed to write snapshot of alerting state err=sync: "
+                   "input/output "
                    "error; @160000 snapshot");
         expect_files(&w, "alerts nflog silences tocsin.lock ");
         assert_int_equal(

@@ -509,7 +509,7 @@ static void state_changes_are_counted_logged_and_keep_incarnation(void **state)
     one_failure(&o, MSG_DEAD, "a", "b", 2);
     one_pass(&o, 4000);
     one_expect_log(&o, LOG_INFO,
-                   "Peer a did not refute the suspicion and is declared dead (reporters: 1)");
+                   "Peer a did not respond in time and is considered down (reporters: 1)");
     one_failure(&o, MSG_SUSPECT, "a", "b", 9);
     assert_true(one_node_state(&o, "a") == GOSSIP_DEAD && gauge_get(&o.stats.members) == 1);
     one_alive(&o, "a", 2, 4);

@@ -547,17 +547,17 @@ static void joins_are_logged_and_counted_by_kind(void **state)
     step(&(struct peer_event){ .kind = PEER_START });
     assert_int_equal(out.count, 0);
     join_result(tag, false);
-    expect_log(LOG_WARN, "failed to join cluster 10.0.0.2:9094: why");
+    expect_log(LOG_WARN, "Failed to join the cluster through 10.0.0.2:9094: why");
     assert_true(str_eq(out.effects[2].bytes, STR("Waiting for gossip to settle...")));
     (void)pass(8000, PEER_LOG);
     wake_after(2000);
     expect_log(LOG_INFO, "gossip settled; proceeding elapsed=10.000s");
     join_result(first(PEER_JOIN)->tag, false);
-    expect_log(LOG_DEBUG, "reconnect failure to 10.0.0.2:9094 why");
+    expect_log(LOG_DEBUG, "Failed to reconnect to peer 10.0.0.2:9094: why");
     wake_after(5000);
     resolved(first(PEER_RESOLVE)->tag, false, 0);
     join_result(first(PEER_JOIN_NAME)->tag, false);
-    expect_log(LOG_WARN, "refresh failure for  why");
+    expect_log(LOG_WARN, "Failed to join the cluster through a configured peer: why");
     assert_true(counter_get(&stats.refresh_join_failed) == 1 &&
                 counter_get(&stats.refresh_join) == 0);
     wake_after(5000);
@@ -747,7 +747,7 @@ static void refresh_uses_256_addresses_per_name(void **state)
     assert_true(count(PEER_JOIN) == 1 &&
                 gossip_addr_eq(first(PEER_JOIN)->addr, addr(PEER_ADDRS_MAX - 1)));
     join_result(first(PEER_JOIN)->tag, true);
-    expect_log(LOG_DEBUG, "refresh success for 10.0.0.255:9094 why");
+    expect_log(LOG_DEBUG, "Joined the cluster through 10.0.0.255:9094");
 }
 
 static void resolve_timeout_joins_only_pending_peers_by_name(void **state)

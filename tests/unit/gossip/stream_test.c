@@ -670,7 +670,9 @@ static void versions_in_use_must_suit_all_live_nodes(void **state)
         one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
         assert_int_equal(one_effect(&o, GOSSIP_JOINED)->ok, cases[i].ok);
     }
-    one_expect_log(&o, LOG_WARN, "Push/Pull not merged: protocol versions have no common range");
+    one_expect_log(
+        &o, LOG_WARN,
+        "Ignoring full state received from peer: protocol versions have no common range");
     assert_int_equal(counter_get(&o.stats.received_full), 0);
 }
 
@@ -1038,7 +1040,7 @@ static void periodic_and_resync_push_pulls_report_no_result(void **state)
         while (!one_effect(&o, GOSSIP_DIAL))
             one_pass(&o, gossip_deadline(o.g).ms - o.now.ms);
         one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream, STR("reset"));
-        one_expect_log(&o, LOG_DEBUG, "Push/Pull with 10.0.0.2:9094 failed: reset");
+        one_expect_log(&o, LOG_DEBUG, "Full state exchange with peer 10.0.0.2:9094 failed: reset");
         assert_int_equal(o.out.count, 1);
     }
 }
