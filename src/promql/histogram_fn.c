@@ -159,11 +159,12 @@ static bool is_linear(const struct float_histogram *h, const struct histogram_bu
 }
 
 /* If h has buckets on only one side of 0, assumes that the observations in the bucket around 0 are
- * on that side too. Other buckets are not changed. */
+ * on that side too. Other buckets are not changed, including a custom bucket that ends at 0.
+ * Prometheus 3.14 loses the observations of such a bucket, which later versions correct. */
 static void clip_to_populated_side(const struct float_histogram *h, struct histogram_bucket *b)
 {
     bool positive = h->positive.buckets_count > 0, negative = h->negative.buckets_count > 0;
-    if (contains_zero(b) && positive != negative)
+    if (b->lower < 0 && b->upper > 0 && positive != negative)
         *(positive ? &b->lower : &b->upper) = 0;
 }
 
@@ -253,8 +254,7 @@ static double cursor_seek(struct bucket_cursor *c, double rank)
 static bool close_bucket(const struct float_histogram *h, struct histogram_bucket *b, double *bound)
 {
     if (h->schema != HISTOGRAM_SCHEMA_CUSTOM) {
-        if (b->lower < 0 && b->upper > 0)
-            clip_to_populated_side(h, b);
+        clip_to_populated_side(h, b);
         return true;
     }
     if (b->lower == -F64_INF && b->upper > 0) {
