@@ -442,6 +442,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
                     .bodies_bytes_max = a->bodies_bytes_max,
+                    .buffers_bytes_max = a->buffers_bytes_max,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
                                            ? (unsigned)a->o->web_max_connections
                                            : 0 },
@@ -771,6 +772,7 @@ static void set_alerts_budget(struct app *a)
     /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
     if (limit.bytes / 8 < bodies_bytes_default)
         a->bodies_bytes_max = limit.bytes / 8;
+    a->buffers_bytes_max = limit.bytes / 5;
 }
 
 /* Loads the first configuration and checks the flags against it. The caller releases *c even after

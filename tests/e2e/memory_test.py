@@ -2,8 +2,12 @@
 exceeds its memory budget, a corrupt block, or an invalid rule file.
 """
 
+import contextlib
 import gzip
 import itertools
+import re
+import resource
+import socket
 from pathlib import Path
 
 from harness import *
@@ -177,6 +181,30 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     targets.pages["metadata"] = lambda: b"# HELP m x\nm 1\n"
     wait_for("recovery", lambda: node.values("up{job='metadata'}") == [1], PATIENCE)
     assert node.process.stop() == 0
+
+
+def test_unfinished_http_requests_stay_within_the_memory_limit():
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    node = Node()
+    node.start("--memory.limit=64MiB")
+
+    # Each kind of request would exceed the limit by itself.
+    body = (
+        b"POST /api/v2/alerts HTTP/1.1\r\nHost: a\r\nContent-Length: 60000\r\n\r\n" + b" " * 59000
+    )
+    headers = b"GET / HTTP/1.1\r\nHost: a\r\nX: " + b"a" * 900000
+    for request, count in (headers, 100), (body, 900):
+        with contextlib.ExitStack() as connections:
+            for _ in range(count):
+                with contextlib.suppress(OSError):  # The server closes the excess connections.
+                    connection = socket.create_connection(("127.0.0.1", node.port), PATIENCE)
+                    connections.enter_context(connection).sendall(request)
+
+    wait_for("the query API", lambda: node.query("1")[0] == 200, PATIENCE)
+    status = Path(f"/proc/{node.process.p.pid}/status").read_text()
+    assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 56 * 1024
+    assert "The metrics process failed" not in node.process.output()
 
 
 def add_corrupt_block(node):

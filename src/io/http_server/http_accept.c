@@ -218,7 +218,7 @@ static struct worker *least_loaded_worker(struct http_server *s, bool long_heads
 
 /* Passes fd to a worker, which closes it on failure. libmicrohttpd copies the address argument
  * without interpreting it, so that argument carries the whole of *a. */
-static void sd_fixture_over(struct worker *w, int fd, struct accepted_conn *a)
+static void pass_to_worker(struct worker *w, int fd, struct accepted_conn *a)
 {
     mutex_lock(&w->server->lock);
     a->number = ++w->given;
@@ -235,7 +235,7 @@ static void send_probe(struct worker *w)
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0)
         return;
     close(ends[1]);
-    sd_fixture_over(w, ends[0], &a);
+    pass_to_worker(w, ends[0], &a);
 }
 
 static void abort_for_hung_worker(struct worker *w)
@@ -328,8 +328,12 @@ void assign_to_worker(struct http_server *s, int fd, struct accepted_conn *a, bo
 {
     mutex_lock(&s->lock);
     struct worker *w = least_loaded_worker(s, long_head);
+
+    /* Without room for more long headers, the limit for short ones applies. */
+    if (long_head && w->given - w->left - w->probes_open >= s->config.limits.long_headers_max)
+        w = least_loaded_worker(s, false);
     mutex_unlock(&s->lock);
-    sd_fixture_over(w, fd, a);
+    pass_to_worker(w, fd, a);
 }
 
 /* Returns the next connection of a listener and the client's address, or -1 with errno set. */

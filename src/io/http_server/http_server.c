@@ -48,6 +48,11 @@ enum {
     /* The library makes a copy of the cookies. */
     LONG_HEAD_MEMORY_BYTES = 9 * LONG_HEADERS_BYTES / 4,
     CONNECTIONS_MAX = 8192,
+    /* The library's buffer and a short request body. */
+    CONNECTION_COST_BYTES = 128 * 1024,
+    /* Even the smallest memory limit must leave room for a few browsers and alert senders. */
+    CONNECTIONS_MIN = 64,
+    LONG_HEADERS_MIN = 6,
     WATCH_MS_MAX = 1000,
     PRESSED_IDLE_MS = 5000, /* The idle timeout when more than 7/8 of the slots are in use. */
     ACCEPT_PAUSE_MS = 100,  /* The pause after running out of descriptors. */
@@ -94,6 +99,15 @@ static void fill_limits(struct http_server_limits *l)
                              : third < 16            ? 16
                                                      : (unsigned)third;
     }
+
+    const size_t buffers_bytes = l->buffers_bytes_max ? l->buffers_bytes_max : SIZE_MAX,
+                 affordable = buffers_bytes / CONNECTION_COST_BYTES,
+                 affordable_long = buffers_bytes / 2 / LONG_HEAD_MEMORY_BYTES;
+    if (l->connections_max > affordable && l->connections_max > CONNECTIONS_MIN)
+        l->connections_max = affordable > CONNECTIONS_MIN ? (unsigned)affordable : CONNECTIONS_MIN;
+    if (l->long_headers_max == 0)
+        l->long_headers_max =
+            affordable_long > LONG_HEADERS_MIN ? affordable_long : LONG_HEADERS_MIN;
 
     if (l->body_bytes_max == 0)
         l->body_bytes_max = 32 * 1024 * 1024;

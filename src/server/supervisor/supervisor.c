@@ -20,6 +20,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -371,8 +372,15 @@ static void check_memory(void *arg)
     if (s->child.state != CHILD_NONE)
         learn_pid(&s->child);
 
-    const uint64_t child_bytes = process_memory_bytes(s->child.statm_fd),
-                   used_bytes = child_bytes + process_memory_bytes(s->own_statm_fd);
+    const uint64_t child_bytes = process_memory_bytes(s->child.statm_fd);
+    uint64_t used_bytes = child_bytes + process_memory_bytes(s->own_statm_fd);
+
+    /* The allocator may still hold what this process freed after a burst of requests. Every new
+     * metrics process would be killed for that memory unless it is returned first. */
+    if (used_bytes >= stop_bytes && child_bytes) {
+        malloc_trim(0);
+        used_bytes = child_bytes + process_memory_bytes(s->own_statm_fd);
+    }
     gauge_set(&s->stats.memory_bytes, (double)child_bytes);
     if (used_bytes >= stop_bytes && child_bytes)
         supervisor_kill(s, "memory",
