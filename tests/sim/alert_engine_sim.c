@@ -707,10 +707,13 @@ static void restart(struct sim *s)
         run_jobs(s);
     }
 
-    /* Wait until the notification log entry is written. */
-    for (int i = 0; i < 20 && !s->has_trouble; i++) {
+    /* Wait until the notification log entry is written. A group can flush meanwhile, and the wait
+     * then starts again after that attempt. */
+    for (int quiet_ms = 0; quiet_ms < 20 && !s->has_trouble;) {
         s->now_ms++;
         end_turn(s);
+        quiet_ms = s->attempts_count ? 0 : quiet_ms + 1;
+        answer_attempts(s);
         run_jobs(s);
     }
     if (!s->has_trouble && chance(s, 3))
