@@ -19,6 +19,9 @@ pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
 find_library(UNISTRING_LIBRARY unistring REQUIRED)
 find_library(SNAPPY_LIBRARY snappy REQUIRED)
 
+# The ZooKeeper client is loaded at run time, so the build needs only its header.
+find_path(ZOOKEEPER_INCLUDE_DIR zookeeper/zookeeper.h REQUIRED)
+
 set(TOCSIN_LIBS_base m Threads::Threads)
 set(TOCSIN_LIBS_base_json PkgConfig::JANSSON PkgConfig::EXPAT)
 set(TOCSIN_LIBS_base_yaml PkgConfig::YAML ${UNISTRING_LIBRARY})

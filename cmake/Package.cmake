@@ -89,7 +89,8 @@ set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_DEPENDS "tzdata, ca-certificates")
 set(CPACK_DEBIAN_PACKAGE_RECOMMENDS procps) # The unit uses kill to reload.
-set(CPACK_DEBIAN_PACKAGE_SUGGESTS librdkafka1) # Needed for kafka_outputs in event_recorder.
+# These libraries are loaded on demand, for kafka_outputs and for ZooKeeper service discovery.
+set(CPACK_DEBIAN_PACKAGE_SUGGESTS "librdkafka1, libzookeeper-mt2")
 set(CPACK_DEBIAN_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA

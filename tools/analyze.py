@@ -64,6 +64,7 @@ EXCUSED = [
     ),
     ("memleak", "io/os/fs_posix.c", "the mapping is handed out in a struct"),
     ("resourceLeak", "io/kafka/kafka_producer.c", "the library stays loaded"),
+    ("resourceLeak", "io/zookeeper/zookeeper_watch.c", "the library stays loaded"),
 ]
 
 

@@ -7,21 +7,14 @@
 #include "discovery/discovery_config_int.h"
 #include "discovery/providers/registry.h"
 
-#define ENTRY_(slot, key_, kind_, go_type_, doc_, ...)                                             \
+#define ENTRY(slot, key_, kind_, go_type_, doc_)                                                   \
     { .kind = BIND_KIND_LIST,                                                                      \
       .key = (key_),                                                                               \
       .offset = offsetof(struct discovery_configs, kinds[slot].v),                                 \
       .count_offset = offsetof(struct discovery_configs, kinds[slot].n),                           \
       .doc = (doc_),                                                                               \
       .type = &(kind_)->bind,                                                                      \
-      .go_type = (go_type_),                                                                       \
-      __VA_ARGS__ }
-#define ENTRY(slot, key_, kind_, go_type_, doc_)                                                   \
-    ENTRY_(slot, key_, kind_, go_type_, doc_, .inactive = NULL)
-/* An entry for a provider whose configuration is parsed but which is not implemented. */
-#define UNIMPLEMENTED(slot, key_, kind_, go_type_, doc_)                                           \
-    ENTRY_(slot, key_, kind_, go_type_, doc_,                                                      \
-           .inactive = "accepted, but this mechanism is not built: it finds no targets")
+      .go_type = (go_type_) }
 
 static const struct bind fields[] = {
     ENTRY(0, "aws_sd_configs", &aws_kind, "[]*aws.SDConfig", "Services of AWS, by role."),
@@ -55,8 +48,8 @@ static const struct bind fields[] = {
     ENTRY(19, "linode_sd_configs", &linode_kind, "[]*linode.SDConfig", "Instances of Linode."),
     ENTRY(20, "marathon_sd_configs", &marathon_kind, "[]*marathon.SDConfig", "Tasks of Marathon."),
     ENTRY(21, "msk_sd_configs", &msk_kind, "[]*aws.MSKSDConfig", "Brokers of AWS MSK."),
-    UNIMPLEMENTED(22, "nerve_sd_configs", &nerve_kind, "[]*zookeeper.NerveSDConfig",
-                  "Nerve's entries in ZooKeeper."),
+    ENTRY(22, "nerve_sd_configs", &nerve_kind, "[]*zookeeper.NerveSDConfig",
+          "Nerve's entries in ZooKeeper."),
     ENTRY(23, "nomad_sd_configs", &nomad_kind, "[]*nomad.SDConfig", "Services of Nomad."),
     ENTRY(24, "oci_sd_configs", &oci_kind, "[]*oci.SDConfig", "Instances of Oracle Cloud."),
     ENTRY(25, "openstack_sd_configs", &openstack_kind, "[]*openstack.SDConfig",
@@ -70,8 +63,8 @@ static const struct bind fields[] = {
     ENTRY(29, "rds_sd_configs", &rds_kind, "[]*aws.RDSSDConfig", "Databases of AWS RDS."),
     ENTRY(30, "scaleway_sd_configs", &scaleway_kind, "[]*scaleway.SDConfig",
           "Instances and bare metal of Scaleway."),
-    UNIMPLEMENTED(31, "serverset_sd_configs", &serverset_kind, "[]*zookeeper.ServersetSDConfig",
-                  "Serversets in ZooKeeper."),
+    ENTRY(31, "serverset_sd_configs", &serverset_kind, "[]*zookeeper.ServersetSDConfig",
+          "Serversets in ZooKeeper."),
     ENTRY(32, "stackit_sd_configs", &stackit_kind, "[]*stackit.SDConfig", "Servers of STACKIT."),
     BIND_LIST(struct discovery_configs, statics, "static_configs", "Statically configured targets.",
               &static_config_bind, .go_type = "[]*targetgroup.Group"),
@@ -103,12 +96,12 @@ bool discovery_configs_next(const struct discovery_configs *c, struct discovery_
     return false;
 }
 
-void discovery_list_kinds(void (*visit)(void *arg, struct str name, bool built), void *arg)
+void discovery_list_kinds(void (*visit)(void *arg, struct str name), void *arg)
 {
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         struct str key = str_c(fields[i].key);
         key.n -= str_ends(key, STR("_sd_configs")) ? strlen("_sd_configs") : strlen("_configs");
-        visit(arg, key, fields[i].inactive == NULL);
+        visit(arg, key);
     }
 }
 

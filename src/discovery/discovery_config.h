@@ -7,9 +7,8 @@
  * 2. Its check function calls discovery_configs_check() first.
  * 3. It calls discovery_configs_resolve() after the file has been read.
  *
- * The configuration of an unimplemented provider is still accepted, so that the rest of the file
- * works, and loading reports it with its line number. A resolved configuration is immutable and may
- * be read by any thread. The upstream counterpart is discovery/registry.go in Prometheus. */
+ * A resolved configuration is immutable and may be read by any thread. The upstream counterpart is
+ * discovery/registry.go in Prometheus. */
 #ifndef TOCSIN_DISCOVERY_DISCOVERY_CONFIG_H
 #define TOCSIN_DISCOVERY_DISCOVERY_CONFIG_H
 
@@ -54,8 +53,7 @@ void discovery_configs_resolve(struct discovery_configs *c, struct str base_dir,
  * the arena. */
 struct str_list discovery_configs_target_files(const struct discovery_configs *c, struct arena *a);
 
-/* Calls visit() with the short name of each provider type, such as "kubernetes". If `built` is
- * false, the type is unimplemented: its configuration is accepted but produces no targets. */
-void discovery_list_kinds(void (*visit)(void *arg, struct str name, bool built), void *arg);
+/* Calls visit() with the short name of each provider type, such as "kubernetes". */
+void discovery_list_kinds(void (*visit)(void *arg, struct str name), void *arg);
 
 #endif

@@ -1,6 +1,6 @@
 /* The I/O driver of service discovery. It performs the HTTP requests, DNS lookups, directory
- * watches and timers that mechanisms need, and delivers updates to consumers. Each request in
- * flight has one struct transfer.
+ * watches, ZooKeeper sessions and timers that mechanisms need, and delivers updates to consumers.
+ * Each request in flight has one struct transfer.
  *
  * apply_effects() acts on a mechanism's effects after each event, and never during one. */
 #include "base/mem.h"
@@ -11,6 +11,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/dir_watch.h"
 #include "io/os/loop.h"
+#include "io/zookeeper/zookeeper_watch.h"
 
 #include <sys/queue.h>
 #include <unistd.h>
@@ -26,6 +27,7 @@ struct transfer {
     struct http_call call;
     struct dns_lookup *lookup;
     struct dir_watch *dir_watch;
+    struct zookeeper_watch *zookeeper;
     struct loop_timer start_failure;
 };
 struct runner { /* The driver's state for one provider. */
@@ -63,6 +65,7 @@ static void free_transfer(struct transfer *f)
     if (f->lookup)
         dns_cancel(f->lookup);
     dir_watch_free(f->dir_watch);
+    zookeeper_watch_free(f->zookeeper);
     loop_timer_stop(f->d->options.loop, &f->start_failure);
     LIST_REMOVE(f, link);
     f->request->transfer = NULL;
@@ -167,6 +170,45 @@ static void directory_changed(void *arg)
     apply_effects(p);
 }
 
+/* ---- ZooKeeper ---- */
+
+static void zookeeper_node_changed(void *arg, struct str path, struct str data)
+{
+    struct transfer *f = arg;
+    struct mechanism *m = prepare_event(f->p);
+    f->request->response.node_path = path;
+    (void)m->type->on_data(m, f->request, data);
+    apply_effects(f->p);
+}
+
+static void zookeeper_synced(void *arg)
+{
+    zookeeper_node_changed(arg, STR_EMPTY, STR_EMPTY);
+}
+
+static void zookeeper_failed(void *arg, const struct err *err)
+{
+    struct transfer *f = arg;
+    f->request->response.err = *err;
+    complete_transfer(f);
+}
+
+static void start_zookeeper(struct transfer *f)
+{
+    const struct sd_request *a = f->request;
+    f->zookeeper = zookeeper_watch_new(&(struct zookeeper_watch_options){
+        .loop = f->d->options.loop,
+        .dns = f->d->dns,
+        .servers = a->zookeeper.servers,
+        .paths = a->zookeeper.paths,
+        .timeout_ms = a->timeout_ms,
+        .node_changed = zookeeper_node_changed,
+        .synced = zookeeper_synced,
+        .failed = zookeeper_failed,
+        .arg = f,
+    });
+}
+
 /* ---- Applying effects ---- */
 static void report_start_failure(void *arg)
 {
@@ -192,6 +234,9 @@ static void start_transfer(struct provider *p, struct sd_request *a)
         f->lookup = dns_query(r->d->dns, a->url, a->dns_type,
                               a->timeout_ms ? mono_add(clock_mono(), a->timeout_ms) : MONO_NEVER,
                               dns_done, f);
+        return;
+    case SD_REQUEST_ZOOKEEPER:
+        start_zookeeper(f);
         return;
     case SD_REQUEST_WATCH_DIR:
         f->dir_watch = dir_watch_new(r->d->options.loop, a->url, directory_changed, f, &err);

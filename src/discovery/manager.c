@@ -76,11 +76,6 @@ static struct provider *find_provider(struct manager *m, const struct discovery_
 
 /* ---- Applying ---- */
 
-static bool is_built(const struct discovery_kind *k)
-{
-    return k->refresh || k->mechanism;
-}
-
 static struct provider *add_provider(struct manager *m, const struct discovery_walk *w,
                                      const struct discovery_consumer *owner)
 {
@@ -125,8 +120,6 @@ static void subscribe(struct manager *m, struct consumer *c, double *failed)
     c->providers_count = 0;
 
     for (struct discovery_walk w = { 0 }; discovery_configs_next(c->spec.configs, &w);) {
-        if (!is_built(w.kind))
-            continue;
         if (!can_run(&w, c->spec.name)) {
             ++*failed;
             continue;

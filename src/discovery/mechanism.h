@@ -30,6 +30,11 @@ enum sd_request_kind {
     SD_REQUEST_DNS, /* Looks up records. Fails with ERR_NOT_FOUND if the name does not exist. */
     /* Reports each change in a directory through on_data(). Completes only if the watch fails. */
     SD_REQUEST_WATCH_DIR,
+
+    /* Watches trees in ZooKeeper. on_data() receives the data of each node and of each change, with
+     * the path in response.node_path. A deleted node has empty data. One call with an empty path
+     * follows the existing nodes. The request completes only if the session fails. */
+    SD_REQUEST_ZOOKEEPER,
 };
 
 struct sd_response {
@@ -41,6 +46,7 @@ struct sd_response {
     struct buf body;
     const struct dns_record *records; /* The result of a DNS request. */
     size_t records_count;
+    struct str node_path; /* Valid during on_data() of a ZooKeeper request. */
     struct err err;
 };
 
@@ -51,6 +57,9 @@ struct sd_request {
     struct arena arena;
     struct str url; /* An HTTP URL, a DNS name or a directory path. */
     enum dns_type dns_type;
+    struct {
+        struct str_list servers, paths;
+    } zookeeper;
     struct str unix_socket; /* If not empty, the client connects to this socket instead. */
     struct str method;      /* Defaults to "GET". */
     struct http_header *headers;

@@ -42,7 +42,7 @@ struct discovery_kind {
     struct str_list (*lists)(const void *config);
 
     /* A provider sets either a periodic step function (refresh.h) or its own state machine
-     * (mechanism.h). If both are NULL, it is unimplemented. */
+     * (mechanism.h). */
     enum refresh_next (*refresh)(struct refresh *r, struct err *err);
     const struct mechanism_type *mechanism;
 };

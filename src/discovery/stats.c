@@ -71,6 +71,8 @@ static const struct metric_desc descs[] = {
            "Polls of the Kuma control plane that reported no change."),
     METRIC(SUMMARY, S, kuma_fetch_duration, "prometheus_sd_kuma_fetch_duration_seconds",
            "Response time of the Kuma control plane."),
+    METRIC(COUNTER, S, zookeeper_failures, "prometheus_treecache_zookeeper_failures_total",
+           "ZooKeeper sessions that could not be established or were lost."),
 };
 #undef S
 

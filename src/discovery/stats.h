@@ -25,6 +25,7 @@ struct discovery_stats {
     struct metric_vec *kubernetes_requests; /* status_code */
     struct counter kuma_fetch_failures, kuma_fetch_skipped;
     struct histogram kuma_fetch_duration;
+    struct counter zookeeper_failures;
 };
 
 /* Creates the metrics and registers them, unless registry is NULL. The registry must not be

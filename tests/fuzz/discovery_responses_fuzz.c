@@ -62,6 +62,8 @@ static const struct {
     { &stackit_kind, "{project: p}" },
     { &triton_kind, "{account: a, dns_suffix: d, endpoint: e}" },
     { &uyuni_kind, "{server: 'http://u', username: n, password: p}" },
+    { &serverset_kind, "{servers: [z], paths: [/p]}" },
+    { &nerve_kind, "{servers: [z], paths: [/p]}" },
 };
 
 static struct str next_response(struct str *rest)
@@ -80,7 +82,10 @@ static void respond(struct mechanism *m, struct sd_request *a, struct str bytes)
     a->response = (struct sd_response){
         .arrived = true, .status = 200, .headers = headers, .headers_count = 2
     };
-    if (a->streamed) {
+    if (a->kind == SD_REQUEST_ZOOKEEPER) {
+        a->response.node_path = str_sub(bytes, 0, 1);
+        (void)m->type->on_data(m, a, str_from(bytes, 1));
+    } else if (a->streamed) {
         a->response.arrived = m->type->on_data(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
                               m->type->on_data(m, a, str_from(bytes, bytes.n / 2));
     } else {

@@ -34,9 +34,9 @@ static void add_function(void *arg, struct str name)
     add(arg, "templating_functions", name, true);
 }
 
-static void add_mechanism(void *arg, struct str name, bool built)
+static void add_mechanism(void *arg, struct str name)
 {
-    add(arg, "service_discovery_providers", name, built);
+    add(arg, "service_discovery_providers", name, true);
 }
 
 /* Adds the features that no other module lists. */

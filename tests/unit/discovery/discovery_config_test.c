@@ -157,17 +157,12 @@ static void sd_provider_table_entries_do_not_overlap(void **state)
     }
 }
 
-static void unimplemented_sd_provider_is_reported_with_line(void **state)
+static void zookeeper_sd_config_has_no_warning(void **state)
 {
     struct fixture f;
     (void)state;
-    assert_true(bind(
-        &f,
-        "static_configs: [{targets: [a:1]}]\nnerve_sd_configs: [{servers: [a], paths: [/b]}]\n"));
-    assert_int_equal(f.notices.n, 1);
-    assert_int_equal(f.notices.v[0].line, 2);
-    assert_int_equal(f.notices.v[0].kind, NOTICE_INACTIVE);
-    assert_int_equal(f.c.statics_count, 1);
+    assert_true(bind(&f, "nerve_sd_configs: [{servers: [a], paths: [/b]}]\n"));
+    assert_int_equal(f.notices.n, 0);
     done(&f);
 }
 
@@ -184,9 +179,9 @@ static void file_sd_files_of_a_config_are_listed(void **state)
     done(&f);
 }
 
-static void note_kind(void *arg, struct str name, bool built)
+static void note_kind(void *arg, struct str name)
 {
-    buf_printf(arg, "%s%.*s ", built ? "" : "no ", STR_ARG(name));
+    buf_printf(arg, "%.*s ", STR_ARG(name));
 }
 
 static void sd_providers_are_listed_by_short_name(void **state)
@@ -196,7 +191,7 @@ static void sd_providers_are_listed_by_short_name(void **state)
     discovery_list_kinds(note_kind, &all);
     assert_true(str_starts(buf_view(&all), STR("aws azure ")));
     assert_true(
-        str_ends(buf_view(&all), STR(" scaleway no serverset stackit static triton uyuni vultr ")));
+        str_ends(buf_view(&all), STR(" scaleway serverset stackit static triton uyuni vultr ")));
     buf_deinit(&all);
 }
 
@@ -216,7 +211,7 @@ int main(void)
         cmocka_unit_test(sd_config_validation_matches_prometheus),
         cmocka_unit_test(sd_config_file_names_resolve_against_base_directory),
         cmocka_unit_test(sd_provider_table_entries_do_not_overlap),
-        cmocka_unit_test(unimplemented_sd_provider_is_reported_with_line),
+        cmocka_unit_test(zookeeper_sd_config_has_no_warning),
         cmocka_unit_test(file_sd_files_of_a_config_are_listed),
         cmocka_unit_test(sd_providers_are_listed_by_short_name),
         cmocka_unit_test(null_sd_config_section_error_has_line_number),
