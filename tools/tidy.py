@@ -49,6 +49,7 @@ LIBRARY_HEADERS = {
     "re2/re2.h": "base/regex/",
     "yaml.h": "base/yaml/",
     "sodium.h": "base/crypto/",
+    "seccomp.h": "io/sandbox/",
     "snappy-c.h": "base/wire/",
     "zstd.h": "base/wire/",
     "zlib.h": "base/wire/",

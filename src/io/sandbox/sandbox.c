@@ -1,7 +1,9 @@
-/* Builds the Landlock ruleset and the seccomp filter.
+/* Builds the Landlock ruleset and, with libseccomp, the seccomp filters.
  *
- * The filter is a denylist. The system calls used by the C library, NSS modules and the TLS library
- * vary between machines, so with an allowlist a library upgrade could stop notifications. */
+ * The first filter is a denylist. The system calls used by the C library, NSS modules and the TLS
+ * library vary between machines, so with an allowlist a library upgrade could stop notifications.
+ * The second filter makes calls that are newer than the denylist fail with ENOSYS, as on an older
+ * kernel, which libraries are prepared for. */
 #include "io/sandbox/sandbox.h"
 
 #include "base/buf.h"
@@ -9,12 +11,11 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/audit.h>
-#include <linux/filter.h>
 #include <linux/landlock.h>
-#include <linux/seccomp.h>
 #include <sched.h>
+#include <seccomp.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -95,125 +96,111 @@ bool sandbox_files(const struct str *dirs, size_t n, struct err *err)
 
 /* ---- calls ---- */
 
-#if defined(__x86_64__) && defined(__LP64__)
-#define OWN_ARCH AUDIT_ARCH_X86_64
-#elif defined(__AARCH64EL__)
-#define OWN_ARCH AUDIT_ARCH_AARCH64
-#endif
+/* The highest system call that was reviewed for the list below (cachestat, Linux 6.5). The number
+ * is the same on amd64 and arm64. Later calls, such as fchmodat2, setxattrat and open_tree_attr,
+ * provide blocked operations under other numbers. */
+enum { LAST_REVIEWED_CALL = 451 };
 
-#ifdef OWN_ARCH
+/* These calls fail with EPERM. libseccomp omits those that the architecture does not have. */
+/* clang-format off */
+static const int blocked_calls[] = {
+    /* Other programs and processes */
+    SCMP_SYS(execve), SCMP_SYS(execveat), SCMP_SYS(fork), SCMP_SYS(vfork), SCMP_SYS(ptrace),
+    SCMP_SYS(process_vm_readv), SCMP_SYS(process_vm_writev), SCMP_SYS(pidfd_getfd),
+    SCMP_SYS(perf_event_open),
 
-#ifndef SYS_fchmodat2
-#define SYS_fchmodat2 452
-#endif
+    /* Mounts and namespaces */
+    SCMP_SYS(mount), SCMP_SYS(umount2), SCMP_SYS(pivot_root), SCMP_SYS(chroot), SCMP_SYS(fsopen),
+    SCMP_SYS(fspick), SCMP_SYS(open_tree), SCMP_SYS(move_mount), SCMP_SYS(mount_setattr),
+    SCMP_SYS(unshare), SCMP_SYS(setns), SCMP_SYS(open_by_handle_at),
 
-/* Higher system call numbers are rejected. Newer calls (setxattrat, open_tree_attr) and the x32 ABI
- * would provide blocked operations under other numbers. */
-#define LAST_KNOWN SYS_fchmodat2
+    /* The kernel and the hardware */
+    SCMP_SYS(init_module), SCMP_SYS(finit_module), SCMP_SYS(delete_module), SCMP_SYS(kexec_load),
+    SCMP_SYS(kexec_file_load), SCMP_SYS(reboot), SCMP_SYS(acct), SCMP_SYS(swapon),
+    SCMP_SYS(swapoff), SCMP_SYS(bpf), SCMP_SYS(userfaultfd), SCMP_SYS(io_uring_setup),
+    SCMP_SYS(add_key), SCMP_SYS(request_key), SCMP_SYS(keyctl), SCMP_SYS(iopl), SCMP_SYS(ioperm),
+    SCMP_SYS(modify_ldt),
 
-#define LOAD(field)           BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, field))
-#define IF(test, k, then)     BPF_JUMP(BPF_JMP | (test) | BPF_K, k, 0, 1), then
-#define UNLESS(test, k, then) BPF_JUMP(BPF_JMP | (test) | BPF_K, k, 1, 0), then
-#define FAIL(code)            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | (code))
-#define PASS                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
-#define NO(call)              IF(BPF_JEQ, SYS_##call, FAIL(EPERM))
+    /* File owners and modes, which Landlock does not restrict */
+    SCMP_SYS(chmod), SCMP_SYS(fchmod), SCMP_SYS(fchmodat), SCMP_SYS(chown), SCMP_SYS(lchown),
+    SCMP_SYS(fchown), SCMP_SYS(fchownat), SCMP_SYS(setxattr), SCMP_SYS(lsetxattr),
+    SCMP_SYS(fsetxattr), SCMP_SYS(removexattr), SCMP_SYS(lremovexattr), SCMP_SYS(fremovexattr),
+    SCMP_SYS(mknod), SCMP_SYS(mknodat), SCMP_SYS(creat),
+};
+/* clang-format on */
 
-/* Rejects the creation of set-user-ID and set-group-ID files. The mode argument follows the flags
- * argument and applies only with O_CREAT or O_TMPFILE. */
-#define NO_SET_ID(call, flags)                                                                     \
-    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_##call, 0, 7), LOAD(args[flags]),                      \
-        UNLESS(BPF_JSET, O_CREAT | (O_TMPFILE & ~O_DIRECTORY), PASS), LOAD(args[(flags) + 1]),     \
-        IF(BPF_JSET, S_ISUID | S_ISGID, FAIL(EPERM)), PASS
+/* The functions that add rules return 0 or a negative errno value, as libseccomp does. */
+typedef int add_rules_fn(scmp_filter_ctx filter);
+
+/* Allows the reviewed calls. A filter cannot read the flags of clone3 and openat2, so these two
+ * count as unknown, and the C library falls back to clone and openat. */
+static int allow_reviewed_calls(scmp_filter_ctx filter)
+{
+    int rc = 0;
+    for (int call = 0; rc == 0 && call <= LAST_REVIEWED_CALL; call++)
+        if (call != SYS_clone3 && call != SYS_openat2)
+            rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, call, 0);
+    return rc;
+}
+
+/* Blocks the creation of set-user-ID and set-group-ID files. The mode is the argument after the
+ * flags, and it has a meaning only with O_CREAT or O_TMPFILE. */
+static int block_set_id_files(scmp_filter_ctx filter, int call, unsigned flags_argument)
+{
+    static const scmp_datum_t flags[] = { O_CREAT, O_TMPFILE & ~O_DIRECTORY };
+    static const scmp_datum_t modes[] = { S_ISUID, S_ISGID };
+    int rc = 0;
+    for (size_t f = 0; rc == 0 && f < ARRAY_LEN(flags); f++)
+        for (size_t m = 0; rc == 0 && m < ARRAY_LEN(modes); m++)
+            rc = seccomp_rule_add(
+                filter, SCMP_ACT_ERRNO(EPERM), call, 2,
+                SCMP_CMP(flags_argument, SCMP_CMP_MASKED_EQ, flags[f], flags[f]),
+                SCMP_CMP(flags_argument + 1, SCMP_CMP_MASKED_EQ, modes[m], modes[m]));
+    return rc;
+}
+
+static int block_dangerous_calls(scmp_filter_ctx filter)
+{
+    /* clone may create threads, but not processes. */
+    int rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(clone), 1,
+                              SCMP_A0(SCMP_CMP_MASKED_EQ, CLONE_THREAD, 0));
+    if (rc == 0)
+        rc = block_set_id_files(filter, SCMP_SYS(open), 1);
+    if (rc == 0)
+        rc = block_set_id_files(filter, SCMP_SYS(openat), 2);
+    for (size_t i = 0; rc == 0 && i < ARRAY_LEN(blocked_calls); i++)
+        rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), blocked_calls[i], 0);
+    return rc;
+}
+
+/* Builds one filter and installs it. Calls through another ABI, such as i386 or x32 on amd64, fail
+ * with ENOSYS. libseccomp sets no_new_privs. */
+static bool install_filter(uint32_t default_action, add_rules_fn *add_rules, struct err *err)
+{
+    scmp_filter_ctx filter = seccomp_init(default_action);
+    if (!filter)
+        return err_set(err, ERR_UNAVAILABLE, "libseccomp cannot create a filter");
+
+    int rc = seccomp_attr_set(filter, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ERRNO(ENOSYS));
+    if (rc == 0) /* Report the kernel's error instead of ECANCELED. */
+        rc = seccomp_attr_set(filter, SCMP_FLTATR_API_SYSRAWRC, 1);
+    if (rc == 0)
+        rc = add_rules(filter);
+    if (rc == 0)
+        rc = seccomp_load(filter);
+
+    seccomp_release(filter);
+    return rc == 0 || err_errno(err, -rc, "seccomp");
+}
 
 bool sandbox_calls(struct err *err)
 {
-    struct sock_filter filter[] = {
-        LOAD(arch),
-        UNLESS(BPF_JEQ, OWN_ARCH, FAIL(ENOSYS)),
-        LOAD(nr),
-        IF(BPF_JGT, LAST_KNOWN, FAIL(ENOSYS)),
-        NO(execve),
-        NO(execveat),
-        NO(ptrace),
-        NO(process_vm_readv),
-        NO(process_vm_writev),
-        NO(pidfd_getfd),
-        NO(perf_event_open),
-        NO(mount),
-        NO(umount2),
-        NO(pivot_root),
-        NO(chroot),
-        NO(fsopen),
-        NO(fspick),
-        NO(open_tree),
-        NO(move_mount),
-        NO(mount_setattr),
-        NO(unshare),
-        NO(setns),
-        NO(open_by_handle_at),
-        NO(init_module),
-        NO(finit_module),
-        NO(delete_module),
-        NO(kexec_load),
-        NO(kexec_file_load),
-        NO(reboot),
-        NO(acct),
-        NO(swapon),
-        NO(swapoff),
-        NO(bpf),
-        NO(userfaultfd),
-        NO(io_uring_setup),
-        NO(add_key),
-        NO(request_key),
-        NO(keyctl),
-        /* Landlock does not restrict the following calls. */
-        NO(fchmod),
-        NO(fchmodat),
-        NO(fchmodat2),
-        NO(fchown),
-        NO(fchownat),
-        NO(setxattr),
-        NO(lsetxattr),
-        NO(fsetxattr),
-        NO(removexattr),
-        NO(lremovexattr),
-        NO(fremovexattr),
-        NO(mknodat),
-        NO_SET_ID(openat, 2),
-        IF(BPF_JEQ, SYS_openat2, FAIL(ENOSYS)),
-#ifdef __x86_64__
-        NO(chmod),
-        NO(chown),
-        NO(lchown),
-        NO(fork),
-        NO(vfork),
-        NO(iopl),
-        NO(ioperm),
-        NO(modify_ldt),
-        NO(mknod),
-        NO(creat),
-        NO_SET_ID(open, 1),
-#endif
+    /* Other architectures have further calls for the blocked operations, such as chown32. */
+    const uint32_t architecture = seccomp_arch_native();
+    if (architecture != SCMP_ARCH_X86_64 && architecture != SCMP_ARCH_AARCH64)
+        return err_set(err, ERR_UNAVAILABLE, "there is no filter for this processor");
 
-        /* Allow clone only for threads. A filter cannot read the flags of clone3, so ENOSYS makes
-         * the C library fall back to clone. */
-        IF(BPF_JEQ, SYS_clone3, FAIL(ENOSYS)),
-        UNLESS(BPF_JEQ, SYS_clone, PASS),
-        LOAD(args[0]),
-        IF(BPF_JSET, CLONE_THREAD, PASS),
-        FAIL(EPERM),
-    };
-    const struct sock_fprog program = { ARRAY_LEN(filter), filter };
-    return no_new_privileges(err) &&
-           (prctl(PR_SET_SECCOMP, (long)SECCOMP_MODE_FILTER, &program) == 0 ||
-            err_errno(err, errno, "seccomp"));
+    /* The kernel runs both filters, and a call fails if either rejects it. */
+    return install_filter(SCMP_ACT_ALLOW, block_dangerous_calls, err) &&
+           install_filter(SCMP_ACT_ERRNO(ENOSYS), allow_reviewed_calls, err);
 }
-
-#else
-
-bool sandbox_calls(struct err *err)
-{
-    return err_set(err, ERR_UNAVAILABLE, "there is no filter for this processor");
-}
-
-#endif

@@ -110,6 +110,16 @@ static void try_calls(struct err *err)
 
     /* This is setxattrat, which could change permissions through an ACL. */
     FAILS(syscall(463, -1, NULL, 0, NULL, NULL, 0), ENOSYS);
+    FAILS(syscall(452, AT_FDCWD, ".", 0777, 0), ENOSYS); /* fchmodat2 */
+    FAILS(syscall(SYS_clone3, NULL, 0), ENOSYS);
+    FAILS(syscall(SYS_openat2, AT_FDCWD, ".", NULL, 0), ENOSYS);
+#ifdef __x86_64__
+    FAILS(syscall(__X32_SYSCALL_BIT | SYS_getpid), ENOSYS);
+    FAILS(syscall(SYS_open, "program", O_CREAT | O_WRONLY, 02755), EPERM);
+#endif
+
+    /* The kernel ignores the upper half of these arguments, so it must not hide the lower half. */
+    FAILS(syscall(SYS_openat, AT_FDCWD, "program", 1L << 32 | O_CREAT, 1L << 32 | 04755), EPERM);
     FAILS(syscall(SYS_removexattr, ".", "system.posix_acl_access"), EPERM);
     FAILS(open("program", O_CREAT | O_WRONLY, 04755), EPERM);
     FAILS(open(".", O_TMPFILE | O_WRONLY, 02755), EPERM);
