@@ -1,6 +1,7 @@
 # Defines one static library for each module of src/modules.txt, and the two programs.
 # The library of the module io/http is the target tocsin_io_http.
 include(cmake/Embed.cmake)
+include(cmake/Protobuf.cmake)
 
 # Reads lines of the form "module: dependency...". Sets <prefix> to the list of modules, and
 # <prefix>_<module> to the targets that each one names.
@@ -46,6 +47,7 @@ foreach(module IN LISTS MODULES)
     target_link_libraries(tocsin_${name} PUBLIC tocsin_base)
   endif()
   embed_files(tocsin_${name} ${module})
+  compile_protobuf(tocsin_${name} ${module})
   list(PREPEND ALL_LIBRARIES tocsin_${name})
 endforeach()
 

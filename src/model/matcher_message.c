@@ -7,23 +7,27 @@
 _Static_assert(MATCH_EQ == 0 && MATCH_NE == 1 && MATCH_RE == 2 && MATCH_NRE == 3,
                "operators have the numbers of the message");
 
-bool matcher_message_read(struct str message, struct matcher *m, struct err *err)
+bool matcher_from_fields(uint64_t type, struct str name, struct str value, struct matcher *m,
+                         struct err *err)
 {
-    struct pb_field f[4];
-    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
-        return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
-    if (f[1].value > MATCH_NRE)
+    if (type > MATCH_NRE)
         return err_set(err, ERR_INVALID, "invalid matcher type");
 
-    *m = (struct matcher){ .op = (enum match_op)f[1].value,
-                           .name = f[2].bytes,
-                           .value = f[3].bytes };
+    *m = (struct matcher){ .op = (enum match_op)type, .name = name, .value = value };
     if (m->op == MATCH_EQ || m->op == MATCH_NE)
         return true;
 
     /* These matchers come from PromQL, in which a dot also matches a newline. */
     m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL, err);
     return m->re != NULL;
+}
+
+bool matcher_message_read(struct str message, struct matcher *m, struct err *err)
+{
+    struct pb_field f[4];
+    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
+        return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
+    return matcher_from_fields(f[1].value, f[2].bytes, f[3].bytes, m, err);
 }
 
 void matcher_message_write(struct buf *b, uint32_t number, const struct matcher *m)

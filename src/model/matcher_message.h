@@ -6,6 +6,11 @@
 
 #include "model/matcher.h"
 
+/* Builds a matcher from the decoded fields, and borrows the strings. The caller must call
+ * matcher_deinit(). Fails with ERR_INVALID if the type is unknown or the regex is invalid. */
+MUST_CHECK bool matcher_from_fields(uint64_t type, struct str name, struct str value,
+                                    struct matcher *m, struct err *err);
+
 /* Decodes a matcher whose strings point into the message. The caller must call matcher_deinit().
  * Fails with ERR_INVALID if the message is malformed, the type is unknown or the regex is invalid.
  */

@@ -13,6 +13,8 @@ import subprocess
 import time
 import urllib.parse
 
+from google.protobuf import descriptor_pb2, descriptor_pool, empty_pb2, message_factory
+
 from compact_test import HOUR, START, make_bucket
 from harness import (
     TOCSIN,
@@ -476,6 +478,39 @@ def test_grpc_reflection_responds_to_each_stream_request():
         end = 5 + int.from_bytes(rest[:5], "big")
         assert wanted in rest[:end], (wanted, rest[:end])
         rest = rest[end:]
+
+
+def test_independent_client_reads_series_with_the_reflected_schema():
+    """Google's protobuf library encodes and decodes the messages, as it does in grpcurl."""
+    store, pool = gateway(), descriptor_pool.DescriptorPool()
+
+    def load(name):
+        method = "grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
+        encoded = grpc_call(store, method, field(3, name))[5:]
+        for number in (4, 1):  # file_descriptor_response, file_descriptor_proto
+            fields = empty_pb2.Empty.FromString(encoded).UnknownFields()
+            encoded = next(f.data for f in fields if f.field_number == number)
+        for dependency in descriptor_pb2.FileDescriptorProto.FromString(encoded).dependency:
+            load(dependency)
+        pool.AddSerializedFile(encoded)
+
+    def invoke(service, name, **fields):
+        method = pool.FindServiceByName(service).methods_by_name[name]
+        message_class = message_factory.MessageFactory(pool).GetPrototype
+        request = message_class(method.input_type)(**fields).SerializeToString()
+        rest = grpc_call(store, f"{service}/{name}", request)
+        first = rest[5 : 5 + int.from_bytes(rest[:5], "big")]
+        return message_class(method.output_type).FromString(first)
+
+    for name in ("info.proto", "store.proto", "query.proto", "metadata_apis.proto"):
+        load(name)
+    info = invoke("thanos.info.Info", "Info")
+    assert info.ComponentType == "store" and info.store.min_time < info.store.max_time, info
+
+    matchers = [{"type": "RE", "name": "__name__", "value": "m|n"}]
+    series = invoke("thanos.Store", "Series", max_time=1 << 60, matchers=matchers).series
+    assert {label.name: label.value for label in series.labels}["__name__"] == "m", series
+    assert series.chunks[0].raw.data and series.chunks[0].min_time >= info.store.min_time, series
 
 
 def test_querier_finishes_running_queries_at_sigterm():

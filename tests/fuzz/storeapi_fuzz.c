@@ -1,9 +1,11 @@
 /* Fuzzes StoreAPI messages: requests, series frames with their chunks, lists and store information.
  * Also fuzzes the conversion of Prometheus's JSON responses into these messages. */
 #include "longterm/querier/dedup.h"
+#include "longterm/querier/exemplars_int.h"
 #include "longterm/querier/rules.h"
 #include "longterm/querier/targets.h"
 #include "longterm/storeapi/metadata_apis.h"
+#include "longterm/storeapi/reflection.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
@@ -47,17 +49,47 @@ static bool take(void *arg, struct str message)
     return true;
 }
 
-/* Merges rules, targets and metadata messages into one list. */
+/* Decodes the message twice, as if two replicas had sent it. */
+static bool decode_pair(struct arena *a, const ProtobufCMessageDescriptor *type, struct str message,
+                        ProtobufCMessage *pair[2])
+{
+    struct err err;
+    for (size_t i = 0; i < 2; i++)
+        pair[i] = proto_decode(a, type, message, PROTO_RESPONSE_MEMORY_MAX, &err);
+    return pair[0] && pair[1];
+}
+
+/* Merges rules, targets, metadata and exemplars into one list each. */
 static void show_topics(struct arena *a, struct str message)
 {
     const struct view_rules_filter all = { .names = { NULL, 0 } };
-    const struct str groups[] = { message, message };
+    ProtobufCMessage *pair[2];
     struct buf out = { 0 };
     struct json_writer w;
     json_writer_init(&w, &out);
-    view_rules_write(a, groups, ARRAY_LEN(groups), &all, false, &w);
-    view_targets_write(a, groups, ARRAY_LEN(groups), &all.names, &w);
-    view_metadata_write(a, groups, ARRAY_LEN(groups), -1, &w);
+
+    if (decode_pair(a, &thanos__rule_group__descriptor, message, pair)) {
+        view_rules_write(a, pair, 2, &all, false, &w);
+        view_rules_write(a, pair, 2, &all, true, &w);
+    }
+    if (decode_pair(a, &thanos__target_discovery__descriptor, message, pair))
+        view_targets_write(a, pair, 2, &all.names, &w);
+    if (decode_pair(a, &thanos__metric_metadata__descriptor, message, pair))
+        view_metadata_write(a, pair, 2, -1, &w);
+    if (decode_pair(a, &thanos__exemplar_data__descriptor, message, pair)) {
+        struct view_exemplars exemplars = { .arena = a };
+        struct exemplar_series *series;
+        size_t count;
+        view_exemplars_add(&exemplars, (const Thanos__ExemplarData *)pair[0],
+                           &(struct matchers){ 0 });
+        view_exemplars_finish(&exemplars, &series, &count);
+    }
+
+    struct str warning;
+    struct err err;
+    for (enum metadata_api t = METADATA_API_RULES; t < METADATA_API_STATISTICS; t++)
+        (void)!metadata_api_response_read(a, t, message, pair, &warning, &err);
+    store_reflect(message, &out);
     buf_deinit(&out);
 }
 

@@ -2,40 +2,30 @@
 #include "longterm/querier/exemplars_int.h"
 
 #include "base/mem.h"
-#include "base/wire/pb.h"
-#include "longterm/storeapi/metadata_apis.h"
+#include "longterm/storeapi/proto.h"
 
 struct view_exemplar {
     struct labels series;
     struct exemplar x;
 };
 
-static void add_one(struct view_exemplars *all, struct labels series, struct str message)
+void view_exemplars_add(struct view_exemplars *all, const Thanos__ExemplarData *data,
+                        const struct matchers *ms)
 {
-    struct pb_field f[4];
-    (void)pb_last_fields(message, f, ARRAY_LEN(f));
-    struct exemplar x = { .value = pb_f64(&f[2]), .t = pb_i64(&f[3]), .has_t = true };
-    metadata_api_labels(all->arena, f[1].bytes, NULL, &x.labels);
-    MEM_RESERVE(all->v, all->capacity, all->n + 1);
-    all->v[all->n++] = (struct view_exemplar){ series, x };
-}
-
-void view_exemplars_add(struct view_exemplars *all, struct str message, const struct matchers *ms)
-{
-    struct labels series;
-    struct pb_reader pb;
-    struct pb_field f, last[2];
-
-    message = arena_str(all->arena, message);
-    (void)pb_last_fields(message, last, ARRAY_LEN(last));
-    metadata_api_labels(all->arena, last[1].bytes, NULL, &series);
-    if (!matchers_match(ms, series))
+    if (!matchers_match(ms, proto_to_labels(all->arena, data->series_labels, NULL)))
         return;
 
-    metadata_api_labels(all->arena, last[1].bytes, &all->replica_labels, &series);
-    for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
-        if (f.number == 2)
-            add_one(all, series, f.bytes);
+    const struct labels series =
+        proto_to_labels(all->arena, data->series_labels, &all->replica_labels);
+    MEM_RESERVE(all->v, all->capacity, all->n + data->n_exemplars);
+    for (size_t i = 0; i < data->n_exemplars; i++) {
+        const Thanos__Exemplar *m = data->exemplars[i];
+        const struct exemplar x = { .labels = proto_to_labels(all->arena, m->labels, NULL),
+                                    .value = m->value,
+                                    .t = m->timestamp_ms,
+                                    .has_t = true };
+        all->v[all->n++] = (struct view_exemplar){ series, x };
+    }
 }
 
 static int by_series_and_time(const void *x, const void *y)

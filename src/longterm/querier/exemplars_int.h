@@ -2,6 +2,7 @@
 #ifndef TOCSIN_LONGTERM_QUERIER_EXEMPLARS_INT_H
 #define TOCSIN_LONGTERM_QUERIER_EXEMPLARS_INT_H
 
+#include "longterm/storeapi/proto/metadata_apis.pb-c.h"
 #include "model/storage/storage.h"
 
 struct view_exemplars {
@@ -11,8 +12,10 @@ struct view_exemplars {
     size_t n, capacity;
 };
 
-/* Copies the exemplars of one ExemplarData message if its series matches `ms`. */
-void view_exemplars_add(struct view_exemplars *all, struct str message, const struct matchers *ms);
+/* Adds the exemplars of `data` if its series matches `ms`. The result borrows the texts of `data`.
+ */
+void view_exemplars_add(struct view_exemplars *all, const Thanos__ExemplarData *data,
+                        const struct matchers *ms);
 
 /* Returns the exemplars in the arena, sorted by series and time and without duplicates. `all` must
  * not be used afterwards. */

@@ -2,36 +2,43 @@
  * that supports the API, and collects the results and warnings. */
 #include "longterm/querier/metadata_apis_io.h"
 
-#include "base/wire/pb.h"
-
 #define RESPONSE_BYTES_MAX ((size_t)256 << 20)
 
-struct texts {
-    struct str *v;
-    size_t n, capacity;
+struct collected {
+    struct arena *arena;
+    ProtobufCMessage **results;
+    struct str *warnings;
+    size_t results_count, results_capacity, warnings_count, warnings_capacity;
 };
 
-static void add(struct arena *a, struct texts *to, struct str s)
+static void add_warning(struct collected *all, struct str text)
 {
-    ARENA_RESERVE(a, to->v, to->capacity, to->n + 1);
-    to->v[to->n++] = s;
+    ARENA_RESERVE(all->arena, all->warnings, all->warnings_capacity, all->warnings_count + 1);
+    all->warnings[all->warnings_count++] = text;
 }
 
-/* Collects the messages of one call. In each, field 1 is a result and field 2 is a warning. */
-static void collect_response(struct arena *a, const struct grpc_request *q, struct texts *results,
-                             struct texts *warnings)
+/* Collects the messages of one call, up to the first that cannot be decoded. */
+static void collect_response(struct collected *all, enum metadata_api t,
+                             const struct grpc_request *q)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    for (struct str rest = buf_view(&q->messages), message; grpc_next(&rest, &message);)
-        for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
-            if (f.type == PB_LEN && f.number <= 2)
-                add(a, f.number == 1 ? results : warnings,
-                    f.number == 1 ? f.bytes : arena_str(a, f.bytes));
+    struct err err = q->err;
+    bool decoded = true;
+    for (struct str rest = buf_view(&q->messages), message;
+         decoded && grpc_next(&rest, &message);) {
+        ProtobufCMessage *result;
+        struct str warning;
+        decoded = metadata_api_response_read(all->arena, t, message, &result, &warning, &err);
+        if (warning.n)
+            add_warning(all, warning);
+        if (result) {
+            ARENA_RESERVE(all->arena, all->results, all->results_capacity, all->results_count + 1);
+            all->results[all->results_count++] = result;
+        }
+    }
 
-    if (!q->ok)
-        add(a, warnings,
-            arena_printf(a, "request to %.*s failed: %s", STR_ARG(q->target), q->err.text));
+    if (!q->ok || !decoded)
+        add_warning(all, arena_printf(all->arena, "request to %.*s failed: %s", STR_ARG(q->target),
+                                      err.text));
 }
 
 static bool supports_api(const struct store_info *i, enum metadata_api t)
@@ -42,42 +49,34 @@ static bool supports_api(const struct store_info *i, enum metadata_api t)
                                         : t == METADATA_API_EXEMPLARS && i->has_exemplars;
 }
 
-static void call_all(const struct view *v, struct arena *a, enum metadata_api t, struct str message,
-                     struct view_api_result *out)
+struct view_api_result view_api_request(const struct view *v, struct arena *a, enum metadata_api t,
+                                        const ProtobufCMessage *request)
 {
-    struct endpoints_view *all = endpoints_acquire(v->endpoints);
-    out->calls = arena_alloc_array(a, all->n, sizeof *out->calls);
-    for (size_t i = 0; i < all->n; i++)
-        if (all->v[i].known && supports_api(&all->v[i].info, t))
-            out->calls[out->calls_count++] =
-                (struct grpc_request){ .target = arena_str(a, all->v[i].address),
-                                       .tls = v->tls,
-                                       .method = metadata_api_methods[t],
-                                       .message = message,
-                                       .timeout_ms = v->timeout_ms,
-                                       .silence_ms = v->idle_timeout_ms,
-                                       .bytes_max = RESPONSE_BYTES_MAX };
+    struct buf message = { 0 };
+    proto_encode(&message, request);
 
-    endpoints_release(all);
-    (void)grpc_request_all(v->client, out->calls, out->calls_count, NULL);
-}
+    struct endpoints_view *stores = endpoints_acquire(v->endpoints);
+    struct grpc_request *calls = arena_alloc_array(a, stores->n, sizeof *calls);
+    size_t count = 0;
+    for (size_t i = 0; i < stores->n; i++)
+        if (stores->v[i].known && supports_api(&stores->v[i].info, t))
+            calls[count++] = (struct grpc_request){ .target = arena_str(a, stores->v[i].address),
+                                                    .tls = v->tls,
+                                                    .method = metadata_api_methods[t],
+                                                    .message = buf_view(&message),
+                                                    .timeout_ms = v->timeout_ms,
+                                                    .silence_ms = v->idle_timeout_ms,
+                                                    .bytes_max = RESPONSE_BYTES_MAX };
+    endpoints_release(stores);
+    (void)grpc_request_all(v->client, calls, count, NULL);
 
-void view_api_request(const struct view *v, struct arena *a, enum metadata_api t,
-                      struct str message, struct view_api_result *out)
-{
-    struct texts results = { 0 }, warnings = { 0 };
-    *out = (struct view_api_result){ 0 };
-    call_all(v, a, t, message, out);
-    for (size_t i = 0; i < out->calls_count; i++)
-        collect_response(a, &out->calls[i], &results, &warnings);
-
-    out->v = results.v;
-    out->n = results.n;
-    out->warnings = (struct str_list){ warnings.v, warnings.n };
-}
-
-void view_api_result_deinit(struct view_api_result *t)
-{
-    for (size_t i = 0; i < t->calls_count; i++)
-        buf_deinit(&t->calls[i].messages);
+    struct collected all = { .arena = a };
+    for (size_t i = 0; i < count; i++) {
+        collect_response(&all, t, &calls[i]);
+        buf_deinit(&calls[i].messages);
+    }
+    buf_deinit(&message);
+    return (struct view_api_result){ .v = all.results,
+                                     .n = all.results_count,
+                                     .warnings = { all.warnings, all.warnings_count } };
 }

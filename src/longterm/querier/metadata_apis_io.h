@@ -10,18 +10,15 @@
 #include "longterm/storeapi/metadata_apis.h"
 
 struct view_api_result {
-    /* The encoded rule groups, targets, metadata or exemplars from the responses. */
-    struct str *v;
+    /* The RuleGroup, TargetDiscovery, MetricMetadata or ExemplarData messages of all stores. */
+    ProtobufCMessage **v;
     size_t n;
     struct str_list warnings;
-    struct grpc_request *calls; /* The calls, which own the bytes that `v` points to. */
-    size_t calls_count;
 };
 
-/* Sends the encoded request `message` and collects the responses in *out. They are valid until the
- * arena is freed or view_api_result_deinit() is called. */
-void view_api_request(const struct view *v, struct arena *a, enum metadata_api t,
-                      struct str message, struct view_api_result *out);
-void view_api_result_deinit(struct view_api_result *t);
+/* Sends the request, whose type must belong to the API `t`, and returns the responses in the arena.
+ */
+struct view_api_result view_api_request(const struct view *v, struct arena *a, enum metadata_api t,
+                                        const ProtobufCMessage *request);
 
 #endif

@@ -4,7 +4,6 @@
 #include "longterm/querier/querier_io.h"
 
 #include "base/mem.h"
-#include "base/wire/pb.h"
 #include "longterm/querier/dedup.h"
 #include "longterm/querier/exemplars_int.h"
 #include "longterm/querier/metadata_apis_io.h"
@@ -308,8 +307,7 @@ static bool add_series(void *arg, const struct store_series *s, struct err *err)
     if (o->dedup && (!g->of->info.strips_replicas || g->q->from->view->by_interval))
         g->v[g->n] = (struct part){ remove_labels(g->q->base.arena, s->labels, &o->replica_labels),
                                     labels_fingerprint(s->labels), s->message };
-    g->n += o->shard.n == 0 ||
-            store_request_wants(&(struct store_request){ .shard_of = o->shard }, g->v[g->n].labels);
+    g->n += store_shard_has(&o->shard, g->v[g->n].labels);
     return true;
 }
 
@@ -498,24 +496,26 @@ static bool is_external(const struct endpoints_view *all, struct str name)
     return false;
 }
 
-/* Encodes an Exemplars request. Prometheus stores series without external labels, so matchers on
- * those are omitted here and applied to the response. */
-static void write_exemplars_request(struct buf *out, const struct view_querier *q,
-                                    const struct matchers *ms)
+/* Builds an Exemplars request in the query's arena. Prometheus stores series without external
+ * labels, so matchers on those are omitted here and applied to the response. */
+static Thanos__ExemplarsRequest exemplars_request(const struct view_querier *q,
+                                                  const struct matchers *ms)
 {
-    const size_t query = pb_begin(out, 1);
-    buf_c(out, "{__name__!=\"\"");
+    struct buf query = { 0 };
+    buf_c(&query, "{__name__!=\"\"");
     for (size_t i = 0; i < ms->n; i++) {
         if (is_external(q->endpoints, ms->v[i].name))
             continue;
-        buf_byte(out, ',');
-        matcher_write(out, &ms->v[i]);
+        buf_byte(&query, ',');
+        matcher_write(&query, &ms->v[i]);
     }
-    buf_byte(out, '}');
-    pb_end(out, query);
+    buf_byte(&query, '}');
 
-    pb_write_i64(out, 2, q->base.mint > 0 ? q->base.mint : 0);
-    pb_write_i64(out, 3, q->base.maxt < YEAR_10000_MS ? q->base.maxt : YEAR_10000_MS);
+    Thanos__ExemplarsRequest request = THANOS__EXEMPLARS_REQUEST__INIT;
+    request.query = proto_from_str(arena_str_take(q->base.arena, &query));
+    request.start = q->base.mint > 0 ? q->base.mint : 0;
+    request.end = q->base.maxt < YEAR_10000_MS ? q->base.maxt : YEAR_10000_MS;
+    return request;
 }
 
 static bool view_exemplars(struct querier *base, const struct matchers *sets, size_t sets_count,
@@ -527,17 +527,13 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
                                                                      : (struct str_list){ 0 } };
     for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
         const struct matchers ms = request_of(q, &sets[i]).matchers;
-        struct buf request = { 0 };
-        struct view_api_result t;
-        write_exemplars_request(&request, q, &ms);
-        view_api_request(q->from->view, base->arena, METADATA_API_EXEMPLARS, buf_view(&request),
-                         &t);
+        const Thanos__ExemplarsRequest request = exemplars_request(q, &ms);
+        const struct view_api_result t =
+            view_api_request(q->from->view, base->arena, METADATA_API_EXEMPLARS, &request.base);
         for (size_t k = 0; k < t.n; k++)
-            view_exemplars_add(&all, t.v[k], &ms);
+            view_exemplars_add(&all, (const Thanos__ExemplarData *)t.v[k], &ms);
         for (size_t k = 0; k < t.warnings.n; k++)
             warn(q, t.warnings.v[k]);
-        view_api_result_deinit(&t);
-        buf_deinit(&request);
     }
 
     view_exemplars_finish(&all, out, n);

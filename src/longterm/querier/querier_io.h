@@ -38,8 +38,7 @@ struct view_options {
     const struct matchers *external;
     struct label tenant; /* Only series with this label are visible, unless its name is empty. */
 
-    /* An encoded ShardInfo. If not empty, only the series of that shard are visible. */
-    struct str shard;
+    struct store_shard shard; /* Only the series of this shard are visible. */
 
     /* If 0, the function around a selector determines the aggregates. Otherwise, these aggregates
      * are requested and the chunks are forwarded without decoding. */

@@ -1,45 +1,51 @@
-/* Decodes rule groups, then sorts, merges and deduplicates them and writes them as JSON. */
+/* Filters, sorts, merges and deduplicates rule groups, and writes them as JSON. */
 #include "longterm/querier/rules.h"
 
 #include "base/mem.h"
-#include "base/wire/pb.h"
 #include "longterm/storeapi/metadata_apis.h"
 
 struct one_rule {
-    struct str message; /* thanos.Rule */
+    Thanos__Rule *message;
     bool is_alert;
     struct str name, query;
     struct labels labels;
     double duration;
-    uint64_t state;
+    Thanos__AlertState state;
     struct wire_time evaluated;
 };
 struct one_group {
-    struct str message, file, name;
+    const Thanos__RuleGroup *message;
+    struct str file, name;
     struct one_rule *rules;
     size_t n;
 };
 
-/* ---- decoding (field numbers are in longterm/storeapi/metadata_apis.c) ---- */
+/* ---- filtering ---- */
 
-static void read_rule(struct arena *a, struct str message, const struct str_list *without,
-                      struct one_rule *r)
+/* Extracts the fields by which rules are filtered and ordered. */
+static struct one_rule rule_of(struct arena *a, Thanos__Rule *message,
+                               const struct str_list *without)
 {
-    struct pb_reader pb;
-    struct pb_field kind, f[12];
-    *r = (struct one_rule){ .message = message };
-    pb_reader_init(&pb, message);
-    if (!pb_next(&pb, &kind))
-        return;
-    (void)pb_last_fields(kind.bytes, f, ARRAY_LEN(f));
-
-    r->is_alert = kind.number == 2;
-    r->name = f[r->is_alert ? 2 : 1].bytes;
-    r->query = f[r->is_alert ? 3 : 2].bytes;
-    metadata_api_labels(a, f[r->is_alert ? 5 : 3].bytes, without, &r->labels);
-    r->evaluated = metadata_api_time(f[r->is_alert ? 11 : 7].bytes);
-    r->state = r->is_alert ? f[1].value : 0;
-    r->duration = r->is_alert ? pb_f64(&f[4]) : 0;
+    if (message->kind_case == THANOS__RULE__KIND_ALERTING) {
+        const Thanos__AlertingRule *m = message->alerting;
+        return (struct one_rule){ .message = message,
+                                  .is_alert = true,
+                                  .name = proto_to_str(m->name),
+                                  .query = proto_to_str(m->query),
+                                  .labels = proto_to_labels(a, m->labels, without),
+                                  .evaluated = proto_to_time(m->last_evaluation),
+                                  .duration = m->duration,
+                                  .state = m->state };
+    }
+    if (message->kind_case == THANOS__RULE__KIND_RECORDING) {
+        const Thanos__RecordingRule *m = message->recording;
+        return (struct one_rule){ .message = message,
+                                  .name = proto_to_str(m->name),
+                                  .query = proto_to_str(m->query),
+                                  .labels = proto_to_labels(a, m->labels, without),
+                                  .evaluated = proto_to_time(m->last_evaluation) };
+    }
+    return (struct one_rule){ .message = message };
 }
 
 static bool is_listed(const struct str_list *l, struct str s)
@@ -55,24 +61,18 @@ static bool passes(const struct view_rules_filter *f, const struct one_rule *r)
     return matches && is_listed(&f->names, r->name);
 }
 
-static void read_group(struct arena *a, struct str message, const struct view_rules_filter *filter,
-                       struct one_group *g)
+static struct one_group filter_group(struct arena *a, const Thanos__RuleGroup *message,
+                                     const struct view_rules_filter *filter)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    *g =
-        (struct one_group){ .message = message,
-                            .rules = arena_alloc_array(a, pb_count(message, 3), sizeof *g->rules) };
-    for (pb_reader_init(&pb, message); pb_next(&pb, &f);) {
-        if (f.number == 1) {
-            g->name = f.bytes;
-        } else if (f.number == 2) {
-            g->file = f.bytes;
-        } else if (f.number == 3) {
-            read_rule(a, f.bytes, &filter->replica_labels, &g->rules[g->n]);
-            g->n += passes(filter, &g->rules[g->n]);
-        }
+    struct one_group g = { .message = message,
+                           .file = proto_to_str(message->file),
+                           .name = proto_to_str(message->name),
+                           .rules = arena_alloc_array(a, message->n_rules, sizeof *g.rules) };
+    for (size_t i = 0; i < message->n_rules; i++) {
+        g.rules[g.n] = rule_of(a, message->rules[i], &filter->replica_labels);
+        g.n += passes(filter, &g.rules[g.n]);
     }
+    return g;
 }
 
 /* ---- order ---- */
@@ -133,19 +133,25 @@ static size_t merge_groups(struct arena *a, struct one_group *v, size_t n)
 
 /* ---- writing ---- */
 
-struct writing {
-    const struct one_group *group;
-    const struct str_list *without;
-};
-
-static void write_rules(void *arg, struct json_writer *w)
+static void write_group(struct arena *a, const struct one_group *g, const struct str_list *without,
+                        struct json_writer *w)
 {
-    const struct writing *g = arg;
-    for (size_t i = 0; i < g->group->n; i++)
-        store_rule_write_json(w, g->group->rules[i].message, g->without);
+    Thanos__RuleGroup merged = *g->message;
+    merged.n_rules = g->n;
+    merged.rules = arena_alloc_array(a, g->n, sizeof(Thanos__Rule *));
+    for (size_t i = 0; i < g->n; i++)
+        merged.rules[i] = g->rules[i].message;
+    metadata_api_write_json(w, &merged.base, without);
 }
 
-void view_rules_write(struct arena *a, const struct str *groups, size_t n,
+static void write_alerts(const struct one_group *g, struct json_writer *w)
+{
+    for (const struct one_rule *r = g->rules; r < g->rules + g->n; r++)
+        for (size_t i = 0; r->is_alert && i < r->message->alerting->n_alerts; i++)
+            metadata_api_write_json(w, &r->message->alerting->alerts[i]->base, NULL);
+}
+
+void view_rules_write(struct arena *a, ProtobufCMessage *const *groups, size_t n,
                       const struct view_rules_filter *filter, bool alerts_only,
                       struct json_writer *w)
 {
@@ -154,7 +160,7 @@ void view_rules_write(struct arena *a, const struct str *groups, size_t n,
         filter->names.n || filter->groups.n || filter->files.n || filter->sets_count;
     size_t count = 0;
     for (size_t i = 0; i < n; i++) {
-        read_group(a, groups[i], filter, &v[count]);
+        v[count] = filter_group(a, (const Thanos__RuleGroup *)groups[i], filter);
         count += (v[count].n || !chosen) && is_listed(&filter->groups, v[count].name) &&
                  is_listed(&filter->files, v[count].file);
     }
@@ -167,8 +173,8 @@ void view_rules_write(struct arena *a, const struct str *groups, size_t n,
     size_t alerting = 0;
     for (size_t i = 0; i < count; i++)
         for (size_t r = 0; r < v[i].n; r++)
-            alerting += v[i].rules[r].state > 1; /* A pending or firing rule has alerts. */
-    if (alerts_only && alerting == 0) {          /* Thanos writes null for an empty list. */
+            alerting += v[i].rules[r].state >= THANOS__ALERT_STATE__PENDING;
+    if (alerts_only && alerting == 0) { /* Thanos writes null for an empty list. */
         jw_null(w);
         jw_object_end(w);
         return;
@@ -176,11 +182,10 @@ void view_rules_write(struct arena *a, const struct str *groups, size_t n,
 
     jw_array(w);
     for (size_t i = 0; i < count; i++) {
-        struct writing one = { &v[i], &filter->replica_labels };
-        if (!alerts_only)
-            store_group_write_json(w, v[i].message, write_rules, &one);
-        for (size_t r = 0; alerts_only && r < v[i].n; r++)
-            store_alerts_write_json(w, v[i].rules[r].message);
+        if (alerts_only)
+            write_alerts(&v[i], w);
+        else
+            write_group(a, &v[i], &filter->replica_labels, w);
     }
     jw_array_end(w);
     jw_object_end(w);

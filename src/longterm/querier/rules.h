@@ -6,6 +6,7 @@
 #define TOCSIN_LONGTERM_QUERIER_RULES_H
 
 #include "base/json/writer.h"
+#include "longterm/storeapi/proto.h"
 #include "model/matcher.h"
 
 struct view_rules_filter {
@@ -16,8 +17,8 @@ struct view_rules_filter {
 };
 
 /* Writes {"groups":[...]} or, if alerts_only is set, {"alerts":[...]} with the pending and firing
- * alerts. `groups` holds n encoded thanos.RuleGroup messages. */
-void view_rules_write(struct arena *a, const struct str *groups, size_t n,
+ * alerts. `groups` holds n RuleGroup messages. */
+void view_rules_write(struct arena *a, ProtobufCMessage *const *groups, size_t n,
                       const struct view_rules_filter *filter, bool alerts_only,
                       struct json_writer *w);
 

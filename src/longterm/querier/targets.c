@@ -1,31 +1,35 @@
-/* Decodes targets and metadata, then sorts and deduplicates them and writes them as JSON. */
+/* Sorts and deduplicates targets and metadata, and writes them as JSON. */
 #include "longterm/querier/targets.h"
 
 #include "base/mem.h"
-#include "base/wire/pb.h"
 #include "longterm/storeapi/metadata_apis.h"
 
+/* An active or dropped target, with the fields by which it is ordered. */
 struct one_target {
-    struct str message, url, pool;
+    const ProtobufCMessage *message;
+    struct str url, pool;
     struct labels discovered, labels;
-    uint64_t health;
+    Thanos__ActiveTarget__Health health;
     struct wire_time scraped;
 };
 
-/* ---- decoding (field numbers are in longterm/storeapi/metadata_apis.c) ---- */
-
-static void read_target(struct arena *a, struct str message, const struct str_list *without,
-                        struct one_target *t)
+static struct one_target active_target(struct arena *a, const Thanos__ActiveTarget *m,
+                                       const struct str_list *without)
 {
-    struct pb_field f[10];
-    (void)pb_last_fields(message, f, ARRAY_LEN(f));
-    *t = (struct one_target){ .message = message,
-                              .pool = f[3].bytes,
-                              .url = f[4].bytes,
-                              .health = f[9].value,
-                              .scraped = metadata_api_time(f[7].bytes) };
-    metadata_api_labels(a, f[1].bytes, without, &t->discovered);
-    metadata_api_labels(a, f[2].bytes, without, &t->labels);
+    return (struct one_target){ .message = &m->base,
+                                .url = proto_to_str(m->scrape_url),
+                                .pool = proto_to_str(m->scrape_pool),
+                                .discovered = proto_to_labels(a, m->discovered_labels, without),
+                                .labels = proto_to_labels(a, m->labels, without),
+                                .health = m->health,
+                                .scraped = proto_to_time(m->last_scrape) };
+}
+
+static struct one_target dropped_target(struct arena *a, const Thanos__DroppedTarget *m,
+                                        const struct str_list *without)
+{
+    return (struct one_target){ .message = &m->base,
+                                .discovered = proto_to_labels(a, m->discovered_labels, without) };
 }
 
 /* ---- order ---- */
@@ -49,92 +53,79 @@ static int compare_targets(const void *x, const void *y)
 
 /* ---- writing ---- */
 
-static void write_targets(struct arena *a, const struct str *messages, size_t n,
-                          const struct str_list *without, bool active, struct json_writer *w)
+static void write_targets(struct json_writer *w, struct str key, struct one_target *v, size_t n,
+                          const struct str_list *without)
 {
-    const uint32_t number = active ? 1 : 2;
-    struct pb_reader pb;
-    struct pb_field f;
-    size_t count = 0;
+    mem_sort(v, n, sizeof *v, compare_targets);
+    jw_key_array(w, key);
     for (size_t i = 0; i < n; i++)
-        count += pb_count(messages[i], number);
-
-    struct one_target *v = arena_alloc_array(a, count, sizeof *v);
-    count = 0;
-    for (size_t i = 0; i < n; i++)
-        for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
-            if (f.number == number)
-                read_target(a, f.bytes, without, &v[count++]);
-    mem_sort(v, count, sizeof *v, compare_targets);
-
-    jw_key_array(w, active ? STR("activeTargets") : STR("droppedTargets"));
-    for (size_t i = 0; i < count; i++)
         if (i == 0 || compare(&v[i - 1], &v[i]) != 0)
-            store_target_write_json(w, v[i].message, active, without);
+            metadata_api_write_json(w, v[i].message, without);
     jw_array_end(w);
 }
 
-void view_targets_write(struct arena *a, const struct str *messages, size_t n,
+void view_targets_write(struct arena *a, ProtobufCMessage *const *messages, size_t n,
                         const struct str_list *replica_labels, struct json_writer *w)
 {
+    struct one_target *active = NULL, *dropped = NULL;
+    size_t active_count = 0, active_capacity = 0, dropped_count = 0, dropped_capacity = 0;
+    for (size_t i = 0; i < n; i++) {
+        const Thanos__TargetDiscovery *m = (const Thanos__TargetDiscovery *)messages[i];
+        MEM_RESERVE(active, active_capacity, active_count + m->n_active_targets);
+        for (size_t k = 0; k < m->n_active_targets; k++)
+            active[active_count++] = active_target(a, m->active_targets[k], replica_labels);
+        MEM_RESERVE(dropped, dropped_capacity, dropped_count + m->n_dropped_targets);
+        for (size_t k = 0; k < m->n_dropped_targets; k++)
+            dropped[dropped_count++] = dropped_target(a, m->dropped_targets[k], replica_labels);
+    }
+
     jw_object(w);
-    write_targets(a, messages, n, replica_labels, true, w);
-    write_targets(a, messages, n, replica_labels, false, w);
+    write_targets(w, STR("activeTargets"), active, active_count, replica_labels);
+    write_targets(w, STR("droppedTargets"), dropped, dropped_count, replica_labels);
     jw_object_end(w);
+    mem_free(active);
+    mem_free(dropped);
 }
 
 /* ---- metadata ---- */
 
 struct one_meta {
-    struct str metric, message;
+    struct str metric;
+    const Thanos__Meta *message;
 };
 
 static int compare_metas(const void *x, const void *y)
 {
     const struct one_meta *a = x, *b = y;
     int d = str_cmp(a->metric, b->metric);
-    return d ? d : str_cmp(a->message, b->message);
+    d = d ? d : str_cmp(proto_to_str(a->message->type), proto_to_str(b->message->type));
+    d = d ? d : str_cmp(proto_to_str(a->message->help), proto_to_str(b->message->help));
+    return d ? d : str_cmp(proto_to_str(a->message->unit), proto_to_str(b->message->unit));
 }
 
-struct metas {
-    struct one_meta *v;
-    size_t n, capacity;
-};
-
-/* Reads one map entry. Field 1 is the metric name, and field 2 is a message that lists its
- * metadata. */
-static void read_entry(struct arena *a, struct str entry, struct metas *all)
+void view_metadata_write(struct arena *a, ProtobufCMessage *const *messages, size_t n,
+                         int64_t limit, struct json_writer *w)
 {
-    struct str metric = STR_EMPTY, metas = STR_EMPTY;
-    struct pb_reader pb;
-    struct pb_field f;
-    for (pb_reader_init(&pb, entry); pb_next(&pb, &f);)
-        *(f.number == 1 ? &metric : &metas) = f.bytes;
-    for (pb_reader_init(&pb, metas); pb_next(&pb, &f);
-         all->v[all->n++] = (struct one_meta){ metric, f.bytes })
-        ARENA_RESERVE(a, all->v, all->capacity, all->n + 1);
-}
-
-void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit,
-                         struct json_writer *w)
-{
-    struct metas all = { 0 };
-    struct pb_reader pb;
-    struct pb_field f;
-    for (size_t i = 0; i < n; i++)
-        for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
-            read_entry(a, f.bytes, &all);
-
-    struct one_meta *v = all.v;
-    const size_t count = all.n;
+    struct one_meta *v = NULL;
+    size_t count = 0, capacity = 0;
+    for (size_t i = 0; i < n; i++) {
+        const Thanos__MetricMetadata *m = (const Thanos__MetricMetadata *)messages[i];
+        for (size_t k = 0; k < m->n_entries; k++) {
+            const Thanos__MetaList *list = m->entries[k]->value;
+            for (size_t j = 0; list && j < list->n_metas; j++) {
+                ARENA_RESERVE(a, v, capacity, count + 1);
+                v[count++] = (struct one_meta){ proto_to_str(m->entries[k]->key), list->metas[j] };
+            }
+        }
+    }
     mem_sort(v, count, sizeof *v, compare_metas);
 
     jw_object(w);
     for (size_t i = 0, end; i < count && limit != 0; i = end, limit -= limit > 0) {
         jw_key_array(w, v[i].metric);
         for (end = i; end < count && str_eq(v[end].metric, v[i].metric); end++)
-            if (end == i || !str_eq(v[end].message, v[end - 1].message))
-                store_meta_write_json(w, v[end].message);
+            if (end == i || compare_metas(&v[end], &v[end - 1]) != 0)
+                metadata_api_write_json(w, &v[end].message->base, NULL);
         jw_array_end(w);
     }
     jw_object_end(w);

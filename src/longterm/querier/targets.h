@@ -9,15 +9,15 @@
 
 #include "base/arena.h"
 #include "base/json/writer.h"
+#include "longterm/storeapi/proto.h"
 
-/* Writes {"activeTargets":[..],"droppedTargets":[..]} from n encoded thanos.TargetDiscovery
- * messages. */
-void view_targets_write(struct arena *a, const struct str *messages, size_t n,
+/* Writes {"activeTargets":[..],"droppedTargets":[..]} from n TargetDiscovery messages. */
+void view_targets_write(struct arena *a, ProtobufCMessage *const *messages, size_t n,
                         const struct str_list *replica_labels, struct json_writer *w);
 
-/* Writes {"up":[{"type":..,"help":..,"unit":..}]}, with all entries of each metric, from n encoded
- * thanos.MetricMetadata messages. A negative limit means no limit. */
-void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit,
-                         struct json_writer *w);
+/* Writes {"up":[{"type":..,"help":..,"unit":..}]}, with all entries of each metric, from n
+ * MetricMetadata messages. A negative limit means no limit. */
+void view_metadata_write(struct arena *a, ProtobufCMessage *const *messages, size_t n,
+                         int64_t limit, struct json_writer *w);
 
 #endif

@@ -1,11 +1,15 @@
-/* Encodes and decodes StoreAPI messages with base/wire/pb.h. A chunk encoding on the wire is one
- * less than the same encoding in a block. */
+/* Encodes and decodes StoreAPI messages. Series responses use base/wire/pb.h, which does not
+ * allocate or copy; all other messages use the code that protobuf-c generates. A chunk encoding on
+ * the wire is one less than the same encoding in a block. */
 #include "longterm/storeapi/messages.h"
 
 #include "base/crypto/hash.h"
 #include "base/mem.h"
 #include "base/regex/effort.h"
 #include "base/wire/pb.h"
+#include "longterm/storeapi/proto.h"
+#include "longterm/storeapi/proto/info.pb-c.h"
+#include "longterm/storeapi/proto/store.pb-c.h"
 #include "model/matcher_message.h"
 #include "tsdb/block/bytes.h"
 
@@ -18,10 +22,7 @@ static bool fail_malformed(struct err *err)
 
 /* ---- requests ---- */
 
-enum {
-    WITHOUT_MAX = 512,
-    SHARD_BYTES_MAX = 8192
-}; /* Both lists are bounded because they are searched for every label of every series. */
+#define BATCH_MAX 100000
 
 const struct str store_method_paths[STORE_METHODS] = {
     [STORE_METHOD_SERIES] = STR_INIT("/thanos.Store/Series"),
@@ -29,80 +30,111 @@ const struct str store_method_paths[STORE_METHODS] = {
     [STORE_METHOD_LABEL_VALUES] = STR_INIT("/thanos.Store/LabelValues"),
 };
 
-/* The field numbers of the three requests; 0 means that the field does not exist. */
-static const struct numbers {
-    uint8_t mint, maxt, matchers, disabled, strategy, without, limit, label;
-} numbers[] = {
-    [STORE_METHOD_SERIES] = { 1, 2, 3, 6, 7, 14, 15, 0 },
-    [STORE_METHOD_LABEL_NAMES] = { 3, 4, 6, 1, 2, 7, 8, 0 },
-    [STORE_METHOD_LABEL_VALUES] = { 4, 5, 7, 2, 3, 8, 9, 1 },
+/* The fields that the three requests share. Each has them under other numbers. */
+struct common_fields {
+    Thanos__LabelMatcher **matchers;
+    ProtobufCBinaryData *without;
+    size_t matchers_count, without_count;
+    int64_t mint, maxt, limit;
+    bool abort;
 };
 
-static unsigned read_aggregates(struct pb_field *f)
+#define COMMON_FIELDS(m, start, end)                                                               \
+    ((struct common_fields){ .matchers = (m)->matchers,                                            \
+                             .matchers_count = (m)->n_matchers,                                    \
+                             .without = (m)->without_replica_labels,                               \
+                             .without_count = (m)->n_without_replica_labels,                       \
+                             .mint = (m)->start,                                                   \
+                             .maxt = (m)->end,                                                     \
+                             .limit = (m)->limit,                                                  \
+                             .abort = (m)->partial_response_disabled ||                            \
+                                      (m)->partial_response_strategy })
+
+#define SET_COMMON_FIELDS(m, start, end, c)                                                        \
+    do {                                                                                           \
+        (m)->matchers = (c)->matchers;                                                             \
+        (m)->n_matchers = (c)->matchers_count;                                                     \
+        (m)->without_replica_labels = (c)->without;                                                \
+        (m)->n_without_replica_labels = (c)->without_count;                                        \
+        (m)->start = (c)->mint;                                                                    \
+        (m)->end = (c)->maxt;                                                                      \
+        (m)->limit = (c)->limit;                                                                   \
+        (m)->partial_response_disabled = (c)->abort;                                               \
+        (m)->partial_response_strategy = (c)->abort ? THANOS__PARTIAL_RESPONSE_STRATEGY__ABORT     \
+                                                    : THANOS__PARTIAL_RESPONSE_STRATEGY__WARN;     \
+    } while (0)
+
+static bool read_common_fields(struct arena *a, struct common_fields c, struct store_request *out,
+                               struct err *err)
 {
-    unsigned mask = 0;
-    bool ignored;
-    uint64_t v = f->value;
-    if (f->type == PB_VARINT)
-        return v < STORE_PARTS ? 1u << v : 0;
-    while (pb_packed_varint(&f->bytes, &v, &ignored))
-        mask |= v < STORE_PARTS ? 1u << v : 0;
-    return mask;
+    if (c.without_count > STORE_LABEL_LIST_MAX)
+        return err_set(err, ERR_INVALID, "too many labels in without_replica_labels");
+    out->without = (struct strs){ proto_to_strs(a, c.without, c.without_count), c.without_count };
+    out->mint = c.mint;
+    out->maxt = c.maxt;
+    out->limit = c.limit > 0 ? (size_t)c.limit : 0;
+    out->abort = c.abort;
+
+    size_t effort = 0;
+    out->matchers.v = arena_alloc_array(a, c.matchers_count, sizeof *out->matchers.v);
+    for (size_t i = 0; i < c.matchers_count; i++) {
+        const Thanos__LabelMatcher *m = c.matchers[i];
+        if (!matcher_from_fields(m->type, proto_to_str(m->name), proto_to_str(m->value),
+                                 &out->matchers.v[i], err))
+            return false;
+        out->matchers.n++;
+        if (!regex_spend(&effort, out->matchers.v[i].re, err))
+            return false;
+    }
+    return true;
 }
 
-static void read_series_field(struct pb_field *f, struct store_request *q)
+static bool read_series_request(struct arena *a, const Thanos__SeriesRequest *m,
+                                struct store_request *out, struct err *err)
 {
-    if (f->number == 4)
-        q->resolution_ms = pb_i64(f);
-    else if (f->number == 5)
-        q->aggregates |= read_aggregates(f);
-    else if (f->number == 8)
-        q->skip_chunks = pb_bool(f);
-    else if (f->number == 13)
-        q->shard_of = f->bytes;
-    else if (f->number == 16)
-        q->batch = f->value < 100000 ? (size_t)f->value : 100000;
+    out->resolution_ms = m->max_resolution_window;
+    out->skip_chunks = m->skip_chunks;
+    out->batch =
+        (uint64_t)m->response_batch_size < BATCH_MAX ? (size_t)m->response_batch_size : BATCH_MAX;
+    for (size_t i = 0; i < m->n_aggregates; i++)
+        if ((unsigned)m->aggregates[i] < STORE_PARTS)
+            out->aggregates |= 1u << m->aggregates[i];
+
+    const Thanos__ShardInfo *shard = m->shard_info;
+    if (shard && shard->n_labels > STORE_LABEL_LIST_MAX)
+        return err_set(err, ERR_INVALID, "too many labels in shard_info");
+    if (shard)
+        out->shard =
+            (struct store_shard){ .index = shard->shard_index,
+                                  .total = shard->total_shards,
+                                  .by = shard->by,
+                                  .labels = { proto_to_strs(a, shard->labels, shard->n_labels),
+                                              shard->n_labels } };
+    return read_common_fields(a, COMMON_FIELDS(m, min_time, max_time), out, err);
 }
 
 bool store_request_read(struct arena *a, enum store_method kind, struct str message,
                         struct store_request *out, struct err *err)
 {
-    const struct numbers *n = &numbers[kind];
-    struct pb_reader pb;
-    struct pb_field f;
-    size_t effort = 0;
-    *out = (struct store_request){
-        .kind = kind,
-        .matchers.v = arena_alloc_array(a, pb_count(message, n->matchers), sizeof *out->matchers.v),
-        .without.v = arena_alloc_array(a, pb_count(message, n->without), sizeof *out->without.v)
+    static const ProtobufCMessageDescriptor *const types[STORE_METHODS] = {
+        [STORE_METHOD_SERIES] = &thanos__series_request__descriptor,
+        [STORE_METHOD_LABEL_NAMES] = &thanos__label_names_request__descriptor,
+        [STORE_METHOD_LABEL_VALUES] = &thanos__label_values_request__descriptor,
     };
+    *out = (struct store_request){ .kind = kind };
+    const void *decoded = proto_decode(a, types[kind], message, PROTO_REQUEST_MEMORY_MAX, err);
+    if (!decoded)
+        return false;
 
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == n->matchers && f.type == PB_LEN) {
-            if (!matcher_message_read(f.bytes, &out->matchers.v[out->matchers.n], err) ||
-                !regex_spend(&effort, out->matchers.v[out->matchers.n++].re, err))
-                return false;
-        } else if (f.number == n->without && f.type == PB_LEN) {
-            out->without.v[out->without.n++] = f.bytes;
-        } else if (f.number == n->mint) {
-            out->mint = pb_i64(&f);
-        } else if (f.number == n->maxt) {
-            out->maxt = pb_i64(&f);
-        } else if (f.number == n->disabled || f.number == n->strategy) {
-            out->abort |= pb_bool(&f);
-        } else if (f.number == n->limit) {
-            out->limit = pb_i64(&f) > 0 ? (size_t)f.value : 0;
-        } else if (f.number == n->label) {
-            out->label = f.bytes;
-        } else if (kind == STORE_METHOD_SERIES) {
-            read_series_field(&f, out);
-        }
+    if (kind == STORE_METHOD_SERIES)
+        return read_series_request(a, decoded, out, err);
+    if (kind == STORE_METHOD_LABEL_NAMES) {
+        const Thanos__LabelNamesRequest *names = decoded;
+        return read_common_fields(a, COMMON_FIELDS(names, start, end), out, err);
     }
-
-    if (out->without.n > WITHOUT_MAX || out->shard_of.n > SHARD_BYTES_MAX)
-        return err_set(err, ERR_INVALID, "too many labels in without_replica_labels or shard_info");
-    return !pb.failed || fail_malformed(err);
+    const Thanos__LabelValuesRequest *values = decoded;
+    out->label = proto_to_str(values->label);
+    return read_common_fields(a, COMMON_FIELDS(values, start, end), out, err);
 }
 
 void store_request_deinit(struct store_request *q)
@@ -110,89 +142,89 @@ void store_request_deinit(struct store_request *q)
     matchers_deinit(&q->matchers);
 }
 
-static void write_hints(struct buf *b, const struct select_hints *h)
+static struct common_fields common_fields_of(struct arena *a, const struct store_request *q)
 {
-    size_t all = pb_begin(b, 12), part;
-    pb_write_i64(b, 1, h->step_ms);
+    Thanos__LabelMatcher **matchers =
+        arena_alloc_array(a, q->matchers.n, sizeof(Thanos__LabelMatcher *));
+    for (size_t i = 0; i < q->matchers.n; i++) {
+        matchers[i] = proto_new(a, &thanos__label_matcher__descriptor);
+        matchers[i]->type = (Thanos__LabelMatcher__Type)q->matchers.v[i].op;
+        matchers[i]->name = proto_from_str(q->matchers.v[i].name);
+        matchers[i]->value = proto_from_str(q->matchers.v[i].value);
+    }
+    return (struct common_fields){ .matchers = matchers,
+                                   .matchers_count = q->matchers.n,
+                                   .without = proto_from_strs(a, q->without.v, q->without.n),
+                                   .without_count = q->without.n,
+                                   .mint = q->mint,
+                                   .maxt = q->maxt,
+                                   .limit = (int64_t)q->limit,
+                                   .abort = q->abort };
+}
 
-    part = pb_begin(b, 2);
-    pb_write_str(b, 1, h->function);
-    pb_end(b, part);
-    part = pb_begin(b, 4);
-    pb_write_bool(b, 1, h->by);
-    for (size_t i = 0; i < h->grouping_count; i++)
-        pb_write_str(b, 3, h->grouping[i]);
-    pb_end(b, part);
-    part = pb_begin(b, 5);
-    pb_write_i64(b, 1, h->range_ms);
-    pb_end(b, part);
-    pb_end(b, all);
+static Thanos__QueryHints *hints_of(struct arena *a, const struct select_hints *h)
+{
+    Thanos__QueryHints *m = proto_new(a, &thanos__query_hints__descriptor);
+    m->step_millis = h->step_ms;
+    m->func = proto_new(a, &thanos__query_hints__function__descriptor);
+    m->func->name = proto_from_str(h->function);
+    m->grouping = proto_new(a, &thanos__query_hints__grouping__descriptor);
+    m->grouping->by = h->by;
+    m->grouping->labels = proto_from_strs(a, h->grouping, h->grouping_count);
+    m->grouping->n_labels = h->grouping_count;
+    m->range = proto_new(a, &thanos__query_hints__range__descriptor);
+    m->range->millis = h->range_ms;
+    return m;
 }
 
 void store_request_write(struct buf *out, enum store_method kind, const struct store_request *q)
 {
-    const struct numbers *n = &numbers[kind];
-    pb_write_i64(out, n->mint, q->mint);
-    pb_write_i64(out, n->maxt, q->maxt);
-    for (size_t i = 0; i < q->matchers.n; i++)
-        matcher_message_write(out, n->matchers, &q->matchers.v[i]);
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    const struct common_fields common = common_fields_of(&a, q);
 
-    if (q->abort) {
-        pb_write_bool(out, n->disabled, true);
-        pb_write_u64(out, n->strategy, 1);
+    if (kind == STORE_METHOD_SERIES) {
+        Thanos__SeriesRequest m = THANOS__SERIES_REQUEST__INIT;
+        SET_COMMON_FIELDS(&m, min_time, max_time, &common);
+        m.max_resolution_window = q->resolution_ms;
+        m.skip_chunks = q->skip_chunks;
+        m.query_hints = hints_of(&a, &q->hints);
+        m.aggregates = arena_alloc_array(&a, STORE_PARTS, sizeof *m.aggregates);
+        for (unsigned part = 0; part < STORE_PARTS; part++)
+            if (q->aggregates & 1u << part)
+                m.aggregates[m.n_aggregates++] = (Thanos__Aggr)part;
+        proto_encode(out, &m.base);
+    } else if (kind == STORE_METHOD_LABEL_NAMES) {
+        Thanos__LabelNamesRequest m = THANOS__LABEL_NAMES_REQUEST__INIT;
+        SET_COMMON_FIELDS(&m, start, end, &common);
+        proto_encode(out, &m.base);
+    } else {
+        Thanos__LabelValuesRequest m = THANOS__LABEL_VALUES_REQUEST__INIT;
+        SET_COMMON_FIELDS(&m, start, end, &common);
+        m.label = proto_from_str(q->label);
+        proto_encode(out, &m.base);
     }
-    for (size_t i = 0; i < q->without.n; i++)
-        pb_write_str(out, n->without, q->without.v[i]);
-    if (q->limit)
-        pb_write_u64(out, n->limit, q->limit);
-    if (kind == STORE_METHOD_LABEL_VALUES)
-        pb_write_str(out, n->label, q->label);
-    if (kind != STORE_METHOD_SERIES)
-        return;
-
-    pb_write_i64(out, 4, q->resolution_ms);
-    size_t at = pb_begin(out, 5);
-    for (unsigned i = 0; i < STORE_PARTS; i++)
-        if (q->aggregates & 1u << i)
-            buf_byte(out, (char)i);
-    pb_end(out, at);
-    if (q->skip_chunks)
-        pb_write_bool(out, 8, true);
-    write_hints(out, &q->hints);
+    arena_deinit(&a);
 }
 
 /* ---- shards ---- */
 
-static bool shard_has_label(struct str shard, struct str name)
+bool store_shard_has(const struct store_shard *shard, struct labels series)
 {
-    struct pb_reader pb;
-    pb_reader_init(&pb, shard);
-    for (struct str one; pb_next_bytes(&pb, 4, &one);)
-        if (str_eq(one, name))
-            return true;
-    return false;
-}
-
-bool store_request_wants(const struct store_request *q, struct labels series)
-{
-    struct pb_field f[4];
-    (void)pb_last_fields(q->shard_of, f, ARRAY_LEN(f));
-    const uint64_t index = f[1].value, total = f[2].value;
-    const bool by = pb_bool(&f[3]);
-    if (total == 0 || total > INT64_MAX)
+    if (shard->total <= 0)
         return true;
 
     struct xxh64_stream x;
     xxh64_start(&x);
     for (size_t i = 0; i < series.n; i++) {
-        if (shard_has_label(q->shard_of, series.v[i].name) != by)
+        if (str_list_has(&shard->labels, series.v[i].name) != shard->by)
             continue;
         xxh64_add(&x, series.v[i].name);
         xxh64_add(&x, STR("\xff"));
         xxh64_add(&x, series.v[i].value);
         xxh64_add(&x, STR("\xff"));
     }
-    return xxh64_value(&x) % total == index;
+    return xxh64_value(&x) % (uint64_t)shard->total == (uint64_t)shard->index;
 }
 
 /* ---- series ---- */
@@ -400,119 +432,126 @@ void store_chunks_order(struct store_chunks *all)
 
 void store_texts_write(struct buf *out, const struct strs *texts, const struct strs *warnings)
 {
-    for (size_t i = 0; i < texts->n; i++)
-        pb_write_str(out, 1, texts->v[i]);
-    for (size_t i = 0; i < warnings->n; i++)
-        pb_write_str(out, 2, warnings->v[i]);
+    Thanos__LabelValuesResponse m = THANOS__LABEL_VALUES_RESPONSE__INIT;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    m.values = proto_from_strs(&a, texts->v, texts->n);
+    m.n_values = texts->n;
+    m.warnings = proto_from_strs(&a, warnings->v, warnings->n);
+    m.n_warnings = warnings->n;
+    proto_encode(out, &m.base);
+    arena_deinit(&a);
 }
 
+static bool copy_texts(struct arena *a, const ProtobufCBinaryData *texts, size_t n,
+                       struct strs *out, struct err *err)
+{
+    size_t bytes = 1;
+    for (size_t i = 0; i < n; i++)
+        bytes += texts[i].len;
+    char *next = arena_try_alloc(a, bytes);
+    struct str *v = arena_try_alloc_array(a, n + 1, sizeof *v);
+    if (!next || !v)
+        return err_set(err, ERR_LIMIT, "too many labels: the query exceeds its memory limit");
+
+    for (size_t i = 0; i < n; i++) {
+        v[i] = str_of(next, texts[i].len);
+        next = mempcpy(next, proto_to_str(texts[i]).p, texts[i].len);
+    }
+    *out = (struct strs){ v, n };
+    return true;
+}
+
+/* The decoder needs several times the size of the result, so it does not use the query's arena. */
 bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
                       struct strs *warnings, struct err *err)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    *texts = (struct strs){ arena_alloc_array(a, pb_count(message, 1), sizeof *texts->v), 0 };
-    *warnings = (struct strs){ arena_alloc_array(a, pb_count(message, 2), sizeof *warnings->v), 0 };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_LEN)
-            texts->v[texts->n++] = f.bytes;
-        if (f.number == 2 && f.type == PB_LEN)
-            warnings->v[warnings->n++] = f.bytes;
-    }
-    return !pb.failed || fail_malformed(err);
+    struct arena scratch;
+    arena_init(&scratch, ARENA_NO_LIMIT);
+    *texts = *warnings = (struct strs){ 0 };
+    const Thanos__LabelValuesResponse *m =
+        proto_decode(&scratch, &thanos__label_values_response__descriptor, message,
+                     PROTO_RESPONSE_MEMORY_MAX, err);
+    const bool ok = m && copy_texts(a, m->values, m->n_values, texts, err) &&
+                    copy_texts(a, m->warnings, m->n_warnings, warnings, err);
+    arena_deinit(&scratch);
+    return ok;
 }
 
 /* ---- Info ---- */
 
-static void write_label_set(struct buf *out, uint32_t field, struct labels ls)
+static Thanos__Info__StoreInfo *store_info_of(struct arena *a, const struct store_info *info)
 {
-    size_t all = pb_begin(out, field);
-    labels_write_pb(out, 1, ls);
-    pb_end(out, all);
+    Thanos__Info__StoreInfo *m = proto_new(a, &thanos__info__store_info__descriptor);
+    m->min_time = info->mint;
+    m->max_time = info->maxt;
+    m->supports_sharding = true;
+    m->supports_without_replica_labels = info->strips_replicas;
+
+    m->n_tsdb_infos = info->spans_count;
+    m->tsdb_infos = arena_alloc_array(a, info->spans_count, sizeof(Thanos__Info__TSDBInfo *));
+    for (size_t i = 0; i < info->spans_count; i++) {
+        m->tsdb_infos[i] = proto_new(a, &thanos__info__tsdbinfo__descriptor);
+        m->tsdb_infos[i]->labels = proto_from_labels(a, info->spans[i].labels);
+        m->tsdb_infos[i]->min_time = info->spans[i].mint;
+        m->tsdb_infos[i]->max_time = info->spans[i].maxt;
+    }
+    return m;
 }
 
-static void write_empty(struct buf *out, uint32_t field, bool there)
+void store_info_write(struct buf *out, const struct store_info *info)
 {
-    if (there)
-        pb_end(out, pb_begin(out, field));
-}
+    Thanos__Info__InfoResponse m = THANOS__INFO__INFO_RESPONSE__INIT;
+    Thanos__Info__Served served = THANOS__INFO__SERVED__INIT;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
 
-void store_info_write(struct buf *out, const struct store_info *i)
-{
-    for (size_t k = 0; k < i->spans_count; k++) {
-        bool again = false;
-        for (size_t j = 0; j < k; j++)
-            again |= labels_eq(i->spans[j].labels, i->spans[k].labels);
-        if (!again)
-            write_label_set(out, 1, i->spans[k].labels);
+    m.label_sets = arena_alloc_array(&a, info->spans_count, sizeof(Thanos__ZLabelSet *));
+    for (size_t i = 0; i < info->spans_count; i++) {
+        bool is_duplicate = false;
+        for (size_t k = 0; k < i; k++)
+            is_duplicate |= labels_eq(info->spans[k].labels, info->spans[i].labels);
+        if (!is_duplicate)
+            m.label_sets[m.n_label_sets++] = proto_from_labels(&a, info->spans[i].labels);
     }
 
-    pb_write_str(out, 2, i->component);
-    if (i->has_store) {
-        size_t store = pb_begin(out, 3);
-        pb_write_i64(out, 1, i->mint);
-        pb_write_i64(out, 2, i->maxt);
-        pb_write_bool(out, 3, true);
-        pb_write_bool(out, 5, i->strips_replicas);
-        for (size_t k = 0; k < i->spans_count; k++) {
-            size_t at = pb_begin(out, 6);
-            write_label_set(out, 1, i->spans[k].labels);
-            pb_write_i64(out, 2, i->spans[k].mint);
-            pb_write_i64(out, 3, i->spans[k].maxt);
-            pb_end(out, at);
-        }
-        pb_end(out, store);
-    }
+    m.componenttype = proto_from_str(info->component);
+    m.store = info->has_store ? store_info_of(&a, info) : NULL;
+    m.rules = info->has_rules ? &served : NULL;
+    m.metric_metadata = info->has_metadata ? &served : NULL;
+    m.targets = info->has_targets ? &served : NULL;
+    m.exemplars = info->has_exemplars ? &served : NULL;
+    m.query = info->has_query ? &served : NULL;
+    m.status = info->has_status ? &served : NULL;
 
-    write_empty(out, 4, i->has_rules);
-    write_empty(out, 5, i->has_metadata);
-    write_empty(out, 6, i->has_targets);
-    write_empty(out, 7, i->has_exemplars);
-    write_empty(out, 8, i->has_query);
-    write_empty(out, 9, i->has_status);
-}
-
-static bool read_store(struct str message, struct store_info *out)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    out->has_store = true;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        out->mint = f.number == 1 ? pb_i64(&f) : out->mint;
-        out->maxt = f.number == 2 ? pb_i64(&f) : out->maxt;
-        out->strips_replicas = f.number == 5 ? pb_bool(&f) : out->strips_replicas;
-    }
-    return !pb.failed;
+    proto_encode(out, &m.base);
+    arena_deinit(&a);
 }
 
 bool store_info_read(struct arena *a, struct str message, struct store_info *out, struct err *err)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    bool ok = true;
-    *out = (struct store_info){ .spans = arena_alloc_array(a, pb_count(message, 1),
-                                                           sizeof *out->spans) };
+    const Thanos__Info__InfoResponse *m = proto_decode(a, &thanos__info__info_response__descriptor,
+                                                       message, PROTO_RESPONSE_MEMORY_MAX, err);
+    if (!m)
+        return false;
 
-    pb_reader_init(&pb, message);
-    while (ok && pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_LEN)
-            ok = read_labels(a, f.bytes, &out->spans[out->spans_count++].labels);
-        out->component = f.number == 2 ? f.bytes : out->component;
-        if (f.number == 3 && f.type == PB_LEN)
-            ok = read_store(f.bytes, out);
-        out->has_rules |= f.number == 4;
-        out->has_metadata |= f.number == 5;
-        out->has_targets |= f.number == 6;
-        out->has_exemplars |= f.number == 7;
-        out->has_query |= f.number == 8;
-        out->has_status |= f.number == 9;
-    }
-
-    for (size_t i = 0; i < out->spans_count; i++) {
-        out->spans[i].mint = out->mint;
-        out->spans[i].maxt = out->maxt;
-    }
-    return (ok && !pb.failed) || fail_malformed(err);
+    *out = (struct store_info){
+        .component = proto_to_str(m->componenttype),
+        .spans = arena_alloc_array(a, m->n_label_sets, sizeof *out->spans),
+        .spans_count = m->n_label_sets,
+        .mint = m->store ? m->store->min_time : 0,
+        .maxt = m->store ? m->store->max_time : 0,
+        .strips_replicas = m->store && m->store->supports_without_replica_labels,
+        .has_store = m->store != NULL,
+        .has_rules = m->rules != NULL,
+        .has_metadata = m->metric_metadata != NULL,
+        .has_targets = m->targets != NULL,
+        .has_exemplars = m->exemplars != NULL,
+        .has_query = m->query != NULL,
+        .has_status = m->status != NULL,
+    };
+    for (size_t i = 0; i < m->n_label_sets; i++)
+        out->spans[i] =
+            (struct store_span){ proto_to_labels(a, m->label_sets[i], NULL), out->mint, out->maxt };
+    return true;
 }

@@ -1,7 +1,8 @@
 /* Encodes and decodes the messages of the thanos.Store and thanos.info.Info services.
  *
  * The functions do no I/O and may be called on any thread. Decoded strings and lists are allocated
- * from the arena or point into the message. Upstream: thanos pkg/store/storepb, pkg/info/infopb. */
+ * from the arena; only those of a series point into the message. The files in proto/ define the
+ * messages. */
 #ifndef TOCSIN_LONGTERM_STOREAPI_MESSAGES_H
 #define TOCSIN_LONGTERM_STOREAPI_MESSAGES_H
 
@@ -22,6 +23,18 @@ enum store_method { STORE_METHOD_SERIES, STORE_METHOD_LABEL_NAMES, STORE_METHOD_
 
 #define STORE_METHODS 3
 extern const struct str store_method_paths[STORE_METHODS]; /* "/thanos.Store/Series", ... */
+
+/* Selects a part of all series by the hash of their labels. A total of 0 selects all series. */
+struct store_shard {
+    int64_t index, total;
+    bool by; /* Hash only `labels`. If false, hash all other labels. */
+    struct str_list labels;
+};
+
+/* The limit on store_shard.labels and store_request.without, which are searched for every label of
+ * every series. */
+#define STORE_LABEL_LIST_MAX 512
+
 struct store_request {
     enum store_method kind;
     int64_t mint, maxt; /* An inclusive range in milliseconds. */
@@ -34,8 +47,8 @@ struct store_request {
     int64_t resolution_ms;
     unsigned aggregates; /* Has bit 1 << part set for each requested part. */
     bool skip_chunks;
-    size_t batch;        /* The number of series per message; 0 means one. */
-    struct str shard_of; /* An encoded ShardInfo, or empty for all series. */
+    size_t batch;             /* The number of series per message; 0 means one. */
+    struct store_shard shard; /* It is only decoded, not encoded. */
 
     /* The step, range, function and grouping. They are only encoded, not decoded. */
     struct select_hints hints;
@@ -45,15 +58,15 @@ struct store_request {
     bool borrows_labels;
 };
 
-/* Decodes a request. Fails with ERR_INVALID if the message or a regular expression is invalid. Call
- * store_request_deinit() even after a failure. */
+/* Decodes a request. Fails with ERR_INVALID if the message or a regular expression is invalid, and
+ * with ERR_LIMIT if it needs too much memory. Call store_request_deinit() even after a failure. */
 MUST_CHECK bool store_request_read(struct arena *a, enum store_method kind, struct str message,
                                    struct store_request *out, struct err *err);
 void store_request_deinit(struct store_request *q);
 void store_request_write(struct buf *out, enum store_method kind, const struct store_request *q);
 
-/* Returns whether the series belongs to the requested shard. */
-bool store_request_wants(const struct store_request *q, struct labels series);
+/* Returns whether the series belongs to the shard. */
+bool store_shard_has(const struct store_shard *shard, struct labels series);
 
 /* ---- responses ---- */
 

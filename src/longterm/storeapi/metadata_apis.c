@@ -1,13 +1,13 @@
 /* Serves the Thanos gRPC APIs for rules, targets, metadata and exemplars from the Prometheus HTTP
  * API. Converts requests to HTTP paths, and JSON responses to protobuf. One table per message maps
- * JSON members to fields. */
+ * JSON members to fields.
+ *
+ * The targets of a large server are hundreds of megabytes of JSON, so the pull parser reads them. */
 #include "longterm/storeapi/metadata_apis_int.h"
 
 #include "base/json/reader.h"
 #include "base/num.h"
 #include "base/url/url.h"
-#include "base/wire/pb.h"
-#include "io/auth/json_members.h"
 
 const struct str metadata_api_methods[METADATA_APIS] = {
     [METADATA_API_RULES] = STR_INIT("/thanos.Rules/Rules"),
@@ -19,47 +19,51 @@ const struct str metadata_api_methods[METADATA_APIS] = {
 
 /* ---- requests ---- */
 
-struct api_request {
-    uint64_t choice; /* The rule type or target state. */
-    struct str text; /* The metric name or query. */
-    int64_t limit, start, end;
-};
-
-static void param_choice(struct buf *b, const char *name, uint64_t choice, const char *one,
+static void param_choice(struct buf *b, const char *name, unsigned choice, const char *one,
                          const char *two)
 {
     if (choice == 1 || choice == 2)
         buf_printf(b, "&%s=%s", name, choice == 1 ? one : two);
 }
 
-static void write_path(enum metadata_api t, const struct api_request *q, struct buf *b)
+static void write_path(enum metadata_api t, const void *request, struct buf *b)
 {
     switch (t) {
-    case METADATA_API_RULES:
+    case METADATA_API_RULES: {
+        const Thanos__RulesRequest *q = request;
         buf_c(b, "rules?");
-        param_choice(b, "type", q->choice, "alert", "record");
+        param_choice(b, "type", q->type, "alert", "record");
         break;
-    case METADATA_API_TARGETS:
+    }
+    case METADATA_API_TARGETS: {
+        const Thanos__TargetsRequest *q = request;
         buf_c(b, "targets?");
-        param_choice(b, "state", q->choice, "active", "dropped");
+        param_choice(b, "state", q->state, "active", "dropped");
         break;
-    case METADATA_API_METADATA:
+    }
+    case METADATA_API_METADATA: {
+        const Thanos__MetricMetadataRequest *q = request;
         buf_c(b, "metadata?");
-        if (q->text.n)
-            http_form_add(b, "metric", q->text);
+        if (q->metric.len)
+            http_form_add(b, "metric", proto_to_str(q->metric));
         if (q->limit >= 0)
-            buf_printf(b, "&limit=%lld", (long long)q->limit);
+            buf_printf(b, "&limit=%d", q->limit);
         break;
-    case METADATA_API_EXEMPLARS:
+    }
+    case METADATA_API_EXEMPLARS: {
+        const Thanos__ExemplarsRequest *q = request;
         buf_c(b, "query_exemplars?");
-        http_form_add(b, "query", q->text);
+        http_form_add(b, "query", proto_to_str(q->query));
         buf_printf(b, "&start=%.3f&end=%.3f", (double)q->start / 1000, (double)q->end / 1000);
         break;
-    case METADATA_API_STATISTICS:
+    }
+    case METADATA_API_STATISTICS: {
+        const Thanos__TSDBStatisticsRequest *q = request;
         buf_c(b, "status/tsdb?");
         if (q->limit > 0)
-            buf_printf(b, "&limit=%lld", (long long)q->limit);
+            buf_printf(b, "&limit=%d", q->limit);
         break;
+    }
     case METADATA_APIS:
         break;
     }
@@ -67,28 +71,20 @@ static void write_path(enum metadata_api t, const struct api_request *q, struct 
 
 bool metadata_api_path(enum metadata_api t, struct str message, struct buf *out, struct err *err)
 {
-    struct api_request q = { .text = STR_EMPTY };
-    struct pb_reader pb;
-    struct pb_field f;
-
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            q.choice = f.value;
-        else if (f.number == 1 && f.type == PB_LEN)
-            q.text = f.bytes;
-        else if (f.number == 2 && t == METADATA_API_EXEMPLARS)
-            q.start = pb_i64(&f);
-        else if (f.number == 2)
-            q.limit = pb_i64(&f);
-        else if (f.number == 3)
-            q.end = pb_i64(&f);
-    }
-
-    if (pb.failed)
-        return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
-    write_path(t, &q, out);
-    return true;
+    static const ProtobufCMessageDescriptor *const types[METADATA_APIS] = {
+        [METADATA_API_RULES] = &thanos__rules_request__descriptor,
+        [METADATA_API_TARGETS] = &thanos__targets_request__descriptor,
+        [METADATA_API_METADATA] = &thanos__metric_metadata_request__descriptor,
+        [METADATA_API_EXEMPLARS] = &thanos__exemplars_request__descriptor,
+        [METADATA_API_STATISTICS] = &thanos__tsdbstatistics_request__descriptor,
+    };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    const void *request = proto_decode(&a, types[t], message, PROTO_REQUEST_MEMORY_MAX, err);
+    if (request)
+        write_path(t, request, out);
+    arena_deinit(&a);
+    return request != NULL;
 }
 
 /* ---- responses ---- */
@@ -119,109 +115,177 @@ bool metadata_api_data(struct arena *a, struct str body, int status, struct str 
     return ok || err_wrap(err, "the answer of Prometheus");
 }
 
-#define FIELD(name_, number_, kind_, ...)                                                          \
-    { .name = (name_), .number = (number_), .kind = (kind_), __VA_ARGS__ }
-#define MESSAGE(fields_) { fields_, ARRAY_LEN(fields_) }
+/* Sets *result and *warning from a response whose oneof has these two alternatives. */
+#define SPLIT_RESPONSE(type, prefix, RESULT, member)                                               \
+    do {                                                                                           \
+        const type *m = response;                                                                  \
+        if (m->result_case == prefix##__RESULT_##RESULT)                                           \
+            *result = &m->member->base;                                                            \
+        else if (m->result_case == prefix##__RESULT_WARNING)                                       \
+            *warning = proto_to_str(m->warning);                                                   \
+    } while (0)
+
+bool metadata_api_response_read(struct arena *a, enum metadata_api t, struct str message,
+                                ProtobufCMessage **result, struct str *warning, struct err *err)
+{
+    static const ProtobufCMessageDescriptor *const types[METADATA_APIS] = {
+        [METADATA_API_RULES] = &thanos__rules_response__descriptor,
+        [METADATA_API_TARGETS] = &thanos__targets_response__descriptor,
+        [METADATA_API_METADATA] = &thanos__metric_metadata_response__descriptor,
+        [METADATA_API_EXEMPLARS] = &thanos__exemplars_response__descriptor,
+    };
+    ASSERT(types[t]);
+    *result = NULL;
+    *warning = STR_EMPTY;
+    const void *response = proto_decode(a, types[t], message, PROTO_RESPONSE_MEMORY_MAX, err);
+    if (!response)
+        return false;
+
+    if (t == METADATA_API_RULES)
+        SPLIT_RESPONSE(Thanos__RulesResponse, THANOS__RULES_RESPONSE, GROUP, group);
+    else if (t == METADATA_API_TARGETS)
+        SPLIT_RESPONSE(Thanos__TargetsResponse, THANOS__TARGETS_RESPONSE, TARGETS, targets);
+    else if (t == METADATA_API_METADATA)
+        SPLIT_RESPONSE(Thanos__MetricMetadataResponse, THANOS__METRIC_METADATA_RESPONSE, METADATA,
+                       metadata);
+    else
+        SPLIT_RESPONSE(Thanos__ExemplarsResponse, THANOS__EXEMPLARS_RESPONSE, DATA, data);
+    return true;
+}
+
+/* ---- the JSON names of the fields ---- */
+
+#define FIELD(name_, message, member, kind_, ...)                                                  \
+    { .name = (name_), .offset = offsetof(message, member), .kind = (kind_), __VA_ARGS__ }
+#define REPEATED(name_, message, member, descriptor)                                               \
+    FIELD(name_, message, member, OBJECTS, .count_offset = offsetof(message, n_##member),          \
+          .type = &(descriptor))
+#define SCHEMA(name) { &thanos__##name##__descriptor, name##_fields, ARRAY_LEN(name##_fields) }
 
 static const char *const states[] = { "unknown", "inactive", "pending", "firing", NULL };
 static const char *const strategies[] = { "WARN", "ABORT", NULL };
 static const char *const healths[] = { "down", "up", "unknown", NULL };
 
-static const struct schema_field instance_fields[] = {
-    FIELD("labels", 1, LABELS),
-    FIELD("annotations", 2, LABELS),
-    FIELD("state", 3, WORD, .words = states),
-    FIELD("activeAt", 4, TIME),
-    FIELD("value", 5, TEXT),
-    FIELD("partialResponseStrategy", 6, WORD, .words = strategies),
-};
-const struct message_schema schema_alert = MESSAGE(instance_fields);
 static const struct schema_field alert_fields[] = {
-    FIELD("state", 1, WORD, .words = states),
-    FIELD("name", 2, TEXT),
-    FIELD("query", 3, TEXT),
-    FIELD("duration", 4, NUMBER),
-    FIELD("labels", 5, OWN_LABELS),
-    FIELD("annotations", 6, LABELS),
-    FIELD("alerts", 7, OBJECT, .type = &schema_alert),
-    FIELD("health", 8, TEXT),
-    FIELD("lastError", 9, TEXT, .is_optional = true),
-    FIELD("evaluationTime", 10, NUMBER),
-    FIELD("lastEvaluation", 11, TIME),
-    FIELD("keepFiringFor", 12, NUMBER),
+    FIELD("labels", Thanos__Alert, labels, LABELS),
+    FIELD("annotations", Thanos__Alert, annotations, LABELS),
+    FIELD("state", Thanos__Alert, state, WORD, .words = states),
+    FIELD("activeAt", Thanos__Alert, active_at, TIME),
+    FIELD("value", Thanos__Alert, value, TEXT),
+    FIELD("partialResponseStrategy", Thanos__Alert, partial_response_strategy, WORD,
+          .words = strategies),
 };
-const struct message_schema schema_alerting_rule = MESSAGE(alert_fields);
-static const struct schema_field recording_fields[] = {
-    FIELD("name", 1, TEXT),
-    FIELD("query", 2, TEXT),
-    FIELD("labels", 3, OWN_LABELS),
-    FIELD("health", 4, TEXT),
-    FIELD("lastError", 5, TEXT, .is_optional = true),
-    FIELD("evaluationTime", 6, NUMBER),
-    FIELD("lastEvaluation", 7, TIME),
+static const struct schema_field alerting_rule_fields[] = {
+    FIELD("state", Thanos__AlertingRule, state, WORD, .words = states),
+    FIELD("name", Thanos__AlertingRule, name, TEXT),
+    FIELD("query", Thanos__AlertingRule, query, TEXT),
+    FIELD("duration", Thanos__AlertingRule, duration, NUMBER),
+    FIELD("labels", Thanos__AlertingRule, labels, OWN_LABELS),
+    FIELD("annotations", Thanos__AlertingRule, annotations, LABELS),
+    REPEATED("alerts", Thanos__AlertingRule, alerts, thanos__alert__descriptor),
+    FIELD("health", Thanos__AlertingRule, health, TEXT),
+    FIELD("lastError", Thanos__AlertingRule, last_error, TEXT, .is_optional = true),
+    FIELD("evaluationTime", Thanos__AlertingRule, evaluation_time, NUMBER),
+    FIELD("lastEvaluation", Thanos__AlertingRule, last_evaluation, TIME),
+    FIELD("keepFiringFor", Thanos__AlertingRule, keep_firing_for, NUMBER),
 };
-const struct message_schema schema_recording_rule = MESSAGE(recording_fields);
-static const struct schema_field group_fields[] = {
-    FIELD("name", 1, TEXT),
-    FIELD("file", 2, TEXT),
-    FIELD("rules", 3, RULES),
-    FIELD("interval", 4, NUMBER),
-    FIELD("evaluationTime", 5, NUMBER),
-    FIELD("lastEvaluation", 6, TIME),
-    FIELD("partialResponseStrategy", 8, WORD, .words = strategies, .otherwise = 1),
-    FIELD("limit", 9, WHOLE),
+static const struct schema_field recording_rule_fields[] = {
+    FIELD("name", Thanos__RecordingRule, name, TEXT),
+    FIELD("query", Thanos__RecordingRule, query, TEXT),
+    FIELD("labels", Thanos__RecordingRule, labels, OWN_LABELS),
+    FIELD("health", Thanos__RecordingRule, health, TEXT),
+    FIELD("lastError", Thanos__RecordingRule, last_error, TEXT, .is_optional = true),
+    FIELD("evaluationTime", Thanos__RecordingRule, evaluation_time, NUMBER),
+    FIELD("lastEvaluation", Thanos__RecordingRule, last_evaluation, TIME),
 };
-const struct message_schema schema_rule_group = MESSAGE(group_fields);
-static const struct schema_field active_fields[] = {
-    FIELD("discoveredLabels", 1, OWN_LABELS),
-    FIELD("labels", 2, OWN_LABELS),
-    FIELD("scrapePool", 3, TEXT),
-    FIELD("scrapeUrl", 4, TEXT),
-    FIELD("globalUrl", 5, TEXT),
-    FIELD("lastError", 6, TEXT),
-    FIELD("lastScrape", 7, TIME),
-    FIELD("lastScrapeDuration", 8, NUMBER),
-    FIELD("health", 9, WORD, .words = healths),
+static const struct schema_field rule_group_fields[] = {
+    FIELD("name", Thanos__RuleGroup, name, TEXT),
+    FIELD("file", Thanos__RuleGroup, file, TEXT),
+    FIELD("interval", Thanos__RuleGroup, interval, NUMBER),
+    FIELD("evaluationTime", Thanos__RuleGroup, evaluation_time, NUMBER),
+    FIELD("lastEvaluation", Thanos__RuleGroup, last_evaluation, TIME),
+    FIELD("partialResponseStrategy", Thanos__RuleGroup, partial_response_strategy, WORD,
+          .words = strategies, .otherwise = THANOS__PARTIAL_RESPONSE_STRATEGY__ABORT),
+    FIELD("limit", Thanos__RuleGroup, limit, WHOLE),
+    REPEATED("rules", Thanos__RuleGroup, rules, thanos__rule__descriptor),
 };
-const struct message_schema schema_active_target = MESSAGE(active_fields);
-static const struct schema_field dropped_fields[] = { FIELD("discoveredLabels", 1, OWN_LABELS) };
-const struct message_schema schema_dropped_target = MESSAGE(dropped_fields);
-static const struct schema_field targets_fields[] = {
-    FIELD("activeTargets", 1, OBJECT, .type = &schema_active_target),
-    FIELD("droppedTargets", 2, OBJECT, .type = &schema_dropped_target)
+static const struct schema_field active_target_fields[] = {
+    FIELD("discoveredLabels", Thanos__ActiveTarget, discovered_labels, OWN_LABELS),
+    FIELD("labels", Thanos__ActiveTarget, labels, OWN_LABELS),
+    FIELD("scrapePool", Thanos__ActiveTarget, scrape_pool, TEXT),
+    FIELD("scrapeUrl", Thanos__ActiveTarget, scrape_url, TEXT),
+    FIELD("globalUrl", Thanos__ActiveTarget, global_url, TEXT),
+    FIELD("lastError", Thanos__ActiveTarget, last_error, TEXT),
+    FIELD("lastScrape", Thanos__ActiveTarget, last_scrape, TIME),
+    FIELD("lastScrapeDuration", Thanos__ActiveTarget, last_scrape_duration, NUMBER),
+    FIELD("health", Thanos__ActiveTarget, health, WORD, .words = healths),
 };
-static const struct message_schema targets = MESSAGE(targets_fields);
-static const struct schema_field meta_fields[] = { FIELD("type", 1, TEXT), FIELD("help", 2, TEXT),
-                                                   FIELD("unit", 3, TEXT) };
-const struct message_schema schema_metadata = MESSAGE(meta_fields);
-static const struct schema_field exemplar_fields[] = { FIELD("labels", 1, LABELS),
-                                                       FIELD("value", 2, NUMBER),
-                                                       FIELD("timestamp", 3, SECONDS) };
-static const struct message_schema exemplar = MESSAGE(exemplar_fields);
-static const struct schema_field exemplars_fields[] = {
-    FIELD("seriesLabels", 1, OWN_LABELS), FIELD("exemplars", 2, OBJECT, .type = &exemplar)
+static const struct schema_field dropped_target_fields[] = {
+    FIELD("discoveredLabels", Thanos__DroppedTarget, discovered_labels, OWN_LABELS),
 };
-static const struct message_schema exemplars = MESSAGE(exemplars_fields);
-static const struct schema_field head_fields[] = {
-    FIELD("numSeries", 1, WHOLE), FIELD("numLabelPairs", 2, WHOLE), FIELD("chunkCount", 3, WHOLE),
-    FIELD("minTime", 4, WHOLE),   FIELD("maxTime", 5, WHOLE),
+static const struct schema_field target_discovery_fields[] = {
+    REPEATED("activeTargets", Thanos__TargetDiscovery, active_targets,
+             thanos__active_target__descriptor),
+    REPEATED("droppedTargets", Thanos__TargetDiscovery, dropped_targets,
+             thanos__dropped_target__descriptor),
 };
-static const struct message_schema head = MESSAGE(head_fields);
-static const struct schema_field statistic_fields[] = { FIELD("name", 1, TEXT),
-                                                        FIELD("value", 2, WHOLE) };
-static const struct message_schema statistic = MESSAGE(statistic_fields);
+static const struct schema_field meta_fields[] = {
+    FIELD("type", Thanos__Meta, type, TEXT),
+    FIELD("help", Thanos__Meta, help, TEXT),
+    FIELD("unit", Thanos__Meta, unit, TEXT),
+};
+static const struct schema_field exemplar_fields[] = {
+    FIELD("labels", Thanos__Exemplar, labels, LABELS),
+    FIELD("value", Thanos__Exemplar, value, NUMBER),
+    FIELD("timestamp", Thanos__Exemplar, timestamp_ms, SECONDS),
+};
+static const struct schema_field exemplar_data_fields[] = {
+    FIELD("seriesLabels", Thanos__ExemplarData, series_labels, OWN_LABELS),
+    REPEATED("exemplars", Thanos__ExemplarData, exemplars, thanos__exemplar__descriptor),
+};
+static const struct schema_field head_statistics_fields[] = {
+    FIELD("numSeries", Thanos__HeadStatistics, series, WHOLE),
+    FIELD("numLabelPairs", Thanos__HeadStatistics, label_pairs, WHOLE),
+    FIELD("chunkCount", Thanos__HeadStatistics, chunks, WHOLE),
+    FIELD("minTime", Thanos__HeadStatistics, min_time, WHOLE),
+    FIELD("maxTime", Thanos__HeadStatistics, max_time, WHOLE),
+};
+static const struct schema_field statistic_fields[] = {
+    FIELD("name", Thanos__Statistic, name, TEXT),
+    FIELD("value", Thanos__Statistic, value, WHOLE),
+};
 static const struct schema_field statistics_fields[] = {
-    FIELD("headStats", 1, OBJECT, .type = &head),
-    FIELD("seriesCountByMetricName", 2, OBJECT, .type = &statistic),
-    FIELD("labelValueCountByLabelName", 3, OBJECT, .type = &statistic),
-    FIELD("memoryInBytesByLabelName", 4, OBJECT, .type = &statistic),
-    FIELD("seriesCountByLabelValuePair", 5, OBJECT, .type = &statistic),
+    FIELD("headStats", Thanos__Statistics, head, OBJECT,
+          .type = &thanos__head_statistics__descriptor),
+    REPEATED("seriesCountByMetricName", Thanos__Statistics, series_by_metric_name,
+             thanos__statistic__descriptor),
+    REPEATED("labelValueCountByLabelName", Thanos__Statistics, values_by_label_name,
+             thanos__statistic__descriptor),
+    REPEATED("memoryInBytesByLabelName", Thanos__Statistics, bytes_by_label_name,
+             thanos__statistic__descriptor),
+    REPEATED("seriesCountByLabelValuePair", Thanos__Statistics, series_by_label_pair,
+             thanos__statistic__descriptor),
 };
-static const struct message_schema statistics = MESSAGE(statistics_fields);
+
+const struct message_schema *metadata_api_schema(const ProtobufCMessageDescriptor *type)
+{
+    static const struct message_schema schemas[] = {
+        SCHEMA(alert),         SCHEMA(alerting_rule),  SCHEMA(recording_rule),   SCHEMA(rule_group),
+        SCHEMA(active_target), SCHEMA(dropped_target), SCHEMA(target_discovery), SCHEMA(meta),
+        SCHEMA(exemplar),      SCHEMA(exemplar_data),  SCHEMA(head_statistics),  SCHEMA(statistic),
+        SCHEMA(statistics),
+    };
+    size_t i = 0;
+    for (; schemas[i].type != type; i++)
+        ASSERT(i + 1 < ARRAY_LEN(schemas));
+    return &schemas[i];
+}
+
+/* ---- from JSON to messages ---- */
 
 struct sending {
     struct json_reader r;
-    struct arena arena;
+    struct arena arena; /* Holds the message that is being built. */
     struct labels external;
     struct buf out;
     store_send *send;
@@ -229,42 +293,33 @@ struct sending {
     bool gone;
 };
 
-/* ---- single values ---- */
-
-static void write_labels(struct sending *s, uint32_t number, struct labels ls, bool own)
+static Thanos__ZLabelSet *with_external_labels(struct sending *s, struct labels ls)
 {
-    if (own) {
-        struct label *v = arena_alloc_array(&s->arena, ls.n + s->external.n, sizeof *v);
-        for (size_t i = 0; i < ls.n; i++)
-            v[i] = ls.v[i];
-        for (size_t i = 0; i < s->external.n; i++)
-            v[ls.n + i] = s->external.v[i];
-        ls = labels_normalize(v, ls.n + s->external.n); /* Of equal names, the last is kept. */
-    }
-    size_t set = pb_begin(&s->out, number);
-    labels_write_pb(&s->out, 1, ls);
-    pb_end(&s->out, set);
+    struct label *v = arena_alloc_array(&s->arena, ls.n + s->external.n, sizeof *v);
+    for (size_t i = 0; i < ls.n; i++)
+        v[i] = ls.v[i];
+    for (size_t i = 0; i < s->external.n; i++)
+        v[ls.n + i] = s->external.v[i];
+
+    /* Of equal names, the last is kept. */
+    return proto_from_labels(&s->arena, labels_normalize(v, ls.n + s->external.n));
 }
 
-static void convert_time(struct sending *s, uint32_t number)
+static Thanos__Timestamp *read_time(struct sending *s)
 {
     struct str text;
-    struct wire_time t;
+    struct wire_time t = { 0 };
     int32_t offset;
-    if (!jr_str(&s->r, &text))
-        return;
-    if (!rfc3339_parse(text, &t, &offset)) {
+    if (jr_str(&s->r, &text) && !rfc3339_parse(text, &t, &offset))
         jr_fail(&s->r, "\"%.*s\" is not a valid timestamp", STR_ARG(text));
-        return;
-    }
 
-    size_t at = pb_begin(&s->out, number);
-    pb_write_i64(&s->out, 1, t.s);
-    pb_write_i64(&s->out, 2, t.ns);
-    pb_end(&s->out, at);
+    Thanos__Timestamp *timestamp = proto_new(&s->arena, &thanos__timestamp__descriptor);
+    timestamp->seconds = t.s;
+    timestamp->nanos = t.ns;
+    return timestamp;
 }
 
-static double parse_number(struct json_reader *r)
+static double read_number(struct json_reader *r)
 {
     struct str text;
     double v = 0;
@@ -275,197 +330,226 @@ static double parse_number(struct json_reader *r)
     return v;
 }
 
-static void convert_enum(struct sending *s, const struct schema_field *f)
+static int64_t read_seconds_as_ms(struct json_reader *r)
 {
-    struct str text;
-    if (!jr_str(&s->r, &text))
-        return;
-    for (size_t i = 0; f->words[i]; i++)
-        if (str_eq(text, str_c(f->words[i])))
-            pb_write_u64(&s->out, f->number, i);
+    const double ms = read_number(r) * 1000 + 0.5;
+    if (ms > -0x1p63 && ms < 0x1p63)
+        return (int64_t)ms;
+    jr_fail(r, "the timestamp is out of range");
+    return 0;
 }
 
-/* ---- objects ---- */
+static void *read_object(struct sending *s, const ProtobufCMessageDescriptor *type);
 
-static void convert_object(struct sending *s, uint32_t number, const struct message_schema *m);
-
-/* Converts a rule. Its "type" member may come last, so a copy of the reader looks ahead. */
-static void convert_rule(struct sending *s, uint32_t number)
+/* Reads an array of objects, and returns the array of pointers to their messages. */
+static void *read_objects(struct sending *s, const ProtobufCMessageDescriptor *type, size_t *n)
 {
-    struct json_reader lookahead = s->r;
-    struct str type = STR_EMPTY;
-    members_read(&lookahead, (const struct json_member[]){ { "type", .text = &type }, { 0 } }, 0);
-    bool is_alert = str_eq(type, STR("alerting"));
-    size_t rule = pb_begin(&s->out, number);
-    convert_object(s, is_alert ? 2 : 1, is_alert ? &schema_alerting_rule : &schema_recording_rule);
-    pb_end(&s->out, rule);
+    void **v = NULL;
+    size_t capacity = 0;
+    *n = 0;
+    for (jr_array(&s->r); jr_element(&s->r); ++*n) {
+        ARENA_RESERVE(&s->arena, v, capacity, *n + 1);
+        v[*n] = read_object(s, type);
+    }
+    return v;
 }
 
-static void convert_value(struct sending *s, const struct schema_field *f)
+/* Reads a rule. Its "type" member may come last, so a copy of the reader looks ahead. */
+static Thanos__Rule *read_rule(struct sending *s)
 {
-    struct str text;
+    struct json_reader ahead = s->r;
+    struct str key, type = STR_EMPTY;
+    for (jr_object(&ahead); jr_member(&ahead, &key);)
+        if (str_eq(key, STR("type")))
+            jr_str(&ahead, &type);
+        else
+            jr_skip(&ahead);
+
+    Thanos__Rule *rule = proto_new(&s->arena, &thanos__rule__descriptor);
+    if (str_eq(type, STR("alerting"))) {
+        rule->kind_case = THANOS__RULE__KIND_ALERTING;
+        rule->alerting = read_object(s, &thanos__alerting_rule__descriptor);
+    } else {
+        rule->kind_case = THANOS__RULE__KIND_RECORDING;
+        rule->recording = read_object(s, &thanos__recording_rule__descriptor);
+    }
+    return rule;
+}
+
+static void read_field(struct sending *s, const struct schema_field *f, char *message)
+{
+    void *field = message + f->offset;
+    struct str text = STR_EMPTY;
     struct labels ls;
-    int64_t whole;
-    if (jr_take_null(&s->r))
-        return;
     switch (f->kind) {
     case TEXT:
-        if (jr_str(&s->r, &text))
-            pb_write_str(&s->out, f->number, text);
+        jr_str(&s->r, &text);
+        *(ProtobufCBinaryData *)field = proto_from_str(text);
         break;
     case WHOLE:
-        if (jr_i64(&s->r, &whole))
-            pb_write_i64(&s->out, f->number, whole);
+        jr_i64(&s->r, field);
         break;
     case NUMBER:
-        pb_write_f64(&s->out, f->number, parse_number(&s->r));
+        *(double *)field = read_number(&s->r);
         break;
     case SECONDS:
-        pb_write_i64(&s->out, f->number, (int64_t)(parse_number(&s->r) * 1000 + 0.5));
+        *(int64_t *)field = read_seconds_as_ms(&s->r);
         break;
     case TIME:
-        convert_time(s, f->number);
+        *(Thanos__Timestamp **)field = read_time(s);
         break;
     case LABELS:
     case OWN_LABELS:
         labels_read_json(&s->r, &s->arena, &ls);
-        write_labels(s, f->number, ls, f->kind == OWN_LABELS);
+        *(Thanos__ZLabelSet **)field =
+            f->kind == OWN_LABELS ? with_external_labels(s, ls) : proto_from_labels(&s->arena, ls);
         break;
     case WORD:
-        convert_enum(s, f);
+        jr_str(&s->r, &text);
+        for (int i = 0; f->words[i]; i++)
+            if (str_eq(text, str_c(f->words[i])))
+                *(int *)field = i;
         break;
     case OBJECT:
-        if (jr_peek(&s->r) != JR_ARRAY) {
-            convert_object(s, f->number, f->type);
-            break;
-        }
-        jr_array(&s->r);
-        while (jr_element(&s->r))
-            convert_object(s, f->number, f->type);
+        *(void **)field = read_object(s, f->type);
         break;
-    case RULES:
-        jr_array(&s->r);
-        while (jr_element(&s->r))
-            convert_rule(s, f->number);
+    case OBJECTS:
+        *(void **)field = read_objects(s, f->type, (void *)(message + f->count_offset));
         break;
     }
 }
 
-static void convert_object(struct sending *s, uint32_t number, const struct message_schema *m)
+/* Returns the message for the next JSON object. It is incomplete if the reader has failed. */
+static void *read_object(struct sending *s, const ProtobufCMessageDescriptor *type)
 {
-    size_t at = pb_begin(&s->out, number), i;
-    uint32_t seen = 0; /* a bit for each field, and one for others */
+    if (type == &thanos__rule__descriptor)
+        return read_rule(s);
+    const struct message_schema *schema = metadata_api_schema(type);
+    const struct schema_field *const end = schema->fields + schema->n;
+    char *message = proto_new(&s->arena, type);
+    for (const struct schema_field *f = schema->fields; f < end; f++)
+        if (f->kind == WORD)
+            *(int *)(void *)(message + f->offset) = f->otherwise;
+
     struct str key;
-
-    jr_object(&s->r);
-    while (jr_member(&s->r, &key)) {
-        for (i = 0; i < m->n && !str_eq(key, str_c(m->fields[i].name)); i++)
-            ;
-        if (i < m->n)
-            convert_value(s, &m->fields[i]);
-        else
+    for (jr_object(&s->r); jr_member(&s->r, &key);) {
+        const struct schema_field *f = schema->fields;
+        while (f < end && !str_eq(key, str_c(f->name)))
+            f++;
+        if (f == end)
             jr_skip(&s->r);
-        seen |= 1u << i;
+        else if (!jr_take_null(&s->r))
+            read_field(s, f, message);
     }
 
-    for (i = 0; i < m->n; i++) {
-        const struct schema_field *f = &m->fields[i];
-        if (seen & 1u << i)
-            continue;
-        if (f->kind == OWN_LABELS) /* Older Prometheus versions omit empty label sets. */
-            write_labels(s, f->number, (struct labels){ 0 }, true);
-        else if (f->otherwise)
-            pb_write_u64(&s->out, f->number, f->otherwise);
+    /* Older Prometheus versions omit empty label sets. */
+    for (const struct schema_field *f = schema->fields; f < end; f++) {
+        Thanos__ZLabelSet **set = (void *)(message + f->offset);
+        if (f->kind == OWN_LABELS && !*set)
+            *set = proto_from_labels(&s->arena, s->external);
     }
-    pb_end(&s->out, at);
+    return message;
 }
 
 /* ---- complete responses ---- */
 
-static void flush(struct sending *s)
+/* Sends the response unless the JSON was malformed, and frees it. */
+static void send_response(struct sending *s, const ProtobufCMessage *response)
 {
-    s->gone |= s->r.failed || !s->send(s->arg, buf_view(&s->out));
     buf_reset(&s->out);
+    proto_encode(&s->out, response);
+    s->gone |= s->r.failed || !s->send(s->arg, buf_view(&s->out));
+    arena_reset(&s->arena);
 }
 
-static void send_each(struct sending *s, const struct message_schema *m)
+static void send_groups(struct sending *s)
 {
-    jr_array(&s->r);
-    while (!s->gone && jr_element(&s->r)) {
-        convert_object(s, 1, m);
-        flush(s);
+    Thanos__RulesResponse response = THANOS__RULES_RESPONSE__INIT;
+    response.result_case = THANOS__RULES_RESPONSE__RESULT_GROUP;
+    for (jr_array(&s->r); !s->gone && jr_element(&s->r);) {
+        response.group = read_object(s, &thanos__rule_group__descriptor);
+        send_response(s, &response.base);
     }
 }
 
 static void send_rules(struct sending *s)
 {
     struct str key;
-    jr_object(&s->r);
-    while (!s->gone && jr_member(&s->r, &key))
+    for (jr_object(&s->r); !s->gone && jr_member(&s->r, &key);)
         if (str_eq(key, STR("groups")))
-            send_each(s, &schema_rule_group);
+            send_groups(s);
         else
             jr_skip(&s->r);
 }
 
+static void send_targets(struct sending *s)
+{
+    Thanos__TargetsResponse response = THANOS__TARGETS_RESPONSE__INIT;
+    response.result_case = THANOS__TARGETS_RESPONSE__RESULT_TARGETS;
+    response.targets = read_object(s, &thanos__target_discovery__descriptor);
+    send_response(s, &response.base);
+}
+
 static void send_metadata(struct sending *s)
 {
-    struct str key;
-    size_t map = pb_begin(&s->out, 1);
-    jr_object(&s->r);
-    while (jr_member(&s->r, &key)) {
-        size_t entry = pb_begin(&s->out, 1);
-        pb_write_str(&s->out, 1, key);
-        size_t metas = pb_begin(&s->out, 2);
-        jr_array(&s->r);
-        while (jr_element(&s->r))
-            convert_object(s, 2, &schema_metadata);
-        pb_end(&s->out, metas);
-        pb_end(&s->out, entry);
+    Thanos__MetricMetadata all = THANOS__METRIC_METADATA__INIT;
+    size_t capacity = 0;
+    struct str metric;
+    for (jr_object(&s->r); jr_member(&s->r, &metric);) {
+        Thanos__MetricMetadata__Entry *entry =
+            proto_new(&s->arena, &thanos__metric_metadata__entry__descriptor);
+        entry->key = proto_from_str(metric);
+        entry->value = proto_new(&s->arena, &thanos__meta_list__descriptor);
+        entry->value->metas = read_objects(s, &thanos__meta__descriptor, &entry->value->n_metas);
+        ARENA_RESERVE(&s->arena, all.entries, capacity, all.n_entries + 1);
+        all.entries[all.n_entries++] = entry;
     }
 
-    pb_end(&s->out, map);
-    flush(s);
+    Thanos__MetricMetadataResponse response = THANOS__METRIC_METADATA_RESPONSE__INIT;
+    response.result_case = THANOS__METRIC_METADATA_RESPONSE__RESULT_METADATA;
+    response.metadata = &all;
+    send_response(s, &response.base);
+}
+
+static void send_exemplars(struct sending *s)
+{
+    Thanos__ExemplarsResponse response = THANOS__EXEMPLARS_RESPONSE__INIT;
+    response.result_case = THANOS__EXEMPLARS_RESPONSE__RESULT_DATA;
+    for (jr_array(&s->r); !s->gone && jr_element(&s->r);) {
+        response.data = read_object(s, &thanos__exemplar_data__descriptor);
+        send_response(s, &response.base);
+    }
 }
 
 /* Sends the statistics under the empty tenant name. */
 static void send_statistics(struct sending *s)
 {
-    size_t map = pb_begin(&s->out, 1), entry = pb_begin(&s->out, 1);
-    convert_object(s, 2, &statistics);
-    pb_end(&s->out, entry);
-    pb_end(&s->out, map);
-    flush(s);
+    Thanos__TenantStatistics__Entry entry = THANOS__TENANT_STATISTICS__ENTRY__INIT;
+    Thanos__TenantStatistics__Entry *entries[] = { &entry };
+    entry.value = read_object(s, &thanos__statistics__descriptor);
+
+    Thanos__TenantStatistics tenants = THANOS__TENANT_STATISTICS__INIT;
+    tenants.entries = entries;
+    tenants.n_entries = ARRAY_LEN(entries);
+
+    Thanos__TSDBStatisticsResponse response = THANOS__TSDBSTATISTICS_RESPONSE__INIT;
+    response.statistics = &tenants;
+    send_response(s, &response.base);
 }
 
 bool metadata_api_send(enum metadata_api t, struct str data, struct labels external,
                        store_send *send, void *arg, struct err *err)
 {
+    static void (*const senders[METADATA_APIS])(struct sending *) = {
+        [METADATA_API_RULES] = send_rules,           [METADATA_API_TARGETS] = send_targets,
+        [METADATA_API_METADATA] = send_metadata,     [METADATA_API_EXEMPLARS] = send_exemplars,
+        [METADATA_API_STATISTICS] = send_statistics,
+    };
     struct sending s = { .external = external, .send = send, .arg = arg };
     arena_init(&s.arena, ARENA_NO_LIMIT);
     json_reader_init(&s.r, data, &s.arena);
 
-    switch (t) {
-    case METADATA_API_RULES:
-        send_rules(&s);
-        break;
-    case METADATA_API_TARGETS:
-        convert_object(&s, 1, &targets);
-        flush(&s);
-        break;
-    case METADATA_API_METADATA:
-        send_metadata(&s);
-        break;
-    case METADATA_API_EXEMPLARS:
-        send_each(&s, &exemplars);
-        break;
-    case METADATA_API_STATISTICS:
-        send_statistics(&s);
-        break;
-    case METADATA_APIS:
-        break;
-    }
-
+    senders[t](&s);
     bool ok = s.gone && !s.r.failed ? err_set(err, ERR_CANCELLED, "the client has gone")
                                     : jr_finish(&s.r, err);
     buf_deinit(&s.out);

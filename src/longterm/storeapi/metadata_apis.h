@@ -2,12 +2,14 @@
  * JSON of the Prometheus HTTP API. A request becomes the path of a GET below /api/v1/, and the
  * "data" member of the HTTP response becomes response messages.
  *
- * The functions do no I/O and may be called on any thread. Upstream: thanos pkg/rules/rulespb,
- * targets/targetspb, metadata/metadatapb, exemplars/exemplarspb, status/statuspb. */
+ * The functions do no I/O and may be called on any thread. The messages are defined in
+ * proto/metadata_apis.proto. */
 #ifndef TOCSIN_LONGTERM_STOREAPI_METADATA_APIS_H
 #define TOCSIN_LONGTERM_STOREAPI_METADATA_APIS_H
 
 #include "base/json/writer.h"
+#include "longterm/storeapi/proto.h"
+#include "longterm/storeapi/proto/metadata_apis.pb-c.h"
 #include "longterm/storeapi/serve.h"
 #include "model/labels.h"
 
@@ -36,25 +38,17 @@ MUST_CHECK bool metadata_api_data(struct arena *a, struct str body, int status, 
 MUST_CHECK bool metadata_api_send(enum metadata_api t, struct str data, struct labels external,
                                   store_send *send, void *arg, struct err *err);
 
-/* These functions convert messages to JSON as the Thanos HTTP API presents it. The labels in
- * `without` are removed. For a group, the `rules` callback writes the elements of the rules array.
- */
-void store_rule_write_json(struct json_writer *w, struct str rule, const struct str_list *without);
-void store_group_write_json(struct json_writer *w, struct str group,
-                            void (*rules)(void *arg, struct json_writer *w), void *arg);
+/* Decodes one response message of any API except METADATA_API_STATISTICS into the arena. If it has
+ * a result, sets *result to the RuleGroup, TargetDiscovery, MetricMetadata or ExemplarData, and
+ * otherwise to NULL. *warning is empty unless it has a warning. Fails as proto_decode() does. */
+MUST_CHECK bool metadata_api_response_read(struct arena *a, enum metadata_api t, struct str message,
+                                           ProtobufCMessage **result, struct str *warning,
+                                           struct err *err);
 
-/* Writes the alerts of a rule as elements of an open array. A recording rule has none. */
-void store_alerts_write_json(struct json_writer *w, struct str rule);
-void store_target_write_json(struct json_writer *w, struct str target, bool active,
+/* Writes a RuleGroup, Rule, Alert, ActiveTarget, DroppedTarget or Meta as a JSON object, as the
+ * Thanos HTTP API presents it. The labels in `without`, which may be NULL, are removed from rules
+ * and targets. */
+void metadata_api_write_json(struct json_writer *w, const ProtobufCMessage *message,
                              const struct str_list *without);
-void store_meta_write_json(struct json_writer *w, struct str meta);
-
-/* Decodes a label set into the arena, sorted and without the labels in `without`, which may be
- * NULL. */
-void metadata_api_labels(struct arena *a, struct str set, const struct str_list *without,
-                         struct labels *out);
-
-/* Decodes a Timestamp. ns is -1 if the nanoseconds are out of range. */
-struct wire_time metadata_api_time(struct str timestamp);
 
 #endif

@@ -1,37 +1,42 @@
-/* Describes the messages of the metadata APIs as tables, which drive the conversion from JSON to
- * protobuf and back. */
+/* Maps the fields of the generated message structs to JSON members. The tables drive the conversion
+ * in both directions. */
 #ifndef TOCSIN_LONGTERM_STOREAPI_METADATA_APIS_INT_H
 #define TOCSIN_LONGTERM_STOREAPI_METADATA_APIS_INT_H
 
 #include "longterm/storeapi/metadata_apis.h"
 
 enum schema_field_kind {
-    TEXT,
-    WHOLE,
-    NUMBER,
-    SECONDS, /* Seconds in JSON and milliseconds in the message. */
-    TIME,    /* RFC 3339 in JSON and a Timestamp in the message. */
-    LABELS,
-    OWN_LABELS, /* Labels to which the external labels are added. */
+    TEXT,       /* ProtobufCBinaryData */
+    WHOLE,      /* int64_t */
+    NUMBER,     /* double */
+    SECONDS,    /* int64_t milliseconds, which are seconds in JSON. */
+    TIME,       /* A Timestamp, which is RFC 3339 in JSON. */
+    LABELS,     /* A ZLabelSet. */
+    OWN_LABELS, /* A ZLabelSet to which the external labels are added. */
     WORD,       /* An enum whose value is an index into `words`. */
-    OBJECT,     /* An object or an array of objects. */
-    RULES,      /* an array of rules of both types */
+    OBJECT,     /* A message. */
+    OBJECTS,    /* A repeated message. */
 };
-struct message_schema;
+
 struct schema_field {
-    const char *name;
-    uint32_t number;
+    const char *name; /* The name of the JSON member. */
     enum schema_field_kind kind;
-    const struct message_schema *type;
+    size_t offset;
+    size_t count_offset;                    /* OBJECTS */
+    const ProtobufCMessageDescriptor *type; /* OBJECT and OBJECTS */
     const char *const *words;
-    uint64_t otherwise; /* The value of an enum that is absent from the JSON. */
-    bool is_optional;   /* The member is omitted from the JSON if the field is absent. */
+    int otherwise;    /* The value of an enum that is absent from the JSON. */
+    bool is_optional; /* The member is omitted from the JSON if the text is empty. */
 };
+
 struct message_schema {
+    const ProtobufCMessageDescriptor *type;
     const struct schema_field *fields;
     size_t n;
 };
-extern const struct message_schema schema_rule_group, schema_alerting_rule, schema_recording_rule,
-    schema_alert, schema_active_target, schema_dropped_target, schema_metadata;
+
+/* Returns the table of a message type, which must have one. A Rule has none, because in JSON it is
+ * the object of its recording or alerting rule with the additional member "type". */
+const struct message_schema *metadata_api_schema(const ProtobufCMessageDescriptor *type);
 
 #endif

@@ -1,8 +1,5 @@
-/* Implements gRPC server reflection, from which tools such as grpcurl learn how to call Store, Info
- * and Health.
- *
- * The function has no state and may be called on any thread. Upstream: grpc/grpc-proto
- * grpc/reflection/v1, protobuf's descriptor.proto. */
+/* Implements gRPC server reflection, from which tools such as grpcurl learn how to call the
+ * services. The function may be called on any thread. */
 #ifndef TOCSIN_LONGTERM_STOREAPI_REFLECTION_H
 #define TOCSIN_LONGTERM_STOREAPI_REFLECTION_H
 

@@ -187,7 +187,7 @@ static bool gather_part(struct serving *s, const struct store_part *p, struct er
         struct labels ls = final_labels(&s->scratch, series->labels, p->external, &s->q.without);
         if (s->arena.used_bytes > s->memory_max)
             return err_set(err, ERR_LIMIT, "too many series; use narrower matchers");
-        if (s->q.shard_of.n == 0 || store_request_wants(&s->q, ls))
+        if (store_shard_has(&s->q.shard, ls))
             row = add_series(s, row, ls, series);
         if (has_too_many_series(s))
             return err_set(err, ERR_LIMIT, "more than the limit of %llu series in one request",

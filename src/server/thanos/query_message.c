@@ -1,144 +1,127 @@
-/* Encodes and decodes thanos.Query requests and responses with base/wire/pb.h. */
+/* Converts between thanos.Query messages and the types of the query and rule engines. */
 #include "server/thanos/query_message.h"
 
-#include "base/wire/pb.h"
 #include "longterm/remote/histogram.h"
+#include "longterm/storeapi/proto.h"
+#include "longterm/storeapi/proto/query.pb-c.h"
 
 #define WARNINGS_MAX 20 /* A response may have a warning for every series. */
-
-/* ---- requests ---- */
-
-/* The numbers of equal fields in QueryRequest and QueryRangeRequest. */
-struct request_fields {
-    uint32_t start, end, step, timeout, resolution, replica_label, stores, dedup, partial, shard,
-        lookback, batch;
-};
-static const struct request_fields instant_fields = { .start = 2,
-                                                      .timeout = 3,
-                                                      .resolution = 4,
-                                                      .replica_label = 5,
-                                                      .stores = 6,
-                                                      .dedup = 7,
-                                                      .partial = 8,
-                                                      .shard = 11,
-                                                      .lookback = 12,
-                                                      .batch = 15 };
-static const struct request_fields range_fields = { .start = 2,
-                                                    .end = 3,
-                                                    .step = 4,
-                                                    .timeout = 5,
-                                                    .resolution = 6,
-                                                    .replica_label = 7,
-                                                    .stores = 8,
-                                                    .dedup = 9,
-                                                    .partial = 10,
-                                                    .shard = 13,
-                                                    .lookback = 14,
-                                                    .batch = 17 };
-
-static void decode_varint_field(const struct request_fields *n, const struct pb_field *f,
-                                struct query_request *out)
-{
-    const struct {
-        uint32_t number;
-        int64_t *to;
-    } numbers[] = { { n->start, &out->start_s },
-                    { n->end, &out->end_s },
-                    { n->step, &out->step_s },
-                    { n->timeout, &out->timeout_s },
-                    { n->resolution, &out->resolution_s },
-                    { n->lookback, &out->lookback_s } };
-    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
-        if (f->number == numbers[i].number)
-            *numbers[i].to = pb_i64(f);
-    if (f->number == n->dedup)
-        out->dedup = pb_bool(f);
-    else if (f->number == n->partial)
-        out->partial = pb_bool(f);
-    else if (f->number == n->batch && pb_i64(f) > 0)
-        out->batch = (size_t)f->value;
-}
 
 /* Sums of times in milliseconds must not overflow. */
 #define SECONDS_MAX (INT64_MAX / 1000 / 8)
 
-bool query_request_read(struct arena *a, bool is_range, struct str message,
-                        struct query_request *out, struct err *err)
+/* ---- requests ---- */
+
+/* Copies the fields that QueryRequest and QueryRangeRequest share, in either direction. */
+#define READ_COMMON_FIELDS(a, m)                                                                   \
+    ((struct query_request){                                                                       \
+        .query = proto_to_str((m)->query),                                                         \
+        .timeout_s = (m)->timeout_seconds,                                                         \
+        .resolution_s = (m)->max_resolution_seconds,                                               \
+        .lookback_s = (m)->lookback_delta_seconds,                                                 \
+        .replica_labels = { proto_to_strs((a), (m)->replica_labels, (m)->n_replica_labels),        \
+                            (m)->n_replica_labels },                                               \
+        .dedup = (m)->enable_dedup,                                                                \
+        .partial = (m)->enable_partial_response,                                                   \
+        .batch = (m)->response_batch_size > 0 ? (size_t)(m)->response_batch_size : 0 })
+
+#define SET_COMMON_FIELDS(a, m, q)                                                                 \
+    do {                                                                                           \
+        (m)->query = proto_from_str((q)->query);                                                   \
+        (m)->timeout_seconds = (q)->timeout_s;                                                     \
+        (m)->max_resolution_seconds = (q)->resolution_s;                                           \
+        (m)->lookback_delta_seconds = (q)->lookback_s;                                             \
+        (m)->replica_labels = proto_from_strs((a), (q)->replica_labels.v, (q)->replica_labels.n);  \
+        (m)->n_replica_labels = (q)->replica_labels.n;                                             \
+        (m)->enable_dedup = (q)->dedup;                                                            \
+        (m)->enable_partial_response = (q)->partial;                                               \
+        (m)->response_batch_size = (int64_t)(q)->batch;                                            \
+    } while (0)
+
+static bool check_request(const struct query_request *q, Thanos__StoreMatchers *const *stores,
+                          size_t stores_count, const Thanos__ShardInfo *shard, struct err *err)
 {
-    const struct request_fields *n = is_range ? &range_fields : &instant_fields;
-    struct pb_reader pb;
-    struct pb_field f;
-    *out = (struct query_request){ .is_range = is_range };
-    struct str *v = arena_alloc_array(a, pb_count(message, n->replica_label), sizeof *v);
-    out->replica_labels.v = v;
+    for (size_t i = 0; i < stores_count; i++)
+        if (stores[i]->n_matchers)
+            return err_set(err, ERR_INVALID, "store matchers are not served");
+    if (shard && shard->total_shards)
+        return err_set(err, ERR_INVALID, "shards of a query are not served");
 
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.type == PB_VARINT)
-            decode_varint_field(n, &f, out);
-        else if (f.type != PB_LEN)
-            continue;
-        else if (f.number == 1)
-            out->query = f.bytes;
-        else if (f.number == n->replica_label)
-            v[out->replica_labels.n++] = f.bytes;
-        else if (f.bytes.n && (f.number == n->stores || f.number == n->shard))
-            return err_set(err, ERR_INVALID, "%s are not served",
-                           f.number == n->stores ? "store matchers" : "shards of a query");
-    }
-
-    const int64_t times[] = { out->start_s, out->end_s, out->step_s, out->resolution_s,
-                              out->lookback_s };
+    const int64_t times[] = { q->start_s, q->end_s, q->step_s, q->resolution_s, q->lookback_s };
     for (size_t i = 0; i < ARRAY_LEN(times); i++)
         if (times[i] > SECONDS_MAX || times[i] < -SECONDS_MAX)
             return err_set(err, ERR_INVALID, "%lld seconds are out of range", (long long)times[i]);
-    return !pb.failed || err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
+    return true;
+}
+
+bool query_request_read(struct arena *a, bool is_range, struct str message,
+                        struct query_request *out, struct err *err)
+{
+    const void *decoded = proto_decode(
+        a, is_range ? &thanos__query_range_request__descriptor : &thanos__query_request__descriptor,
+        message, PROTO_REQUEST_MEMORY_MAX, err);
+    if (!decoded)
+        return false;
+
+    if (is_range) {
+        const Thanos__QueryRangeRequest *m = decoded;
+        *out = READ_COMMON_FIELDS(a, m);
+        out->is_range = true;
+        out->start_s = m->start_time_seconds;
+        out->end_s = m->end_time_seconds;
+        out->step_s = m->interval_seconds;
+        return check_request(out, m->store_matchers, m->n_store_matchers, m->shard_info, err);
+    }
+    const Thanos__QueryRequest *m = decoded;
+    *out = READ_COMMON_FIELDS(a, m);
+    out->start_s = m->time_seconds;
+    return check_request(out, m->store_matchers, m->n_store_matchers, m->shard_info, err);
 }
 
 void query_request_write(struct buf *out, const struct query_request *q)
 {
-    const struct request_fields *n = q->is_range ? &range_fields : &instant_fields;
-    const struct {
-        uint32_t number;
-        int64_t v;
-    } numbers[] = { { n->start, q->start_s },
-                    { n->end, q->end_s },
-                    { n->step, q->step_s },
-                    { n->timeout, q->timeout_s },
-                    { n->resolution, q->resolution_s },
-                    { n->lookback, q->lookback_s },
-                    { n->dedup, q->dedup },
-                    { n->partial, q->partial },
-                    { n->batch, (int64_t)q->batch } };
-
-    pb_write_str(out, 1, q->query);
-    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
-        if (numbers[i].number && numbers[i].v)
-            pb_write_i64(out, numbers[i].number, numbers[i].v);
-    for (size_t i = 0; i < q->replica_labels.n; i++)
-        pb_write_str(out, n->replica_label, q->replica_labels.v[i]);
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    if (q->is_range) {
+        Thanos__QueryRangeRequest m = THANOS__QUERY_RANGE_REQUEST__INIT;
+        SET_COMMON_FIELDS(&a, &m, q);
+        m.start_time_seconds = q->start_s;
+        m.end_time_seconds = q->end_s;
+        m.interval_seconds = q->step_s;
+        proto_encode(out, &m.base);
+    } else {
+        Thanos__QueryRequest m = THANOS__QUERY_REQUEST__INIT;
+        SET_COMMON_FIELDS(&a, &m, q);
+        m.time_seconds = q->start_s;
+        proto_encode(out, &m.base);
+    }
+    arena_deinit(&a);
 }
 
 /* ---- encoding responses ---- */
 
-enum { RESPONSE_WARNING = 1, RESPONSE_SERIES = 2, RESPONSE_BATCH = 4 };
-
-static void write_series(struct buf *out, uint32_t number, const struct promql_series *s)
+static Thanos__TimeSeries *series_message(struct arena *a, const struct promql_series *s)
 {
-    size_t series = pb_begin(out, number), at;
-    labels_write_pb(out, 1, s->labels);
+    Thanos__TimeSeries *m = proto_new(a, &thanos__time_series__descriptor);
+    m->labels = proto_from_labels(a, s->labels)->labels;
+    m->n_labels = s->labels.n;
+
+    m->samples = arena_alloc_array(a, s->n, sizeof(Thanos__Sample *));
+    m->n_samples = s->n;
     for (size_t i = 0; i < s->n; i++) {
-        at = pb_begin(out, 2);
-        pb_write_f64(out, 1, s->v[i]);
-        pb_write_i64(out, 2, s->t[i]);
-        pb_end(out, at);
+        m->samples[i] = proto_new(a, &thanos__sample__descriptor);
+        m->samples[i]->value = s->v[i];
+        m->samples[i]->timestamp_ms = s->t[i];
     }
+
+    m->histograms = arena_alloc_array(a, s->hn, sizeof *m->histograms);
+    m->n_histograms = s->hn;
     for (size_t i = 0; i < s->hn; i++) {
-        at = pb_begin(out, 4);
-        histogram_message_write(out, s->ht[i], NULL, s->h[i]);
-        pb_end(out, at);
+        struct buf encoded = { 0 };
+        histogram_message_write(&encoded, s->ht[i], NULL, s->h[i]);
+        m->histograms[i] = proto_from_str(arena_str_take(a, &encoded));
     }
-    pb_end(out, series);
+    return m;
 }
 
 void query_result_send(const struct promql_result *r, size_t batch,
@@ -146,54 +129,43 @@ void query_result_send(const struct promql_result *r, size_t batch,
 {
     const struct promql_series scalar = { .t = &r->t, .v = &r->scalar, .n = 1 };
     const struct promql_series *v = r->type == PROMQL_SCALAR ? &scalar : r->series;
-    size_t n = r->type == PROMQL_SCALAR ? 1 : r->n;
+    const size_t n = r->type == PROMQL_SCALAR ? 1 : r->n;
+    Thanos__QueryResponse response;
     struct buf b = { 0 };
+    struct arena a;
     bool wanted = true;
+    thanos__query_response__init(&response);
+    arena_init(&a, ARENA_NO_LIMIT);
 
     for (size_t i = 0; wanted && i < r->warnings.n; i++, buf_reset(&b)) {
-        pb_write_str(&b, RESPONSE_WARNING, r->warnings.v[i]);
+        response.result_case = THANOS__QUERY_RESPONSE__RESULT_WARNING;
+        response.warning = proto_from_str(r->warnings.v[i]);
+        proto_encode(&b, &response.base);
         wanted = send(arg, buf_view(&b));
     }
 
-    for (size_t i = 0; wanted && i < n; buf_reset(&b)) {
+    for (size_t i = 0; wanted && i < n; buf_reset(&b), arena_reset(&a)) {
         if (batch <= 1) {
-            write_series(&b, RESPONSE_SERIES, &v[i++]);
+            response.result_case = THANOS__QUERY_RESPONSE__RESULT_SERIES;
+            response.series = series_message(&a, &v[i++]);
         } else {
-            size_t at = pb_begin(&b, RESPONSE_BATCH);
-            for (size_t k = 0; k < batch && i < n; k++)
-                write_series(&b, 1, &v[i++]);
-            pb_end(&b, at);
+            Thanos__TimeSeriesBatch *m = proto_new(&a, &thanos__time_series_batch__descriptor);
+            m->n_series = batch < n - i ? batch : n - i;
+            m->series = arena_alloc_array(&a, m->n_series, sizeof(Thanos__TimeSeries *));
+            for (size_t k = 0; k < m->n_series; k++)
+                m->series[k] = series_message(&a, &v[i++]);
+            response.result_case = THANOS__QUERY_RESPONSE__RESULT_BATCH;
+            response.batch = m;
         }
+        proto_encode(&b, &response.base);
         wanted = send(arg, buf_view(&b));
     }
+
+    arena_deinit(&a);
     buf_deinit(&b);
 }
 
 /* ---- decoding responses ---- */
-
-static bool read_label(struct arena *a, struct str message, struct label *out)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    *out = (struct label){ 0 };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.type == PB_LEN && (f.number == 1 || f.number == 2))
-            *(f.number == 1 ? &out->name : &out->value) = arena_str(a, f.bytes);
-    return !pb.failed;
-}
-
-static bool read_float(struct str message, double *out)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    *out = 0;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.number == 1 && f.type == PB_I64)
-            *out = pb_f64(&f);
-    return !pb.failed;
-}
 
 static bool read_histogram(struct arena *a, struct str message, const struct float_histogram **out,
                            struct err *err)
@@ -210,31 +182,17 @@ static bool read_histogram(struct arena *a, struct str message, const struct flo
     return float_histogram_check(h, err);
 }
 
-static bool read_series(struct arena *a, struct str message, struct query_found *out,
-                        struct err *err)
+/* Adds the series with its last sample or histogram. */
+static bool add_series(struct arena *a, struct arena *scratch, const Thanos__TimeSeries *m,
+                       struct query_found *out, struct err *err)
 {
-    struct pb_reader pb;
-    struct pb_field f;
+    const Thanos__ZLabelSet labels = { .labels = m->labels, .n_labels = m->n_labels };
     ARENA_RESERVE(a, out->v, out->capacity, out->n + 1);
-    struct rule_element *x = memset(&out->v[out->n++], 0, sizeof *x);
-    size_t n = 0;
-    bool ok = true;
-    struct label *v = arena_alloc_array(a, pb_count(message, 1), sizeof *v);
-
-    pb_reader_init(&pb, message);
-    while (ok && pb_next(&pb, &f)) {
-        if (f.type != PB_LEN)
-            continue;
-        if (f.number == 1)
-            ok = read_label(a, f.bytes, &v[n++]);
-        else if (f.number == 2)
-            ok = read_float(f.bytes, &x->v);
-        else if (f.number == 4 && !read_histogram(a, f.bytes, &x->h, err))
-            return false;
-    }
-
-    x->labels = labels_normalize(v, n);
-    return (ok && !pb.failed) || err_set(err, ERR_INVALID, "malformed series in query response");
+    struct rule_element *x = &out->v[out->n++];
+    *x = (struct rule_element){ .labels = labels_copy(a, proto_to_labels(scratch, &labels, NULL)),
+                                .v = m->n_samples ? m->samples[m->n_samples - 1]->value : 0 };
+    return m->n_histograms == 0 ||
+           read_histogram(a, proto_to_str(m->histograms[m->n_histograms - 1]), &x->h, err);
 }
 
 static void add_warning(struct arena *a, struct query_found *out, struct str text)
@@ -247,31 +205,22 @@ static void add_warning(struct arena *a, struct query_found *out, struct str tex
     out->warnings.v = v;
 }
 
-static bool read_batch(struct arena *a, struct str message, struct query_found *out,
-                       struct err *err)
-{
-    struct pb_reader pb;
-    pb_reader_init(&pb, message);
-    for (struct str series; pb_next_bytes(&pb, 1, &series);)
-        if (!read_series(a, series, out, err))
-            return false;
-    return !pb.failed || err_set(err, ERR_INVALID, "malformed series batch in query response");
-}
-
 bool query_found_read(struct arena *a, struct str message, struct query_found *out, struct err *err)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    bool ok = true;
-    pb_reader_init(&pb, message);
-    while (ok && pb_next(&pb, &f)) {
-        if (f.type == PB_LEN && f.number == RESPONSE_WARNING)
-            add_warning(a, out, f.bytes);
-        else if (f.type == PB_LEN && f.number == RESPONSE_SERIES)
-            ok = read_series(a, f.bytes, out, err);
-        else if (f.type == PB_LEN && f.number == RESPONSE_BATCH)
-            ok = read_batch(a, f.bytes, out, err);
-    }
-    return ok &&
-           (!pb.failed || err_set(err, ERR_INVALID, "the response is not a valid QueryResponse"));
+    struct arena scratch;
+    arena_init(&scratch, ARENA_NO_LIMIT);
+    const Thanos__QueryResponse *m = proto_decode(&scratch, &thanos__query_response__descriptor,
+                                                  message, PROTO_RESPONSE_MEMORY_MAX, err);
+    bool ok = m != NULL;
+
+    if (ok && m->result_case == THANOS__QUERY_RESPONSE__RESULT_WARNING)
+        add_warning(a, out, proto_to_str(m->warning));
+    else if (ok && m->result_case == THANOS__QUERY_RESPONSE__RESULT_SERIES)
+        ok = add_series(a, &scratch, m->series, out, err);
+    else if (ok && m->result_case == THANOS__QUERY_RESPONSE__RESULT_BATCH)
+        for (size_t i = 0; ok && i < m->batch->n_series; i++)
+            ok = add_series(a, &scratch, m->batch->series[i], out, err);
+
+    arena_deinit(&scratch);
+    return ok;
 }

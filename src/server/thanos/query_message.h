@@ -1,8 +1,8 @@
 /* Encodes and decodes the messages of the thanos.Query gRPC service, which rulers call and queriers
  * serve.
  *
- * The functions do no I/O and may be called on any thread. Upstream: thanos
- * pkg/api/query/querypb/query.proto. */
+ * The functions do no I/O and may be called on any thread. The messages are defined in
+ * longterm/storeapi/proto/query.proto. */
 #ifndef TOCSIN_SERVER_THANOS_QUERY_MESSAGE_H
 #define TOCSIN_SERVER_THANOS_QUERY_MESSAGE_H
 
@@ -22,7 +22,7 @@ struct query_request {
     size_t batch; /* The number of series per message; 0 means one. */
 };
 
-/* Decodes a request whose strings point into the message. Fails with ERR_INVALID if it is malformed
+/* Decodes a request into the arena. Fails with ERR_INVALID if it is malformed
  * or uses store matchers or sharding, which are unsupported. */
 MUST_CHECK bool query_request_read(struct arena *a, bool is_range, struct str message,
                                    struct query_request *out, struct err *err);

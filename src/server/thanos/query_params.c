@@ -4,7 +4,6 @@
 #include "base/json/reader.h"
 #include "base/num.h"
 #include "base/regex/effort.h"
-#include "base/wire/pb.h"
 #include "model/duration.h"
 #include "promql/promql.h"
 
@@ -47,35 +46,32 @@ static bool read_resolution(const struct http_params *ps, const struct query_def
                    "negative 'max_source_resolution' is not accepted. Try a positive integer");
 }
 
-/* Converts the JSON of the shard_info parameter to an encoded ShardInfo. */
-static bool read_shard(const struct http_params *ps, struct arena *a, struct str *out,
+/* Parses the JSON of the shard_info parameter. */
+static bool read_shard(const struct http_params *ps, struct arena *a, struct store_shard *out,
                        struct err *err)
 {
     struct str text = http_param_get(ps, STR("shard_info")), key;
-    struct buf message = { 0 };
     struct json_reader r;
-    int64_t number;
-    bool by;
     if (text.n == 0)
         return true;
 
+    struct str *labels = arena_alloc_array(a, STORE_LABEL_LIST_MAX, sizeof *labels);
+    out->labels.v = labels;
     json_reader_init(&r, text, a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
-        if (str_eq(key, STR("shard_index")) && jr_i64(&r, &number))
-            pb_write_i64(&message, 1, number);
-        else if (str_eq(key, STR("total_shards")) && jr_i64(&r, &number))
-            pb_write_i64(&message, 2, number);
-        else if (str_eq(key, STR("by")) && jr_bool(&r, &by))
-            pb_write_bool(&message, 3, by);
+    for (jr_object(&r); jr_member(&r, &key);) {
+        if (str_eq(key, STR("shard_index")))
+            jr_i64(&r, &out->index);
+        else if (str_eq(key, STR("total_shards")))
+            jr_i64(&r, &out->total);
+        else if (str_eq(key, STR("by")))
+            jr_bool(&r, &out->by);
         else if (str_eq(key, STR("labels")) && jr_array(&r))
-            while (jr_element(&r) && jr_str(&r, &text))
-                pb_write_str(&message, 4, text);
+            while (jr_element(&r) &&
+                   (out->labels.n < STORE_LABEL_LIST_MAX || jr_fail(&r, "too many labels")))
+                jr_str(&r, &labels[out->labels.n++]);
         else
             jr_skip(&r);
     }
-
-    *out = arena_str_take(a, &message);
     return jr_finish(&r, err) || err_wrap(err, "'shard_info' parameter");
 }
 

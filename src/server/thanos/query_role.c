@@ -6,7 +6,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "base/wire/pb.h"
 #include "io/grpc/grpc_server.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
@@ -321,19 +320,6 @@ static bool parse_choice(const struct api_call *c, const char *param, const char
            err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", what, param, STR_ARG(given));
 }
 
-static struct str request_of(struct arena *a, uint64_t parse_choice, struct str metric,
-                             int64_t limit)
-{
-    struct buf b = { 0 };
-    if (parse_choice)
-        pb_write_u64(&b, 1, parse_choice);
-    if (metric.n)
-        pb_write_str(&b, 1, metric);
-    if (limit)
-        pb_write_i64(&b, 2, limit);
-    return arena_str_take(a, &b);
-}
-
 static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only,
                         struct json_writer *w, struct view_api_result *t, struct err *err)
 {
@@ -353,8 +339,10 @@ static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_on
     bool ok = parse_choice(c, "type", "rules", types, ARRAY_LEN(types), &type, err) &&
               query_params_selectors(a, selectors, sets, &f.sets_count, err);
     if (ok) {
-        view_api_request(&r->view, a, METADATA_API_RULES,
-                         request_of(a, alerts_only ? 1 : type, STR_EMPTY, 0), t);
+        Thanos__RulesRequest request = THANOS__RULES_REQUEST__INIT;
+        request.type =
+            alerts_only ? THANOS__RULES_REQUEST__TYPE__ALERT : (Thanos__RulesRequest__Type)type;
+        *t = view_api_request(&r->view, a, METADATA_API_RULES, &request.base);
         view_rules_write(a, t->v, t->n, &f, alerts_only, w);
     }
 
@@ -371,7 +359,10 @@ static bool write_targets(struct query_role *r, struct api_call *c, struct json_
     uint64_t state;
     if (!parse_choice(c, "state", "targets", states, ARRAY_LEN(states), &state, err))
         return false;
-    view_api_request(&r->view, a, METADATA_API_TARGETS, request_of(a, state, STR_EMPTY, 0), t);
+
+    Thanos__TargetsRequest request = THANOS__TARGETS_REQUEST__INIT;
+    request.state = (Thanos__TargetsRequest__State)state;
+    *t = view_api_request(&r->view, a, METADATA_API_TARGETS, &request.base);
     view_targets_write(a, t->v, t->n, &r->defaults.replica_labels, w);
     return true;
 }
@@ -384,8 +375,11 @@ static bool write_metadata(struct query_role *r, struct api_call *c, struct json
     int64_t limit = -1;
     if (given.n && (!num_parse_i64(given, 10, &limit) || limit > INT32_MAX || limit < INT32_MIN))
         return err_set(err, ERR_INVALID, "invalid metric metadata limit='%.*s'", STR_ARG(given));
-    view_api_request(&r->view, a, METADATA_API_METADATA,
-                     request_of(a, 0, http_param_get(&c->params, STR("metric")), limit), t);
+
+    Thanos__MetricMetadataRequest request = THANOS__METRIC_METADATA_REQUEST__INIT;
+    request.metric = proto_from_str(http_param_get(&c->params, STR("metric")));
+    request.limit = (int32_t)limit;
+    *t = view_api_request(&r->view, a, METADATA_API_METADATA, &request.base);
     view_metadata_write(a, t->v, t->n, limit, w);
     return true;
 }
@@ -398,7 +392,6 @@ static bool write_others(void *arg, struct api_call *c, enum api_v1_others what,
               : what == API_V1_METADATA ? write_metadata(arg, c, w, &t, err)
                                         : write_rules(arg, c, what == API_V1_ALERTS, w, &t, err);
     *warnings = t.warnings;
-    view_api_result_deinit(&t);
     return ok;
 }
 

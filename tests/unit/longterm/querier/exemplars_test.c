@@ -22,6 +22,19 @@ static void merge_responses(void)
     messages[messages_count++] = pb_of_text(scenario_more().n ? scenario_more() : scenario_word(1));
 }
 
+/* Decodes the messages of the `merge` steps as the given type. */
+static ProtobufCMessage **decode_all(const ProtobufCMessageDescriptor *type)
+{
+    ProtobufCMessage **v =
+        arena_alloc_array(scenario_arena(), messages_count, sizeof(ProtobufCMessage *));
+    struct err err;
+    for (size_t i = 0; i < messages_count; i++) {
+        v[i] = proto_decode(scenario_arena(), type, messages[i], PROTO_RESPONSE_MEMORY_MAX, &err);
+        assert_non_null(v[i]);
+    }
+    return v;
+}
+
 static struct str_list list_of(const char *option)
 {
     struct str *v = arena_alloc_array(scenario_arena(), 4, sizeof *v);
@@ -50,11 +63,9 @@ static void exemplars(void)
     struct exemplar_series *v;
     size_t n;
     read_sets(&ms);
-    for (size_t i = 0; i < messages_count; i++) {
-        char *copy = mem_dup(messages[i].p, messages[i].n);
-        view_exemplars_add(&all, str_of(copy, messages[i].n), &ms);
-        mem_free(copy);
-    }
+    ProtobufCMessage **data = decode_all(&thanos__exemplar_data__descriptor);
+    for (size_t i = 0; i < messages_count; i++)
+        view_exemplars_add(&all, (const Thanos__ExemplarData *)data[i], &ms);
     view_exemplars_finish(&all, &v, &n);
     for (size_t i = 0; i < n; i++) {
         scenario_print("%s", scenario_show(v[i].labels));
@@ -97,13 +108,14 @@ static void respond(void)
     struct json_writer w;
     json_writer_init(&w, &json);
     if (str_eq(verb, STR("targets")))
-        view_targets_write(scenario_arena(), messages, messages_count, &filter.replica_labels, &w);
+        view_targets_write(scenario_arena(), decode_all(&thanos__target_discovery__descriptor),
+                           messages_count, &filter.replica_labels, &w);
     else if (str_eq(verb, STR("metadata")))
-        view_metadata_write(scenario_arena(), messages, messages_count,
-                            scenario_number("limit", -1), &w);
+        view_metadata_write(scenario_arena(), decode_all(&thanos__metric_metadata__descriptor),
+                            messages_count, scenario_number("limit", -1), &w);
     else
-        view_rules_write(scenario_arena(), messages, messages_count, &filter,
-                         str_eq(verb, STR("alerts")), &w);
+        view_rules_write(scenario_arena(), decode_all(&thanos__rule_group__descriptor),
+                         messages_count, &filter, str_eq(verb, STR("alerts")), &w);
     print_json(&json);
 }
 

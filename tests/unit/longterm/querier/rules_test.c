@@ -2,7 +2,6 @@
  * sidecar. */
 #include "longterm/querier/rules.h"
 
-#include "base/wire/pb.h"
 #include "longterm/storeapi/metadata_apis.h"
 
 #include <math.h>
@@ -15,7 +14,8 @@
 
 struct seen {
     struct arena arena;
-    struct str groups[16];
+    ProtobufCMessage *groups[16];
+    struct str last; /* The most recent encoded response. */
     size_t n;
     struct buf out;
 };
@@ -23,11 +23,11 @@ struct seen {
 static bool receive(void *arg, struct str message)
 {
     struct seen *s = arg;
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, arena_str(&s->arena, message));
-    while (pb_next(&r, &f))
-        s->groups[s->n++] = f.bytes;
+    struct str warning;
+    struct err err;
+    s->last = arena_str(&s->arena, message);
+    assert_true(metadata_api_response_read(&s->arena, METADATA_API_RULES, message,
+                                           &s->groups[s->n++], &warning, &err));
     return true;
 }
 
@@ -100,7 +100,7 @@ static void querier_prefers_the_replica_whose_rule_is_firing(void **state)
     arena_deinit(&s.arena);
 }
 
-static void malformed_rules_api_messages_are_tolerated(void **state)
+static void rules_responses_may_be_odd_truncated_or_warnings(void **state)
 {
     const struct view_rules_filter all = { 0 };
     struct seen s = { 0 };
@@ -109,16 +109,19 @@ static void malformed_rules_api_messages_are_tolerated(void **state)
     add(&s, "a",
         "{\"name\":\"g\",\"file\":\"f\",\"rules\":[{\"name\":\"A\",\"lastEvaluation\":\"2025-03-"
         "15T16:00:01.5Z\",\"alerts\":[{\"labels\":{\"a\":\"b\"}}],\"type\":\"alerting\"}]}");
-    const struct str whole = s.groups[0];
-    struct buf odd = { 0 };
-    pb_write_f64(&odd, 4, NAN);
-    s.groups[0] = buf_view(&odd);
+    ((Thanos__RuleGroup *)s.groups[0])->interval = NAN;
     assert_true(str_contains(str_c(write(&s, &all, false)), STR("\"interval\":0,")));
-    buf_deinit(&odd);
-    for (size_t cut = 0; cut < whole.n; cut++) {
-        s.groups[0] = str_sub(whole, 0, cut);
-        assert_non_null(write(&s, &all, false));
+
+    struct str warning;
+    struct err err;
+    for (size_t cut = 1; cut < s.last.n; cut++) {
+        assert_false(metadata_api_response_read(&s.arena, METADATA_API_RULES,
+                                                str_sub(s.last, 0, cut), s.groups, &warning, &err));
+        assert_int_equal(err.code, ERR_INVALID);
     }
+    assert_true(metadata_api_response_read(&s.arena, METADATA_API_RULES, STR("\x12\x01w"), s.groups,
+                                           &warning, &err));
+    assert_true(!s.groups[0] && str_eq(warning, STR("w")));
     buf_deinit(&s.out);
     arena_deinit(&s.arena);
 }
@@ -128,7 +131,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(querier_merges_the_rules_of_replicas),
         cmocka_unit_test(querier_prefers_the_replica_whose_rule_is_firing),
-        cmocka_unit_test(malformed_rules_api_messages_are_tolerated)
+        cmocka_unit_test(rules_responses_may_be_odd_truncated_or_warnings)
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

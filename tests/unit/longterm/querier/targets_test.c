@@ -2,7 +2,6 @@
  * sidecar. */
 #include "longterm/querier/targets.h"
 
-#include "base/wire/pb.h"
 #include "longterm/storeapi/metadata_apis.h"
 
 #include <setjmp.h>
@@ -14,7 +13,8 @@
 
 struct seen {
     struct arena arena;
-    struct str messages[16];
+    enum metadata_api api;
+    ProtobufCMessage *messages[16];
     size_t n;
     struct buf out;
     struct json_writer w;
@@ -23,11 +23,10 @@ struct seen {
 static bool receive(void *arg, struct str message)
 {
     struct seen *s = arg;
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, arena_str(&s->arena, message));
-    while (pb_next(&r, &f))
-        s->messages[s->n++] = f.bytes;
+    struct str warning;
+    struct err err;
+    assert_true(metadata_api_response_read(&s->arena, s->api, message, &s->messages[s->n++],
+                                           &warning, &err));
     return true;
 }
 
@@ -35,6 +34,7 @@ static void add(struct seen *s, enum metadata_api t, const char *replica, const 
 {
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
+    s->api = t;
     if (!metadata_api_send(t, str_c(json), (struct labels){ &l, 1 }, receive, s, &err))
         fail_msg("%s", err.text);
 }
@@ -92,23 +92,15 @@ static void querier_lists_duplicate_metric_metadata_once(void **state)
             "\"help\":\"i\",\"unit\":\"\"}]}");
 }
 
-static void malformed_targets_api_messages_are_tolerated(void **state)
+static void metadata_entry_without_a_value_is_omitted(void **state)
 {
-    const struct str_list none = { NULL, 0 };
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, METADATA_API_TARGETS, "a",
-        "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"lastScrape\":\"2025-03-15T16:00:01.5Z\","
-        "\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":null}");
-    const struct str whole = s.messages[0];
-    for (size_t cut = 0; cut < whole.n; cut++) {
-        const struct str part = str_sub(whole, 0, cut);
-        view_targets_write(&s.arena, &part, 1, &none, &s.w);
-        view_metadata_write(&s.arena, &part, 1, -1, &s.w);
-    }
-    buf_reset(&s.out);
-    end(&s, "");
+    s.api = METADATA_API_METADATA;
+    receive(&s, STR("\x0a\x05\x0a\x03\x0a\x01m"));
+    view_metadata_write(&s.arena, s.messages, s.n, -1, &s.w);
+    end(&s, "{}");
 }
 
 int main(void)
@@ -116,7 +108,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(querier_prefers_down_then_newest_of_duplicate_targets),
         cmocka_unit_test(querier_lists_duplicate_metric_metadata_once),
-        cmocka_unit_test(malformed_targets_api_messages_are_tolerated)
+        cmocka_unit_test(metadata_entry_without_a_value_is_omitted)
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -65,7 +65,6 @@ static void store_api_series_request_is_decoded_and_encoded(void **state)
 
 static void store_api_request_label_lists_are_bounded(void **state)
 {
-    static const char zeros[8193];
     struct arena a;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -73,9 +72,12 @@ static void store_api_request_label_lists_are_bounded(void **state)
         struct buf without = { 0 }, shard = { 0 };
         struct store_request q;
         struct err err;
-        for (size_t i = 0; i < 512 + more; i++)
+        const size_t mark = pb_begin(&shard, 13);
+        for (size_t i = 0; i < 512 + more; i++) {
             pb_write_str(&without, 14, STR("a"));
-        pb_write_str(&shard, 13, str_of(zeros, 8192 + more));
+            pb_write_str(&shard, 4, STR("a"));
+        }
+        pb_end(&shard, mark);
         assert_int_equal(store_request_read(&a, STORE_METHOD_SERIES, buf_view(&without), &q, &err),
                          !more);
         assert_int_equal(store_request_read(&a, STORE_METHOD_SERIES, buf_view(&shard), &q, &err),
@@ -131,26 +133,16 @@ static void store_api_info_response_is_encoded_and_decoded(void **state)
 
 static void store_api_shards_partition_the_series(void **state)
 {
-    struct buf shard = { 0 };
-    struct store_request q[2] = { 0 };
+    const struct str pod = STR("pod");
+    const struct store_shard first = { 0, 2, true, { &pod, 1 } },
+                             second = { 1, 2, true, { &pod, 1 } };
     (void)state;
-    for (size_t i = 0; i < 2; i++) {
-        size_t from = shard.n;
-        pb_write_u64(&shard, 1, i);
-        pb_write_u64(&shard, 2, 2);
-        pb_write_bool(&shard, 3, true);
-        pb_write_str(&shard, 4, STR("pod"));
-        q[i].shard_of = str_of(NULL, shard.n - from);
-    }
-    q[0].shard_of.p = shard.p;
-    q[1].shard_of.p = shard.p + q[0].shard_of.n;
     for (char c = 'a'; c < 'z'; c++) {
         const struct label l[] = { { STR("job"), STR("x") }, { STR("pod"), str_of(&c, 1) } };
-        assert_int_equal(store_request_wants(&q[0], (struct labels){ l, 2 }) +
-                             store_request_wants(&q[1], (struct labels){ l, 2 }),
+        assert_int_equal(store_shard_has(&first, (struct labels){ l, 2 }) +
+                             store_shard_has(&second, (struct labels){ l, 2 }),
                          1);
     }
-    buf_deinit(&shard);
 }
 
 /* ---- scenario commands (messages use the text format of lib/pb_text.h) ---- */
@@ -174,10 +166,10 @@ static void request(void)
         matchers_write(&b, &q.matchers);
         scenario_print("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", "
                        "resolution %lld, aggregates "
-                       "%#x, skip %d, batch %zu, shard %s.",
+                       "%#x, skip %d, batch %zu, shards %lld.",
                        b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort,
                        STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates, q.skip_chunks,
-                       q.batch, pb_as_text(q.shard_of));
+                       q.batch, (long long)q.shard.total);
         if (scenario_has("hints"))
             q.hints = (struct select_hints){ .step_ms = 7,
                                              .range_ms = 8,
@@ -197,9 +189,13 @@ static void request(void)
 /* shard SHARD_INFO LABELS...: which of the series are wanted */
 static void shard(void)
 {
-    const struct store_request q = { .shard_of = pb_of_text(scenario_word(1)) };
+    struct store_request q;
+    struct err err;
+    const struct str message =
+        pb_of_text(arena_printf(scenario_arena(), "13{%.*s}", STR_ARG(scenario_word(1))));
+    assert_true(store_request_read(scenario_arena(), STORE_METHOD_SERIES, message, &q, &err));
     for (size_t i = 2; scenario_word(i).n; i++)
-        if (store_request_wants(&q, scenario_labels(scenario_word(i))))
+        if (store_shard_has(&q.shard, scenario_labels(scenario_word(i))))
             scenario_print("%s", scenario_word(i).p);
 }
 

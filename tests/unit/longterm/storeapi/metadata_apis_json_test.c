@@ -58,49 +58,46 @@ static void send_topic(void)
         scenario_print_err(&err);
 }
 
-static void write_rules(void *arg, struct json_writer *w)
+static const void *decode(const ProtobufCMessageDescriptor *type, struct str text)
 {
-    jw_str(w, str_c(arg));
+    struct err err;
+    const void *message =
+        proto_decode(scenario_arena(), type, pb_of_text(text), PROTO_REQUEST_MEMORY_MAX, &err);
+    if (!message)
+        fail_msg("%s", err.text);
+    return message;
 }
 
-/* json rule|group|alerts|active|dropped|meta MESSAGE [--without=LABEL] */
+/* json rule|group|alert|active|dropped|meta MESSAGE [--without=LABEL] */
 static void json(void)
 {
-    const struct str what = scenario_word(1), message = pb_of_text(input()),
-                     replica = scenario_option("without");
+    static const struct str names[] = { STR_INIT("rule"),   STR_INIT("group"),   STR_INIT("alert"),
+                                        STR_INIT("active"), STR_INIT("dropped"), STR_INIT("meta") };
+    static const ProtobufCMessageDescriptor *const types[] = {
+        &thanos__rule__descriptor,           &thanos__rule_group__descriptor,
+        &thanos__alert__descriptor,          &thanos__active_target__descriptor,
+        &thanos__dropped_target__descriptor, &thanos__meta__descriptor
+    };
+    const struct str replica = scenario_option("without");
     const struct str_list without = { &replica, replica.n > 0 };
+    const size_t type = str_index(names, ARRAY_LEN(names), scenario_word(1));
     struct buf b = { 0 };
     struct json_writer w;
     json_writer_init(&w, &b);
     jw_array(&w);
-    if (str_eq(what, STR("rule")))
-        store_rule_write_json(&w, message, &without);
-    else if (str_eq(what, STR("group")))
-        store_group_write_json(&w, message, write_rules, (char[]){ "its rules" });
-    else if (str_eq(what, STR("alerts")))
-        store_alerts_write_json(&w, message);
-    else if (str_eq(what, STR("meta")))
-        store_meta_write_json(&w, message);
-    else
-        store_target_write_json(&w, message, str_eq(what, STR("active")), &without);
+    metadata_api_write_json(&w, decode(types[type], input()), &without);
     jw_array_end(&w);
     scenario_print("%s", b.p);
     buf_deinit(&b);
 }
 
-/* time TIMESTAMP: as it is read, and as a target's last scrape */
+/* time TIMESTAMP */
 static void timestamp(void)
 {
-    const struct wire_time t = metadata_api_time(pb_of_text(scenario_word(1)));
     struct buf b = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &b);
-    store_target_write_json(
-        &w, pb_of_text(arena_printf(scenario_arena(), "7{%.*s}", STR_ARG(scenario_word(1)))), true,
-        NULL);
-    const struct str rest = str_from(buf_view(&b), str_find(buf_view(&b), STR("\"lastScrape\"")));
-    scenario_print("%lld s %d ns, %.*s", (long long)t.s, (int)t.ns,
-                   STR_ARG(str_sub(rest, 0, str_find_byte(rest, ','))));
+    rfc3339_write_nano(&b, proto_to_time(decode(&thanos__timestamp__descriptor, scenario_word(1))),
+                       0);
+    scenario_print("%s", b.p);
     buf_deinit(&b);
 }
 
