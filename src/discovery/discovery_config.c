@@ -132,6 +132,15 @@ void discovery_configs_resolve(struct discovery_configs *c, struct str base_dir,
     }
 }
 
+bool discovery_configs_check_sandbox(const struct discovery_configs *c, struct fs *fs,
+                                     struct err *err)
+{
+    for (struct discovery_walk w = { 0 }; discovery_configs_next(c, &w);)
+        if (w.kind->check_sandbox && !w.kind->check_sandbox(w.config, fs, err))
+            return err_wrap(err, "%s in line %u", w.key, w.config->line);
+    return true;
+}
+
 struct str_list discovery_configs_target_files(const struct discovery_configs *c, struct arena *a)
 {
     size_t n = 0;

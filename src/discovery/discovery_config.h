@@ -21,6 +21,8 @@
 
 #define DISCOVERY_KINDS_MAX 40
 
+struct fs;
+
 struct static_config { /* One element of static_configs, or of a file_sd or http_sd target list. */
     struct str_list targets; /* Addresses in the form host:port. */
     struct labels labels;
@@ -48,6 +50,11 @@ MUST_CHECK bool discovery_configs_check(const struct discovery_configs *c, struc
 
 /* Resolves relative file names against base_dir. The new names are allocated in the arena. */
 void discovery_configs_resolve(struct discovery_configs *c, struct str base_dir, struct arena *a);
+
+/* Checks that the resolved providers can work under --sandbox, and reads the files from fs that this
+ * depends on. Fails with ERR_INVALID and a message that names the line and the remedies. */
+MUST_CHECK bool discovery_configs_check_sandbox(const struct discovery_configs *c, struct fs *fs,
+                                                struct err *err);
 
 /* Returns the file names of all file_sd_configs, with patterns unexpanded. The list is allocated in
  * the arena. */

@@ -1,6 +1,6 @@
 /* The I/O driver of service discovery. It performs the HTTP requests, DNS lookups, directory
- * watches, ZooKeeper sessions and timers that mechanisms need, and delivers updates to consumers.
- * Each request in flight has one struct transfer.
+ * watches, ZooKeeper sessions, commands and timers that mechanisms need, and delivers updates to
+ * consumers. Each request in flight has one struct transfer.
  *
  * apply_effects() acts on a mechanism's effects after each event, and never during one. */
 #include "base/mem.h"
@@ -9,6 +9,7 @@
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
+#include "io/os/command.h"
 #include "io/os/dir_watch.h"
 #include "io/os/loop.h"
 #include "io/zookeeper/zookeeper_watch.h"
@@ -28,6 +29,7 @@ struct transfer {
     struct dns_lookup *lookup;
     struct dir_watch *dir_watch;
     struct zookeeper_watch *zookeeper;
+    struct command *command;
     struct loop_timer start_failure;
 };
 struct runner { /* The driver's state for one provider. */
@@ -66,6 +68,7 @@ static void free_transfer(struct transfer *f)
         dns_cancel(f->lookup);
     dir_watch_free(f->dir_watch);
     zookeeper_watch_free(f->zookeeper);
+    command_cancel(f->command);
     loop_timer_stop(f->d->options.loop, &f->start_failure);
     LIST_REMOVE(f, link);
     f->request->transfer = NULL;
@@ -209,6 +212,30 @@ static void start_zookeeper(struct transfer *f)
     });
 }
 
+/* ---- Commands ---- */
+
+static void command_done(void *arg, struct str output, const struct err *err)
+{
+    struct transfer *f = arg;
+    struct sd_response *out = &f->request->response;
+    f->command = NULL;
+    out->arrived = err->code == ERR_NONE;
+    out->err = *err;
+    buf_str(&out->body, output);
+    complete_transfer(f);
+}
+
+static void start_command(struct transfer *f)
+{
+    const struct sd_request *a = f->request;
+    const struct command_options options = { .arguments = a->command.arguments,
+                                             .environment = a->command.environment,
+                                             .timeout_ms = a->timeout_ms,
+                                             .done = command_done,
+                                             .arg = f };
+    f->command = command_start(f->d->options.loop, &options);
+}
+
 /* ---- Applying effects ---- */
 static void report_start_failure(void *arg)
 {
@@ -237,6 +264,9 @@ static void start_transfer(struct provider *p, struct sd_request *a)
         return;
     case SD_REQUEST_ZOOKEEPER:
         start_zookeeper(f);
+        return;
+    case SD_REQUEST_COMMAND:
+        start_command(f);
         return;
     case SD_REQUEST_WATCH_DIR:
         f->dir_watch = dir_watch_new(r->d->options.loop, a->url, directory_changed, f, &err);

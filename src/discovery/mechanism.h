@@ -35,6 +35,9 @@ enum sd_request_kind {
      * the path in response.node_path. A deleted node has empty data. One call with an empty path
      * follows the existing nodes. The request completes only if the session fails. */
     SD_REQUEST_ZOOKEEPER,
+
+    /* Runs a program. If it succeeds, its standard output is the body of the response. */
+    SD_REQUEST_COMMAND,
 };
 
 struct sd_response {
@@ -60,6 +63,9 @@ struct sd_request {
     struct {
         struct str_list servers, paths;
     } zookeeper;
+    struct {
+        struct str_list arguments, environment; /* As in io/os/command.h. */
+    } command;
     struct str unix_socket; /* If not empty, the client connects to this socket instead. */
     struct str method;      /* Defaults to "GET". */
     struct http_header *headers;

@@ -41,6 +41,9 @@ struct discovery_kind {
     /* Returns the target files that the provider reads. May be NULL. */
     struct str_list (*lists)(const void *config);
 
+    /* Fails if the resolved configuration cannot work under --sandbox. May be NULL. */
+    bool (*check_sandbox)(const void *config, struct fs *fs, struct err *err);
+
     /* A provider sets either a periodic step function (refresh.h) or its own state machine
      * (mechanism.h). */
     enum refresh_next (*refresh)(struct refresh *r, struct err *err);

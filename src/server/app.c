@@ -147,7 +147,8 @@ static bool read_config(struct app *a, struct fs *fs, enum notice_handling notic
         .environment = env_get
     };
     ok = ok && config_load_files(inputs, files->n, &options, c, err);
-    if (ok && a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) {
+    if (ok && ((a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) ||
+               (a->o->sandbox && !server_sandbox_check(*c, fs, err)))) {
         config_release(*c);
         ok = false;
     }

@@ -5,6 +5,7 @@
  * sandboxed process cannot write to the configuration. */
 #include "server/sandbox.h"
 
+#include "discovery/discovery_config.h"
 #include "io/os/fs_posix.h"
 #include "io/sandbox/broker.h"
 #include "longterm/objstore/objstore_config.h"
@@ -71,6 +72,19 @@ struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bo
         dirs[n++] = arena_str(a, objstore_dir(bucket));
     objstore_free(bucket);
     return (struct str_list){ dirs, n };
+}
+
+bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err)
+{
+    const struct prometheus_config *p = &c->prometheus;
+    for (size_t i = 0; i < p->jobs_count; i++)
+        if (!discovery_configs_check_sandbox(&p->jobs[i]->discovery, fs, err))
+            return err_wrap(err, "scrape job %s", bind_quote(p->jobs[i]->job_name).text);
+
+    for (size_t i = 0; i < p->alerting.alertmanagers_count; i++)
+        if (!discovery_configs_check_sandbox(&p->alerting.alertmanagers[i].discovery, fs, err))
+            return err_wrap(err, "alerting");
+    return true;
 }
 
 bool server_broker_start(const struct config *c, const struct server_broker_options *options,

@@ -16,6 +16,10 @@
  * they share a directory. */
 struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool is_alerting);
 
+/* Checks that nothing in the configuration needs an operation that the sandbox forbids. Files that
+ * the configuration refers to are read from fs. Fails with ERR_INVALID. */
+MUST_CHECK bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err);
+
 struct server_broker_options {
     /* Reads the current configuration in the broker process. NULL without a sandbox. */
     bool (*load)(void *arg, struct config **c, struct err *err);

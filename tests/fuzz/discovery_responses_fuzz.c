@@ -64,6 +64,7 @@ static const struct {
     { &uyuni_kind, "{server: 'http://u', username: n, password: p}" },
     { &serverset_kind, "{servers: [z], paths: [/p]}" },
     { &nerve_kind, "{servers: [z], paths: [/p]}" },
+    { &kubernetes_kind, "{role: node, kubeconfig_file: /kubeconfig}" },
 };
 
 static struct str next_response(struct str *rest)
@@ -132,6 +133,10 @@ static void prepare(void)
     struct memfs *files = memfs_new();
     struct binding b = { .arena = &arena };
     struct err err = { 0 };
+    memfs_put(files, STR("/kubeconfig"),
+              STR("{current-context: x, contexts: [{name: x, context: {cluster: c, user: u}}],"
+                  " clusters: [{name: c, cluster: {server: 'http://k'}}], users: [{name: u, user:"
+                  " {exec: {command: c, apiVersion: client.authentication.k8s.io/v1}}}]}"));
     log_configure(LOG_ERROR + 1, LOG_LOGFMT);
     arena_init(&arena, ARENA_NO_LIMIT);
     fixture = (struct mechanism_env){ .fs = memfs_fs(files),

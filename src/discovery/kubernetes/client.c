@@ -1,13 +1,16 @@
 /* Builds the API server URL and the HTTP client configuration from the in-cluster service account
- * or a kubeconfig file. Credential plugins are not supported. */
+ * or a kubeconfig file. */
 #include "discovery/kubernetes/client.h"
 
 #include "base/base64.h"
+#include "base/yaml/to_json.h"
 
 #include <stdio.h>
 
 #define ACCOUNT              "/var/run/secrets/kubernetes.io/serviceaccount/"
 #define KUBECONFIG_BYTES_MAX (4u << 20)
+#define PLUGIN_API           "client.authentication.k8s.io/"
+#define PLUGIN_VARIABLES_MAX 1024
 
 static struct http_client_config *new_http(struct arena *a)
 {
@@ -111,10 +114,9 @@ static bool read_user(struct arena *a, const struct yaml_node *user, struct str 
     struct http_tls_config *tls = &http->tls_config;
     struct str token = text_of(a, user, "token"),
                token_file = http_join_dir(a, base_dir, text_of(a, user, "tokenFile"));
-    if (member(user, "exec") || member(user, "auth-provider"))
-        return err_set(
-            err, ERR_INVALID,
-            "credential plugins (exec, auth-provider) are not run: use a token or a certificate");
+    if (member(user, "auth-provider"))
+        return err_set(err, ERR_INVALID,
+                       "auth-provider is not supported: use exec, a token or a certificate");
 
     if (!read_pem(a, user, "client-certificate", base_dir, &tls->cert, &tls->cert_file, err) ||
         !read_pem(a, user, "client-key", base_dir, &tls->key, &tls->key_file, err))
@@ -145,6 +147,127 @@ static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struc
             err_set(err, ERR_INVALID, "invalid configuration: no server found for cluster"));
 }
 
+/* ---- Credential plugins ---- */
+
+static size_t sequence_length(const struct yaml_node *node)
+{
+    return node && node->kind == YAML_SEQUENCE ? node->n : 0;
+}
+
+static void write_unless_empty(struct json_writer *json, const char *key, struct str value)
+{
+    if (value.n)
+        jw_kv(json, str_c(key), value);
+}
+
+/* Writes the member spec.cluster of an ExecCredential object. */
+static bool write_cluster_info(struct arena *a, const struct mechanism_env *w,
+                               const struct yaml_node *cluster, const struct k8s_client *client,
+                               struct json_writer *json, struct err *err)
+{
+    const struct http_tls_config *tls = &client->http->tls_config;
+    struct str ca = tls->ca;
+    struct buf encoded = { 0 };
+    if (tls->ca_file.n && !mechanism_read_file(w, a, tls->ca_file, KUBECONFIG_BYTES_MAX, &ca, err))
+        return false;
+    base64_encode(ca, BASE64_STD, &encoded);
+
+    jw_key_object(json, STR("cluster"));
+    jw_kv(json, STR("server"), client->server);
+    write_unless_empty(json, "tls-server-name", tls->server_name);
+    write_unless_empty(json, "certificate-authority-data", arena_str_take(a, &encoded));
+    write_unless_empty(json, "proxy-url", client->http->proxy.proxy_url);
+    if (tls->insecure_skip_verify)
+        jw_kv_bool(json, STR("insecure-skip-tls-verify"), true);
+
+    const struct yaml_node *config =
+        find_named_entry(cluster, "extensions", STR(PLUGIN_API "exec"), "extension");
+    if (config) {
+        jw_key(json, STR("config"));
+        yaml_write_json(json, config);
+    }
+    jw_object_end(json);
+    return true;
+}
+
+/* Sets the configured variables of the plugin, followed by the one that describes the request. */
+static bool read_plugin_environment(struct arena *a, const struct mechanism_env *w,
+                                    const struct yaml_node *exec, const struct yaml_node *cluster,
+                                    struct k8s_client *client, struct err *err)
+{
+    const struct yaml_node *env = member(exec, "env"), *info = member(exec, "provideClusterInfo");
+    const size_t count = sequence_length(env);
+    if (count > PLUGIN_VARIABLES_MAX)
+        return err_set(err, ERR_LIMIT, "env has more than %d entries", PLUGIN_VARIABLES_MAX);
+
+    struct str *entries = arena_alloc_array(a, count + 1, sizeof *entries);
+    for (size_t i = 0; i < count; i++) {
+        const struct str parts[] = { text_of(a, env->items[i], "name"), STR("="),
+                                     text_of(a, env->items[i], "value") };
+        entries[i] = arena_concat(a, parts, ARRAY_LEN(parts));
+    }
+
+    struct buf text = { 0 };
+    struct json_writer json;
+    buf_c(&text, "KUBERNETES_EXEC_INFO=");
+    json_writer_init(&json, &text);
+    jw_object(&json);
+    jw_kv(&json, STR("apiVersion"), client->plugin->api_version);
+    jw_kv(&json, STR("kind"), STR("ExecCredential"));
+    jw_key_object(&json, STR("spec"));
+    jw_kv_bool(&json, STR("interactive"), false);
+    bool ok = !info || info->kind != YAML_BOOL || !info->b ||
+              write_cluster_info(a, w, cluster, client, &json, err);
+    jw_object_end(&json);
+    jw_object_end(&json);
+
+    entries[count] = arena_str_take(a, &text);
+    client->plugin->environment = (struct str_list){ entries, count + 1 };
+    return ok;
+}
+
+/* Sets client->plugin if the user has one. As in kubectl, any other credential takes precedence. */
+static bool read_plugin(struct arena *a, const struct mechanism_env *w,
+                        const struct yaml_node *user, const struct yaml_node *cluster,
+                        struct str base_dir, struct k8s_client *client, struct err *err)
+{
+    static const char *const versions[] = { PLUGIN_API "v1", PLUGIN_API "v1beta1", NULL };
+    const struct http_client_config *http = client->http;
+    const struct yaml_node *exec = member(user, "exec"), *args = member(exec, "args");
+    if (!exec || exec->kind == YAML_NULL || http->authorization || http->basic_auth ||
+        http->tls_config.cert.n || http->tls_config.cert_file.n)
+        return true;
+
+    struct k8s_plugin *p = client->plugin = ARENA_NEW(a, struct k8s_plugin);
+    const struct str command = text_of(a, exec, "command");
+    p->api_version = text_of(a, exec, "apiVersion");
+    p->install_hint = text_of(a, exec, "installHint");
+    if (command.n == 0)
+        return err_set(err, ERR_INVALID, "line %u: exec: command is missing", exec->line);
+    if (!str_is_one_of(p->api_version, versions))
+        return err_set(err, ERR_INVALID, "line %u: exec: apiVersion must be %s or %s", exec->line,
+                       versions[0], versions[1]);
+    if (str_eq(text_of(a, exec, "interactiveMode"), STR("Always")))
+        return err_set(err, ERR_INVALID,
+                       "line %u: exec: interactiveMode is Always, but a server has no terminal",
+                       exec->line);
+
+    /* A command with a slash is relative to the kubeconfig, and any other is searched in PATH. */
+    const size_t count = sequence_length(args);
+    struct str *arguments = arena_alloc_array(a, count + 1, sizeof *arguments);
+    const struct str prefixed[] = { base_dir.n ? base_dir : STR("."), STR("/"), command };
+    const size_t slash = str_find_byte(command, '/');
+    arguments[0] = slash == 0 || slash == STR_NPOS ? command : arena_concat(a, prefixed, 3);
+    for (size_t i = 0; i < count; i++)
+        arguments[i + 1] = arena_str(a, args->items[i]->text);
+    p->arguments = (struct str_list){ arguments, count + 1 };
+
+    return read_plugin_environment(a, w, exec, cluster, client, err) ||
+           err_wrap(err, "line %u: exec", exec->line);
+}
+
+/* ---- Choosing the source ---- */
+
 static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
                             const struct mechanism_env *w, struct k8s_client *out, struct err *err)
 {
@@ -152,6 +275,7 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
     struct yaml_doc doc = { 0 };
     struct http_client_config *http = new_http(a);
     struct str base_dir = fs_dir_of(path);
+    out->http = http;
     if (!mechanism_read_file(w, a, path, KUBECONFIG_BYTES_MAX, &text, err))
         return false;
 
@@ -168,15 +292,14 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
                          "invalid configuration: no configuration has been provided");
         else
             ok = read_cluster(a, cluster, base_dir, out, http, err) &&
-                 read_user(a, user, base_dir, http, err);
+                 read_user(a, user, base_dir, http, err) &&
+                 read_plugin(a, w, user, cluster, base_dir, out, err);
     }
 
     yaml_doc_deinit(&doc);
-    out->http = http;
     return ok || err_wrap(err, "%.*s", STR_ARG(path));
 }
 
-/* ---- Choosing the source ---- */
 bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
                      const struct mechanism_env *w, struct k8s_client *out, struct err *err)
 {

@@ -5,12 +5,13 @@
 #define TOCSIN_DISCOVERY_KUBERNETES_CLIENT_H
 
 #include "discovery/kubernetes/config.h"
-#include "discovery/mechanism.h"
+#include "discovery/kubernetes/plugin.h"
 
 struct k8s_client {
     struct str server; /* For example "https://10.96.0.1:443". Has no trailing slash. */
     const struct http_client_config *http;
-    struct str own_namespace; /* Set only if own_namespace is configured. */
+    struct k8s_plugin *plugin; /* NULL unless a kubeconfig names a credential plugin. */
+    struct str own_namespace;  /* Set only if own_namespace is configured. */
 };
 
 /* Fills *out with strings that point into the arena or the configuration. Fails if the kubeconfig

@@ -184,6 +184,30 @@ static void resolve(void *config, struct str base_dir, struct arena *a)
     c->kubeconfig_file = http_join_dir(a, base_dir, c->kubeconfig_file);
 }
 
+/* Rejects a kubeconfig that needs a credential plugin. The provider reports any other fault in the
+ * file when it starts. */
+static bool check_sandbox(const void *config, struct fs *fs, struct err *err)
+{
+    const struct kubernetes_config *c = config;
+    struct k8s_client client = { 0 };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    const bool needs_plugin = c->kubeconfig_file.n &&
+                              k8s_client_find(&arena, c, &(struct mechanism_env){ .fs = fs },
+                                              &client, &(struct err){ 0 }) &&
+                              client.plugin;
+    if (needs_plugin)
+        err_set(err, ERR_INVALID,
+                "kubeconfig_file %.*s uses the credential plugin %.*s, but the sandbox forbids "
+                "starting programs: give the kubeconfig user a token, tokenFile or client "
+                "certificate instead of exec, or start the server with --no-sandbox",
+                STR_ARG(c->kubeconfig_file), STR_ARG(client.plugin->arguments.v[0]));
+
+    arena_deinit(&arena);
+    return !needs_plugin;
+}
+
 /* ---- Scopes ---- */
 
 struct scope {
@@ -496,10 +520,28 @@ static bool on_data(struct mechanism *m, struct sd_request *a, struct str bytes)
     return more;
 }
 
+static void on_plugin_finished(struct kubernetes *k)
+{
+    struct err err = { 0 };
+    const bool ok = k8s_plugin_finish(k->client.plugin, &k->m, &err);
+    if (!ok) {
+        counter_add_shared(&k->m.env->stats->kubernetes_failures, 1);
+        log_error("Failed to obtain Kubernetes credentials", LOG_ERR(&err),
+                  LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", k->m.consumer));
+    }
+
+    for (size_t i = 0; i < k->watches_count; i++)
+        k8s_watch_on_plugin_finished(&k->watches[i], ok);
+}
+
 static void on_response(struct mechanism *m, struct sd_request *a)
 {
-    k8s_watch_on_response(a->user_data);
-    publish_and_schedule((struct kubernetes *)m);
+    struct kubernetes *k = (struct kubernetes *)m;
+    if (a->kind == SD_REQUEST_COMMAND)
+        on_plugin_finished(k);
+    else
+        k8s_watch_on_response(a->user_data);
+    publish_and_schedule(k);
 }
 
 static void stop(struct mechanism *m)
@@ -507,6 +549,8 @@ static void stop(struct mechanism *m)
     struct kubernetes *k = (struct kubernetes *)m;
     for (size_t i = 0; i < k->watches_count; i++)
         k8s_watch_stop(&k->watches[i]);
+    if (k->client.plugin)
+        k8s_plugin_stop(k->client.plugin, m);
     arena_deinit(&k->scratch);
     arena_deinit(&k->arena);
 }
@@ -525,5 +569,6 @@ const struct discovery_kind kubernetes_kind = {
                   check),
     .name = "kubernetes",
     .resolve = resolve,
+    .check_sandbox = check_sandbox,
     .mechanism = &kubernetes_mechanism,
 };

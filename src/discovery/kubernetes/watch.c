@@ -1,7 +1,8 @@
 /* Implements the list and watch protocol of the Kubernetes API.
  *
  * Invariants:
- * - W1: Either a request is in flight, or `retry` holds the time of the next one, but never both.
+ * - W1: Exactly one of these holds: a request is in flight, the watch waits for the credential
+ *   plugin, or `retry` is the time of the next request.
  * - W2: An object that is missing from a list is deleted only when the list is complete.
  * - W3: The resource version advances only with an event that is handled, so a broken watch skips
  *   nothing.
@@ -53,6 +54,12 @@ static void set_text(struct buf *b, struct str text)
 /* ---- Sending requests ---- */
 static void send_request(struct k8s_watch *w)
 {
+    struct k8s_plugin *plugin = w->client->plugin;
+    w->retry = w->idle_check = MONO_NEVER;
+    w->awaits_plugin = plugin && !k8s_plugin_ready(plugin, w->m);
+    if (w->awaits_plugin)
+        return;
+
     struct buf url = { 0 };
     int64_t seconds = WATCH_S_MIN + (int64_t)rng_below(&w->m->rng, WATCH_S_MIN);
 
@@ -89,8 +96,11 @@ static void send_request(struct k8s_watch *w)
     w->request->timeout_ms =
         w->stage == K8S_WATCH ? seconds * 1000 + WATCH_GRACE_MS : LIST_TIMEOUT_MS;
     sd_request_add_header(w->request, "Accept", STR("application/json"));
+    if (plugin) {
+        k8s_plugin_authorize(plugin, w->request);
+        w->credentials = plugin->generation;
+    }
 
-    w->retry = w->idle_check = MONO_NEVER;
     w->since = w->last_received = w->m->now;
     w->events = 0;
     json_split_reset(&w->split, w->stage == K8S_WATCH ? SPLIT_VALUES : SPLIT_ITEMS);
@@ -128,6 +138,7 @@ void k8s_watch_wake(struct k8s_watch *w)
                  LOG_CSTR("resource", resources[w->resource].name),
                  LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
         mechanism_cancel_request(w->m, w->request);
+        w->request = NULL;
     }
 
     send_request(w);
@@ -140,6 +151,18 @@ static void retry(struct k8s_watch *w)
     w->backoff_ms = ms < BACKOFF_MS_MAX ? ms : BACKOFF_MS_MAX;
     w->retry = mono_add(w->m->now,
                         w->backoff_ms + (int64_t)rng_below(&w->m->rng, (uint64_t)w->backoff_ms));
+}
+
+void k8s_watch_on_plugin_finished(struct k8s_watch *w, bool succeeded)
+{
+    if (!w->awaits_plugin)
+        return;
+
+    w->awaits_plugin = false;
+    if (succeeded)
+        send_request(w);
+    else
+        retry(w);
 }
 
 /* ---- Objects ---- */
@@ -376,6 +399,8 @@ void k8s_watch_on_response(struct k8s_watch *w)
     struct err err = { 0 };
     w->request = NULL;
     count_response(w, r);
+    if (r->status == 401 && w->client->plugin)
+        k8s_plugin_invalidate(w->client->plugin, w->credentials);
 
     if (w->stage == K8S_WATCH) {
         end_watch(w, r);

@@ -41,6 +41,8 @@ struct k8s_watch {
     /* The remaining fields are private. */
     enum k8s_stage stage;
     struct sd_request *request;
+    bool awaits_plugin;   /* The next request is sent when the credential plugin has finished. */
+    uint64_t credentials; /* The generation of the plugin's credentials that the request has. */
     struct json_split split;
     struct buf version, next_page;
     uint64_t list;            /* Number of the current or most recent list. */
@@ -72,6 +74,10 @@ MUST_CHECK bool k8s_watch_on_data(struct k8s_watch *w, struct str bytes);
 
 /* Handles the end of the current request, frees it, and sends or schedules the next one. */
 void k8s_watch_on_response(struct k8s_watch *w);
+
+/* Continues after a run of the credential plugin, if the watch was waiting for it. If the run
+ * failed, the watch retries with backoff. */
+void k8s_watch_on_plugin_finished(struct k8s_watch *w, bool succeeded);
 
 /* Cancels the current request and frees all objects. */
 void k8s_watch_stop(struct k8s_watch *w);

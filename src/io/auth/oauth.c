@@ -9,6 +9,7 @@
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
+#include "base/yaml/to_json.h"
 #include "io/auth/auth.h"
 #include "io/http/header.h"
 #include "io/http/message.h"
@@ -106,48 +107,6 @@ struct str oauth_authorization(struct arena *a, const struct http_oauth2_config 
 
 /* ---- Assertions ---- */
 
-static void write_node(struct json_writer *w, const struct yaml_node *n)
-{
-    switch (n->kind) {
-    case YAML_NULL:
-        jw_null(w);
-        return;
-    case YAML_BOOL:
-        jw_bool(w, n->b);
-        return;
-    case YAML_INT:
-        if (n->is_u64)
-            jw_u64(w, n->u);
-        else
-            jw_i64(w, n->i);
-        return;
-    case YAML_FLOAT:
-        if (n->f - n->f == 0) /* JSON can represent only finite numbers. */
-            jw_f64(w, n->f);
-        else
-            jw_str(w, n->text);
-        return;
-    case YAML_TIMESTAMP:
-    case YAML_STRING:
-        jw_str(w, n->text);
-        return;
-    case YAML_SEQUENCE:
-        jw_array(w);
-        for (size_t i = 0; i < n->n; i++)
-            write_node(w, n->items[i]);
-        jw_array_end(w);
-        return;
-    case YAML_MAPPING:
-        jw_object(w);
-        for (size_t i = 0; i < n->n; i++) {
-            jw_key(w, n->pairs[i].key->text);
-            write_node(w, n->pairs[i].value);
-        }
-        jw_object_end(w);
-        return;
-    }
-}
-
 static bool has_claim(const struct http_oauth2_config *c, struct str name)
 {
     return c->claims && c->claims->kind == YAML_MAPPING && yaml_get(c->claims, name) != NULL;
@@ -186,7 +145,7 @@ static void write_claims(struct buf *b, struct arena *a, const struct http_oauth
     if (c->claims && c->claims->kind == YAML_MAPPING) {
         for (size_t i = 0; i < c->claims->n; i++) {
             jw_key(&w, c->claims->pairs[i].key->text);
-            write_node(&w, c->claims->pairs[i].value);
+            yaml_write_json(&w, c->claims->pairs[i].value);
         }
     }
 
@@ -394,7 +353,7 @@ struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, 
     if (c->claims) {
         struct json_writer w;
         json_writer_init(&w, &b);
-        write_node(&w, c->claims);
+        yaml_write_json(&w, c->claims);
     }
 
     hash_sha256_hex(buf_view(&b), &hex);

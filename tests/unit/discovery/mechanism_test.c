@@ -205,7 +205,10 @@ static struct str show_span(int64_t ms)
 static struct str print_request(const struct sd_request *a)
 {
     static const char *const kinds[] = {
-        [SD_REQUEST_DNS] = "DNS", [SD_REQUEST_WATCH_DIR] = "watch"
+        [SD_REQUEST_DNS] = "DNS",
+        [SD_REQUEST_WATCH_DIR] = "watch",
+        [SD_REQUEST_ZOOKEEPER] = "zookeeper",
+        [SD_REQUEST_COMMAND] = "run",
     };
     struct buf b = { 0 };
     buf_printf(&b, "%s %.*s", a->kind == SD_REQUEST_HTTP ? a->method.p : kinds[a->kind],

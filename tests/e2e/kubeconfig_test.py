@@ -1,0 +1,132 @@
+"""Tests kubeconfig credential plugins with shell scripts and a minimal Kubernetes API server."""
+
+import http.server
+import json
+import os
+import pathlib
+import threading
+
+import pytest
+from harness import TOCSIN, Process, call, free_port, get_json, run, scratch, wait_for
+
+VERSION = "client.authentication.k8s.io/v1beta1"
+DEADLINE = 60
+
+# Prints the number of the run as the token.
+COUNTING_PLUGIN = f"""echo >>"$RUNS"
+printf '{{"apiVersion":"{VERSION}","kind":"ExecCredential","status":{{"token":"%s"}}}}' $(wc -l <"$RUNS")
+"""
+
+
+@pytest.fixture
+def api_url():
+    """An API server with one node. It accepts only the token "2"."""
+    node = {
+        "metadata": {"name": "n", "resourceVersion": "1"},
+        "status": {
+            "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 1}},
+        },
+    }
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            accepted = self.headers["Authorization"] == "Bearer 2"
+            self.send_response(200 if accepted else 401)
+            self.end_headers()
+            if accepted and "watch=true" not in self.path:
+                listing = {"metadata": {"resourceVersion": "1"}, "items": [node]}
+                self.wfile.write(json.dumps(listing).encode())
+
+        def log_message(self, *_):
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_address[1]}"
+        server.shutdown()
+
+
+class Setup:
+    """The files and flags of a server with one Kubernetes job and one static job."""
+
+    def __init__(self, api_url, script):
+        self.api_url, self.directory, self.port = api_url, pathlib.Path(scratch()), free_port()
+        self.runs = self.directory / "runs"
+        (self.directory / "plugin").write_text("#!/bin/sh\n" + script)
+        (self.directory / "plugin").chmod(0o755)
+        environment = [{"name": "RUNS", "value": str(self.runs)}]
+        self.set_user({"exec": {"apiVersion": VERSION, "command": "./plugin", "env": environment}})
+
+        provider = {"role": "node", "kubeconfig_file": "kubeconfig"}
+        jobs = [
+            {"job_name": "nodes", "kubernetes_sd_configs": [provider]},
+            {"job_name": "static", "static_configs": [{"targets": ["127.0.0.1:2"]}]},
+        ]
+        (self.directory / "config.yml").write_text(json.dumps({"scrape_configs": jobs}))
+        self.argv = [
+            TOCSIN,
+            f"--config.file={self.directory}/config.yml",
+            f"--storage.tsdb.path={self.directory}/data",
+            f"--web.listen-address=127.0.0.1:{self.port}",
+            "--web.enable-lifecycle",
+        ]
+
+    def set_user(self, user):
+        kubeconfig = {
+            "current-context": "x",
+            "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
+            "clusters": [{"name": "c", "cluster": {"server": self.api_url}}],
+            "users": [{"name": "u", "user": user}],
+        }
+        (self.directory / "kubeconfig").write_text(json.dumps(kubeconfig))
+
+    def wait_for_jobs(self, *names):
+        def jobs():
+            targets = get_json(self.port, "/api/v1/targets")["data"]["activeTargets"]
+            return {target["scrapePool"] for target in targets}
+
+        wait_for(f"targets of {names}", lambda: jobs() == set(names), DEADLINE)
+
+
+def test_plugin_runs_again_when_token_is_rejected(api_url):
+    setup = Setup(api_url, COUNTING_PLUGIN)
+    server = Process(setup.argv)
+    setup.wait_for_jobs("nodes", "static")
+    assert server.stop() == 0
+    assert setup.runs.read_text() == "\n\n"
+
+
+def test_hanging_plugin_blocks_nothing_and_is_killed_at_exit(api_url):
+    setup = Setup(api_url, 'sleep 200 & echo $! >"$RUNS"; wait')
+    server = Process(setup.argv)
+    pid = wait_for("the plugin", lambda: int(setup.runs.read_text()), DEADLINE)
+    setup.wait_for_jobs("static")
+    assert call(setup.port, "POST", "/-/reload")[0] == 200
+    assert server.stop() == 0
+
+    # A zombie has no executable.
+    wait_for("the end of the plugin's child", lambda: not os.path.exists(f"/proc/{pid}/exe"))
+
+
+def test_plugin_failure_is_logged(api_url):
+    server = Process(Setup(api_url, "echo please log in >&2; exit 7").argv)
+    wait_for(
+        "the error", lambda: "exited with status 7: please log in" in server.output(), DEADLINE
+    )
+
+
+def test_plugin_under_sandbox_is_a_configuration_error(api_url):
+    setup = Setup(api_url, COUNTING_PLUGIN)
+    for flags in ["--sandbox"], ["--sandbox", "--config.check"]:
+        code, out, err = run([*setup.argv, *flags])
+        assert code != 0
+        assert "kubeconfig" in out + err and "--no-sandbox" in out + err, out + err
+
+    setup.set_user({"token": "2"})
+    Process([*setup.argv, "--sandbox"])
+    setup.wait_for_jobs("nodes", "static")
+    setup.set_user({"exec": {"apiVersion": VERSION, "command": "./plugin"}})
+    status, _, body = call(setup.port, "POST", "/-/reload")
+    assert status == 500 and b"--no-sandbox" in body, body
+    assert not setup.runs.exists()

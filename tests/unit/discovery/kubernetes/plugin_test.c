@@ -1,0 +1,118 @@
+/* Tests kubeconfig credential plugins without running one. The formats come from the authentication
+ * chapter of the Kubernetes manual. The fixture's clock starts at 2023-11-14T22:13:21Z. */
+#include "discovery/providers/registry.h"
+#include "unit/discovery/mechanism_fixture.h"
+
+#define VERSION "client.authentication.k8s.io/v1"
+#define OUTPUT(status)                                                                             \
+    "{\"apiVersion\":\"" VERSION "\",\"kind\":\"ExecCredential\",\"status\":{" status "}}"
+
+/* Starts a provider with two watches. */
+static void begin(struct sd_fixture *h)
+{
+    sd_fixture_begin(h, &kubernetes_kind,
+                     "{role: pod, kubeconfig_file: /kube/config, namespaces: {names: [a, b]}}");
+    memfs_put(h->files, STR("/kube/config"),
+              STR("current-context: x\n"
+                  "contexts: [{name: x, context: {cluster: c, user: u}}]\n"
+                  "clusters: [{name: c, cluster: {server: 'https://k', certificate-authority-data:"
+                  " Y2E=, extensions: [{name: client.authentication.k8s.io/exec, extension:"
+                  " {n: [1]}}]}}]\n"
+                  "users: [{name: u, user: {exec: {apiVersion: " VERSION ", command: bin/login,"
+                  " args: [get, 1], env: [{name: A, value: b}], provideClusterInfo: true}}}]\n"));
+    sd_fixture_start(h);
+}
+
+static void plugin_runs_once_for_all_watches(void **state)
+{
+    struct sd_fixture h;
+    (void)state;
+    begin(&h);
+
+    struct sd_request *run = sd_fixture_pop_request(&h, "/kube/bin/login");
+    assert_null(h.m->requests);
+    assert_int_equal(run->command.arguments.n, 3);
+    assert_string_equal(run->command.arguments.v[2].p, "1");
+    assert_string_equal(run->command.environment.v[0].p, "A=b");
+    assert_string_equal(run->command.environment.v[1].p,
+                        "KUBERNETES_EXEC_INFO={\"apiVersion\":\"" VERSION
+                        "\",\"kind\":\"ExecCredential\",\"spec\":{\"interactive\":false,"
+                        "\"cluster\":{\"server\":\"https://k\",\"certificate-authority-data\":"
+                        "\"Y2E=\",\"config\":{\"n\":[1]}}}}");
+
+    sd_fixture_respond(&h, run, 200, NULL, NULL,
+                       STR(OUTPUT("\"clientCertificateData\":\"c\",\"clientKeyData\":\"k\"")));
+    sd_fixture_pop_request(&h, "/namespaces/a/");
+    const struct http_client_config *http = sd_fixture_pop_request(&h, "/namespaces/b/")->http;
+    assert_null(http->authorization);
+    assert_string_equal(http->tls_config.key.p, "k");
+    assert_string_equal(http->tls_config.ca.p, "ca");
+    sd_fixture_end(&h);
+}
+
+/* Ends the list request of a namespace with a status, and advances to the retry. */
+static void fail_list(struct sd_fixture *h, const char *part, int status)
+{
+    sd_fixture_respond(h, sd_fixture_pop_request(h, part), status, NULL, NULL, STR_EMPTY);
+    sd_fixture_wake(h);
+}
+
+static void plugin_runs_again_after_expiry_or_401(void **state)
+{
+    struct sd_fixture h;
+    (void)state;
+    begin(&h);
+    sd_fixture_reply(&h, "login",
+                     OUTPUT("\"token\":\"1\",\"expirationTimestamp\":\"2023-11-14T22:14:21Z\""));
+    struct sd_request *old = sd_fixture_pop_request(&h, "/namespaces/b/");
+
+    fail_list(&h, "/namespaces/a/", 500);
+    assert_string_equal(h.m->requests->http->authorization->credentials.p, "1");
+
+    h.now.ms += 60000;
+    fail_list(&h, "/namespaces/a/", 500);
+    sd_fixture_reply(&h, "login", OUTPUT("\"token\":\"2\""));
+    assert_string_equal(h.m->requests->http->authorization->credentials.p, "2");
+
+    /* The rejection of the earlier token does not affect the current one. */
+    assert_string_equal(old->http->authorization->credentials.p, "1");
+    sd_fixture_respond(&h, old, 401, NULL, NULL, STR_EMPTY);
+    sd_fixture_wake(&h);
+
+    fail_list(&h, "/namespaces/b/", 401);
+    sd_fixture_pop_request(&h, "login");
+    sd_fixture_end(&h);
+}
+
+static void invalid_plugin_output_is_retried_with_backoff(void **state)
+{
+    static const char *const outputs[] = {
+        "text",
+        "{\"apiVersion\":\"other\",\"kind\":\"ExecCredential\",\"status\":{\"token\":\"t\"}}",
+        OUTPUT(""),
+        OUTPUT("\"token\":\"t\",\"clientKeyData\":\"k\""),
+        OUTPUT("\"token\":\"a\\nb\""),
+        OUTPUT("\"token\":\"t\",\"expirationTimestamp\":\"soon\""),
+    };
+    struct sd_fixture h;
+    (void)state;
+    begin(&h);
+
+    for (size_t i = 0; i < ARRAY_LEN(outputs); i++) {
+        sd_fixture_reply(&h, "login", outputs[i]);
+        assert_null(h.m->requests);
+        assert_true(mono_before(h.now, h.m->wake));
+        sd_fixture_wake(&h);
+    }
+    sd_fixture_end(&h);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(plugin_runs_once_for_all_watches),
+        cmocka_unit_test(plugin_runs_again_after_expiry_or_401),
+        cmocka_unit_test(invalid_plugin_output_is_retried_with_backoff),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
