@@ -1,5 +1,5 @@
 /* Fuzzes OTLP ingestion into an in-memory store, as protobuf and as JSON. The first byte selects
- * the name translation strategy. */
+ * the name translation strategy and the other options. */
 #include "longterm/remote/receive.h"
 #include "model/storage/memory.h"
 
@@ -23,9 +23,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                    .convert_histograms_to_nhcb = data[0] & 8,
                                    .promote_scope_metadata = data[0] & 16,
                                    .label_name_underscore_sanitization = data[0] & 32 };
-    const struct otlp_settings s = { .config = &c, .delta = true };
+    const struct otlp_settings s = { .config = &c, .delta = !(data[0] & 128) };
     struct storage *st = memory_storage_new();
-    struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
+    struct receiver *r =
+        receiver_new(&(struct receiver_options){ .storage = st, .sums_otlp_deltas = true });
     struct str text = str_of((const char *)data + 1, size - 1);
     arena_init(&a, ARENA_NO_LIMIT);
     if (data[0] & 64 && otlp_from_json(&a, text, &message, &err))

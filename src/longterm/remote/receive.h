@@ -41,13 +41,16 @@ struct receiver_options {
     uint64_t seed;
 
     /* Lowers the limits on the expanded size of a request and on the failover buffer to this many
-     * bytes each. 0 keeps the built-in limits. */
+     * bytes each, and limits the totals of OTLP deltas to half as many. 0 keeps the built-in limits. */
     size_t memory_max_bytes;
     bool type_and_unit; /* Version 2.0: adds the type and unit as labels. */
 
     /* Version 2.0 and OTLP: inserts a zero sample at the start timestamp of a counter, if that is
      * newer than the stored samples. */
     bool start_zeros;
+
+    /* OTLP: converts metrics with delta temporality to cumulative ones. */
+    bool sums_otlp_deltas;
 
     /* Returns whether all committed data would survive a crash of the process. No request is
      * acknowledged otherwise, because senders discard acknowledged data. NULL means that it always

@@ -46,6 +46,8 @@ static const struct {
       "Independent rules of a group are evaluated in parallel (experimental)" },
     { "otlp-native-delta-ingestion", FEATURE_OTLP_NATIVE_DELTA,
       "OTLP metrics with delta temporality are stored as they arrive (experimental)" },
+    { "otlp-deltatocumulative", FEATURE_OTLP_DELTA_TO_CUMULATIVE,
+      "OTLP metrics with delta temporality are converted to cumulative ones (experimental)" },
     { "auto-reload-config", FEATURE_AUTO_RELOAD,
       "Replace --enable-feature=auto-reload-config with the flag --config.auto-reload" },
     { "extra-scrape-metrics", FEATURE_EXTRA_SCRAPE_METRICS,
@@ -63,7 +65,6 @@ static const struct {
     { "no-default-scrape-port", NONE, NULL },
     { "old-ui", NONE, NULL },
     { "ooo-native-histograms", NONE, NULL },
-    { "otlp-deltatocumulative", NONE, NULL },
     { "promql-at-modifier", NONE, NULL },
     { "promql-duration-expr", NONE, NULL },
     { "promql-negative-offset", NONE, NULL },
@@ -107,6 +108,10 @@ bool features_parse(struct features *f, struct str_list lists, struct err *err)
 
     if (feature_on(f, FEATURE_CLASSIC_MODE) && feature_on(f, FEATURE_UTF8_STRICT_MODE))
         return err_set(err, ERR_INVALID, "cannot have both classic and UTF-8 modes enabled");
+    if (feature_on(f, FEATURE_OTLP_NATIVE_DELTA) && feature_on(f, FEATURE_OTLP_DELTA_TO_CUMULATIVE))
+        return err_set(err, ERR_INVALID,
+                       "--enable-feature accepts only one of otlp-deltatocumulative and "
+                       "otlp-native-delta-ingestion");
     return true;
 }
 

@@ -31,6 +31,7 @@ enum feature {
     FEATURE_TYPE_AND_UNIT_LABELS,
     FEATURE_CONCURRENT_RULE_EVAL,
     FEATURE_OTLP_NATIVE_DELTA,
+    FEATURE_OTLP_DELTA_TO_CUMULATIVE,
     FEATURE_AUTO_RELOAD,
     FEATURE_EXTRA_SCRAPE_METRICS,
     FEATURES
@@ -46,7 +47,7 @@ static inline bool feature_on(const struct features *f, enum feature which)
 }
 
 /* Parses lists of comma-separated names. Prometheus features that have no effect in tocsin are
- * accepted with a warning. Returns false with ERR_INVALID if both matcher modes are selected. */
+ * accepted with a warning. Returns false with ERR_INVALID if two features exclude each other. */
 MUST_CHECK bool features_parse(struct features *f, struct str_list lists, struct err *err);
 
 /* Handles an unknown feature name. Without the Prometheus component, it fails with ERR_INVALID, as

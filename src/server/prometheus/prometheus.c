@@ -549,7 +549,8 @@ static bool start_receiving(struct prometheus *p, struct err *err)
         .is_on_disk = is_on_disk,
         .disk_arg = p->db,
         .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
-        .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS)
+        .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS),
+        .sums_otlp_deltas = feature_on(&p->process->features, FEATURE_OTLP_DELTA_TO_CUMULATIVE),
     };
 
     if (p->process->options->ha_enable) {

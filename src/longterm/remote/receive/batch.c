@@ -47,9 +47,10 @@ void in_batch_end(struct in_batch *in, struct arena *a, struct write_response *o
 {
     struct err err = { 0 };
     bool keep = in->status == 0 || (in->partial && in->status < 500);
+    in->committed = keep && append_commit(in->appender, &err);
     if (!keep)
         append_rollback(in->appender);
-    else if (!append_commit(in->appender, &err) || !is_on_disk(in->o, &err))
+    else if (!in->committed || !is_on_disk(in->o, &err))
         (void)in_batch_problem(in, 500, "%s", err.text);
 
     out->status = in->status ? in->status : 204;

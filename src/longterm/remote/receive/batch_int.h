@@ -20,6 +20,9 @@ struct in_batch {
     struct buf problems; /* Error messages, one per line. */
     struct buf shown;
     int status; /* The HTTP status of the worst error, or 0. */
+
+    /* Set by in_batch_end() if the storage has the samples, even if they are not on disk yet. */
+    bool committed;
 };
 
 /* Opens a batch. On failure, *out is the error response, and in_batch_end() must not be called. */

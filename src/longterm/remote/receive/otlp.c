@@ -23,6 +23,7 @@
 #include "base/wire/pb.h"
 #include "longterm/remote/receive/batch_int.h"
 #include "longterm/remote/receive/otlp_int.h"
+#include "longterm/remote/receive/otlp_totals_int.h"
 #include "longterm/remote/receive/receiver_int.h"
 #include "model/sample.h"
 
@@ -149,6 +150,7 @@ struct ingest {
     struct arena *arena;     /* lasts for the request */
     struct buf text;         /* scratch space for one name or value */
     struct map info_samples; /* the samples of target_info written so far */
+    struct totals_transaction totals;
 
     /* The current resource and scope. */
     struct arena resource_arena;
@@ -161,13 +163,16 @@ struct ingest {
     struct str name;
     struct series_metadata metadata;
     bool described; /* the metadata has been stored */
-    bool delta;
+    bool delta;     /* deltas are stored unchanged */
+    bool summed;    /* deltas are added to the totals of their series */
 
     /* The current data point and series. */
     struct label_set labels;
     series_ref ref;
     int64_t start_ms, time_ms;
+    struct interval_value interval; /* the times and bucket layout of the data point */
     bool stale;
+    bool has_samples;           /* a sample of the data point was appended */
     struct exemplar *exemplars; /* those that are not stored yet */
     size_t exemplars_count;
 };
@@ -461,16 +466,63 @@ static bool finish_append(struct ingest *in, enum append_status status)
     return true;
 }
 
-static bool append_value(struct ingest *in, double value)
+/* Appends a number, or a histogram if h is not NULL, to the current series. */
+static enum append_status append_to_series(struct ingest *in, int64_t start_ms, double number,
+                                           const struct int_histogram *h)
 {
     const struct labels labels = current_labels(in);
-    return finish_append(in, in_batch_sample(&in->batch, &in->ref, &labels, in->start_ms,
-                                             in->time_ms, in->stale ? stale_nan() : value));
+    in->has_samples = true;
+    if (!h)
+        return in_batch_sample(&in->batch, &in->ref, &labels, start_ms, in->time_ms, number);
+
+    struct histogram_message sample = { .t = in->time_ms, .start = start_ms, .h = *h };
+    return in_batch_histogram(&in->batch, &in->ref, &labels, &sample);
+}
+
+/* Adds a delta to the total of the current series, and appends the total. */
+static bool append_total(struct ingest *in, double number, const struct int_histogram *h)
+{
+    struct err *detail = &in->batch.appender->detail;
+    struct interval_value value = in->interval;
+    value.number = number;
+    value.histogram = h;
+    if (h && !int_histogram_check(h, detail))
+        return finish_append(in, APPEND_BAD_HISTOGRAM);
+
+    const enum totals_result result =
+        totals_add(&in->totals, &in->batch.scratch, current_labels(in), &value);
+    if (result == TOTALS_ADDED) {
+        const enum append_status status =
+            append_to_series(in, value.start_ns / 1000000, value.number, value.histogram);
+        if (status == APPEND_OK)
+            totals_accept(&in->totals);
+        return finish_append(in, status);
+    }
+
+    /* Adding a histogram takes time even if nothing is appended. */
+    const struct int_histogram *sum = value.histogram;
+    const size_t buckets = sum ? sum->positive.deltas_count + sum->negative.deltas_count : 0;
+    if (!in_batch_spend(&in->batch, COST_ITEM + buckets * COST_BUCKET))
+        return false;
+    if (result != TOTALS_FULL)
+        return true;
+
+    err_set(detail, ERR_LIMIT, "the totals of delta metrics have reached their memory limit");
+    return finish_append(in, APPEND_SERIES_CAPPED);
+}
+
+/* Stores a value of the current data point. A staleness marker leaves a total unchanged. */
+static bool append_value(struct ingest *in, double number, const struct int_histogram *h)
+{
+    if (in->summed && !in->stale)
+        return append_total(in, number, h);
+    return finish_append(in,
+                         append_to_series(in, in->start_ms, in->stale ? stale_nan() : number, h));
 }
 
 static bool store_float(struct ingest *in, struct str suffix, double value)
 {
-    return begin_series(in, suffix) && append_value(in, value);
+    return begin_series(in, suffix) && append_value(in, value, NULL);
 }
 
 /* Sets the label le or quantile. */
@@ -576,13 +628,7 @@ static bool store_native(struct ingest *in, const struct message *point, struct 
         h.zero_threshold = 0;
         h.positive = h.negative = (struct int_side){ 0 };
     }
-    if (!begin_series(in, STR_EMPTY))
-        return false;
-
-    const struct labels labels = current_labels(in);
-    struct histogram_message sample = { .t = in->time_ms, .start = in->start_ms, .h = h };
-    return finish_append(in, in_batch_histogram(&in->batch, &in->ref, &labels, &sample)) &&
-           store_exemplars(in, HUGE_VAL);
+    return begin_series(in, STR_EMPTY) && append_value(in, 0, &h) && store_exemplars(in, HUGE_VAL);
 }
 
 static bool store_bucket(struct ingest *in, double bound, uint64_t cumulative_count)
@@ -609,6 +655,10 @@ static bool store_histogram(struct ingest *in, const struct message *point)
     if (!read_numbers(in, point->encoded, HISTOGRAM_COUNTS, PB_I64, &counts) ||
         !read_numbers(in, point->encoded, HISTOGRAM_BOUNDS, PB_I64, &bounds))
         return false;
+
+    if (in->summed && bounds.n > 0)
+        in->interval.layout =
+            str_hash(str_of((const char *)bounds.v, bounds.n * sizeof *bounds.v), 0);
 
     if (in->config->convert_histograms_to_nhcb) {
         double *values = arena_alloc_array(a, bounds.n, sizeof *values);
@@ -720,9 +770,18 @@ static bool ingest_point(struct ingest *in, const struct metric_format *format, 
     in->start_ms = milliseconds(&point, SLOT_START);
     in->time_ms = milliseconds(&point, SLOT_TIME);
     in->stale = pb_u64(&point.slots[SLOT_FLAGS]) & FLAG_NO_RECORDED_VALUE;
-    in->first_ms = in->time_ms < in->first_ms ? in->time_ms : in->first_ms;
-    in->last_ms = in->time_ms > in->last_ms ? in->time_ms : in->last_ms;
-    return format->store(in, &point);
+    in->interval = (struct interval_value){ .start_ns = pb_i64(&point.slots[SLOT_START]),
+                                            .end_ns = pb_i64(&point.slots[SLOT_TIME]) };
+    in->has_samples = false;
+    if (!format->store(in, &point))
+        return false;
+
+    /* A dropped delta must not produce a sample of target_info, which would be out of order. */
+    if (in->has_samples) {
+        in->first_ms = in->time_ms < in->first_ms ? in->time_ms : in->first_ms;
+        in->last_ms = in->time_ms > in->last_ms ? in->time_ms : in->last_ms;
+    }
+    return true;
 }
 
 /* ---- metrics, scopes and resources ---- */
@@ -768,8 +827,9 @@ static bool ingest_metric(struct ingest *in, struct str encoded)
 
     uint64_t temporality =
         format->has_temporality ? pb_u64(&data.slots[SLOT_TEMPORALITY]) : TEMPORALITY_CUMULATIVE;
-    in->delta = temporality == TEMPORALITY_DELTA;
-    if (temporality != TEMPORALITY_CUMULATIVE && !(in->delta && in->settings->delta))
+    in->delta = temporality == TEMPORALITY_DELTA && in->settings->delta;
+    in->summed = temporality == TEMPORALITY_DELTA && !in->delta && in->batch.o->sums_otlp_deltas;
+    if (temporality != TEMPORALITY_CUMULATIVE && !in->delta && !in->summed)
         return reject(in, "invalid temporality and type combination for metric %s",
                       go_quoted(name).text);
 
@@ -880,7 +940,7 @@ static bool append_info_samples(struct ingest *in)
     uint64_t key[2] = { labels_nflog_hash(current_labels(in)) };
     const struct str key_bytes = str_of((const char *)key, sizeof key);
     in->start_ms = 0;
-    in->stale = false;
+    in->stale = in->summed = false;
 
     for (int64_t t = in->first_ms; t < in->last_ms + step_ms; t += step_ms) {
         in->time_ms = t < in->last_ms ? t : in->last_ms;
@@ -890,7 +950,7 @@ static bool append_info_samples(struct ingest *in)
         if (map_get(&in->info_samples, key_bytes))
             continue;
         map_put(&in->info_samples, arena_str(in->arena, key_bytes), in);
-        if (!append_value(in, 1))
+        if (!append_value(in, 1, NULL))
             return false;
     }
     return true;
@@ -946,7 +1006,10 @@ static bool ingest_resource(struct ingest *in, struct str encoded)
 void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
                          struct str message, wall_ms now, struct write_response *out)
 {
-    struct ingest in = { .settings = s, .config = s->config, .arena = a };
+    struct ingest in = { .settings = s,
+                         .config = s->config,
+                         .arena = a,
+                         .totals = { .totals = receiver_totals_of(r), .now = now } };
     if (!in_batch_begin(&in.batch, receiver_options_of(r), now, false, a, out))
         return;
 
@@ -960,6 +1023,10 @@ void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, stru
     if (!visit_each(&in, message, REQUEST_RESOURCES, ingest_resource))
         in.batch.partial = false;
     in_batch_end(&in.batch, a, out);
+    if (in.batch.committed)
+        totals_commit(&in.totals);
+    else
+        totals_rollback(&in.totals);
     receiver_count(r, out);
 
     arena_deinit(&in.resource_arena);

@@ -5,6 +5,7 @@
 #include "longterm/remote/receive.h"
 
 const struct receiver_options *receiver_options_of(const struct receiver *r);
+struct otlp_totals *receiver_totals_of(struct receiver *r);
 
 /* Adds the written counts of a response to the metrics. */
 void receiver_count(struct receiver *r, const struct write_response *a);

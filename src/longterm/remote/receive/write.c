@@ -15,6 +15,7 @@
 #include "base/wire/varint.h"
 #include "longterm/remote/receive/batch_int.h"
 #include "longterm/remote/receive/metadata_int.h"
+#include "longterm/remote/receive/otlp_totals_int.h"
 #include "longterm/remote/receive/receiver_int.h"
 #include "longterm/remote/receive/series_cache_int.h"
 #include "longterm/remote/receive/window_int.h"
@@ -30,6 +31,7 @@ struct receiver {
     struct receiver_options o;
     struct receive_cache known;
     struct failover_window failover;
+    struct otlp_totals totals;
 
     /* Held while buffered requests are written. Lock rank 0, acquired before the locks of storage.
      */
@@ -956,6 +958,11 @@ void receiver_count(struct receiver *r, const struct write_response *a)
     counter_add_shared(&r->stats.exemplars, a->written[WRITE_EXEMPLARS]);
 }
 
+struct otlp_totals *receiver_totals_of(struct receiver *r)
+{
+    return &r->totals;
+}
+
 struct receiver *receiver_new(const struct receiver_options *o)
 {
     struct receiver *r = MEM_NEW(struct receiver);
@@ -963,6 +970,7 @@ struct receiver *receiver_new(const struct receiver_options *o)
     mutex_init(&r->spares_lock);
     mutex_init(&r->filling);
     receive_cache_init(&r->known);
+    otlp_totals_init(&r->totals, o->memory_max_bytes ? o->memory_max_bytes / 2 : SIZE_MAX);
     failover_window_init(&r->failover, o->failover_buffer_ms);
     if (o->memory_max_bytes && o->memory_max_bytes < WINDOW_BYTES_MAX)
         r->failover.bytes_max = o->memory_max_bytes;
@@ -980,6 +988,7 @@ void receiver_free(struct receiver *r)
     mutex_deinit(&r->spares_lock);
     mutex_deinit(&r->filling);
     receive_cache_deinit(&r->known);
+    otlp_totals_deinit(&r->totals);
     failover_window_deinit(&r->failover);
     mem_free(r);
 }

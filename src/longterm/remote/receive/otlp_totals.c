@@ -1,0 +1,283 @@
+/* Adds deltas to totals, as "Sums: Delta-to-Cumulative" in the OpenTelemetry metrics data model
+ * describes. A gap between two intervals does not restart a total, because the SDKs omit the
+ * intervals in which nothing was recorded.
+ *
+ * A total is immutable and occupies one allocation. A transaction collects the replacements in a map
+ * of its own, which it consults before the shared one. */
+#include "longterm/remote/receive/otlp_totals_int.h"
+
+#include "base/mem.h"
+#include "base/metric_global.h"
+
+#define SWEEP_INTERVAL_MS (60 * 1000)
+#define NS_PER_MS         1000000
+
+/* The resolution of an exponential total is reduced until each side spans at most this many buckets.
+ * This is the default size of an exponential histogram in the OpenTelemetry SDK specification. */
+#define EXPONENTIAL_WIDTH_MAX 160
+
+/* Histograms are added as doubles, which represent counts up to this one exactly. */
+#define EXACT_COUNT_MAX (UINT64_C(1) << 53)
+
+static struct counter dropped;
+METRIC_GLOBAL(COUNTER, dropped, "tocsin_otlp_delta_samples_dropped_total",
+              "OTLP delta samples that were not added to their series because they were repeated "
+              "or out of order.");
+
+struct total {
+    struct str key;
+    size_t bytes;
+    wall_ms changed_at;
+    struct interval_value value;
+    uint64_t data[]; /* The histogram and its arrays, if there is one, and then the key. */
+};
+
+/* ---- Storing totals ---- */
+
+static size_t side_bytes(const struct int_side *s)
+{
+    return s->spans_count * sizeof *s->spans + s->deltas_count * sizeof *s->deltas;
+}
+
+/* Copies bytes to *cursor, advances it and returns the copy. */
+static void *place(char **cursor, const void *from, size_t bytes)
+{
+    void *copy = *cursor;
+    if (bytes > 0)
+        memcpy(copy, from, bytes);
+    *cursor += bytes;
+    return copy;
+}
+
+static void place_side(char **cursor, struct int_side *s)
+{
+    s->spans = place(cursor, s->spans, s->spans_count * sizeof *s->spans);
+    s->deltas = place(cursor, s->deltas, s->deltas_count * sizeof *s->deltas);
+}
+
+static struct total *total_new(struct str key, const struct interval_value *value, wall_ms now)
+{
+    const struct int_histogram *h = value->histogram;
+    const size_t bounds_bytes = h ? h->custom_values_count * sizeof *h->custom_values : 0;
+    size_t bytes = sizeof(struct total) + key.n;
+    if (h)
+        bytes += sizeof *h + side_bytes(&h->positive) + side_bytes(&h->negative) + bounds_bytes;
+
+    struct total *t = mem_realloc_array(NULL, 1, bytes);
+    char *cursor = (char *)t->data;
+    t->bytes = bytes + 2 * sizeof(struct map_slot);
+    t->changed_at = now;
+    t->value = *value;
+    if (h) {
+        struct int_histogram *copy = place(&cursor, h, sizeof *h);
+        place_side(&cursor, &copy->positive);
+        place_side(&cursor, &copy->negative);
+        copy->custom_values = bounds_bytes ? place(&cursor, h->custom_values, bounds_bytes) : NULL;
+        t->value.histogram = copy;
+    }
+    t->key = str_of(place(&cursor, key.p, key.n), key.n);
+    return t;
+}
+
+/* Joins the names and values with a byte that does not occur in UTF-8. */
+static struct str series_key(struct arena *a, struct labels series)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < series.n; i++)
+        bytes += series.v[i].name.n + series.v[i].value.n + 2;
+
+    char *key = arena_alloc(a, bytes), *cursor = key;
+    for (size_t i = 0; i < series.n; i++) {
+        place(&cursor, series.v[i].name.p, series.v[i].name.n);
+        place(&cursor, "\xff", 1);
+        place(&cursor, series.v[i].value.p, series.v[i].value.n);
+        place(&cursor, "\xff", 1);
+    }
+    return str_of(key, bytes);
+}
+
+static void free_all(struct map *m)
+{
+    struct total *t;
+    for (size_t i = 0; (t = map_next(m, &i)) != NULL;)
+        mem_free(t);
+    map_deinit(m);
+}
+
+static void remove_idle(struct otlp_totals *totals, wall_ms now)
+{
+    if (now >= totals->swept_at && now - totals->swept_at < SWEEP_INTERVAL_MS)
+        return;
+
+    struct map kept = { 0 };
+    struct total *t;
+    for (size_t i = 0; (t = map_next(&totals->series, &i)) != NULL;) {
+        if (now - t->changed_at <= TOTALS_IDLE_MS) {
+            map_put(&kept, t->key, t);
+        } else {
+            totals->bytes -= t->bytes;
+            mem_free(t);
+        }
+    }
+    map_deinit(&totals->series);
+    totals->series = kept;
+    totals->swept_at = now;
+}
+
+void otlp_totals_init(struct otlp_totals *t, size_t bytes_max)
+{
+    *t = (struct otlp_totals){ .bytes_max = bytes_max };
+    mutex_init(&t->lock);
+}
+
+void otlp_totals_deinit(struct otlp_totals *t)
+{
+    free_all(&t->series);
+    mutex_deinit(&t->lock);
+}
+
+/* ---- Histograms ---- */
+
+/* Returns the number of indexes from the first bucket of a side to its last. */
+static int64_t side_width(const struct float_side *s)
+{
+    int64_t width = 0;
+    for (size_t i = 0; i < s->spans_count; i++)
+        width += (i > 0 ? (int64_t)s->spans[i].offset : 0) + s->spans[i].length;
+    return width;
+}
+
+/* A histogram can have larger buckets than its count suggests, if their sum wraps around. */
+static bool side_is_exact(const struct float_side *s)
+{
+    for (size_t i = 0; i < s->buckets_count; i++)
+        if (!(s->buckets[i] >= 0 && s->buckets[i] <= (double)EXACT_COUNT_MAX))
+            return false;
+    return true;
+}
+
+static struct int_side integer_side(struct arena *a, const struct float_side *s)
+{
+    int64_t *deltas = arena_alloc_array(a, s->buckets_count, sizeof *deltas);
+    for (size_t i = 0; i < s->buckets_count; i++)
+        deltas[i] = (int64_t)s->buckets[i] - (i > 0 ? (int64_t)s->buckets[i - 1] : 0);
+    return (struct int_side){ s->spans, s->spans_count, deltas, s->buckets_count };
+}
+
+/* Returns the sum of two histograms in the arena, or NULL if they cannot be added. */
+static const struct int_histogram *add_histograms(struct arena *a,
+                                                  const struct int_histogram *total,
+                                                  const struct int_histogram *delta)
+{
+    struct float_histogram sum, addend;
+    if (total->count > EXACT_COUNT_MAX || delta->count > EXACT_COUNT_MAX - total->count)
+        return NULL;
+    float_histogram_from_int(a, total, &sum);
+    float_histogram_from_int(a, delta, &addend);
+    if (!float_histogram_add(a, &sum, &addend, NULL))
+        return NULL;
+
+    float_histogram_compact(a, &sum);
+    while (sum.schema > HISTOGRAM_SCHEMA_MIN &&
+           (side_width(&sum.positive) > EXPONENTIAL_WIDTH_MAX ||
+            side_width(&sum.negative) > EXPONENTIAL_WIDTH_MAX))
+        float_histogram_reduce(a, &sum, sum.schema - 1);
+    if (!side_is_exact(&sum.positive) || !side_is_exact(&sum.negative))
+        return NULL;
+
+    struct int_histogram *result = ARENA_NEW(a, struct int_histogram);
+    *result = *delta;
+    result->schema = sum.schema;
+    result->count += total->count;
+    result->zero_count += total->zero_count;
+    result->sum = sum.sum;
+    result->positive = integer_side(a, &sum.positive);
+    result->negative = integer_side(a, &sum.negative);
+    return result;
+}
+
+/* ---- Transactions ---- */
+
+/* Adds a total to *value. If the two are of different kinds, the series restarts with *value. */
+static void accumulate(struct arena *a, const struct interval_value *total,
+                       struct interval_value *value)
+{
+    if (total->layout != value->layout || (total->histogram == NULL) != (value->histogram == NULL))
+        return;
+
+    if (value->histogram) {
+        const struct int_histogram *sum = add_histograms(a, total->histogram, value->histogram);
+        if (!sum)
+            return;
+        value->histogram = sum;
+    }
+    value->number += total->number;
+    value->start_ns = total->start_ns;
+}
+
+static const struct total *find_total(const struct totals_transaction *x, struct str key)
+{
+    const struct total *t = map_get(&x->changed, key);
+    return t ? t : map_get(&x->totals->series, key);
+}
+
+enum totals_result totals_add(struct totals_transaction *x, struct arena *scratch,
+                              struct labels series, struct interval_value *value)
+{
+    if (!x->is_locked) {
+        mutex_lock(&x->totals->lock);
+        remove_idle(x->totals, x->now);
+        x->is_locked = true;
+        x->bytes = x->totals->bytes;
+    }
+
+    const struct str key = series_key(scratch, series);
+    const struct total *old = find_total(x, key);
+    if (old && (value->end_ns <= old->value.end_ns || value->start_ns < old->value.start_ns)) {
+        counter_add_shared(&dropped, 1);
+        return TOTALS_DROPPED;
+    }
+    if (old)
+        accumulate(scratch, &old->value, value);
+
+    mem_free(x->pending);
+    x->pending = total_new(key, value, x->now);
+    if (x->bytes - (old ? old->bytes : 0) + x->pending->bytes > x->totals->bytes_max)
+        return TOTALS_FULL;
+
+    if (!old || value->end_ns / NS_PER_MS != old->value.end_ns / NS_PER_MS)
+        return TOTALS_ADDED;
+    totals_accept(x);
+    return TOTALS_DEFERRED;
+}
+
+void totals_accept(struct totals_transaction *x)
+{
+    const struct total *old = find_total(x, x->pending->key);
+    x->bytes = x->bytes - (old ? old->bytes : 0) + x->pending->bytes;
+    mem_free(map_put(&x->changed, x->pending->key, x->pending));
+    x->pending = NULL;
+}
+
+void totals_commit(struct totals_transaction *x)
+{
+    if (!x->is_locked)
+        return;
+
+    struct total *t;
+    for (size_t i = 0; (t = map_next(&x->changed, &i)) != NULL;)
+        mem_free(map_put(&x->totals->series, t->key, t));
+    x->totals->bytes = x->bytes;
+    mutex_unlock(&x->totals->lock);
+
+    map_deinit(&x->changed);
+    mem_free(x->pending);
+}
+
+void totals_rollback(struct totals_transaction *x)
+{
+    if (x->is_locked)
+        mutex_unlock(&x->totals->lock);
+    free_all(&x->changed);
+    mem_free(x->pending);
+}

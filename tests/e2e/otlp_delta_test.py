@@ -1,0 +1,93 @@
+"""Tests otlp-deltatocumulative with the OpenTelemetry SDK for Python.
+
+The SDK exports the same measurements to two servers, as deltas to one and as cumulative values to
+the other. The expected results are those of the second server, that is, the SDK's own totals.
+"""
+
+import os
+import sys
+import time
+
+from harness import ROOT, TOCSIN, run, scratch, skip_missing
+from tsdb_lib import Store
+
+SDK = os.path.join(ROOT, "build", "opentelemetry")
+
+# The SDK runs in a process of its own, because it needs a newer protobuf module than other tests.
+APPLICATION = """
+import sys, time
+from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter
+from opentelemetry.sdk import metrics
+from opentelemetry.sdk.metrics import export, view
+from opentelemetry.sdk.resources import Resource
+
+def reader(port, temporality):
+    kinds = metrics.Counter, metrics.UpDownCounter, metrics.Histogram
+    exporter = OTLPMetricExporter(
+        f"http://127.0.0.1:{port}/api/v1/otlp/v1/metrics",
+        timeout=60,
+        preferred_temporality=dict.fromkeys(kinds, temporality),
+    )
+    return export.PeriodicExportingMetricReader(exporter, export_interval_millis=float("inf"))
+
+readers = [
+    reader(sys.argv[1], export.AggregationTemporality.DELTA),
+    reader(sys.argv[2], export.AggregationTemporality.CUMULATIVE),
+]
+exponential = view.ExponentialBucketHistogramAggregation()
+provider = metrics.MeterProvider(
+    readers,
+    Resource({"service.name": "shop", "host.name": "a"}),
+    views=[view.View(instrument_name="size", aggregation=exponential)],
+    shutdown_on_exit=False,
+)
+meter = provider.get_meter("test")
+orders, queue = meter.create_counter("orders"), meter.create_up_down_counter("queue")
+latency, size = meter.create_histogram("latency"), meter.create_histogram("size")
+
+for values in [3], [0, 3.25, 7], [], [900, 12], [0.75, 70000]:
+    for value in values:
+        orders.add(value, {"large": value > 5})
+        queue.add(5 - value)
+        latency.record(value)
+        size.record(value)
+    time.sleep(0.002)  # Each export needs a millisecond of its own.
+    for each in readers:
+        each.collect(60000)
+"""
+
+
+def current_values(store):
+    result = store.get("/api/v1/query", query='{job="shop"}', time=time.time() + 1)["result"]
+    return {
+        tuple(sorted(series["metric"].items())): (series.get("value") or series["histogram"])[1]
+        for series in result
+    }
+
+
+def test_sdk_deltas_add_up_to_its_cumulative_values():
+    if not os.path.isdir(SDK):
+        skip_missing("opentelemetry-sdk")
+    receiver = "--web.enable-otlp-receiver"
+    converting = Store(
+        TOCSIN, scratch(), extra=[receiver, "--enable-feature=otlp-deltatocumulative"]
+    )
+    plain = Store(TOCSIN, scratch(), extra=[receiver])
+
+    code, _, errors = run(
+        [sys.executable, "-c", APPLICATION, converting.port, plain.port],
+        env={"PYTHONPATH": SDK, "no_proxy": "127.0.0.1"},
+        timeout=180,
+    )
+    assert code == 0 and "Failed to export" not in errors, errors
+
+    expected = current_values(plain)
+    assert expected[("__name__", "latency_count"), ("job", "shop")] == "8"
+    assert expected[("__name__", "size"), ("job", "shop")]["count"] == "8"
+    assert current_values(converting) == expected
+
+
+def test_both_delta_features_together_are_rejected():
+    features = "--enable-feature=otlp-deltatocumulative,otlp-native-delta-ingestion"
+    code, _, errors = run([TOCSIN, features], cwd=scratch())
+    assert code != 0 and "only one of" in errors, errors
