@@ -443,6 +443,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
                     .bodies_bytes_max = a->bodies_bytes_max,
+                    .header_bytes_max = (size_t)a->o->web_max_header_bytes,
                     .buffers_bytes_max = a->buffers_bytes_max,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
                                            ? (unsigned)a->o->web_max_connections
@@ -626,6 +627,8 @@ static bool check_options(const struct options *o, const struct features *f, boo
         !(o->auto_gomemlimit_ratio > 0 && o->auto_gomemlimit_ratio <= 1))
         ok = err_set(err, ERR_INVALID,
                      "--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1.");
+    if (ok && (o->web_max_header_bytes < 8 << 10 || o->web_max_header_bytes > 4 << 20))
+        ok = err_set(err, ERR_INVALID, "--web.max-header-size must be between 8KiB and 4MiB");
     return ok && check_prometheus_options(o, err);
 }
 

@@ -67,11 +67,14 @@ static bool start_listener(void *arg, struct err *err)
         return false;
     app_set_route_prefix(a, url.path);
 
+    /* The main process has enforced the limit, and adds some headers when it forwards a request. */
+    const size_t header_bytes_max = 2 * (size_t)a->o->web_max_header_bytes;
     const struct http_listener listener = { .fd = a->parent_fds[CHILD_CONNECTIONS],
                                             .passed_connections = true };
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
-                                               .limits = { .bodies_bytes_max = a->bodies_bytes_max,
+                                               .limits = { .header_bytes_max = header_bytes_max,
+                                                           .bodies_bytes_max = a->bodies_bytes_max,
                                                            .write_timeout_ms = WRITE_TIMEOUT_MS },
                                                .handle = web_access_serve,
                                                .arg = &a->web };

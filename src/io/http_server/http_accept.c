@@ -71,7 +71,7 @@ size_t open_connections(const struct http_server *s)
         const struct worker *w = &s->workers[i];
         n += w->given - w->left - w->probes_open - (w->last_probe > w->taken);
     }
-    return (size_t)n + s->pending_count;
+    return (size_t)n;
 }
 
 /* ---- Eviction ---- */
@@ -202,13 +202,11 @@ bool conn_is_reserved(struct conn *c)
 
 /* ---- Workers ---- */
 
-static struct worker *least_loaded_worker(struct http_server *s, bool long_heads)
+static struct worker *least_loaded_worker(struct http_server *s)
 {
     struct worker *best = NULL;
     for (size_t i = 0; i < s->workers_count; i++) {
         struct worker *w = &s->workers[(s->next_worker + i) % s->workers_count];
-        if (w->long_headers != long_heads)
-            continue;
         if (!best || w->given - w->left < best->given - best->left)
             best = w;
     }
@@ -313,25 +311,10 @@ static void admit(struct http_server *s, int fd, struct accepted_conn *a, int64_
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
 
     mutex_lock(&s->lock);
-    bool scarce = !slot_is_free(s, 0);
-    a->reserved = scarce && !make_room(s, &a->client_ip, now);
+    a->reserved = !slot_is_free(s, 0) && !make_room(s, &a->client_ip, now);
     if (a->reserved)
         make_room_in_reserve(s);
-    mutex_unlock(&s->lock);
-
-    if (scarce)
-        header_peek_flush(s);
-    header_peek_add(s, fd, a, now);
-}
-
-void assign_to_worker(struct http_server *s, int fd, struct accepted_conn *a, bool long_head)
-{
-    mutex_lock(&s->lock);
-    struct worker *w = least_loaded_worker(s, long_head);
-
-    /* Without room for more long headers, the limit for short ones applies. */
-    if (long_head && w->given - w->left - w->probes_open >= s->config.limits.long_headers_max)
-        w = least_loaded_worker(s, false);
+    struct worker *w = least_loaded_worker(s);
     mutex_unlock(&s->lock);
     pass_to_worker(w, fd, a);
 }

@@ -152,8 +152,6 @@ void exchange_free_all(struct http_server *s)
 
 /* ---- Connections ---- */
 
-_Thread_local struct worker *current_worker;
-
 /* Records that the worker has picked up a connection. Connections arrive in order, so skipped
  * sequence numbers were lost. */
 static void record_pickup(struct worker *w, const struct accepted_conn *a)
@@ -164,7 +162,6 @@ static void record_pickup(struct worker *w, const struct accepted_conn *a)
     w->taken = a->number;
     w->probes_open += a->is_probe;
     w->thread = pthread_self();
-    current_worker = w;
     mutex_unlock(&w->server->lock);
 }
 
@@ -188,7 +185,6 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
     c->reserved = arrival.reserved;
     c->local_port = arrival.local_port;
     c->worker = w;
-    c->once = w->long_headers;
 
     struct addr addr;
     if (addr_from_sockaddr(&addr, (struct sockaddr *)&arrival.from)) {
@@ -615,14 +611,13 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
     atomic_fetch_add(&s->running, 1);
     counter_add_shared(&requests, 1);
     set_phase(x->conn, CONN_HEADERS);
-    x->conn->headers_pending = true;
 
     struct str target = arena_str(&x->arena, str_c(uri));
     size_t query_start = str_find_byte(target, '?');
-    if (query_start != STR_NPOS) {
-        /* libmicrohttpd would store the parameters in the connection's buffer, and sends no
-         * response when about 500 of them fill it. That list is never used, so truncate the
-         * library's copy of the query. */
+    if (query_start != STR_NPOS && library_has_old_parser()) {
+        /* The library indexes the parameters in the connection's buffer, and the old parser sends
+         * no response when they fill it. That index is never used, so truncate the library's copy
+         * of the query. */
         char *library_uri;
         memcpy(&library_uri, &uri, sizeof library_uri);
         library_uri[query_start + 1] = '\0';
@@ -648,6 +643,9 @@ struct header_list {
     bool folded, broken;
 };
 
+/* The old parser misreads some malformed header lines without reporting an error. The next three
+ * functions detect that from the positions of the names and values in its buffer. */
+
 /* Detects obsolete line folding. libmicrohttpd splits lines in place, so a value normally follows
  * its name directly. For a continuation line it moves the name elsewhere. */
 static bool is_folded(const char *key, size_t key_n, const char *value)
@@ -670,11 +668,9 @@ static bool is_next_line(const char *end, const char *key)
 }
 
 /* Checks that exactly two line endings, with or without CR, follow the last header. */
-static bool headers_end_cleanly(struct MHD_Connection *mhd, const char *method, const char *end)
+static bool headers_end_cleanly(const char *method, size_t header_bytes, const char *end)
 {
-    const union MHD_ConnectionInfo *head =
-        MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
-    uintptr_t rest = (uintptr_t)method + head->header_size - (uintptr_t)end;
+    uintptr_t rest = (uintptr_t)method + header_bytes - (uintptr_t)end;
     return !end || rest == strlen("\r\n\r\n") || rest == strlen("\n\n");
 }
 
@@ -684,9 +680,11 @@ static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char
     struct header_list *l = arg;
     (void)kind;
     ASSERT(l->count < l->capacity);
-    l->folded = l->folded || !value || is_folded(key, key_n, value);
-    l->broken = l->broken || !is_next_line(l->end, key);
-    l->end = value ? value + value_n : NULL;
+    if (library_has_old_parser()) {
+        l->folded = l->folded || !value || is_folded(key, key_n, value);
+        l->broken = l->broken || !is_next_line(l->end, key);
+        l->end = value ? value + value_n : NULL;
+    }
 
     /* Surrounding whitespace is not part of the value. */
     struct str plain = str_trim_set(str_of(value ? value : "", value_n), STR(" \t"));
@@ -695,7 +693,7 @@ static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char
     return MHD_YES;
 }
 
-/* Copies and validates the headers. Returns false after preparing a 400 response. */
+/* Copies and validates the headers. Returns false after preparing a 400 or 431 response. */
 static bool read_headers(struct exchange *x, const char *method, const char *version)
 {
     struct http_request *req = &x->pub.request;
@@ -711,8 +709,15 @@ static bool read_headers(struct exchange *x, const char *method, const char *ver
     x->head = str_eq(req->method, STR("HEAD"));
     x->body.limit_bytes = x->server->config.limits.body_bytes_max;
 
+    const size_t header_bytes =
+        MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size;
+    if (header_bytes > x->server->config.limits.header_bytes_max) {
+        reject_request(x, 431, STR("431 Request Header Fields Too Large"));
+        return false;
+    }
+
     struct str fault = l.folded ? STR("folded header")
-                       : l.broken || !headers_end_cleanly(x->mhd, method, l.end)
+                       : l.broken || !headers_end_cleanly(method, header_bytes, l.end)
                            ? STR("malformed header line")
                            : request_validation_error(req, str_c(version));
     if (fault.n)
@@ -840,10 +845,6 @@ static enum MHD_Result start_body(struct exchange *x)
         return send_response(x);
     }
 
-    x->conn->received_bytes +=
-        MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size +
-        length;
-
     /* libmicrohttpd accepts chunk line endings that proxies do not, so no further request may
      * follow. */
     if (length == UINT64_MAX)
@@ -947,7 +948,6 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
     (void)arg;
     (void)url;
 
-    c->headers_pending = false;
     if (complete_resume(c)) {
         *context = NULL;
         return send_timeout_response(c);

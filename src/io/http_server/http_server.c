@@ -7,10 +7,10 @@
  *
  * - S1: A connection's descriptor stays open while its struct conn is in the list, so shutdown(2)
  *   under the lock always affects the right socket.
- * - S2: libmicrohttpd has CONNECTION_BYTES per connection, which must hold the request line and
- *   headers (414, 431). It clears the whole buffer after each request, so a larger one would cost
- *   time and resident memory. A connection that begins with long headers goes to the last worker,
- *   which has larger buffers and no keep-alive (see header_peek.c).
+ * - S2: libmicrohttpd has one buffer per connection, which must hold the request line, the headers,
+ *   an index of them and a copy of the cookies. It clears the whole buffer after each request on a
+ *   reused connection, so the header limit costs time and resident memory. The library responds
+ *   with 414 or 431 to a request that does not fit. read_headers() enforces the exact limit.
  * - S3: libmicrohttpd aborts if it is stopped while a connection is suspended. http_server_stop()
  *   therefore forbids further suspensions, abandons the suspended exchanges, and waits until all
  *   connections have resumed. */
@@ -41,18 +41,13 @@
 #include <unistd.h>
 
 enum {
-    CONNECTION_BYTES = 32 * 1024,
-    /* TLS headers cannot be measured in advance. This holds the 32 KiB of cookies that nginx
-     * allows. */
-    TLS_CONNECTION_BYTES = 64 * 1024,
-    /* The library makes a copy of the cookies. */
-    LONG_HEAD_MEMORY_BYTES = 9 * LONG_HEADERS_BYTES / 4,
+    HEADER_BYTES = 128 * 1024,
+    RESPONSE_HEADER_BYTES = 16 * 1024,
     CONNECTIONS_MAX = 8192,
-    /* The library's buffer and a short request body. */
-    CONNECTION_COST_BYTES = 128 * 1024,
+    /* The memory of a connection beside the library's buffer: a short request body. */
+    CONNECTION_EXTRA_BYTES = 64 * 1024,
     /* Even the smallest memory limit must leave room for a few browsers and alert senders. */
     CONNECTIONS_MIN = 64,
-    LONG_HEADERS_MIN = 6,
     WATCH_MS_MAX = 1000,
     PRESSED_IDLE_MS = 5000, /* The idle timeout when more than 7/8 of the slots are in use. */
     ACCEPT_PAUSE_MS = 100,  /* The pause after running out of descriptors. */
@@ -87,6 +82,12 @@ void server_release(struct http_server *s)
     mem_free(s);
 }
 
+/* Returns the size of the library's buffer for one connection (S2). */
+static size_t connection_buffer_bytes(const struct http_server_limits *l)
+{
+    return l->header_bytes_max / 2 * 3 + RESPONSE_HEADER_BYTES;
+}
+
 static void fill_limits(struct http_server_limits *l)
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
@@ -100,14 +101,13 @@ static void fill_limits(struct http_server_limits *l)
                                                      : (unsigned)third;
     }
 
+    if (l->header_bytes_max == 0)
+        l->header_bytes_max = HEADER_BYTES;
+
     const size_t buffers_bytes = l->buffers_bytes_max ? l->buffers_bytes_max : SIZE_MAX,
-                 affordable = buffers_bytes / CONNECTION_COST_BYTES,
-                 affordable_long = buffers_bytes / 2 / LONG_HEAD_MEMORY_BYTES;
+                 affordable = buffers_bytes / (connection_buffer_bytes(l) + CONNECTION_EXTRA_BYTES);
     if (l->connections_max > affordable && l->connections_max > CONNECTIONS_MIN)
         l->connections_max = affordable > CONNECTIONS_MIN ? (unsigned)affordable : CONNECTIONS_MIN;
-    if (l->long_headers_max == 0)
-        l->long_headers_max =
-            affordable_long > LONG_HEADERS_MIN ? affordable_long : LONG_HEADERS_MIN;
 
     if (l->body_bytes_max == 0)
         l->body_bytes_max = 32 * 1024 * 1024;
@@ -358,7 +358,7 @@ static void close_listeners(struct http_server *s)
  * systemd watchdog. */
 static int poll_timeout_ms(struct http_server *s, int interval)
 {
-    if (s->accept_paused || s->pending_count)
+    if (s->accept_paused)
         return ACCEPT_PAUSE_MS;
     if (connections(s))
         return interval;
@@ -371,7 +371,7 @@ static int poll_timeout_ms(struct http_server *s, int interval)
 static void watch(void *arg)
 {
     struct http_server *s = arg;
-    struct pollfd fds[1 + LISTENERS_MAX + PENDING_CONNS_MAX];
+    struct pollfd fds[1 + LISTENERS_MAX];
     int interval = watch_interval_ms(s);
     int64_t next = 0;
 
@@ -382,9 +382,6 @@ static void watch(void *arg)
         fds[n++] = (struct pollfd){ .fd = s->wake_fd, .events = POLLIN };
         for (size_t i = 0; i < s->listeners_count && listens; i++)
             fds[n++] = (struct pollfd){ .fd = s->listeners[i].fd, .events = POLLIN };
-        const nfds_t listeners_end = n;
-        size_t pending_count = header_peek_fill_pollfds(s, fds + n);
-        n += pending_count;
 
         if (poll(fds, n, poll_timeout_ms(s, interval)) < 0 && errno != EINTR)
             break;
@@ -393,8 +390,7 @@ static void watch(void *arg)
 
         s->accept_paused = false;
         int64_t now = clock_mono().ms;
-        header_peek_process(s, fds + listeners_end, pending_count, now);
-        for (nfds_t i = 1; i < listeners_end; i++)
+        for (nfds_t i = 1; i < n; i++)
             if (fds[i].revents)
                 accept_some(s, &s->listeners[i - 1]);
 
@@ -407,7 +403,6 @@ static void watch(void *arg)
     }
 
     close_listeners(s);
-    header_peek_free(s);
 }
 
 /* ---- Start and stop ---- */
@@ -416,14 +411,6 @@ static void log_library(void *arg, const char *fmt, va_list ap)
 {
     (void)arg;
     char text[512];
-    if (current_worker &&
-        str_starts(str_c(fmt), STR("Error processing request (HTTP response code is %u"))) {
-        va_list args;
-        va_copy(args, ap);
-        handle_library_rejection(current_worker, va_arg(args, unsigned));
-        va_end(args);
-    }
-
     if (!log_enabled(LOG_DEBUG))
         return;
     int n = vsnprintf(text, sizeof text, fmt, ap);
@@ -468,25 +455,18 @@ bool http_server_start(struct http_server *s, struct err *err)
 
     s->password_worker = password_worker_new();
     s->watchdog_interval_ms = systemd_watchdog_ms() / 2;
-    const size_t workers = l->threads + (s->config.hooks.tls ? 0 : 1);
-    s->workers = mem_alloc_array(workers, sizeof *s->workers);
+    s->workers = mem_alloc_array(l->threads, sizeof *s->workers);
 
-    for (size_t i = 0; i < workers; i++) {
+    for (size_t i = 0; i < l->threads; i++) {
         struct worker *w = &s->workers[i];
-        *w = (struct worker){ .server = s, .long_headers = i == l->threads };
+        *w = (struct worker){ .server = s };
         w->daemon = MHD_start_daemon(
             flags, 0, NULL, NULL, exchange_access, s, MHD_OPTION_EXTERNAL_LOGGER, log_library, NULL,
             MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED,
             exchange_end, s, MHD_OPTION_NOTIFY_CONNECTION, conn_notify, w,
             MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_THREAD_STACK_SIZE,
-            HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-            (size_t)(w->long_headers       ? LONG_HEAD_MEMORY_BYTES
-                     : s->config.hooks.tls ? TLS_CONNECTION_BYTES
-                                           : CONNECTION_BYTES),
-            MHD_OPTION_CONNECTION_MEMORY_INCREMENT,
-            (size_t)(w->long_headers ? LONG_HEADERS_BYTES / 16 : 1024), MHD_OPTION_CONNECTION_LIMIT,
-            (unsigned)INT_MAX, MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_ARRAY, tls,
-            MHD_OPTION_END);
+            HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_buffer_bytes(l),
+            MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT_MAX, MHD_OPTION_ARRAY, tls, MHD_OPTION_END);
         if (!w->daemon)
             return err_set(err, ERR_IO, "cannot start the HTTP server's threads");
         s->workers_count++;

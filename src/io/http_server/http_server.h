@@ -87,12 +87,11 @@ struct http_server_limits {   /* A field that is 0 selects the default given in 
     /* Total for all request bodies (256 MiB). Short bodies are always accepted. */
     size_t bodies_bytes_max;
 
-    /* Total for headers and short bodies (no limit). It can lower connections_max, and it limits how
-     * many connections may send long headers at the same time. */
-    size_t buffers_bytes_max;
+    /* The request line and the headers together (128 KiB). A longer request gets status 431. */
+    size_t header_bytes_max;
 
-    /* Connections that may send long headers at the same time (derived from buffers_bytes_max). */
-    size_t long_headers_max;
+    /* Total for headers and short bodies (no limit). It can lower connections_max. */
+    size_t buffers_bytes_max;
 
     /* Time from accept, or from the request line, to the end of the headers (10 s). */
     int64_t header_timeout_ms;

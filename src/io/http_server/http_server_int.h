@@ -2,7 +2,6 @@
  *
  * - http_server.c listens, enforces timeouts and shuts down.
  * - http_accept.c enforces the connection limit and detects unresponsive workers.
- * - header_peek.c measures the headers of a connection's first request.
  * - request_validation.c rejects ambiguous requests.
  * - http_exchange.c implements libmicrohttpd's callbacks.
  * - worker_queue.c moves slow work off the pool threads. */
@@ -43,27 +42,12 @@ struct accepted_conn {
     bool reserved, is_probe;
 };
 
-/* A connection whose first request has not yet revealed the size of its headers. */
-struct pending_conn {
-    int fd;
-    struct accepted_conn arrival;
-    int64_t since_ms;
-};
-enum {
-    PENDING_CONNS_MAX = 64,
-    SHORT_HEADERS_BYTES = 8 * 1024,
-    LONG_HEADERS_BYTES = 1024 * 1024, /* The same limit as in Go's server. */
-};
-
 /* One libmicrohttpd daemon with its thread. The server lock protects the fields unless noted
  * otherwise. Connections that libmicrohttpd lost are counted as taken and left when the next one
  * arrives. */
 struct worker {
     struct http_server *server;
     struct MHD_Daemon *daemon;
-
-    /* The worker accepts long headers and closes each connection after one response. */
-    bool long_headers;
 
     /* Connections assigned, picked up and closed, including watchdog probes. */
     uint64_t given, taken, left;
@@ -80,9 +64,6 @@ struct worker {
     int64_t waited_ms, still_ms, probed_ms;
 };
 
-/* The worker that runs on this thread, or NULL outside the pool. */
-extern _Thread_local struct worker *current_worker;
-
 /* The server's state for one libmicrohttpd connection. A pool thread creates and frees it. */
 struct conn {
     struct conn *prev, *next; /* The server's list, newest first. Protected by the server lock. */
@@ -92,14 +73,6 @@ struct conn {
     struct ip client_ip;
     struct worker *worker;
     bool once; /* The connection closes after the next response. */
-
-    /* The request line has arrived, but libmicrohttpd has not delivered the headers. Pool thread
-     * only. */
-    bool headers_pending;
-
-    /* Total size of the requests whose headers were accepted, with their bodies. Pool thread only.
-     */
-    uint64_t received_bytes;
 
     /* The connection uses a reserved slot. The pool thread writes this under the server lock. */
     bool reserved;
@@ -240,8 +213,6 @@ struct http_server {
     int wake_fd;
     bool accept_paused; /* Only the accept thread writes the fields from here to the lock. */
     size_t next_worker;
-    struct pending_conn *pending;
-    atomic_size_t pending_count; /* written by the accept thread */
     int64_t workers_checked_ms, watchdog_interval_ms,
         watchdog_sent_ms; /* The interval of the systemd watchdog is 0 if there is no watchdog. */
 
@@ -299,9 +270,6 @@ size_t accept_some(struct http_server *s, const struct listener *l);
 /* Returns whether both the normal and the reserved slots are exhausted. */
 bool is_full(struct http_server *s);
 
-/* Passes a connection to the least loaded worker, which takes ownership of fd. */
-void assign_to_worker(struct http_server *s, int fd, struct accepted_conn *a, bool long_head);
-
 /* Probes the workers and aborts the process if one is unresponsive. now is monotonic milliseconds.
  */
 void check_worker_liveness(struct http_server *s, int64_t now);
@@ -309,20 +277,6 @@ void check_worker_liveness(struct http_server *s, int64_t now);
 /* Tries to move a reserved connection to a normal slot. Returns true if it remains reserved. Pool
  * thread only. */
 bool conn_is_reserved(struct conn *c);
-
-/* Takes ownership of fd and assigns it to a worker, either now or once its headers can be measured.
- * The header_peek functions run on the accept thread. */
-void header_peek_add(struct http_server *s, int fd, const struct accepted_conn *a, int64_t now);
-
-/* Fills fds with the pending connections and returns their number. */
-size_t header_peek_fill_pollfds(const struct http_server *s, struct pollfd *fds);
-
-/* Examines the pending connections that are readable or have waited too long. */
-void header_peek_process(struct http_server *s, const struct pollfd *fds, size_t n, int64_t now);
-
-/* Assigns all pending connections to workers immediately. */
-void header_peek_flush(struct http_server *s);
-void header_peek_free(struct http_server *s);
 
 /* Initializes a zeroed queue. The first submitted exchange starts its thread. */
 void worker_queue_init(struct worker_queue *l, struct http_server *s, const char *name,
@@ -353,13 +307,16 @@ bool pull_first_chunk(struct exchange *x);
 /* Pulls the first chunk on a queue thread and returns the exchange to its connection. */
 void prepare_response_work(struct exchange *x);
 
+/* Returns whether the libmicrohttpd that was loaded is older than 1.0, which replaced the request
+ * parser. Each workaround for the old parser depends on this function. */
+static inline bool library_has_old_parser(void)
+{
+    return MHD_get_version()[0] == '0';
+}
+
 /* Returns why the request is ambiguous or would be rejected by Go's server, or an empty string if
  * it is valid. version is as sent, such as "HTTP/1.1". */
 struct str request_validation_error(const struct http_request *req, struct str version);
-
-/* Called when libmicrohttpd rejects a request itself with this status. If the headers caused that,
- * this function responds to the client or closes the connection. */
-void handle_library_rejection(struct worker *w, unsigned status);
 
 /* Detaches a suspended exchange and resumes its connection to respond with 503. Returns false if
  * the exchange is not suspended. The caller holds the server lock. */

@@ -71,6 +71,10 @@ static const struct flag flags[] = {
     F(I64, web_max_connections, "web.max-connections", "512",
       "Limit on open client connections. It applies only when the Alertmanager component does not "
       "run."),
+    F(BYTES, web_max_header_bytes, "web.max-header-size", "128KiB",
+      "Respond with 431 to a request whose URL and headers are larger than this, from 8KiB to "
+      "4MiB. Each reused connection holds one and a half times as much memory.",
+      .placeholder = "SIZE"),
     F(BOOL, web_enable_lifecycle, "web.enable-lifecycle", "false",
       "Let clients stop the server through /-/quit and reload it through /-/reload. A server that "
       "runs only the Alertmanager component always allows /-/reload."),

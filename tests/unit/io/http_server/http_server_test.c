@@ -354,20 +354,82 @@ static void half_closed_http_client_receives_response(void **state)
     stop(&f);
 }
 
-static void first_http_request_may_have_long_headers(void **state)
+/* Returns a POST request whose request line and headers have exactly `bytes` bytes. */
+static struct buf request_with_header_bytes(const char *header_name, size_t bytes)
+{
+    struct buf request = { 0 };
+    buf_printf(&request, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n%s: ", header_name);
+    buf_fill(&request, 'a', bytes - request.n - strlen("\r\n\r\n"));
+    buf_c(&request, "\r\n\r\n[]");
+    return request;
+}
+
+static void reused_http_connection_responds_to_long_headers(void **state)
+{
+    (void)state;
+    enum { LIMIT = 128 * 1024 };
+    static const struct {
+        const char *header_name;
+        size_t bytes;
+        const char *status, *body;
+    } requests[] = {
+        { "X-Long", 100, "HTTP/1.1 200 ", "hello\n" },
+        { "Cookie", 17000, "HTTP/1.1 200 ", "hello\n" },
+        { "Cookie", LIMIT / 4 * 3, "HTTP/1.1 200 ", "hello\n" },
+        { "X-Long", LIMIT, "HTTP/1.1 200 ", "hello\n" },
+        { "X-Long", LIMIT + 1, "HTTP/1.1 431 ", "\r\n\r\n" },
+    };
+    struct fixture f;
+    start(&f);
+    int fd = dial_fixture(&f);
+    for (size_t i = 0; i < ARRAY_LEN(requests); i++) {
+        struct buf request = request_with_header_bytes(requests[i].header_name, requests[i].bytes);
+        struct buf response = { 0 };
+        send_text(fd, request.p);
+        assert_true(read_until(fd, &response, requests[i].body));
+        assert_has(response, requests[i].status);
+        buf_deinit(&request);
+        buf_deinit(&response);
+    }
+    assert_int_equal(atomic_load(&f.handled), ARRAY_LEN(requests) - 1);
+    close(fd);
+    stop(&f);
+}
+
+static void reused_http_connection_responds_when_the_library_rejects_headers(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *header_name;
+        size_t bytes;
+    } requests[] = { { "Cookie", 16 * 1024 }, { "Cookie", 30 * 1024 }, { "X-Long", 60 * 1024 } };
+    struct fixture f;
+    start_with(&f, (struct http_server_config){ .limits.header_bytes_max = 8 * 1024 });
+    for (size_t i = 0; i < ARRAY_LEN(requests); i++) {
+        int fd = dial_fixture(&f);
+        struct buf request = request_with_header_bytes(requests[i].header_name, requests[i].bytes);
+        struct buf response = { 0 };
+        send_text(fd, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+        assert_true(read_until(fd, &response, "hello\n"));
+        buf_reset(&response);
+
+        (void)!send(fd, request.p, request.n, MSG_NOSIGNAL);
+        assert_true(read_until(fd, &response, "\r\n\r\n"));
+        assert_true(str_starts(buf_view(&response), STR("HTTP/1.1 431 ")));
+        close(fd);
+        buf_deinit(&request);
+        buf_deinit(&response);
+    }
+    stop(&f);
+}
+
+static void http_headers_may_arrive_in_fragments(void **state)
 {
     (void)state;
     struct fixture f;
+    struct buf b = { 0 };
     start(&f);
-    struct buf q = repeated("GET / HTTP/1.1\r\nHost: h\r\nCookie: ", 'a', 1000000, "\r\n\r\n");
-
-    /* A connection with long headers closes after one response. */
-    struct buf b = round_trip(&f, q.p);
-    assert_has(b, "HTTP/1.1 200 OK");
-    assert_has(b, "Connection: close");
-    buf_deinit(&b);
-    buf_deinit(&q);
-    int fd = dial_fixture(&f); /* Send the headers in fragments, and also a short request. */
+    int fd = dial_fixture(&f);
     send_text(fd, "GET / HTTP/1.1\r\nHo");
     poll(NULL, 0, 20);
     send_text(fd, "st: h\r\nConnection: close\r\n\r\n");
@@ -923,11 +985,6 @@ static void ambiguous_http_headers_are_rejected(void **state)
         ": a\r\nHost: h\r\nContent-Length: 2\r\n",
         "Host: h\r\nContent-Length: 2\r\n:\r\n",
         "Host: h\r\nX: a:\r\n:b\r\nContent-Length: 2\r\n",
-        /* libmicrohttpd itself rejects this case and the next. */
-        "Host: h\r\nContent-Length: 0x2\r\n",
-        "Host: h\r\nContent-Length: +2\r\n",
-        "Host: h\r\nContent-Length: 2, 2\r\n",
-        "Host: h\r\nContent-Length: 99999999999999999999\r\n",
         "Content-Length: 2\r\n",
     };
     struct fixture f;
@@ -951,6 +1008,31 @@ static void ambiguous_http_headers_are_rejected(void **state)
     b = round_trip(&f, "GET /a HTTP/1.1\nHost: h \t\nConnection: close\n\n");
     assert_has(b, "hello\n");
     buf_deinit(&b);
+    stop(&f);
+}
+
+/* libmicrohttpd rejects these requests itself. Version 0.9 repeats the headers of its response, so
+ * the test checks that the connection closes and that the following request is not handled. */
+static void invalid_content_length_is_rejected(void **state)
+{
+    (void)state;
+    static const char *const lengths[] = { "0x2", "+2", "2, 2", "99999999999999999999" };
+    struct fixture f;
+    start(&f);
+    for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {
+        struct buf q = { 0 };
+        buf_printf(&q,
+                   "POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: %s\r\n\r\n[]"
+                   "GET /a HTTP/1.1\r\nHost: h\r\n\r\n",
+                   lengths[i]);
+        struct buf b = round_trip(&f, q.p);
+        assert_true(str_starts(buf_view(&b), STR("HTTP/1.1 400 ")) ||
+                    str_starts(buf_view(&b), STR("HTTP/1.1 413 ")));
+        assert_has(b, "Connection: close\r\n");
+        buf_deinit(&b);
+        buf_deinit(&q);
+    }
+    assert_int_equal(atomic_load(&f.handled), 0);
     stop(&f);
 }
 
@@ -1127,7 +1209,10 @@ int main(void)
         cmocka_unit_test(timed_out_http_request_gets_503_and_handler_may_end_late),
         cmocka_unit_test(http_client_disconnect_is_detected),
         cmocka_unit_test(half_closed_http_client_receives_response),
-        cmocka_unit_test(first_http_request_may_have_long_headers),
+        cmocka_unit_test(reused_http_connection_responds_to_long_headers),
+        cmocka_unit_test(reused_http_connection_responds_when_the_library_rejects_headers),
+        cmocka_unit_test(http_headers_may_arrive_in_fragments),
+        cmocka_unit_test(invalid_content_length_is_rejected),
         cmocka_unit_test(http_request_may_have_thousands_of_parameters),
         cmocka_unit_test(oversized_http_url_headers_and_body_are_rejected),
         cmocka_unit_test(non_chunked_transfer_encoding_is_rejected),
