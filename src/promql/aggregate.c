@@ -360,6 +360,9 @@ static bool count_value(struct aggregation_state *z, const struct column *c, siz
     else
         num_write_f64(&text, c->v[i], 'f', -1);
     struct labels ls = labels_set(z->ev, base, z->label, arena_str_take(z->ev->a, &text));
+    if (z->node->u.aggregate
+            .without) /* The clause can name the new label, which is then dropped. */
+        ls = grouping_labels(z, ls);
     struct column marks = { .drop_name = false };
 
     labels_bytes_buf(&z->key, ls);
