@@ -49,6 +49,29 @@ def directories():
     return theirs, ours, printed
 
 
+def test_openmetrics_import_normalizes_bounds_in_every_block():
+    """The expected labels are those that promtool 3.14 writes for this input."""
+    families = {
+        "h histogram": 'h_bucket{le="1"}',
+        "s summary": 's{quantile="1"}',
+        "g gauge": 'g{le="1"}',
+    }
+    directory = scratch()
+    with open(directory + "/in.om", "w", encoding="utf-8") as f:
+        for family, series in families.items():
+            f.write(f"# TYPE {family}\n")
+            f.writelines(f"{series} 1 {1700000000 + hour * 3600}\n" for hour in (0, 3, 6))
+        f.write("# EOF\n")
+    ctl("create-blocks-from", "openmetrics", directory + "/in.om", directory + "/data")
+    assert sorted(
+        line.rsplit(" ", 2)[0] for line in ctl("dump", directory + "/data").splitlines()
+    ) == (
+        ['{__name__="g", le="1"}'] * 3
+        + ['{__name__="h_bucket", le="1.0"}'] * 3
+        + ['{__name__="s", quantile="1.0"}'] * 3
+    )
+
+
 def test_openmetrics_import_creates_the_same_blocks_as_promtool():
     theirs, ours, printed = directories()
     columns = [[re.split(r"  +", line) for line in out.splitlines()] for out in printed]

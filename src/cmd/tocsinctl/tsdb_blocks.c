@@ -209,6 +209,9 @@ int ctl_tsdb_analyze(struct ctl *c)
 struct section {
     int64_t block;   /* the block starts at this multiple of block_ms */
     size_t from, to; /* byte offsets of its first line and of the end of its last line */
+
+    /* The metric type at its first line, which decides whether le and quantile are normalized. */
+    enum expfmt_type type;
 };
 
 struct import {
@@ -287,7 +290,9 @@ static void extend_section(struct import *im, int64_t block)
         MEM_RESERVE(im->sections, im->sections_capacity, im->sections_count + 1);
         memmove(&im->sections[low + 1], &im->sections[low],
                 (im->sections_count++ - low) * sizeof *im->sections);
-        im->sections[low] = (struct section){ .block = block, .from = im->parser.entry_at };
+        im->sections[low] = (struct section){ .block = block,
+                                              .from = im->parser.entry_at,
+                                              .type = im->parser.type };
     }
     im->sections[low].to = im->parser.at;
 }
@@ -364,7 +369,7 @@ static bool load_section(struct import *im, const struct section *section,
                          struct tsdb_builder *builder, struct err *err)
 {
     expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->text);
-    im->parser.keep_bounds = true;
+    im->parser.type = section->type;
     im->parser.at = section->from;
 
     while (im->parser.at < section->to) {

@@ -394,7 +394,7 @@ static struct str normalize_bound(const struct expfmt_parser *p, struct arena *a
     bool is_bound = (p->type == EXPFMT_TYPE_HISTOGRAM && str_eq(name, STR("le"))) ||
                     (p->type == EXPFMT_SUMMARY && str_eq(name, STR("quantile")));
 
-    if (!is_bound || p->keep_bounds || !num_parse_f64(value, &v, NULL))
+    if (!is_bound || !num_parse_f64(value, &v, NULL))
         return value;
 
     expfmt_write_bound(&text, v);

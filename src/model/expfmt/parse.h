@@ -82,8 +82,7 @@ struct expfmt_parser {
     struct str text;
     size_t at;
 
-    /* Option, set after init: le and quantile values are not normalized. Backfilling uses this. */
-    bool keep_bounds;
+    /* The options are set after init. */
     bool keep_empty;    /* Option: expfmt_labels() also returns labels with empty values. */
     bool type_and_unit; /* Option: expfmt_labels() adds __type__ and __unit__ from the metadata. */
     uint64_t seed;      /* Option: the hash seed for marks. */

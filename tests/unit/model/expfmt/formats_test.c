@@ -6,7 +6,7 @@
  * to OpenMetrics unless --bare is given. Protobuf input is one family per line, or raw bytes with
  * --bare.
  *
- * The options --native, --classic, --nhcb, --starts, --keep-bounds, --keep-empty and
+ * The options --native, --classic, --nhcb, --starts, --keep-empty and
  * --type-and-unit configure the parser. --keys prints the cache key of each series. */
 #include "lib/scenario.h"
 
@@ -132,7 +132,6 @@ static struct str parse_body(struct str page, bool use_marks)
     bool ok = true, hit;
     expfmt_parser_init(p, fixture.syntax, str_of(memory, page.n));
     p->seed = 7;
-    p->keep_bounds = scenario_has("keep-bounds");
     p->keep_empty = scenario_has("keep-empty");
     p->type_and_unit = scenario_has("type-and-unit");
     expfmt_parser_native(p, scenario_has("native"), scenario_has("classic"));
