@@ -6,7 +6,7 @@
  *   skipped. Other errors fail the whole scrape.
  * - I2: The sample and bucket limits also fail the scrape, but only after the whole response was
  *   read, so that the counts are complete.
- * - I3: A job without limits of its own gets DEFAULT_SAMPLE_LIMIT. Series remain in storage even if
+ * - I3: A job without limits of its own gets default_sample_limit(). Series remain in storage even if
  *   their scrape fails, so a text response with more lines than that is rejected before parsing.
  * - I4: A series for which storage has no room is counted and skipped, and the next scrape tries it
  *   again. The other samples are stored, because alerts may depend on them. The caller reports the
@@ -18,13 +18,19 @@
 #include "model/storage/start.h"
 #include "scrape/series_int.h"
 
-/* This is more than the largest allowed body holds of typical exporter lines. */
-#define DEFAULT_SAMPLE_LIMIT 4000000
+#define DEFAULT_SAMPLE_LIMIT_MIN 4000000
 
 /* The memory of a sample in an open storage appender, and of a cache entry in the index and the
  * copy that are built when a response differs from the previous one. */
 #define PENDING_SAMPLE_BYTES 64
 #define REORDERED_LINE_BYTES 52
+
+/* Returns a number of samples that one scrape could not exceed within the memory budget anyway. */
+static uint64_t default_sample_limit(size_t budget_bytes)
+{
+    const uint64_t affordable = budget_bytes / (PENDING_SAMPLE_BYTES + REORDERED_LINE_BYTES);
+    return affordable > DEFAULT_SAMPLE_LIMIT_MIN ? affordable : DEFAULT_SAMPLE_LIMIT_MIN;
+}
 
 void scrape_append_init(struct scrape_appender *in, uint64_t seed)
 {
@@ -63,7 +69,7 @@ void scrape_append_begin(struct scrape_appender *in, const struct scrape_append_
     bool own_limits = r->config->limits.body_size_bytes || r->config->limits.series;
     in->appended_max = r->config->limits.samples ? r->config->limits.samples
                        : own_limits              ? UINT64_MAX
-                                                 : DEFAULT_SAMPLE_LIMIT;
+                                                 : default_sample_limit(input->budget_bytes);
     in->bucket_limit_hit = false;
     in->sample_limit_hit = !r->config->limits.samples && input->syntax != EXPFMT_SYNTAX_PROTOBUF &&
                            has_more_lines(input->body, in->appended_max);

@@ -37,8 +37,9 @@ struct scrape_append_input {
     struct scrape_stats *stats;
     enum expfmt_syntax syntax;
     struct str body;
-    wall_ms t;     /* The timestamp for samples that have none. */
-    wall_ms t_max; /* Samples with a later timestamp are rejected. */
+    size_t budget_bytes; /* The memory that all scrapes share. */
+    wall_ms t;           /* The timestamp for samples that have none. */
+    wall_ms t_max;       /* Samples with a later timestamp are rejected. */
 };
 
 /* Counts for the report series (scrape_samples_scraped and others) and for log messages. */

@@ -51,9 +51,6 @@
 
 /* Bytes decompressed per slice. */
 #define UNPACK_BYTES ((size_t)1 << 20)
-/* The limit for a job without body_size_limit, if the memory budget allows that much. It bounds the
- * time that one response can take to decompress. */
-#define BODY_BYTES_MAX ((size_t)256 << 20)
 /* The largest body buffer that is kept for reuse. */
 #define KEEP_BODY_BYTES  ((size_t)1 << 20)
 #define KEEP_LINES       65536 /* Scratch space for more lines is not kept. */
@@ -302,6 +299,7 @@ static struct scrape_append_input append_input_of(const struct scrape *s)
                                          .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
                                          .appender = s->appender,
                                          .stats = s->shard->scraper->o.stats,
+                                         .budget_bytes = s->shard->scraper->o.budget->max_bytes,
                                          .t = s->t,
                                          .t_max = clock_wall_ms() + FUTURE_LIMIT_MS };
 }
@@ -873,8 +871,9 @@ static void set_job(struct scrape *s, struct scrape_job *job)
         s->keepalive = NULL;
     }
 
-    /* A compressed body can be slightly larger than the uncompressed one. */
-    s->body_max = limit ? limit + limit / 64 + 1024 : BODY_BYTES_MAX;
+    /* A compressed body can be slightly larger than the uncompressed one. A job without a limit
+     * fails when it exceeds the memory budget, which is checked after each piece. */
+    s->body_max = limit ? limit + limit / 64 + 1024 : 2 * s->shard->scraper->o.budget->max_bytes;
     s->reservation.may_overdraw = limit > 0;
 }
 

@@ -172,9 +172,7 @@ def test_hostile_scrape_targets_do_not_affect_others():
     jobs += job(
         "many", [f"127.0.0.1:{exporter.port}"], "metrics_path: /many\n  sample_limit: 1000\n  "
     )
-    server = Server(
-        CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=16GB"]
-    )
+    server = Server(CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=2GB"])
     wait_for(
         "all were asked",
         lambda: {n for _, n in exporter.requested} >= {"good", "many", *HOSTILE},
@@ -229,7 +227,7 @@ def test_scrape_decompresses_large_body_and_rejects_endless_one():
             job(name, [f"127.0.0.1:{exporter.port}"], f"metrics_path: /{name}\n  ")
             for name in pages
         ),
-        extra=["--storage.tsdb.path=" + scratch()],
+        extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=2GB"],
     )
     wait_for(
         "the limit",
@@ -237,6 +235,25 @@ def test_scrape_decompresses_large_body_and_rejects_endless_one():
         60,
     )
     wait_for("the others", lambda: value(server, "sum by (job) (a)") == {"gzip": 1, "zstd": 2}, 60)
+    exporter.socket.close()
+
+
+def test_size_of_a_scrape_follows_the_memory_limit():
+    body = zlib.compress((b"#" * (1 << 20) + b"\n") * 270 + b"a 1\n", 1, 31)
+    exporter = Exporter({"metrics": lambda c: respond(c, body, b"Content-Encoding: gzip\r\n")})
+    config = CONFIG % job(
+        "large", [f"127.0.0.1:{exporter.port}"], "scrape_interval: 15s\n  scrape_timeout: 15s\n  "
+    )
+    small, large = (
+        Server(config, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=" + limit])
+        for limit in ("1GB", "16GB")
+    )
+    wait_for("the sample", lambda: value(large, "sum by (job) (a)") == {"large": 1}, 90)
+
+    def error():
+        return get_json(small.port, "/api/v1/targets")["data"]["activeTargets"][0]["lastError"]
+
+    wait_for("the rejection", lambda: "memory budget exceeded" in error(), 90)
     exporter.socket.close()
 
 

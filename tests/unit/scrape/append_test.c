@@ -328,8 +328,14 @@ static enum scrape_append_state read_some(struct fixture *w, enum expfmt_syntax 
                                           struct str body, size_t lines)
 {
     scrape_append_begin(&w->scrape_append,
-                        &(struct scrape_append_input){ &w->rules, &w->cache, &w->store.base,
-                                                       &w->stats, syntax, body, ++w->t, 1000000 });
+                        &(struct scrape_append_input){ .rules = &w->rules,
+                                                       .cache = &w->cache,
+                                                       .appender = &w->store.base,
+                                                       .stats = &w->stats,
+                                                       .syntax = syntax,
+                                                       .body = body,
+                                                       .t = ++w->t,
+                                                       .t_max = 1000000 });
     return scrape_append_step(&w->scrape_append, lines, &w->err);
 }
 
