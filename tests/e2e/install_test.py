@@ -51,6 +51,29 @@ def test_two_users_can_build_tocsin_on_one_machine():
         assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
+def test_http_server_passes_its_tests_on_debian_13():
+    """Debian 13 has libmicrohttpd 1.0, whose request parser differs from that of Debian 12."""
+    system = fresh("debian_13").copy()
+    system.update()
+    tracked = run(["git", "-C", ROOT, "ls-files"])[1].splitlines()
+    for name in tracked:
+        os.makedirs(os.path.dirname(f"{system.root}/src/{name}"), exist_ok=True)
+        shutil.copy(os.path.join(ROOT, name), f"{system.root}/src/{name}")
+    system.must("/src/dev", "setup", "build")
+
+    programs = [
+        "unit_io_http_server_" + name.removesuffix(".c")
+        for name in os.listdir(ROOT + "/tests/unit/io/http_server")
+        if name.endswith("_test.c")
+    ]
+    system.must("sh", "-c", "cd /src && cmake --preset release -DTOCSIN_UI=OFF")
+    system.must("ninja", "-C", "/src/build/release", *programs)
+    system.install("openssl")
+    for program in programs:
+        system.must("sh", "-c", f"cd /src && build/release/unit/{program}")
+
+
 def test_host_with_only_public_ip_gets_cluster_flag_hints():
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
     if run(["unshare", "--net", "sh", "-c", network, "sh", "true"])[0] != 0:
