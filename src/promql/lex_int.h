@@ -102,7 +102,7 @@ struct tokens {
     size_t n, capacity;
 };
 
-/* Splits a query of at most PROMQL_TEXT_MAX bytes into tokens. The last token in *out is T_EOF or
+/* Splits a query of at most regex_text_limit() bytes into tokens. The last token in *out is T_EOF or
  * T_ERROR. The list is allocated in the arena and also points into text. */
 void promql_lex(struct arena *a, struct str text, struct tokens *out);
 

@@ -814,9 +814,10 @@ static struct promql_node *parse_expr(struct parser *p, int min_level)
 /* Allocates an expression, copies and tokenizes the text, and initializes *p. */
 static bool parse_begin(struct str text, unsigned features, struct parser *p, struct err *err)
 {
-    if (text.n > PROMQL_TEXT_MAX)
-        return err_set(err, ERR_LIMIT, "query is too long: %zu bytes, at most %d", text.n,
-                       PROMQL_TEXT_MAX);
+    /* What makes a real query long is a regular expression in it, so they share one limit. */
+    if (text.n > regex_text_limit())
+        return err_set(err, ERR_LIMIT, "query is too long: %zu bytes, at most %zu", text.n,
+                       regex_text_limit());
     struct promql_expr *e = MEM_NEW(struct promql_expr);
     arena_init(&e->arena, ARENA_NO_LIMIT);
     e->text = arena_str(&e->arena, text);

@@ -32,7 +32,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define PROMQL_TEXT_MAX         (1024 * 1024)
 #define PROMQL_DEPTH_MAX        1000
 #define PROMQL_NODES_MAX        100000
 #define PROMQL_LOOKBACK_MS      300000

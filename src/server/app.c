@@ -17,6 +17,7 @@
 #include "base/crypto/aead.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/regex/regex.h"
 #include "base/url/url.h"
 #include "io/http_server/http_server.h"
 #include "io/os/clock_io.h"
@@ -789,6 +790,10 @@ static bool load_and_check(struct app *a, struct config **c, struct err *err)
 
     if (!proxy_auth_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
         return false;
+
+    if (a->o->expression_max_bytes < 64 << 10 || a->o->expression_max_bytes > 32 << 20)
+        return err_set(err, ERR_INVALID, "--expression.max-size must be between 64KiB and 32MiB");
+    regex_set_text_limit((size_t)a->o->expression_max_bytes);
 
     struct config *loaded;
     if (!load_from_disk(a, &loaded, err))

@@ -3,7 +3,7 @@
  * The length of a pattern does not bound its cost: `\pL{100}` takes about 0.1 s to compile and 1 MB
  * to store. regex_compile() limits the effort of each pattern, and code that compiles several
  * untrusted patterns must also limit the sum. One unit of effort is about a microsecond. Lists of
- * literal names cost nothing, regardless of their length.
+ * literal names cost nothing unless they are very long and need an automaton.
  *
  * Matching is linear in the input, but in the worst case each byte is tested against each
  * instruction. Code that matches an untrusted pattern against untrusted input must check

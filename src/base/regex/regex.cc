@@ -13,7 +13,7 @@
  * - The input may be any bytes. RE2 requires UTF-8, while Go reads each invalid byte as U+FFFD.
  *   Invalid input is therefore repaired in a copy, and match offsets are mapped back.
  *
- * REGEX_MEMORY_MAX limits the program and the DFA cache. If the cache is full, RE2 falls back to
+ * memory_limit() bounds the program and the DFA cache. If the cache is full, RE2 falls back to
  * its NFA, and matching remains linear in the input. */
 extern "C" {
 #include "base/regex/regex.h"
@@ -64,16 +64,24 @@ struct str view(const std::string &s)
     return str_of(s.data(), s.size());
 }
 
-int bound(int usual, unsigned flags)
+size_t text_limit_bytes = REGEX_TEXT_MAX;
+
+/* The instructions that this much text explains do not count towards a pattern's effort. */
+constexpr size_t FREE_TEXT_BYTES = 64 * 1024;
+
+/* RE2 allows one instruction for each 12 bytes of its limit, and a list of names needs about one
+ * instruction for each byte of text. */
+int64_t memory_limit(size_t text_bytes, unsigned flags)
 {
-    return (flags & REGEX_LARGE) != 0 ? usual * REGEX_LARGE_FACTOR : usual;
+    const int64_t least = REGEX_MEMORY_MAX * ((flags & REGEX_LARGE) != 0 ? REGEX_LARGE_FACTOR : 1);
+    return std::max(least, 24 * static_cast<int64_t>(text_bytes));
 }
 
 std::unique_ptr<RE2> compile_with_re2(StringPiece program, unsigned flags)
 {
     RE2::Options options;
     options.set_log_errors(false);
-    options.set_max_mem(bound(REGEX_MEMORY_MAX, flags));
+    options.set_max_mem(memory_limit(program.size(), flags));
     options.set_case_sensitive((flags & REGEX_FOLD) == 0);
     options.set_dot_nl((flags & REGEX_DOTALL) != 0);
     return std::make_unique<RE2>(program, options);
@@ -165,7 +173,7 @@ bool prepare(struct regex *re, struct str text, struct err *err)
             return report_failure(*re->automaton, view(source), err);
         }
         const auto size = static_cast<size_t>(re->automaton->ProgramSize());
-        re->effort += size - std::min(size, 4 * text.n);
+        re->effort += size - std::min(size, 4 * std::min(text.n, FREE_TEXT_BYTES));
     }
 
     /* Cap the effort, so that any single pattern that compiled fits into a budget. */
@@ -346,11 +354,21 @@ bool read_reference(struct str *rest, struct str *name)
 } // namespace
 extern "C" {
 
+void regex_set_text_limit(size_t bytes)
+{
+    text_limit_bytes = bytes;
+}
+
+size_t regex_text_limit(void)
+{
+    return text_limit_bytes;
+}
+
 struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
 {
-    const int most = bound(REGEX_TEXT_MAX, flags);
-    if (text.n > static_cast<size_t>(most)) {
-        err_set(err, ERR_LIMIT, "regular expression of %zu bytes is longer than %d", text.n, most);
+    if (text.n > text_limit_bytes) {
+        err_set(err, ERR_LIMIT, "regular expression of %zu bytes is longer than %zu", text.n,
+                text_limit_bytes);
         return nullptr;
     }
 

@@ -27,15 +27,21 @@ enum regex_flags {
     /* With REGEX_ANCHORED, require the pattern to be valid without the anchors, as Prometheus does
      * for label matchers. This rejects "a)(b". */
     REGEX_ALONE = 8,
-    /* Multiply the limits below by REGEX_LARGE_FACTOR. Use it for trusted patterns from the
-     * configuration, such as long lists of metric names. */
+    /* Multiply REGEX_MEMORY_MAX by REGEX_LARGE_FACTOR. Use it for trusted patterns from the
+     * configuration. */
     REGEX_LARGE = 16,
 };
 
-/* The maximum length of a pattern, and the memory for its program and DFA cache, in bytes. */
-#define REGEX_TEXT_MAX     (64 * 1024)
+/* The default limit for the length of a pattern, and the memory for the program and DFA cache of a
+ * short pattern, in bytes. A long pattern gets memory in proportion to its length. */
+#define REGEX_TEXT_MAX     (1024 * 1024)
 #define REGEX_MEMORY_MAX   (4 * 1024 * 1024)
 #define REGEX_LARGE_FACTOR 16
+
+/* Sets the process's limit for the length of a pattern, in bytes, at most 32 MiB. It must be called
+ * before other threads compile patterns. */
+void regex_set_text_limit(size_t bytes);
+size_t regex_text_limit(void);
 
 /* Compiles a copy of text with a combination of enum regex_flags. The caller owns one reference.
  * Returns NULL with ERR_INVALID for a syntax error, or with ERR_LIMIT if the pattern is too large.

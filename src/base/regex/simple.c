@@ -47,9 +47,10 @@ static void set_add(struct parser *p, struct set *s, struct str literal)
     s->bytes += literal.n;
 }
 
-static bool set_is_bounded(size_t literals, size_t bytes)
+static bool set_is_bounded(const struct parser *p, size_t literals, size_t bytes)
 {
-    return literals <= SIMPLE_LITERALS_MAX && bytes <= SIMPLE_BYTES_MAX;
+    return (literals <= SIMPLE_LITERALS_MAX || literals <= p->text.n / 16) &&
+           (bytes <= SIMPLE_BYTES_MAX || bytes <= p->text.n);
 }
 
 /* Replaces left with the concatenations of each left and each right literal. Returns false if the
@@ -64,7 +65,7 @@ static bool set_multiply(struct parser *p, struct set *left, const struct set *r
     size_t literals = left->n * right->n;
     size_t bytes = left->bytes * right->n + right->bytes * left->n;
     p->work_bytes += bytes + literals * sizeof(struct str);
-    if (!set_is_bounded(literals, bytes) || p->work_bytes > WORK_BYTES_MAX)
+    if (!set_is_bounded(p, literals, bytes) || p->work_bytes > WORK_BYTES_MAX)
         return false;
 
     struct set product = { 0 };
@@ -190,7 +191,7 @@ static bool parse_alternatives(struct parser *p, struct set *out)
     *out = (struct set){ 0 };
     for (;;) {
         struct set one;
-        if (!parse_sequence(p, &one) || !set_is_bounded(out->n + one.n, out->bytes + one.bytes))
+        if (!parse_sequence(p, &one) || !set_is_bounded(p, out->n + one.n, out->bytes + one.bytes))
             return false;
         for (size_t i = 0; i < one.n; i++)
             set_add(p, out, one.v[i]);

@@ -44,7 +44,8 @@ struct simple_regex {
     struct str prefix; /* Every match of the anchored pattern starts with this. */
 };
 
-/* Limits on the number and total size of the literals in a set. RE2 handles larger sets. */
+/* Limits on the number and total size of the literals in a set. A long pattern may have as many as
+ * its length explains. RE2 handles larger sets. */
 #define SIMPLE_LITERALS_MAX 4096
 #define SIMPLE_BYTES_MAX    (256 * 1024)
 

@@ -114,9 +114,6 @@ static const struct flag flags[] = {
     F(GO_DURATION, dispatch_start_delay_ns, "dispatch.start-delay", "0s",
       "Send no notifications for this long after startup, so that senders can post their alerts "
       "again."),
-    F(GO_DURATION, dispatch_maintenance_interval_ns, "dispatch.maintenance-interval", "30s",
-      "Must be positive, but is otherwise unused: the flush that empties an aggregation group also "
-      "removes it."),
 
     FLAGS_HEADING("Built-in alerts"),
     F(ENUM, builtin_alerts, "alerts.builtin", "auto",
@@ -362,6 +359,10 @@ static const struct flag flags[] = {
       "request that exceeds its budget fails. The default is the limit of the process's cgroup, "
       "or else the physical memory.",
       .placeholder = "SIZE"),
+    F(BYTES, expression_max_bytes, "expression.max-size", "1MiB",
+      "Reject a PromQL query or a regular expression that is longer than this, from 64KiB to "
+      "32MiB. All replicas need the same value, because they exchange silences.",
+      .placeholder = "SIZE"),
     F(BOOL, sandbox, "sandbox", "false",
       "Forbid the process to start programs and to write outside its data directories and log "
       "files. Uses Landlock and seccomp where the kernel supports them."),
@@ -369,14 +370,16 @@ static const struct flag flags[] = {
       .choices = "debug,info,warn,error", .choice = "log level", .any_case = true),
     F(ENUM, log_format, "log.format", "logfmt", "Encoding of log lines.", .choices = "logfmt,json",
       .choice = "log format"),
-    F(F64, auto_gomemlimit_ratio, "auto-gomemlimit.ratio", "0.9",
-      "Must be above 0 and at most 1, but is otherwise unused. See --memory.limit."),
 
     /* The help lists inactive flags under a heading of their own. */
     F(BOOL, auto_gomaxprocs, "auto-gomaxprocs", "true", "tocsin has no Go runtime.",
       .inactive = true),
     F(BOOL, auto_gomemlimit, "auto-gomemlimit", "true",
       "tocsin has no Go runtime. See --memory.limit.", .inactive = true),
+    F(F64, auto_gomemlimit_ratio, "auto-gomemlimit.ratio", "0.9",
+      "tocsin has no Go runtime. See --memory.limit.", .inactive = true),
+    F(GO_DURATION, dispatch_maintenance_interval_ns, "dispatch.maintenance-interval", "30s",
+      "The flush that empties an aggregation group also removes it.", .inactive = true),
     F(PROM_DURATION, auto_gomemlimit_refresh_ms, "auto-gomemlimit.refresh-interval", "0s",
       "tocsin has no Go runtime.", .inactive = true),
     F(PROM_DURATION, web_read_timeout_ms, "web.read-timeout", "5m",

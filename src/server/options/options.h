@@ -76,6 +76,7 @@ struct options {
     int64_t web_read_timeout_ms;
     int64_t web_max_connections;
     int64_t web_max_header_bytes;
+    int64_t expression_max_bytes;
     int64_t web_max_notifications_subscribers;
     struct str web_user_assets, web_page_title, web_console_templates, web_console_libraries,
         web_local_assets;

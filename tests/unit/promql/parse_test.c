@@ -193,7 +193,7 @@ static void promql_limits_accept_maximum_and_reject_one_more(void **state)
           512,
           "1:1030: parse error: more than 512 labels for grouping" },
         { { "x", "        ", "       ", "", "" },
-          PROMQL_TEXT_MAX / 8 - 1,
+          REGEX_TEXT_MAX / 8 - 1,
           "query is too long: 1048584 bytes, at most 1048576" },
     };
     (void)state;
@@ -208,7 +208,7 @@ static void oversized_promql_selector_or_metric_is_rejected(void **state)
     struct buf b = { 0 };
     struct err err = { 0 };
     (void)state;
-    buf_fill(&b, 'x', PROMQL_TEXT_MAX + 1);
+    buf_fill(&b, 'x', REGEX_TEXT_MAX + 1);
     assert_false(promql_parse_selector(NULL, buf_view(&b), &(struct matchers){ 0 }, &err));
     assert_false(promql_parse_metric(NULL, buf_view(&b), &(struct labels){ 0 }, &err));
     assert_int_equal(err.code, ERR_LIMIT);

@@ -126,7 +126,7 @@ void v1_format_query(struct api_call *c)
         return;
 
     /* Indentation can make the output hundreds of times larger than the query. */
-    struct buf text = { .limit_bytes = 8 * PROMQL_TEXT_MAX };
+    struct buf text = { .limit_bytes = 8 * regex_text_limit() };
     struct json_writer w;
     promql_print_pretty(&text, promql_root(c->job->expr));
     if (text.overflow) {

@@ -226,6 +226,31 @@ static void regex_over_length_limit_is_rejected(void **state)
     buf_deinit(&text);
 }
 
+/* A dashboard variable can expand to thousands of names. An unescaped dot needs the automaton. */
+static void regex_with_thousands_of_names_matches(void **state)
+{
+    (void)state;
+    static const char *const separators[] = { "-", "." };
+    for (size_t i = 0; i < ARRAY_LEN(separators); i++) {
+        struct buf text = { 0 };
+        for (unsigned n = 0; n < 20000; n++)
+            buf_printf(&text, "%x%scheckout-api-%u|", n * 2654435761u, separators[i], n);
+        buf_c(&text, "last");
+
+        struct err err = { 0 };
+        struct regex *re = regex_compile(buf_view(&text), REGEX_ANCHORED, &err);
+        assert_non_null(re);
+        assert_true(regex_match(re, STR("9e3779b1-checkout-api-1")));
+        assert_false(regex_match(re, STR("9e3779b1-checkout-api-2")));
+        assert_int_equal(regex_groups_count(re), 1);
+
+        const struct str *literals;
+        assert_int_equal(regex_literals(re, &literals), i == 0 ? 20001 : 0);
+        regex_release(re);
+        buf_deinit(&text);
+    }
+}
+
 static void regex_program_over_memory_limit_is_rejected(void **state)
 {
     (void)state;
@@ -337,6 +362,7 @@ int main(void)
         cmocka_unit_test(literal_regex_supports_capture_groups),
         cmocka_unit_test(regex_invalid_bytes_are_one_character_each),
         cmocka_unit_test(regex_over_length_limit_is_rejected),
+        cmocka_unit_test(regex_with_thousands_of_names_matches),
         cmocka_unit_test(regex_program_over_memory_limit_is_rejected),
         cmocka_unit_test(expensive_regex_is_rejected_before_compiling),
         cmocka_unit_test(regex_replace_all_takes_linear_time),
