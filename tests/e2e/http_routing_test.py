@@ -5,7 +5,6 @@ If the upstream program is installed, it gets the same requests and must return 
 status. Versions newer than Debian's are looked up in the directory $TOCSIN_PEERS.
 """
 
-import contextlib
 import gzip
 import urllib.parse
 
@@ -122,7 +121,7 @@ def peer_of(name, debian, argv):
 
 
 def server_of(config, extra):
-    server = Server(config, extra=extra, wait=False)
+    server = Server(config, extra=[*extra, "--web.max-header-size=1MiB"], wait=False)
     wait_for("tocsin is ready", lambda: request_ready(server.port))
     return server
 
@@ -254,7 +253,7 @@ def test_unusual_request_headers_are_parsed_as_in_go():
             )
 
 
-def test_long_http_headers_on_reused_connection_force_a_new_one():
+def test_long_http_headers_get_a_response_on_a_reused_connection():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     bystanders = [
         http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)
@@ -274,7 +273,6 @@ def test_long_http_headers_on_reused_connection_force_a_new_one():
                 {"Content-Type": "application/json"},
             )
             assert connection.getresponse().read() == b""
-        with contextlib.suppress(ConnectionError):
-            kept.request("GET", "/-/healthy" + target, headers=headers)
-            raise AssertionError(kept.getresponse().status)
+        kept.request("GET", "/-/healthy" + target, headers=headers)
+        assert kept.getresponse().status == 200
         assert send_request(server.port, "GET", "/-/healthy" + target, headers)[0] == 200
