@@ -8,12 +8,12 @@
  *   send too many. Requests start in creation order. */
 #include "discovery/refresh.h"
 
+#include "base/json/tree.h"
 #include "base/json/xml.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "base/url/url.h"
-#include "discovery/json.h"
 
 #include <stdarg.h>
 

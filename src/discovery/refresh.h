@@ -23,8 +23,8 @@
 #ifndef TOCSIN_DISCOVERY_REFRESH_H
 #define TOCSIN_DISCOVERY_REFRESH_H
 
+#include "base/json/tree.h"
 #include "discovery/group_builder.h"
-#include "discovery/json.h"
 #include "discovery/mechanism.h"
 
 #define REFRESH_REQUESTS_MAX 20000

@@ -2,8 +2,8 @@
  * follow those of Go's decoders. */
 #include "discovery/target_list.h"
 
+#include "base/json/tree.h"
 #include "base/yaml/doc.h"
-#include "discovery/json.h"
 
 /* ---- JSON ---- */
 

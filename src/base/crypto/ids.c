@@ -52,3 +52,23 @@ void ulid_text(wall_ms t, const uint8_t random[10], char out[ULID_TEXT_BYTES + 1
         out[i - 1] = crockford[(size_t)(v & 31)];
     out[ULID_TEXT_BYTES] = 0;
 }
+
+bool ulid_text_valid(struct str s)
+{
+    if (s.n != ULID_TEXT_BYTES || s.p[0] > '7')
+        return false;
+    for (size_t i = 0; i < s.n; i++)
+        if (s.p[i] == '\0' || !strchr(crockford, s.p[i]))
+            return false;
+    return true;
+}
+
+wall_ms ulid_text_time(const char text[ULID_TEXT_BYTES])
+{
+    wall_ms t = 0;
+    for (int i = 0; i < 10; i++) {
+        const char *digit = strchr(crockford, text[i]);
+        t = t << 5 | (digit ? digit - crockford : 0);
+    }
+    return t;
+}

@@ -24,4 +24,11 @@ bool uuid_valid(struct str s);
 /* Writes a NUL-terminated ULID. t must not be negative and must fit into 48 bits. */
 void ulid_text(wall_ms t, const uint8_t random[10], char out[ULID_TEXT_BYTES + 1]);
 
+/* Returns whether s consists of exactly 26 upper-case digits of Crockford's base 32, the first of
+ * which is at most '7'. */
+bool ulid_text_valid(struct str s);
+
+/* Returns the creation time that a valid ULID encodes. */
+wall_ms ulid_text_time(const char text[ULID_TEXT_BYTES]);
+
 #endif

@@ -3,7 +3,7 @@
  * arena block for each of what may be 100,000 pods. */
 #include "discovery/kubernetes/object.h"
 
-#include "discovery/json.h"
+#include "base/json/tree.h"
 
 static struct str copy_string(struct arena *a, const json_t *object, const char *key)
 {

@@ -2,7 +2,7 @@
  * messages never quote the output, because it contains secrets. */
 #include "discovery/kubernetes/plugin.h"
 
-#include "discovery/json.h"
+#include "base/json/tree.h"
 #include "io/http/header.h"
 
 /* Credentials are used at least this long, even if they have expired according to the local clock.

@@ -12,8 +12,8 @@
  *   would alternate every second. */
 #include "discovery/kubernetes/watch.h"
 
+#include "base/json/tree.h"
 #include "base/log.h"
-#include "discovery/json.h"
 
 #include <stdio.h>
 

@@ -4,9 +4,9 @@
  * The provider has one request open, which is a ZooKeeper session. When the session fails, the
  * targets are kept and a new one is started with backoff. Nodes that were deleted in between are
  * dropped once the new session has reported the whole tree. */
+#include "base/json/tree.h"
 #include "base/log.h"
 #include "discovery/group_builder.h"
-#include "discovery/json.h"
 #include "discovery/mechanism.h"
 #include "discovery/providers/registry.h"
 

@@ -5,7 +5,7 @@
  * results are allocated in the given arena or point into the notification. */
 #include "dispatch/notify/render_data.h"
 
-#include "io/auth/json_members.h"
+#include "base/json/tree.h"
 
 #define ALERTS_MAX 100000 /* Limit for JSON input. */
 #define LABELS_MAX 10000
@@ -521,108 +521,79 @@ void render_alerts_json(struct json_writer *w, const struct render_data *d)
 
 /* ---- JSON in ---- */
 
-/* Sorts by name and returns the new count. The last duplicate wins, as in a Go map. Empty values
- * are kept. */
-static size_t sort_labels(struct label *v, size_t n)
+static int compare_label_names(const void *x, const void *y)
 {
-    for (size_t i = 1; i < n; i++) { /* Insertion sort is stable, and label sets are short. */
-        struct label l = v[i];
-        size_t k = i;
-        for (; k > 0 && str_cmp(v[k - 1].name, l.name) > 0; k--)
-            v[k] = v[k - 1];
-        v[k] = l;
-    }
-
-    size_t kept = 0;
-    for (size_t i = 0; i < n; i++)
-        if (i + 1 == n || !str_eq(v[i].name, v[i + 1].name))
-            v[kept++] = v[i];
-    return kept;
+    const struct label *a = x, *b = y;
+    return str_cmp(a->name, b->name);
 }
 
-static bool read_labels(struct json_reader *r, void *into)
+/* Reads a label set, sorted by name. Empty values are kept. */
+static bool read_labels(struct arena *a, const json_t *object, const char *key, struct labels *out,
+                        struct err *err)
 {
-    struct labels *out = into;
-    struct str key;
-    if (jr_peek(r) == JR_NULL) {
-        *out = (struct labels){ 0 };
-        return jr_null(r);
-    }
-
-    size_t n = 0, capacity = 8;
-    struct label *v = arena_alloc_array(r->arena, capacity, sizeof *v);
-    if (!jr_object(r))
+    const json_t *map;
+    if (!js_member(object, key, JSON_OBJECT, &map, err))
         return false;
-    while (jr_member(r, &key)) {
-        struct str value = STR_EMPTY;
-        if (jr_peek(r) == JR_NULL ? !jr_null(r) : !jr_str(r, &value))
-            return false;
-        if (n == LABELS_MAX)
-            return jr_fail(r, "more than %d labels", LABELS_MAX);
-        ARENA_RESERVE(r->arena, v, capacity, n + 1);
-        v[n++] = (struct label){ key, value };
+    if (!map)
+        return true;
+    if (json_object_size(map) > LABELS_MAX)
+        return err_set(err, ERR_INVALID, "%s: more than %d labels", key, LABELS_MAX);
+
+    struct label *v = arena_alloc_array(a, json_object_size(map), sizeof *v);
+    size_t n = 0;
+    for (struct js_cursor c = { .object = map }; js_next(&c);) {
+        v[n].name = arena_str(a, c.name);
+        if (!js_read_str(a, map, c.name.p, &v[n++].value, err))
+            return err_wrap(err, "%s", key);
     }
 
-    *out = (struct labels){ v, sort_labels(v, n) };
+    if (n > 1)
+        qsort(v, n, sizeof *v, compare_label_names);
+    *out = (struct labels){ v, n };
     return true;
 }
 
-struct time_into {
-    struct wire_time *t;
-    int32_t *offset_s;
-};
-
-static bool read_time(struct json_reader *r, void *into)
+static bool read_time(const json_t *object, const char *key, struct wire_time *t, int32_t *offset_s,
+                      struct err *err)
 {
-    const struct time_into *out = into;
-    struct str s;
-    if (jr_peek(r) == JR_NULL)
-        return jr_null(r);
-    return jr_str(r, &s) && (rfc3339_parse(s, out->t, out->offset_s) ||
-                             jr_fail(r, "parsing time \"%.*s\"", STR_ARG(s)));
+    const json_t *value;
+    *t = WIRE_TIME_ZERO;
+    return js_member(object, key, JSON_STRING, &value, err) &&
+           (!value || rfc3339_parse(js_text(value), t, offset_s) ||
+            err_set(err, ERR_INVALID, "%s: parsing time \"%.*s\"", key, STR_ARG(js_text(value))));
 }
 
-static bool read_alert(struct json_reader *r, struct render_alert *a)
+static bool read_alert(struct arena *a, const json_t *object, struct render_alert *out,
+                       struct err *err)
 {
-    const struct json_member members[] = {
-        { "status", .text = &a->status },
-        { "labels", .read = read_labels, .into = &a->labels },
-        { "annotations", .read = read_labels, .into = &a->annotations },
-        { "startsAt", .read = read_time,
-          .into = &(struct time_into){ &a->starts_at, &a->starts_offset_s } },
-        { "endsAt", .read = read_time,
-          .into = &(struct time_into){ &a->ends_at, &a->ends_offset_s } },
-        { "generatorURL", .text = &a->generator_url },
-        { "fingerprint", .text = &a->fingerprint },
-        { 0 },
-    };
-
-    a->starts_at = a->ends_at = WIRE_TIME_ZERO;
-    return jr_peek(r) == JR_NULL ? jr_null(r)
-                                 : members_read(r, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL);
+    return js_expect(object, JSON_OBJECT, err) &&
+           js_read_str(a, object, "status", &out->status, err) &&
+           read_labels(a, object, "labels", &out->labels, err) &&
+           read_labels(a, object, "annotations", &out->annotations, err) &&
+           read_time(object, "startsAt", &out->starts_at, &out->starts_offset_s, err) &&
+           read_time(object, "endsAt", &out->ends_at, &out->ends_offset_s, err) &&
+           js_read_str(a, object, "generatorURL", &out->generator_url, err) &&
+           js_read_str(a, object, "fingerprint", &out->fingerprint, err);
 }
 
-static bool read_alerts(struct json_reader *r, void *into)
+static bool read_alerts(struct arena *a, const json_t *root, struct render_data *out,
+                        struct err *err)
 {
-    struct render_data *out = into;
-    out->alerts = NULL;
-    out->alerts_count = 0;
-    if (jr_peek(r) == JR_NULL)
-        return jr_null(r);
-
-    size_t n = 0, capacity = 8;
-    const struct render_alert **v =
-        arena_alloc_array(r->arena, capacity, sizeof(struct render_alert *));
-    if (!jr_array(r))
+    const json_t *list;
+    if (!js_member(root, "alerts", JSON_ARRAY, &list, err))
         return false;
-    while (jr_element(r)) {
-        if (n == ALERTS_MAX)
-            return jr_fail(r, "more than %d alerts", ALERTS_MAX);
-        struct render_alert *a = ARENA_NEW(r->arena, struct render_alert);
-        if (!read_alert(r, a))
-            return false;
-        ARENA_RESERVE(r->arena, v, capacity, n + 1);
-        v[n++] = a;
+    size_t n = json_array_size(list);
+    if (!list)
+        return true;
+    if (n > ALERTS_MAX)
+        return err_set(err, ERR_INVALID, "alerts: more than %d alerts", ALERTS_MAX);
+
+    const struct render_alert **v = arena_alloc_array(a, n, sizeof(struct render_alert *));
+    for (size_t i = 0; i < n; i++) {
+        struct render_alert *alert = ARENA_NEW(a, struct render_alert);
+        if (!read_alert(a, json_array_get(list, i), alert, err))
+            return err_wrap(err, "alerts[%zu]", i);
+        v[i] = alert;
     }
 
     out->alerts = v;
@@ -633,21 +604,18 @@ static bool read_alerts(struct json_reader *r, void *into)
 bool render_data_from_json(struct arena *a, struct str json, struct render_data *out,
                            struct err *err)
 {
-    const struct json_member members[] = {
-        { "receiver", .text = &out->receiver },
-        { "status", .text = &out->status },
-        { "alerts", .read = read_alerts, .into = out },
-        { "notification_reason", .text = &out->notification_reason },
-        { "groupLabels", .read = read_labels, .into = &out->group_labels },
-        { "commonLabels", .read = read_labels, .into = &out->common_labels },
-        { "commonAnnotations", .read = read_labels, .into = &out->common_annotations },
-        { "routeLabels", .read = read_labels, .into = &out->route_labels },
-        { "externalURL", .text = &out->external_url },
-        { 0 },
-    };
-
     *out = (struct render_data){ 0 };
-    return members_parse(a, json, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL, err);
+    json_t *root = js_parse_object(json, err);
+    bool ok = root && js_read_str(a, root, "receiver", &out->receiver, err) &&
+              js_read_str(a, root, "status", &out->status, err) && read_alerts(a, root, out, err) &&
+              js_read_str(a, root, "notification_reason", &out->notification_reason, err) &&
+              read_labels(a, root, "groupLabels", &out->group_labels, err) &&
+              read_labels(a, root, "commonLabels", &out->common_labels, err) &&
+              read_labels(a, root, "commonAnnotations", &out->common_annotations, err) &&
+              read_labels(a, root, "routeLabels", &out->route_labels, err) &&
+              js_read_str(a, root, "externalURL", &out->external_url, err);
+    json_decref(root);
+    return ok;
 }
 
 /* ---- the sample ---- */

@@ -6,11 +6,11 @@
 #ifndef TOCSIN_DISPATCH_NOTIFY_SEND_H
 #define TOCSIN_DISPATCH_NOTIFY_SEND_H
 
+#include "base/json/tree.h"
 #include "base/json/writer.h"
 #include "base/yaml/doc.h"
 #include "dispatch/notify/receiver.h"
 #include "dispatch/notify/render_data.h"
-#include "io/auth/json_members.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -2,109 +2,89 @@
  * and the indentation of the rest of the file, and omits empty optional members. */
 #include "longterm/block/thanos_meta.h"
 
-#include "base/json/reader.h"
+#include "base/json/tree.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
-#include "io/auth/json_members.h"
 
-#define FILES_MAX 1000000
+#define LABELS_MAX 10000
 
 /* ---- reading ---- */
 
-/* The destination of parsed values. Strings from the JSON reader are temporary and are copied to
- * the arena. */
-struct parse_target {
-    struct arena *arena;
-    struct thanos_meta *t;
-};
-
-static struct thanos_file read_file(struct json_reader *r, struct arena *a)
+static bool read_files(const json_t *root, struct arena *a, struct thanos_meta *t, struct err *err)
 {
-    struct str name = STR_EMPTY, function = STR_EMPTY, sum = STR_EMPTY;
-    int64_t size = 0;
-    const struct json_member hash[] = { { "hashFunc", .text = &function },
-                                        { "value", .text = &sum },
-                                        { 0 } };
-    const struct json_member members[] = {
-        { "rel_path", .text = &name },
-        { "size_bytes", .number = &size },
-        { "hash", .inner = hash, .how = MEMBERS_LENIENT },
-        { 0 },
-    };
+    const json_t *files;
+    if (!js_member(root, "files", JSON_ARRAY, &files, err))
+        return false;
 
-    members_read(r, members, 0);
-    return (struct thanos_file){ .name = arena_str(a, name),
-                                 .size_bytes = size > 0 ? (uint64_t)size : 0,
-                                 .sha256 = str_eq(function, STR("SHA256")) ? arena_str(a, sum)
-                                                                           : STR_EMPTY };
-}
+    t->files = arena_alloc_array(a, json_array_size(files), sizeof *t->files);
+    for (size_t i = 0; i < json_array_size(files); i++) {
+        const json_t *file = json_array_get(files, i), *hash = js_at(file, "hash"), *name;
+        int64_t size;
+        if (!js_expect(file, JSON_OBJECT, err) ||
+            !js_member(file, "rel_path", JSON_STRING, &name, err) ||
+            !js_read_i64(file, "size_bytes", &size, err))
+            return err_wrap(err, "files[%zu]", i);
 
-static bool read_files(struct json_reader *r, void *into)
-{
-    struct parse_target *to = into;
-    struct thanos_meta *t = to->t;
-    if (jr_take_null(r))
-        return true;
-
-    size_t capacity = t->files_count = 0;
-    jr_array(r);
-    while (jr_element(r) &&
-           (t->files_count < FILES_MAX || jr_fail(r, "more than %d files", FILES_MAX))) {
-        ARENA_RESERVE(to->arena, t->files, capacity, t->files_count + 1);
-        t->files[t->files_count++] = read_file(r, to->arena);
+        bool is_sha256 = str_eq(js_str(hash, "hashFunc"), STR("SHA256"));
+        t->files[t->files_count++] =
+            (struct thanos_file){ .name = arena_str(a, js_text(name)),
+                                  .size_bytes = size > 0 ? (uint64_t)size : 0,
+                                  .sha256 = is_sha256 ? js_copy(a, hash, "value") : STR_EMPTY };
     }
-    return !r->failed;
+    return true;
 }
 
-static bool read_labels(struct json_reader *r, void *into)
+static bool read_labels(const json_t *root, struct arena *a, struct labels *out, struct err *err)
 {
-    struct parse_target *to = into;
-    if (!jr_take_null(r))
-        labels_read_json(r, to->arena, &to->t->labels);
-    return !r->failed;
+    const json_t *map;
+    if (!js_member(root, "labels", JSON_OBJECT, &map, err))
+        return false;
+    if (json_object_size(map) > LABELS_MAX)
+        return err_set(err, ERR_INVALID, "more than %d labels", LABELS_MAX);
+
+    struct label *v = arena_alloc_array(a, json_object_size(map), sizeof *v);
+    size_t n = 0;
+    for (struct js_cursor c = { .object = map }; js_next(&c);) {
+        if (!json_is_string(c.value))
+            return err_set(err, ERR_INVALID, "labels.%s: expected a string", c.name.p);
+        v[n++] = (struct label){ c.name, js_text(c.value) };
+    }
+
+    *out = labels_copy(a, labels_normalize(v, n));
+    return true;
 }
 
-static bool read_time(struct json_reader *r, void *into)
+static bool read_members(const json_t *root, struct arena *a, struct thanos_meta *t,
+                         struct err *err)
 {
-    struct str s;
-    int32_t offset;
-    return jr_take_null(r) ||
-           (jr_str(r, &s) && (rfc3339_parse(s, into, &offset) ||
-                              jr_fail(r, "\"%.*s\" is not a valid timestamp", STR_ARG(s))));
-}
+    const json_t *downsample, *stats, *source, *uploaded;
+    int64_t version;
+    int32_t offset_s;
+    if (!js_read_i64(root, "version", &version, err) || !read_labels(root, a, &t->labels, err) ||
+        !js_member(root, "downsample", JSON_OBJECT, &downsample, err) ||
+        !js_read_i64(downsample, "resolution", &t->resolution_ms, err) ||
+        !js_member(root, "source", JSON_STRING, &source, err) || !read_files(root, a, t, err) ||
+        !js_member(root, "index_stats", JSON_OBJECT, &stats, err) ||
+        !js_read_i64(stats, "series_max_size", &t->series_max_bytes, err) ||
+        !js_read_i64(stats, "chunk_max_size", &t->chunk_max_bytes, err) ||
+        !js_member(root, "upload_time", JSON_STRING, &uploaded, err))
+        return false;
+    if (version != 0 && version != 1)
+        return err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version);
+    if (uploaded && !rfc3339_parse(js_text(uploaded), &t->uploaded, &offset_s))
+        return err_set(err, ERR_INVALID, "upload_time: \"%.*s\" is not a valid timestamp",
+                       STR_ARG(js_text(uploaded)));
 
-static bool read_raw(struct json_reader *r, void *into)
-{
-    return jr_take_null(r) || jr_raw(r, into);
+    t->source = arena_str(a, js_text(source));
+    t->rewrites = js_format(a, js_at(root, "rewrites"));
+    t->extensions = js_format(a, js_at(root, "extensions"));
+    return true;
 }
 
 bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t,
                       bool *present, struct err *err)
 {
-    struct parse_target to = { .arena = a, .t = t };
-    struct arena scratch;
     struct str json;
-    int64_t version = 0;
-    const struct json_member downsample[] = { { "resolution", .number = &t->resolution_ms },
-                                              { 0 } };
-    const struct json_member index_stats[] = {
-        { "series_max_size", .number = &t->series_max_bytes },
-        { "chunk_max_size", .number = &t->chunk_max_bytes },
-        { 0 },
-    };
-    const struct json_member members[] = {
-        { "version", .number = &version, .how = MEMBERS_OR_NULL },
-        { "labels", .read = read_labels, .into = &to },
-        { "downsample", .inner = downsample, .how = MEMBERS_OR_NULL },
-        { "source", .text = &t->source, .how = MEMBERS_OR_NULL },
-        { "files", .read = read_files, .into = &to },
-        { "rewrites", .read = read_raw, .into = &t->rewrites },
-        { "extensions", .read = read_raw, .into = &t->extensions },
-        { "index_stats", .inner = index_stats, .how = MEMBERS_OR_NULL },
-        { "upload_time", .read = read_time, .into = &t->uploaded },
-        { 0 },
-    };
-
     *t = (struct thanos_meta){ .source = STR_EMPTY,
                                .rewrites = STR_EMPTY,
                                .extensions = STR_EMPTY,
@@ -113,15 +93,9 @@ bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos
     if (!*present)
         return true;
 
-    arena_init(&scratch, ARENA_NO_LIMIT);
-    bool ok = members_parse(&scratch, json, members, 0, err);
-    if (ok && version != 0 && version != 1)
-        ok = err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version);
-
-    t->source = arena_str(a, t->source);
-    t->rewrites = arena_str(a, t->rewrites);
-    t->extensions = arena_str(a, t->extensions);
-    arena_deinit(&scratch);
+    json_t *root = js_parse_object(json, err);
+    bool ok = root && read_members(root, a, t, err);
+    json_decref(root);
     return ok || err_wrap(err, "thanos");
 }
 

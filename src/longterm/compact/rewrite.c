@@ -9,43 +9,21 @@
  *   block has no matching series, only its meta.json is updated. */
 #include "longterm/compact/compactor_int.h"
 
+#include "base/json/tree.h"
 #include "base/json/writer.h"
-#include "io/auth/json_members.h"
 #include "tsdb/block/file.h"
 #include "tsdb/block/index/reader.h"
 
 /* ---- rules already applied ---- */
 
-struct search {
-    struct str text;
-    bool found;
-};
-
-static bool read_deletion(struct json_reader *r, void *into)
-{
-    struct search *s = into;
-    struct str id = STR_EMPTY;
-    bool ok =
-        members_read(r, (const struct json_member[]){ { "request_id", .text = &id }, { 0 } }, 0);
-    s->found |= id.n > 0 && str_eq(id, s->text);
-    return ok;
-}
-
 static bool was_applied(struct str rewrites, struct str text)
 {
-    struct search s = { .text = text };
-    const struct json_member rewrite[] = {
-        { "deletions_applied", .each = read_deletion, .into = &s }, { 0 }
-    };
-    struct json_reader r;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    json_reader_init(&r, rewrites, &a);
-    jr_array(&r);
-    while (jr_element(&r))
-        members_read(&r, rewrite, MEMBERS_LENIENT);
-    arena_deinit(&a);
-    return s.found;
+    json_t *list = js_parse(rewrites, &(struct err){ 0 });
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(list) && !found; i++)
+        found = js_find(js_at(json_array_get(list, i), "deletions_applied"), "request_id", text);
+    json_decref(list);
+    return found;
 }
 
 static void write_matchers(struct json_writer *w, const struct matchers *ms)

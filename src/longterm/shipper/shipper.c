@@ -5,10 +5,10 @@
  * - SH2: Another process may delete a block at any time. Errors that this causes are ignored. */
 #include "longterm/shipper/shipper.h"
 
+#include "base/json/tree.h"
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "io/auth/json_members.h"
 #include "tsdb/block/file.h"
 
 #include <stdlib.h>
@@ -103,15 +103,16 @@ bool shipper_is_stuck(struct shipper *s, const struct ulid *u)
 
 /* ---- the file ---- */
 
-static bool read_name(struct json_reader *r, void *into)
+static bool read_names(const json_t *names, struct done_list *out, struct err *err)
 {
-    struct str name;
-    struct ulid u;
-    if (!jr_str(r, &name))
-        return false;
-    if (!ulid_parse(name, &u))
-        return jr_fail(r, "\"%.*s\" is not a valid block ID", STR_ARG(name));
-    add(into, (struct done){ .ulid = u, .uploaded = true });
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        struct str name = js_text(json_array_get(names, i));
+        struct ulid u;
+        if (!ulid_parse(name, &u))
+            return err_set(err, ERR_INVALID, "uploaded[%zu]: \"%.*s\" is not a valid block ID", i,
+                           STR_ARG(name));
+        add(out, (struct done){ .ulid = u, .uploaded = true });
+    }
     return true;
 }
 
@@ -119,20 +120,14 @@ static bool read_name(struct json_reader *r, void *into)
 static bool read_list(struct fs *fs, struct str path, struct buf *text, struct done_list *out,
                       struct err *err)
 {
-    struct arena a;
-    int64_t version = 0;
-    const struct json_member members[] = {
-        { "version", .number = &version },
-        { "uploaded", .each = read_name, .into = out, .how = MEMBERS_LENIENT },
-        { 0 },
-    };
-
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = fs_read_file(fs, path, FILE_BYTES_MAX, text, err) &&
-              members_parse(&a, buf_view(text), members, 0, err) &&
+    json_t *root = fs_read_file(fs, path, FILE_BYTES_MAX, text, err)
+                       ? js_parse_object(buf_view(text), err)
+                       : NULL;
+    int64_t version = js_i64(root, "version");
+    bool ok = root && read_names(json_object_get(root, "uploaded"), out, err) &&
               (version == 1 ||
                err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version));
-    arena_deinit(&a);
+    json_decref(root);
 
     if (!ok)
         out->n = 0;

@@ -3,10 +3,10 @@
 #include "server/thanos/prometheus_api.h"
 
 #include "base/json/reader.h"
+#include "base/json/tree.h"
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/yaml/doc.h"
-#include "io/auth/json_members.h"
 #include "io/http_client/http_blocking.h"
 #include "longterm/remote/querier_io.h"
 #include "longterm/storeapi/metadata_apis.h"
@@ -73,9 +73,11 @@ bool prometheus_api_get(struct prometheus_api *p, struct arena *a, struct str pa
 static bool member_text(struct arena *a, struct str json, struct str name, struct str *value,
                         struct err *err)
 {
-    const struct json_member members[] = { { arena_cstr(a, name), .text = value }, { 0 } };
-    *value = STR_EMPTY;
-    return members_parse(a, json, members, 0, err);
+    json_t *object = js_parse_object(json, err);
+    bool ok = object != NULL;
+    *value = arena_str(a, js_text(js_get(object, name)));
+    json_decref(object);
+    return ok;
 }
 
 bool prometheus_api_flag(struct prometheus_api *p, struct arena *a, struct str name,

@@ -1,10 +1,9 @@
-/* ULIDs as specified at https://github.com/ulid/spec: 10 characters of timestamp and 16 random characters in
- * Crockford's base 32, most significant first. */
+/* Wraps the ULID text of base/crypto/ids.h in a value type. */
 #include "tsdb/block/ulid.h"
 
 #include "base/crypto/ids.h"
 
-static const char alphabet[] = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
+_Static_assert(ULID_TEXT == ULID_TEXT_BYTES, "a block name is the text of a ULID");
 
 struct ulid ulid_new(wall_ms now, struct rng *rng)
 {
@@ -17,12 +16,8 @@ struct ulid ulid_new(wall_ms now, struct rng *rng)
 
 bool ulid_parse(struct str s, struct ulid *u)
 {
-    if (s.n != ULID_TEXT || s.p[0] > '7')
+    if (!ulid_text_valid(s))
         return false;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == '\0' || !strchr(alphabet, s.p[i]))
-            return false;
-    }
     *u = (struct ulid){ 0 };
     memcpy(u->text, s.p, ULID_TEXT);
     return true;
@@ -30,10 +25,5 @@ bool ulid_parse(struct str s, struct ulid *u)
 
 wall_ms ulid_time(const struct ulid *u)
 {
-    wall_ms t = 0;
-    for (int i = 0; i < 10; i++) {
-        const char *digit = strchr(alphabet, u->text[i]);
-        t = t << 5 | (digit ? digit - alphabet : 0);
-    }
-    return t;
+    return ulid_text_time(u->text);
 }

@@ -5,10 +5,10 @@
  * X, in which "$" in strings counts from 1. In label names, "~" stands for "__meta_KIND_". */
 #include "lib/scenario.h"
 
+#include "base/json/tree.h"
 #include "base/url/ip.h"
 #include "base/yaml/doc.h"
 #include "discovery/discovery_config_int.h"
-#include "discovery/json.h"
 #include "discovery/mechanism.h"
 #include "lib/memfs.h"
 #include "model/duration.h"

@@ -1,6 +1,5 @@
 /* incident.io integration: posts the webhook payload, reduced to the first alert if it exceeds the
  * API's size limit. */
-#include "base/json/reader.h"
 #include "base/log.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
@@ -68,31 +67,20 @@ static void add_detail(struct buf *b, struct str s, const char *separator)
     buf_str(b, s);
 }
 
-static bool read_error(struct json_reader *r, void *errors)
-{
-    struct str s = STR_EMPTY;
-    bool ok = jr_peek(r) == JR_STRING ? jr_str(r, &s) : jr_skip(r);
-    add_detail(errors, s, ", ");
-    return ok;
-}
-
 /* Returns the message, error and errors members of a JSON response, joined. Returns an empty string
  * for any other body. */
 static struct str error_detail(struct send_attempt *at, struct str body)
 {
-    struct str message = STR_EMPTY, error = STR_EMPTY;
+    json_t *root = js_parse_object(body, &(struct err){ 0 });
+    const json_t *list = js_field(root, "errors");
     struct buf errors = { 0 }, all = { 0 };
-    const struct json_member members[] = { { "message", .text = &message },
-                                           { "error", .text = &error },
-                                           { "errors", .each = read_error, .into = &errors },
-                                           { 0 } };
+    for (size_t i = 0; i < json_array_size(list); i++)
+        add_detail(&errors, js_text(json_array_get(list, i)), ", ");
 
-    if (members_parse(at->arena, body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT,
-                      &(struct err){ 0 })) {
-        add_detail(&all, message, ": ");
-        add_detail(&all, error, ": ");
-        add_detail(&all, buf_view(&errors), ": ");
-    }
+    add_detail(&all, js_text(js_field(root, "message")), ": ");
+    add_detail(&all, js_text(js_field(root, "error")), ": ");
+    add_detail(&all, buf_view(&errors), ": ");
+    json_decref(root);
     buf_deinit(&errors);
     return arena_str_take(at->arena, &all);
 }

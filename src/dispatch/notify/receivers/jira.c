@@ -119,7 +119,6 @@ enum { STATE_START, STATE_SEARCH, STATE_CREATE, STATE_UPDATE, STATE_TRANSITIONS,
 
 struct issue {
     struct str key, category; /* category is the status category, or empty if unknown. */
-    size_t found;             /* Number of search results. */
 };
 struct jira_state {
     struct send_render render;
@@ -219,32 +218,38 @@ static enum send_outcome start(struct send_attempt *at, const struct jira_config
 
 /* ---- parsing responses ---- */
 
-/* Parses the first search result and skips the others. */
-static bool read_issue(struct json_reader *r, void *into)
+static bool read_first_issue(struct send_attempt *at, struct str body, struct issue *issue,
+                             struct err *err)
 {
-    struct issue *issue = into;
-    const struct json_member category[] = { { "key", .text = &issue->category }, { 0 } };
-    const struct json_member status[] = {
-        { "statusCategory", .inner = category, .how = MEMBERS_OR_NULL }, { 0 }
-    };
-    const struct json_member of_fields[] = { { "status", .inner = status, .how = MEMBERS_LENIENT },
-                                             { 0 } };
-    const struct json_member members[] = { { "key", .text = &issue->key },
-                                           { "fields", .inner = of_fields, .how = MEMBERS_LENIENT },
-                                           { 0 } };
-    return issue->found++ ? jr_skip(r) : members_read(r, members, MEMBERS_ANY_CASE);
+    json_t *root = js_parse_object(body, err);
+    const json_t *first = json_array_get(js_field(root, "issues"), 0), *category;
+    const json_t *status = js_field(js_field(first, "fields"), "status");
+    bool ok = root &&
+              (!first || js_expect(first, JSON_OBJECT, err) || err_wrap(err, "issues[0]")) &&
+              js_read_str(at->arena, first, "key", &issue->key, err) &&
+              js_member(status, "statusCategory", JSON_OBJECT, &category, err) &&
+              js_read_str(at->arena, category, "key", &issue->category, err);
+    json_decref(root);
+    return ok;
 }
 
-static bool read_transition(struct json_reader *r, void *into)
+/* Sets m->transition_id from the first transition that has the name m->transition. */
+static bool read_transition_id(struct send_attempt *at, struct str body, struct jira_state *m,
+                               struct err *err)
 {
-    struct jira_state *m = into;
-    struct str id = STR_EMPTY, name = STR_EMPTY;
-    const struct json_member members[] = { { "id", .text = &id },
-                                           { "name", .text = &name },
-                                           { 0 } };
-    bool ok = members_read(r, members, MEMBERS_ANY_CASE);
-    if (m->transition_id.n == 0 && str_eq(name, m->transition))
-        m->transition_id = id;
+    json_t *root = js_parse_object(body, err);
+    const json_t *transitions = js_field(root, "transitions");
+    bool ok = root != NULL;
+    for (size_t i = 0; ok && i < json_array_size(transitions); i++) {
+        const json_t *transition = json_array_get(transitions, i);
+        struct str id, name;
+        ok = (js_read_str(at->arena, transition, "id", &id, err) &&
+              js_read_str(at->arena, transition, "name", &name, err)) ||
+             err_wrap(err, "transitions[%zu]", i);
+        if (ok && m->transition_id.n == 0 && str_eq(name, m->transition))
+            m->transition_id = id;
+    }
+    json_decref(root);
     return ok;
 }
 
@@ -400,9 +405,7 @@ static enum send_outcome handle_search_response(struct send_attempt *at,
 {
     struct jira_state *m = at->memory;
     struct err err = { 0 };
-    const struct json_member members[] = { { "issues", .each = read_issue, .into = &m->issue },
-                                           { 0 } };
-    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &err))
+    if (!read_first_issue(at, res->body, &m->issue, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to look up existing issues: %s", err.text);
 
     bool found = m->issue.key.n > 0;
@@ -435,9 +438,7 @@ static enum send_outcome handle_transitions_response(struct send_attempt *at,
 {
     struct jira_state *m = at->memory;
     struct err err = { 0 };
-    const struct json_member members[] = { { "transitions", .each = read_transition, .into = m },
-                                           { 0 } };
-    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &err))
+    if (!read_transition_id(at, res->body, m, &err))
         return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
 
     if (m->transition_id.n == 0)

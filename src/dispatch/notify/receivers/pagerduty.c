@@ -1,6 +1,5 @@
 /* PagerDuty integration: sends one event through Events API v2, or through v1 if a service key is
  * configured. */
-#include "base/json/reader.h"
 #include "base/log.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
@@ -290,31 +289,28 @@ static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, 
 
 /* ---- the response ---- */
 
-static bool read_error(struct json_reader *r, void *into)
-{
-    struct buf *errors = into;
-    struct str s = STR_EMPTY;
-    bool ok = jr_str(r, &s);
-    buf_c(errors, errors->n > 0 ? "," : "");
-    buf_str(errors, s);
-    return ok;
-}
-
 /* Returns "message: error,error" from a JSON response. Only status 400 has such details. */
 static struct str error_detail(struct send_attempt *at, const struct send_response *res)
 {
-    struct str message = STR_EMPTY, detail = STR_EMPTY;
-    struct buf errors = { 0 };
-    const struct json_member members[] = { { "message", .text = &message },
-                                           { "errors", .each = read_error, .into = &errors,
-                                             .how = MEMBERS_OR_NULL },
-                                           { 0 } };
-    if (res->status == 400 &&
-        members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &(struct err){ 0 }))
-        detail =
-            arena_printf(at->arena, "%.*s: %.*s", STR_ARG(message), STR_ARG(buf_view(&errors)));
-    buf_deinit(&errors);
-    return detail;
+    struct err ignored;
+    json_t *body = res->status == 400 ? js_parse_object(res->body, &ignored) : NULL;
+    const json_t *errors;
+    struct str message;
+    struct buf detail = { 0 };
+    bool ok = json_is_object(body) && js_read_str(at->arena, body, "message", &message, &ignored) &&
+              js_member(body, "errors", JSON_ARRAY, &errors, &ignored);
+    if (ok)
+        buf_printf(&detail, "%.*s: ", STR_ARG(message));
+
+    for (size_t i = 0; ok && i < json_array_size(errors); i++) {
+        const json_t *error = json_array_get(errors, i);
+        ok = json_is_string(error);
+        buf_printf(&detail, "%s%.*s", i ? "," : "", STR_ARG(js_text(error)));
+    }
+
+    json_decref(body);
+    struct str text = arena_str_take(at->arena, &detail);
+    return ok ? text : STR_EMPTY;
 }
 
 static enum send_outcome check_response(struct send_attempt *at, const struct pagerduty_config *c,

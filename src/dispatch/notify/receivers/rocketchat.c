@@ -203,16 +203,18 @@ static struct str build_body(struct send_attempt *at, const struct rocketchat_co
 static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
                                         struct send_error *why)
 {
-    struct str error = STR_EMPTY;
-    struct err err = { 0 };
-    bool done = false;
-    const struct json_member members[] = { { "success", .flag = &done },
-                                           { "error", .text = &error },
-                                           { 0 } };
-
     if (res->status / 100 != 2)
         return send_check_status(res, 0, res->body, why);
-    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
+
+    struct err err = { 0 };
+    json_t *body = js_parse_object(res->body, &err);
+    struct str error;
+    bool done;
+    bool is_valid = body && js_read_bool(body, "success", &done, &err) &&
+                    js_read_str(at->arena, body, "error", &error, &err);
+    json_decref(body);
+
+    if (!is_valid)
         return send_unreadable_json(why, res->body, &err);
     return done ? SEND_DONE
                 : send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s",

@@ -349,16 +349,16 @@ static enum send_outcome check_json_response(struct send_attempt *at,
                                              struct send_error *why)
 {
     const struct slack_config *c = at->config;
-    struct str error = STR_EMPTY, ts = STR_EMPTY, channel = STR_EMPTY;
     struct err err = { 0 };
-    bool done = false;
-    const struct json_member members[] = { { "ok", .flag = &done },
-                                           { "error", .text = &error },
-                                           { "ts", .text = &ts },
-                                           { "channel", .text = &channel, .how = MEMBERS_LENIENT },
-                                           { 0 } };
+    json_t *body = js_parse_object(res->body, &err);
+    struct str error, ts, channel = js_copy(at->arena, body, "channel");
+    bool done;
+    bool is_valid = body && js_read_bool(body, "ok", &done, &err) &&
+                    js_read_str(at->arena, body, "error", &error, &err) &&
+                    js_read_str(at->arena, body, "ts", &ts, &err);
+    json_decref(body);
 
-    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
+    if (!is_valid)
         return send_unreadable_json(why, res->body, &err);
     if (!done)
         return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s",

@@ -1,5 +1,4 @@
 /* Telegram integration: sends one message through the Bot API. */
-#include "base/json/reader.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "dispatch/notify/receivers_config.h"
@@ -87,31 +86,20 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     "Alertmanager notification could not be sent: message length exceeds Telegram limits.\n"       \
     "\t\t\tPlease check the template used for producing the message content."
 
-static bool mark_present(struct json_reader *r, void *flag)
-{
-    *(bool *)flag = true;
-    return jr_skip(r);
-}
-
 /* Classifies a response by its body, regardless of the HTTP status. */
 static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
                                         struct send_error *why)
 {
-    struct str description = STR_EMPTY;
     struct err err = { 0 };
-    bool done = false, retry_after = false;
-    int64_t code = 0;
-    const struct json_member parameters[] = {
-        { "retry_after", .read = mark_present, .into = &retry_after }, { 0 }
-    };
-    const struct json_member members[] = { { "ok", .flag = &done },
-                                           { "error_code", .number = &code },
-                                           { "description", .text = &description },
-                                           { "parameters", .inner = parameters },
-                                           { 0 } };
-
-    if (!members_parse(at->arena, res->body, members, MEMBERS_LENIENT, &err))
+    json_t *body = js_parse_object(res->body, &err);
+    if (!body)
         return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
+
+    bool done = js_bool(body, "ok"), retry_after = js_at(body, "parameters.retry_after");
+    int64_t code = js_i64(body, "error_code");
+    struct str description = js_copy(at->arena, body, "description");
+    json_decref(body);
+
     enum send_reason reason = send_status_reason(retry_after               ? 429
                                                  : code > 0 && code < 1000 ? (int)code
                                                                            : 0);

@@ -88,7 +88,7 @@ struct wechat_state {
     struct str corp_id, secret, cache_key;
 };
 
-/* The members of a WeChat response. Absent members are left unchanged. */
+/* The members of a WeChat response. Absent members are empty or zero. */
 struct wechat_response {
     struct str token, message;
     int64_t code;
@@ -97,12 +97,13 @@ struct wechat_response {
 static bool parse_response(struct send_attempt *at, struct str body, struct wechat_response *out,
                            struct err *err)
 {
-    const struct json_member members[] = { { "access_token", .text = &out->token },
-                                           { "errcode", .number = &out->code },
-                                           { "errmsg", .text = &out->message },
-                                           { "error", .text = &out->message },
-                                           { 0 } };
-    return members_parse(at->arena, body, members, MEMBERS_ANY_CASE, err);
+    json_t *root = js_parse_object(body, err);
+    const char *message = js_field(root, "errmsg") ? "errmsg" : "error";
+    bool ok = root && js_read_str(at->arena, root, "access_token", &out->token, err) &&
+              js_read_i64(root, "errcode", &out->code, err) &&
+              js_read_str(at->arena, root, message, &out->message, err);
+    json_decref(root);
+    return ok;
 }
 
 static enum send_outcome request_token(struct send_attempt *at, const struct wechat_config *c,

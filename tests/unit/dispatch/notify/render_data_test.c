@@ -389,7 +389,7 @@ static void json_template_data_is_limited_to_100000_alerts(void **state)
         buf_c(&json, i ? ",null" : "{\"alerts\":[null");
     buf_c(&json, "]}");
     assert_false(render_data_from_json(&a, buf_view(&json), &data, &err));
-    assert_string_equal(err.text, "alerts[100000]: more than 100000 alerts");
+    assert_string_equal(err.text, "alerts: more than 100000 alerts");
     buf_deinit(&json);
     arena_deinit(&a);
 }

@@ -1,9 +1,9 @@
-/* Helpers that read JSON API responses with jansson. As with Go's decoder, a missing member reads
- * as empty, zero or false, and so does a member of another type. The accessors accept NULL.
+/* Helpers that read JSON documents with jansson. A missing member reads as empty, zero or false.
+ * So does a member of another type, except in js_member() and the js_read functions. The accessors accept NULL.
  * Returned strings are borrowed from the document unless the function takes an arena. The functions
  * keep no state. */
-#ifndef TOCSIN_DISCOVERY_JSON_H
-#define TOCSIN_DISCOVERY_JSON_H
+#ifndef TOCSIN_BASE_JSON_TREE_H
+#define TOCSIN_BASE_JSON_TREE_H
 
 #include "base/arena.h"
 #include "base/err.h"
@@ -13,10 +13,45 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Parses text and returns a reference that the caller owns. Invalid UTF-8 is replaced. Returns NULL
+/* Parses text and returns a reference that the caller owns. Invalid UTF-8 and unpaired
+ * surrogates are replaced. If an integer exceeds 64 bits, all numbers are read as floats. Returns NULL
  * with ERR_INVALID and the line number on a syntax error, or with ERR_LIMIT if the tree would need
  * more than 512 MiB. */
 json_t *js_parse(struct str text, struct err *err);
+
+/* Like js_parse(), but also fails with ERR_INVALID unless the document is an object or null. */
+json_t *js_parse_object(struct str text, struct err *err);
+
+/* Iterates over the members of an object. Set `object`, which may be NULL, and zero the rest. */
+struct js_cursor {
+    const json_t *object, *value;
+    struct str name; /* NUL-terminated */
+    void *position;
+};
+
+/* Advances to the next member. Returns false after the last one. */
+bool js_next(struct js_cursor *c);
+
+/* Stores the member `key` in *value, or NULL if it is missing or null. A name that
+ * differs only in case also matches, as in the Go programs that define these files. Fails with ERR_INVALID and
+ * names the member if it has another type. Use it where a malformed member must not be ignored. */
+MUST_CHECK bool js_member(const json_t *object, const char *key, json_type type,
+                          const json_t **value, struct err *err);
+
+/* Like js_member(), for a string, which is copied to the arena, an integer and a boolean. */
+MUST_CHECK bool js_read_str(struct arena *a, const json_t *object, const char *key, struct str *out,
+                            struct err *err);
+MUST_CHECK bool js_read_i64(const json_t *object, const char *key, int64_t *out, struct err *err);
+MUST_CHECK bool js_read_bool(const json_t *object, const char *key, bool *out, struct err *err);
+
+/* Returns the member whose name is `key` or differs from it only in case, or NULL. */
+const json_t *js_field(const json_t *object, const char *key);
+
+/* Returns a copy of the string member `key`, which outlives the document. The name may differ in case. */
+struct str js_copy(struct arena *a, const json_t *object, const char *key);
+
+/* Returns a value as compact JSON text, or an empty string for NULL and null. */
+struct str js_format(struct arena *a, const json_t *value);
 
 /* Checks that value is null or has the given type, JSON_ARRAY or JSON_OBJECT. This prevents another
  * kind of response, such as a proxy error, from being read as an empty target list. */

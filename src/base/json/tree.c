@@ -1,0 +1,256 @@
+/* Implements JSON parsing with a memory limit, and lenient accessors for jansson values. */
+#include "base/json/tree.h"
+
+#include "base/buf.h"
+#include "base/json/writer.h"
+#include "base/num.h"
+#include "base/utf8.h"
+
+#define TREE_BYTES_MAX ((size_t)512 << 20)
+
+/* Estimates the memory that jansson needs for the document, excluding strings. For example, "{},"
+ * takes 250 bytes. */
+static size_t tree_bytes(struct str text)
+{
+    static const uint8_t cost[256] = { ['{'] = 210, ['['] = 110, [','] = 40 };
+    size_t bytes = 0;
+    for (size_t i = 0; i < text.n; i++)
+        bytes += cost[(uint8_t)text.p[i]];
+    return bytes;
+}
+
+/* Returns whether the text at `at` is a \u escape of a surrogate whose second hexadecimal digit is
+ * one of `digits`. */
+static bool is_surrogate(struct str text, size_t at, const char *digits)
+{
+    return at + 6 <= text.n && str_starts(str_from(text, at), STR("\\u")) &&
+           (text.p[at + 2] == 'd' || text.p[at + 2] == 'D') && text.p[at + 3] != '\0' &&
+           strchr(digits, text.p[at + 3]);
+}
+
+/* Appends the text with U+FFFD in place of invalid UTF-8 and unpaired surrogates. RFC 8259 lets a
+ * parser reject them, and jansson does, but services produce them when they truncate strings. */
+static void repair_unicode(struct buf *out, struct str text)
+{
+    utf8_append_valid(out, text);
+    text = buf_view(out);
+    for (size_t at = 0; at < text.n; at++) {
+        if (is_surrogate(text, at, "89abAB") && is_surrogate(text, at + 6, "cdefCDEF"))
+            at += 11;
+        else if (is_surrogate(text, at, "89abcdefABCDEF"))
+            memcpy(out->p + at, "\\ufffd", 6);
+        else if (text.p[at] == '\\')
+            at++;
+    }
+}
+
+json_t *js_parse(struct str text, struct err *err)
+{
+    json_error_t e;
+    size_t flags = JSON_DECODE_ANY | JSON_ALLOW_NUL;
+    if (text.n > TREE_BYTES_MAX / UINT8_MAX && tree_bytes(text) > TREE_BYTES_MAX) {
+        err_set(err, ERR_LIMIT, "the JSON would take more than %zu MiB of memory",
+                TREE_BYTES_MAX >> 20);
+        return NULL;
+    }
+
+    json_t *document = json_loadb(text.n ? text.p : "", text.n, flags, &e);
+    if (!document && text.n > 0) {
+        struct buf valid = { 0 };
+        repair_unicode(&valid, text);
+        document = json_loadb(valid.p, valid.n, flags, &e);
+        if (!document && json_error_code(&e) == json_error_numeric_overflow)
+            document = json_loadb(valid.p, valid.n, flags | JSON_DECODE_INT_AS_REAL, &e);
+        buf_deinit(&valid);
+    }
+
+    if (!document)
+        err_set(err, ERR_INVALID, "invalid JSON: line %d: %s", e.line, e.text);
+    return document;
+}
+
+json_t *js_parse_object(struct str text, struct err *err)
+{
+    json_t *document = js_parse(text, err);
+    if (!document || js_expect(document, JSON_OBJECT, err))
+        return document;
+    json_decref(document);
+    return NULL;
+}
+
+bool js_next(struct js_cursor *c)
+{
+    json_t *object = (json_t *)(uintptr_t)c->object; /* Iteration does not modify the object. */
+    c->position =
+        c->position ? json_object_iter_next(object, c->position) : json_object_iter(object);
+    if (!c->position)
+        return false;
+    c->name = str_of(json_object_iter_key(c->position), json_object_iter_key_len(c->position));
+    c->value = json_object_iter_value(c->position);
+    return true;
+}
+
+const json_t *js_field(const json_t *object, const char *key)
+{
+    const json_t *found = json_object_get(object, key);
+    for (struct js_cursor c = { .object = object }; !found && js_next(&c);)
+        if (str_eq_nocase(c.name, str_c(key)))
+            found = c.value;
+    return found;
+}
+
+bool js_member(const json_t *object, const char *key, json_type type, const json_t **value,
+               struct err *err)
+{
+    static const char *const names[] = { [JSON_OBJECT] = "an object",
+                                         [JSON_ARRAY] = "an array",
+                                         [JSON_STRING] = "a string",
+                                         [JSON_INTEGER] = "an integer" };
+    ASSERT(type <= JSON_INTEGER);
+    const json_t *found = js_field(object, key);
+    *value = found && json_typeof(found) == type ? found : NULL;
+    return *value || !found || json_is_null(found) ||
+           err_set(err, ERR_INVALID, "%s: expected %s", key, names[type]);
+}
+
+bool js_read_str(struct arena *a, const json_t *object, const char *key, struct str *out,
+                 struct err *err)
+{
+    const json_t *value;
+    bool ok = js_member(object, key, JSON_STRING, &value, err);
+    *out = arena_str(a, js_text(value));
+    return ok;
+}
+
+bool js_read_i64(const json_t *object, const char *key, int64_t *out, struct err *err)
+{
+    const json_t *value;
+    bool ok = js_member(object, key, JSON_INTEGER, &value, err);
+    *out = json_integer_value(value);
+    return ok;
+}
+
+bool js_read_bool(const json_t *object, const char *key, bool *out, struct err *err)
+{
+    const json_t *value = js_field(object, key);
+    *out = json_is_true(value);
+    return !value || json_is_null(value) || json_is_boolean(value) ||
+           err_set(err, ERR_INVALID, "%s: expected a boolean", key);
+}
+
+struct str js_copy(struct arena *a, const json_t *object, const char *key)
+{
+    return arena_str(a, js_text(js_field(object, key)));
+}
+
+static int append_text(const char *text, size_t size, void *out)
+{
+    buf_append(out, text, size);
+    return 0;
+}
+
+struct str js_format(struct arena *a, const json_t *value)
+{
+    struct buf text = { 0 };
+    if (value && !json_is_null(value))
+        json_dump_callback(value, append_text, &text, JSON_COMPACT | JSON_ENCODE_ANY);
+    return arena_str_take(a, &text);
+}
+
+bool js_expect(const json_t *value, json_type type, struct err *err)
+{
+    return json_typeof(value) == type || json_is_null(value) ||
+           err_set(err, ERR_INVALID, "invalid JSON: expected %s",
+                   type == JSON_ARRAY ? "an array" : "an object");
+}
+
+struct str js_text(const json_t *value)
+{
+    return json_is_string(value) ? str_of(json_string_value(value), json_string_length(value))
+                                 : STR_EMPTY;
+}
+
+struct str js_str(const json_t *object, const char *key)
+{
+    return js_text(json_object_get(object, key));
+}
+
+int64_t js_i64(const json_t *object, const char *key)
+{
+    const json_t *v = json_object_get(object, key);
+    return json_is_integer(v) ? json_integer_value(v) : 0;
+}
+
+bool js_bool(const json_t *object, const char *key)
+{
+    return json_is_true(json_object_get(object, key));
+}
+
+const json_t *js_at(const json_t *object, const char *path)
+{
+    struct str rest = str_c(path), name;
+    while (object && rest.n && str_split(&rest, '.', &name))
+        object = json_object_getn(object, name.p, name.n);
+    return object;
+}
+
+const json_t *js_get(const json_t *object, struct str key)
+{
+    return key.n ? json_object_getn(object, key.p, key.n) : NULL;
+}
+
+const json_t *js_find(const json_t *array, const char *key, struct str text)
+{
+    for (size_t i = 0; i < json_array_size(array); i++)
+        if (str_eq(js_str(json_array_get(array, i), key), text))
+            return json_array_get(array, i);
+    return NULL;
+}
+
+const char *js_quote(struct arena *a, struct str text)
+{
+    struct buf b = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &b);
+    jw_str(&w, text);
+    return arena_str_take(a, &b).p;
+}
+
+struct str js_any(struct arena *a, const json_t *value)
+{
+    if (!json_is_number(value))
+        return json_is_boolean(value) ? (json_is_true(value) ? STR("true") : STR("false"))
+                                      : js_text(value);
+    struct buf b = { 0 };
+    num_write_f64(&b, json_number_value(value), 'g', -1);
+    return arena_str_take(a, &b);
+}
+
+struct str js_scalar(struct arena *a, const json_t *value)
+{
+    return json_is_integer(value) ? arena_printf(a, "%lld", (long long)json_integer_value(value))
+                                  : js_any(a, value);
+}
+
+struct str js_tags(struct arena *a, const json_t *array, struct str separator)
+{
+    struct buf b = { 0 };
+    size_t n = json_array_size(array);
+    for (size_t i = 0; i < n; i++) {
+        buf_str(&b, separator);
+        buf_str(&b, js_text(json_array_get(array, i)));
+    }
+    if (n)
+        buf_str(&b, separator);
+    return arena_str_take(a, &b);
+}
+
+size_t js_count(const json_t *list)
+{
+    return json_is_array(list) ? json_array_size(list) : list != NULL;
+}
+
+const json_t *js_item(const json_t *list, size_t i)
+{
+    return json_is_array(list) ? json_array_get(list, i) : list;
+}
