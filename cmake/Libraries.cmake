@@ -35,6 +35,7 @@ set(TOCSIN_LIBS_base_crypto PkgConfig::SODIUM PkgConfig::GNUTLS PkgConfig::CRYPT
 set(TOCSIN_LIBS_model PkgConfig::XXHASH ${UNISTRING_LIBRARY})
 set(TOCSIN_LIBS_model_template ${UNISTRING_LIBRARY})
 set(TOCSIN_LIBS_io_sandbox PkgConfig::SECCOMP)
+set(TOCSIN_LIBS_io_auth PkgConfig::JANSSON)
 set(TOCSIN_LIBS_io_os PkgConfig::UV)
 set(TOCSIN_LIBS_io_net PkgConfig::GNUTLS PkgConfig::CARES resolv)
 set(TOCSIN_LIBS_io_http_client PkgConfig::CURL)

@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "base/url/url.h"
+#include "io/auth/credentials.h"
 
 #include <stdarg.h>
 
@@ -29,6 +30,7 @@ struct refresher {
     struct mechanism m; /* Must be the first member. */
     struct cache_entry cache[REFRESH_CACHE_MAX];
     size_t cache_count;
+    struct credential_provider *credentials; /* NULL until it is first needed. */
     struct refresh current;
     struct arena arena;
     struct stopwatch watch;
@@ -209,6 +211,7 @@ static void stop(struct mechanism *m)
     mem_free(f->requests);
     mem_free(f->documents);
     mem_free(f->groups);
+    credential_provider_free(f->credentials);
     for (size_t i = 0; i < f->cache_count; i++)
         mem_free(f->cache[i].text);
 }
@@ -390,6 +393,14 @@ struct str refresh_cache_get(const struct refresh *r, struct str name)
 {
     const struct cache_entry *k = find_cache_entry(refresher_of(r), name);
     return k ? str_of(k->text + k->name_bytes, k->value_bytes) : STR_EMPTY;
+}
+
+struct credential_provider *refresh_credentials(struct refresh *r)
+{
+    struct refresher *f = refresher_of(r);
+    if (!f->credentials)
+        f->credentials = credential_provider_new();
+    return f->credentials;
 }
 
 void label_put_object(struct target_labels *l, const char *prefix, const json_t *object)

@@ -31,6 +31,7 @@
 #define REFRESH_BYTES_MAX    ((size_t)256 << 20)
 #define REFRESH_CACHE_MAX    64
 
+struct credential_provider;
 struct pagination;
 struct xml_node;
 struct refresh {
@@ -112,6 +113,9 @@ void refresh_cache_set(struct refresh *r, struct str name, struct str text);
 /* Returns a cached string, or an empty string if there is none. It is valid until the next
  * refresh_cache_set(). */
 struct str refresh_cache_get(const struct refresh *r, struct str name);
+
+/* Returns the credential provider that all refreshes of this discovery provider share. */
+struct credential_provider *refresh_credentials(struct refresh *r);
 
 /* The state machine that runs the step function of every polling provider. */
 extern const struct mechanism_type refresh_mechanism;

@@ -21,27 +21,14 @@ static void remember(void *arg, struct str key, struct str value)
 
 /* ---- Requests ---- */
 
-void aws_perform(struct refresh *r, const struct aws_request *q)
-{
-    static const struct http_client_config nothing = { 0 };
-    struct sd_request *a = refresh_get(r, q->url);
-    a->method = q->method;
-    a->body = q->body;
-    a->http = q->http ? q->http : &nothing;
-    if (q->timeout_ms)
-        a->timeout_ms = q->timeout_ms;
-    for (size_t i = 0; i < q->headers_count; i++)
-        sd_request_add_header(a, arena_cstr(r->arena, q->headers[i].name), q->headers[i].value);
-}
-
 bool aws_post_form(struct refresh *r, const char *service, struct str form, struct err *err)
 {
     const struct aws_refresh *aws = r->context;
-    struct aws_request q;
+    struct auth_request q;
     if (!aws_signed_post(&aws->env, &aws->credentials.value, aws->credentials.region, service,
                          aws->credentials.http, aws->endpoint, form, &q, err))
         return false;
-    aws_perform(r, &q);
+    bearer_send(r, &q);
     return true;
 }
 
@@ -69,13 +56,13 @@ static struct aws_refresh *new_refresh_state(struct refresh *r)
                                          .profile = c->profile,
                                          .role_arn = c->role_arn,
                                          .external_id = c->external_id };
-    aws->env = (struct aws_env){ .arena = r->arena,
-                                 .now = r->m->wall,
-                                 .arg = r,
-                                 .environment = bearer_environment,
-                                 .read_file = bearer_file,
-                                 .recall = recall,
-                                 .remember = remember };
+    aws->env = (struct auth_env){ .arena = r->arena,
+                                  .now = r->m->wall,
+                                  .arg = r,
+                                  .environment = bearer_environment,
+                                  .read_file = bearer_file,
+                                  .recall = recall,
+                                  .remember = remember };
     aws->credentials = (struct aws_credentials){ .config = &aws->config, .http = &c->common.http };
     return aws;
 }
@@ -104,15 +91,15 @@ static enum refresh_next find_region(struct refresh *r, struct aws_refresh *aws,
         return REFRESH_FAILED;
     }
 
-    struct aws_request q = { .method = r->round ? STR("GET") : STR("PUT"),
-                             .timeout_ms = METADATA_MS,
-                             .headers_count = 1 };
+    struct auth_request q = { .method = r->round ? STR("GET") : STR("PUT"),
+                              .timeout_ms = METADATA_MS,
+                              .headers_count = 1 };
     q.url = r->round ? STR(METADATA "meta-data/placement/region") : STR(METADATA "api/token");
     q.headers[0] =
         r->round ? (struct http_header){ STR("X-Aws-Ec2-Metadata-Token"),
                                          str_trim(buf_view(&r->completed[0]->response.body)) }
                  : (struct http_header){ STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR("60") };
-    aws_perform(r, &q);
+    bearer_send(r, &q);
     return REFRESH_PENDING;
 }
 
@@ -136,15 +123,15 @@ enum refresh_next aws_authenticate(struct refresh *r, const char *service, struc
 {
     const struct aws_config *c = r->config;
     struct aws_refresh *aws = r->context ? r->context : new_refresh_state(r);
-    struct aws_request q;
-    enum aws_step step;
+    struct auth_request q;
+    enum auth_step step;
     r->context = aws;
     if (aws->authenticated)
         return REFRESH_DONE;
 
     if (aws->credentials_requested) {
         const struct sd_response *a = &r->completed[0]->response;
-        struct aws_response response = {
+        struct auth_response response = {
             .arrived = a->arrived, .status = a->status, .body = buf_view(&a->body), .err = a->err
         };
         step = aws_credentials_resume(&aws->credentials, &aws->env, &response, &q, err);
@@ -158,13 +145,13 @@ enum refresh_next aws_authenticate(struct refresh *r, const char *service, struc
         step = aws_credentials_start(&aws->credentials, &aws->env, &q, err);
     }
 
-    if (step == AWS_SEND_REQUEST) {
+    if (step == AUTH_SEND_REQUEST) {
         aws->credentials_requested = true;
-        aws_perform(r, &q);
+        bearer_send(r, &q);
         return REFRESH_PENDING;
     }
 
-    aws->authenticated = step == AWS_DONE;
+    aws->authenticated = step == AUTH_DONE;
     return aws->authenticated ? REFRESH_DONE : REFRESH_FAILED;
 }
 
@@ -177,14 +164,14 @@ enum refresh_next aws_run_steps(struct refresh *r, const char *service,
 
 /* ---- Lists ---- */
 
-static bool sign_and_perform(struct refresh *r, const char *service, struct aws_request *q,
+static bool sign_and_perform(struct refresh *r, const char *service, struct auth_request *q,
                              struct err *err)
 {
     const struct aws_refresh *aws = r->context;
     q->http = aws->credentials.http;
     if (!aws_sign(&aws->env, &aws->credentials.value, aws->credentials.region, service, q, err))
         return false;
-    aws_perform(r, q);
+    bearer_send(r, q);
     return true;
 }
 
@@ -205,9 +192,9 @@ bool aws_list_json(struct refresh *r, const struct list_query *q, struct str nex
                    js_quote(r->arena, next));
     buf_byte(&body, '}');
 
-    struct aws_request a = { .method = STR("POST"),
-                             .url = url_of(r, api->service),
-                             .body = arena_str_take(r->arena, &body) };
+    struct auth_request a = { .method = STR("POST"),
+                              .url = url_of(r, api->service),
+                              .body = arena_str_take(r->arena, &body) };
     a.headers[a.headers_count++] =
         (struct http_header){ STR("Content-Type"), STR("application/x-amz-json-1.1") };
     a.headers[a.headers_count++] =
@@ -225,9 +212,9 @@ bool aws_list_form(struct refresh *r, const struct list_query *q, struct str nex
     if (next.n)
         http_form_add(&body, q->form->parameter, next);
 
-    struct aws_request a = { .method = STR("POST"),
-                             .url = url_of(r, api->service),
-                             .body = arena_str_take(r->arena, &body) };
+    struct auth_request a = { .method = STR("POST"),
+                              .url = url_of(r, api->service),
+                              .body = arena_str_take(r->arena, &body) };
     a.headers[a.headers_count++] =
         (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
     return sign_and_perform(r, api->service, &a, err);
@@ -240,7 +227,7 @@ bool aws_list_get(struct refresh *r, const struct list_query *q, struct str next
     buf_printf(&url, "%.*s%.*s", STR_ARG(url_of(r, api->service)), STR_ARG(q->url));
     if (next.n)
         http_form_add(&url, q->form->parameter, next);
-    struct aws_request a = { .method = STR("GET"), .url = arena_str_take(r->arena, &url) };
+    struct auth_request a = { .method = STR("GET"), .url = arena_str_take(r->arena, &url) };
     return sign_and_perform(r, api->service, &a, err);
 }
 

@@ -60,7 +60,7 @@ extern const struct bind_type aws_filter_bind;
 struct aws_refresh {
     struct aws_credentials credentials;
     struct sigv4_config config;
-    struct aws_env env;
+    struct auth_env env;
     const char *service;
     struct str endpoint; /* URL of the service. */
     bool authenticated, credentials_requested;
@@ -77,7 +77,7 @@ enum refresh_next aws_run_steps(struct refresh *r, const char *service,
                                 pagination_step *const *steps, struct err *err);
 
 /* Queues a prepared request without signing it. The body must live until the refresh ends. */
-void aws_perform(struct refresh *r, const struct aws_request *q);
+void bearer_send(struct refresh *r, const struct auth_request *q);
 
 /* Signs and queues a form POST to the service. Fails if signing fails. */
 MUST_CHECK bool aws_post_form(struct refresh *r, const char *service, struct str form,

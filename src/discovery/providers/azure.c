@@ -60,7 +60,7 @@ static bool check(struct binding *b, void *config, struct err *err)
 /* ---- Clouds ---- */
 
 struct cloud {
-    const char *name; /* The cloud's name in io/auth/cloud_token.h. */
+    const char *name; /* The cloud's name in io/auth/azure_token.h. */
     const char *audience, *api;
 };
 static const struct cloud public_cloud = { "AzurePublic", "https://management.core.windows.net/",
@@ -95,14 +95,10 @@ static const struct cloud *find_cloud(const struct azure_config *c, struct err *
 }
 
 /* ---- Authentication ---- */
-static struct str empty_environment(void *context, const char *name)
-{
-    (void)context, (void)name;
-    return STR_EMPTY;
-}
 
-/* Builds the token request for the configured authentication method. */
-static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
+/* Selects the identity for the configured authentication method. */
+static bool select_identity(struct refresh *r, struct credential_source *source,
+                            struct credential_system *system, struct err *err)
 {
     const struct azure_config *c = r->config;
     const struct cloud *cloud = find_cloud(c, err);
@@ -112,7 +108,6 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
     struct azuread_identity identity = { .tenant_id = c->tenant_id,
                                          .client_id = c->client_id,
                                          .client_secret = c->client_secret };
-    struct azuread_config entra = { .cloud = str_c(cloud->name) };
     bool chain = str_eq(c->authentication_method, STR("SDK"));
     bool workload = str_eq(c->authentication_method, STR("WorkloadIdentity"));
     struct str secret = chain ? bearer_environment(r, "AZURE_CLIENT_SECRET") : STR_EMPTY;
@@ -130,21 +125,23 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
                        "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
                        "AZURE_FEDERATED_TOKEN_FILE have to be set");
 
+    struct azuread_identity *chosen = ARENA_NEW(r->arena, struct azuread_identity);
+    struct azuread_config *entra = ARENA_NEW(r->arena, struct azuread_config);
+    *chosen = identity;
+    entra->cloud = str_c(cloud->name);
+    entra->scope = arena_printf(r->arena, "%s/.default", cloud->audience);
     if (!known || str_eq(c->authentication_method, STR("ManagedIdentity")))
-        entra.managed_identity = &identity;
+        entra->managed_identity = chosen;
     else if (identity.client_secret.n)
-        entra.oauth = &identity;
+        entra->oauth = chosen;
     else
-        entra.workload_identity = &identity;
-
-    entra.scope = arena_printf(r->arena, "%s/.default", cloud->audience);
-    struct token_env env = bearer_token_env(r);
+        entra->workload_identity = chosen;
 
     /* AZURE_AUTHORITY_HOST applies only when a projected token file is used. */
     if (identity.token_file_path.n == 0)
-        env.environment = empty_environment;
-    return token_request_azure(&env, &entra, q, err) ||
-           err_wrap(err, "could not create Azure client");
+        system->environ = NULL;
+    source->azure = entra;
+    return true;
 }
 
 /* ---- Machines ---- */
@@ -355,7 +352,7 @@ static enum refresh_next list_machines(struct refresh *r, struct err *err)
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     r->failures = &r->m->env->stats->azure_failures;
-    return bearer_refresh(r, request_token, list_machines, err);
+    return bearer_refresh(r, select_identity, list_machines, err);
 }
 
 const struct discovery_kind azure_kind = {

@@ -29,13 +29,15 @@ static void resolve(void *config, struct str base_dir, struct arena *a)
 
 /* Uses the credentials file from the environment or from gcloud, or else the instance's own
  * credentials. */
-static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
+static bool identity(struct refresh *r, struct credential_source *source,
+                     struct credential_system *system, struct err *err)
 {
-    const struct google_identity identity = {
-        .scope = STR("https://www.googleapis.com/auth/compute.readonly")
+    static const struct google_identity google = {
+        .scope = STR_INIT("https://www.googleapis.com/auth/compute.readonly")
     };
-    const struct token_env env = bearer_token_env(r);
-    return token_request_google(&env, &identity, q, err);
+    (void)r, (void)system, (void)err;
+    source->google = &google;
+    return true;
 }
 
 /* ---- Instances ---- */
@@ -102,7 +104,7 @@ static enum refresh_next list_instances(struct refresh *r, struct err *err)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    return bearer_refresh(r, request_token, list_instances, err);
+    return bearer_refresh(r, identity, list_instances, err);
 }
 
 const struct discovery_kind gce_kind = {

@@ -56,7 +56,7 @@ static bool send_signed_request(struct refresh *r, const struct list_query *q, s
     const struct outscale_config *c = r->config;
     struct sigv4_credentials credentials = { .access_key = c->access_key,
                                              .secret_key = c->secret_key };
-    struct aws_request request = { .method = STR("POST"), .url = q->url, .body = STR("{}") };
+    struct auth_request request = { .method = STR("POST"), .url = q->url, .body = STR("{}") };
     if (c->secret_key_file.n) {
         if (!mechanism_read_file(r->m->env, r->arena, c->secret_key_file, FILE_BYTES_MAX,
                                  &credentials.secret_key, err))
@@ -71,10 +71,10 @@ static bool send_signed_request(struct refresh *r, const struct list_query *q, s
         (struct http_header){ STR("Content-Type"), STR("application/json") };
     request.http = &c->common.http;
 
-    const struct aws_env env = { .arena = r->arena, .now = r->m->wall };
+    const struct auth_env env = { .arena = r->arena, .now = r->m->wall };
     if (!aws_sign(&env, &credentials, c->region, "oapi", &request, err))
         return false;
-    aws_perform(r, &request);
+    bearer_send(r, &request);
     return true;
 }
 

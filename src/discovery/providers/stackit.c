@@ -2,7 +2,6 @@
  * key if one is configured, and otherwise with the credentials in the HTTP client configuration. */
 #include "discovery/providers/bearer.h"
 #include "discovery/providers/registry.h"
-#include "io/auth/oauth.h"
 
 struct stackit_config {
     struct provider_config common;
@@ -50,10 +49,12 @@ static bool text_or_file(struct refresh *r, struct str text, struct str path, st
     return text.n || path.n == 0 || bearer_file(r, path, out, err);
 }
 
-static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
+static bool identity(struct refresh *r, struct credential_source *source,
+                     struct credential_system *system, struct err *err)
 {
     const struct stackit_config *c = r->config;
     struct str text, key, url = mechanism_getenv(r->m->env, "STACKIT_TOKEN_BASEURL");
+    (void)system;
     if (!text_or_file(r, c->service_account_key, c->service_account_key_path, &text, err) ||
         !text_or_file(r, c->private_key, c->private_key_path, &key, err))
         return err_wrap(err, "setting up authentication");
@@ -62,9 +63,9 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
         return err_wrap(err, "setting up authentication: service account key");
 
     const json_t *credentials = json_object_get(account, "credentials");
-    unsigned long long high = rng_u64(&r->m->rng), low = rng_u64(&r->m->rng);
-    struct str id = arena_printf(r->arena, "%016llx%016llx", high, low);
-    const struct http_oauth2_config jwt = {
+    struct http_oauth2_config *jwt = ARENA_NEW(r->arena, struct http_oauth2_config);
+    *jwt = (struct http_oauth2_config){
+        .token_url = url.n ? url : STR("https://service-account.api.stackit.cloud/token"),
         .grant_type = STR(HTTP_OAUTH2_GRANT_JWT),
         .signature_algorithm = STR("RS512"),
         .iss = js_str(credentials, "iss"),
@@ -73,10 +74,9 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
         .client_certificate_key_id = js_str(credentials, "kid"),
     };
 
-    q->url = url.n ? url : STR("https://service-account.api.stackit.cloud/token");
-    key = key.n ? key : js_str(credentials, "privateKey");
-    return oauth_jwt_form(r->arena, &jwt, key, r->m->wall, id, &q->form, err) ||
-           err_wrap(err, "setting up authentication");
+    source->oauth2 = jwt;
+    source->oauth2_secret = key.n ? key : js_str(credentials, "privateKey");
+    return true;
 }
 
 /* ---- Servers ---- */
@@ -139,7 +139,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct stackit_config *c = r->config;
     bool by_key = c->service_account_key.n || c->service_account_key_path.n;
-    return by_key ? bearer_refresh(r, request_token, list_servers, err) : list_servers(r, err);
+    return by_key ? bearer_refresh(r, identity, list_servers, err) : list_servers(r, err);
 }
 
 const struct discovery_kind stackit_kind = {

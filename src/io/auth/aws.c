@@ -16,8 +16,8 @@
 
 #include "base/num.h"
 #include "base/url/ip.h"
-#include "io/auth/json_members.h"
 
+#include <jansson.h>
 #include <stdio.h>
 
 /* Temporary credentials are refreshed this long before they expire. */
@@ -42,28 +42,28 @@ enum {
     STATE_ROLE,
 };
 
-static enum aws_step fail_chain(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static enum aws_step fail_chain(struct err *err, const char *fmt, ...)
+static enum auth_step fail_chain(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static enum auth_step fail_chain(struct err *err, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
     err_vset(err, ERR_INVALID, fmt, ap);
     va_end(ap);
     err_wrap(err, "could not get SigV4 credentials");
-    return AWS_FAILED;
+    return AUTH_FAILED;
 }
 
-struct str aws_environment(const struct aws_env *env, const char *name)
+struct str aws_environment(const struct auth_env *env, const char *name)
 {
     return env->environment(env->arg, name);
 }
 
-static bool environment_is_true(const struct aws_env *env, const char *name)
+static bool environment_is_true(const struct auth_env *env, const char *name)
 {
     return str_eq_nocase(aws_environment(env, name), STR("true"));
 }
 
-struct str aws_endpoint(const struct aws_env *env, const char *service)
+struct str aws_endpoint(const struct auth_env *env, const char *service)
 {
     char name[64];
     if (environment_is_true(env, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
@@ -73,13 +73,13 @@ struct str aws_endpoint(const struct aws_env *env, const char *service)
     return own.n > 0 ? own : aws_environment(env, "AWS_ENDPOINT_URL");
 }
 
-struct str aws_region(const struct aws_env *env, struct str configured)
+struct str aws_region(const struct auth_env *env, struct str configured)
 {
     struct str region = configured.n ? configured : aws_environment(env, "AWS_REGION");
     return region.n ? region : aws_environment(env, "AWS_DEFAULT_REGION");
 }
 
-struct str aws_service_url(const struct aws_env *env, const char *service, struct str region)
+struct str aws_service_url(const struct auth_env *env, const char *service, struct str region)
 {
     return arena_printf(env->arena, "https://%s.%.*s.amazonaws.com%s/", service, STR_ARG(region),
                         str_starts(region, STR("cn-")) ? ".cn" : "");
@@ -99,24 +99,11 @@ struct str aws_url(struct arena *a, struct str endpoint)
 
 /* ---- requests ---- */
 
-static void add_header(struct aws_request *next, struct str name, struct str value)
-{
-    ASSERT(next->headers_count < AWS_HEADERS_MAX);
-    next->headers[next->headers_count++] = (struct http_header){ name, value };
-}
-
-static void form_request(struct aws_request *next, const struct http_client_config *http,
-                         struct str url, struct str body)
-{
-    *next = (struct aws_request){ .method = STR("POST"), .url = url, .body = body, .http = http };
-    add_header(next, STR("Content-Type"), STR("application/x-www-form-urlencoded"));
-}
-
-bool aws_sign(const struct aws_env *env, const struct sigv4_credentials *credentials,
-              struct str region, const char *service, struct aws_request *q, struct err *err)
+bool aws_sign(const struct auth_env *env, const struct sigv4_credentials *credentials,
+              struct str region, const char *service, struct auth_request *q, struct err *err)
 {
     struct http_url parsed;
-    ASSERT(q->headers_count + SIGV4_HEADERS_MAX <= AWS_HEADERS_MAX);
+    ASSERT(q->headers_count + SIGV4_HEADERS_MAX <= AUTH_HEADERS_MAX);
     if (!http_url_parse(env->arena, q->url, &parsed, err))
         return false;
 
@@ -132,11 +119,11 @@ bool aws_sign(const struct aws_env *env, const struct sigv4_credentials *credent
     return true;
 }
 
-bool aws_signed_post(const struct aws_env *env, const struct sigv4_credentials *credentials,
+bool aws_signed_post(const struct auth_env *env, const struct sigv4_credentials *credentials,
                      struct str region, const char *service, const struct http_client_config *http,
-                     struct str url, struct str body, struct aws_request *next, struct err *err)
+                     struct str url, struct str body, struct auth_request *next, struct err *err)
 {
-    form_request(next, http, url, body);
+    *next = auth_post_form(http, url, body);
     return aws_sign(env, credentials, region, service, next, err);
 }
 
@@ -148,9 +135,9 @@ static struct str join_url(struct arena *a, struct str base, struct str path)
     return arena_printf(a, "%.*s%.*s", STR_ARG(base), STR_ARG(path));
 }
 
-static struct str sts_url(const struct aws_credentials *c, const struct aws_env *env)
+static struct str sts_url(const struct aws_credentials *c, const struct auth_env *env)
 {
-    struct str own = aws_endpoint(env, "STS");
+    struct str own = c->options.sts_endpoint.n ? c->options.sts_endpoint : aws_endpoint(env, "STS");
     if (own.n > 0)
         return aws_url(env->arena, own);
     return aws_service_url(env, c->config->use_fips_sts_endpoint ? "sts-fips" : "sts", c->region);
@@ -169,7 +156,7 @@ struct str aws_element(struct str xml, const char *name)
 
 /* ---- Cache ---- */
 
-static void cache_credentials(struct aws_credentials *c, const struct aws_env *env,
+static void cache_credentials(struct aws_credentials *c, const struct auth_env *env,
                               struct str expiration)
 {
     struct wire_time end;
@@ -183,7 +170,7 @@ static void cache_credentials(struct aws_credentials *c, const struct aws_env *e
     env->remember(env->arg, c->cache_key, s);
 }
 
-static bool load_cached_credentials(struct aws_credentials *c, const struct aws_env *env)
+static bool load_cached_credentials(struct aws_credentials *c, const struct auth_env *env)
 {
     struct str s = arena_str(env->arena, env->recall(env->arg, c->cache_key)), until;
     struct sigv4_credentials v;
@@ -198,26 +185,26 @@ static bool load_cached_credentials(struct aws_credentials *c, const struct aws_
 
 /* ---- the role ---- */
 
-static struct str session_name(const struct aws_env *env)
+static struct str session_name(const struct auth_env *env)
 {
     return arena_printf(env->arena, "%lld%09d", (long long)env->now.s, (int)env->now.ns);
 }
 
 /* Continues once a source has provided credentials: they are the result, or they sign the
  * AssumeRole request. */
-static enum aws_step have_source(struct aws_credentials *c, const struct aws_env *env,
-                                 struct aws_request *next, struct err *err)
+static enum auth_step have_source(struct aws_credentials *c, const struct auth_env *env,
+                                  struct auth_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
     struct buf b = { 0 };
     if (config->role_arn.n == 0)
-        return AWS_DONE;
+        return AUTH_DONE;
 
     c->cache_key = arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
                                 STR_ARG(config->role_arn), STR_ARG(config->external_id),
                                 STR_ARG(c->value.access_key));
     if (load_cached_credentials(c, env))
-        return AWS_DONE;
+        return AUTH_DONE;
 
     c->state = STATE_ROLE;
     http_form_add(&b, "Action", STR("AssumeRole"));
@@ -228,15 +215,15 @@ static enum aws_step have_source(struct aws_credentials *c, const struct aws_env
     http_form_add(&b, "Version", STR("2011-06-15"));
     return aws_signed_post(env, &c->value, c->region, "sts", c->http, sts_url(c, env),
                            arena_str_take(env->arena, &b), next, err)
-               ? AWS_SEND_REQUEST
-               : AWS_FAILED;
+               ? AUTH_SEND_REQUEST
+               : AUTH_FAILED;
 }
 
 /* ---- web identity ---- */
 
-static enum aws_step request_web_identity(struct aws_credentials *c, const struct aws_env *env,
-                                          struct str path, struct aws_request *next,
-                                          struct err *err)
+static enum auth_step request_web_identity(struct aws_credentials *c, const struct auth_env *env,
+                                           struct str path, struct auth_request *next,
+                                           struct err *err)
 {
     struct str token, role = aws_environment(env, "AWS_ROLE_ARN"),
                       name = aws_environment(env, "AWS_ROLE_SESSION_NAME");
@@ -259,13 +246,13 @@ static enum aws_step request_web_identity(struct aws_credentials *c, const struc
     http_form_add(&b, "RoleSessionName", name.n > 0 ? name : session_name(env));
     http_form_add(&b, "Version", STR("2011-06-15"));
     http_form_add(&b, "WebIdentityToken", token);
-    form_request(next, c->http, sts_url(c, env), arena_str_take(env->arena, &b));
-    return AWS_SEND_REQUEST;
+    *next = auth_post_form(c->http, sts_url(c, env), arena_str_take(env->arena, &b));
+    return AUTH_SEND_REQUEST;
 }
 
 /* ---- shared credentials file ---- */
 
-static struct str credentials_path(const struct aws_env *env)
+static struct str credentials_path(const struct auth_env *env)
 {
     struct str path = aws_environment(env, "AWS_SHARED_CREDENTIALS_FILE"),
                home = aws_environment(env, "HOME");
@@ -306,8 +293,8 @@ static bool container_host_is_local(struct str host)
     return ip_parse(host, &ip) && ip_is_loopback(&ip);
 }
 
-static enum aws_step request_container(struct aws_credentials *c, const struct aws_env *env,
-                                       struct str url, struct aws_request *next, struct err *err)
+static enum auth_step request_container(struct aws_credentials *c, const struct auth_env *env,
+                                        struct str url, struct auth_request *next, struct err *err)
 {
     struct http_url parsed;
     struct err why = { 0 };
@@ -330,18 +317,18 @@ static enum aws_step request_container(struct aws_credentials *c, const struct a
         return fail_chain(err, "authorization token contains invalid newline sequence");
 
     c->state = STATE_CONTAINER;
-    *next = (struct aws_request){ .method = STR("GET"),
-                                  .url = url,
-                                  .timeout_ms = CONTAINER_TIMEOUT_MS };
-    add_header(next, STR("Accept"), STR("application/json"));
+    *next = (struct auth_request){ .method = STR("GET"),
+                                   .url = url,
+                                   .timeout_ms = CONTAINER_TIMEOUT_MS };
+    auth_add_header(next, STR("Accept"), STR("application/json"));
     if (token.n > 0)
-        add_header(next, STR("Authorization"), token);
-    return AWS_SEND_REQUEST;
+        auth_add_header(next, STR("Authorization"), token);
+    return AUTH_SEND_REQUEST;
 }
 
 /* ---- EC2 ---- */
 
-static struct str metadata_url(const struct aws_env *env)
+static struct str metadata_url(const struct auth_env *env)
 {
     struct str url = aws_environment(env, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
     if (url.n > 0)
@@ -352,20 +339,20 @@ static struct str metadata_url(const struct aws_env *env)
                : STR("http://169.254.169.254");
 }
 
-static enum aws_step get_metadata(struct aws_credentials *c, const struct aws_env *env,
-                                  struct str path, int state, struct aws_request *next)
+static enum auth_step get_metadata(struct aws_credentials *c, const struct auth_env *env,
+                                   struct str path, int state, struct auth_request *next)
 {
     c->state = state;
-    *next = (struct aws_request){ .method = STR("GET"),
-                                  .url = join_url(env->arena, c->metadata_url, path),
-                                  .timeout_ms = METADATA_TIMEOUT_MS };
+    *next = (struct auth_request){ .method = STR("GET"),
+                                   .url = join_url(env->arena, c->metadata_url, path),
+                                   .timeout_ms = METADATA_TIMEOUT_MS };
     if (c->metadata_token.n > 0)
-        add_header(next, STR("X-Aws-Ec2-Metadata-Token"), c->metadata_token);
-    return AWS_SEND_REQUEST;
+        auth_add_header(next, STR("X-Aws-Ec2-Metadata-Token"), c->metadata_token);
+    return AUTH_SEND_REQUEST;
 }
 
-static enum aws_step request_metadata(struct aws_credentials *c, const struct aws_env *env,
-                                      struct aws_request *next, struct err *err)
+static enum auth_step request_metadata(struct aws_credentials *c, const struct auth_env *env,
+                                       struct auth_request *next, struct err *err)
 {
     if (environment_is_true(env, "AWS_EC2_METADATA_DISABLED"))
         return fail_chain(err, "no valid credential sources found");
@@ -375,19 +362,19 @@ static enum aws_step request_metadata(struct aws_credentials *c, const struct aw
         return have_source(c, env, next, err);
 
     c->state = STATE_METADATA_TOKEN;
-    *next = (struct aws_request){ .method = STR("PUT"),
-                                  .timeout_ms = METADATA_TIMEOUT_MS,
-                                  .url = join_url(env->arena, c->metadata_url,
-                                                  STR("/latest/api/token")) };
-    add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
-    return AWS_SEND_REQUEST;
+    *next = (struct auth_request){ .method = STR("PUT"),
+                                   .timeout_ms = METADATA_TIMEOUT_MS,
+                                   .url = join_url(env->arena, c->metadata_url,
+                                                   STR("/latest/api/token")) };
+    auth_add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
+    return AUTH_SEND_REQUEST;
 }
 
 /* Handles the token response. A missing token is not fatal, because IMDSv1 has none and the hop
  * limit can block the response. */
-static enum aws_step got_metadata_token(struct aws_credentials *c, const struct aws_env *env,
-                                        const struct aws_response *res, struct aws_request *next,
-                                        struct err *err)
+static enum auth_step got_metadata_token(struct aws_credentials *c, const struct auth_env *env,
+                                         const struct auth_response *res, struct auth_request *next,
+                                         struct err *err)
 {
     bool got = res->arrived && res->status == 200;
     bool without = !res->arrived || res->status == 403 || res->status == 404 || res->status == 405;
@@ -401,9 +388,9 @@ static enum aws_step got_metadata_token(struct aws_credentials *c, const struct 
     return get_metadata(c, env, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
 }
 
-static enum aws_step got_metadata_role(struct aws_credentials *c, const struct aws_env *env,
-                                       const struct aws_response *res, struct aws_request *next,
-                                       struct err *err)
+static enum auth_step got_metadata_role(struct aws_credentials *c, const struct auth_env *env,
+                                        const struct auth_response *res, struct auth_request *next,
+                                        struct err *err)
 {
     struct str rest = res->body, role;
     if (res->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
@@ -415,25 +402,26 @@ static enum aws_step got_metadata_role(struct aws_credentials *c, const struct a
 /* ---- Responses ---- */
 
 /* Parses the credentials from a container or instance metadata response. */
-static enum aws_step got_json(struct aws_credentials *c, const struct aws_env *env,
-                              const struct aws_response *res, struct aws_request *next,
-                              struct err *err)
+static enum auth_step got_json(struct aws_credentials *c, const struct auth_env *env,
+                               const struct auth_response *res, struct auth_request *next,
+                               struct err *err)
 {
-    struct str expiration = STR_EMPTY, code = STR_EMPTY, message = STR_EMPTY;
+    struct arena *a = env->arena;
     struct err why = { 0 };
-    const struct json_member members[] = { { "AccessKeyId", .text = &c->value.access_key },
-                                           { "SecretAccessKey", .text = &c->value.secret_key },
-                                           { "Token", .text = &c->value.session_token },
-                                           { "Expiration", .text = &expiration },
-                                           { "Code", .text = &code },
-                                           { "Message", .text = &message },
-                                           { 0 } };
     if (res->status != 200)
         return fail_chain(err, "status %d", res->status);
-
-    c->value = (struct sigv4_credentials){ 0 };
-    if (!members_parse(env->arena, res->body, members, MEMBERS_LENIENT, &why))
+    json_t *body = auth_json_parse(res->body, &why);
+    if (!body)
         return fail_chain(err, "%s", why.text);
+
+    c->value = (struct sigv4_credentials){ auth_json_text(a, body, "AccessKeyId"),
+                                           auth_json_text(a, body, "SecretAccessKey"),
+                                           auth_json_text(a, body, "Token") };
+    const struct str expiration = auth_json_text(a, body, "Expiration"),
+                     code = auth_json_text(a, body, "Code"),
+                     message = auth_json_text(a, body, "Message");
+    json_decref(body);
+
     if (code.n > 0 && !str_eq_nocase(code, STR("Success")))
         return fail_chain(err, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));
     if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
@@ -444,8 +432,8 @@ static enum aws_step got_json(struct aws_credentials *c, const struct aws_env *e
 }
 
 /* Parses the credentials from an STS response. */
-static bool got_xml(struct aws_credentials *c, const struct aws_env *env,
-                    const struct aws_response *res)
+static bool got_xml(struct aws_credentials *c, const struct auth_env *env,
+                    const struct auth_response *res)
 {
     c->value = (struct sigv4_credentials){ aws_element(res->body, "AccessKeyId"),
                                            aws_element(res->body, "SecretAccessKey"),
@@ -456,9 +444,9 @@ static bool got_xml(struct aws_credentials *c, const struct aws_env *env,
     return true;
 }
 
-enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws_env *env,
-                                     const struct aws_response *res, struct aws_request *next,
-                                     struct err *err)
+enum auth_step aws_credentials_resume(struct aws_credentials *c, const struct auth_env *env,
+                                      const struct auth_response *res, struct auth_request *next,
+                                      struct err *err)
 {
     bool sts = c->state == STATE_WEB_IDENTITY || c->state == STATE_ROLE;
     if (c->state == STATE_METADATA_TOKEN)
@@ -469,7 +457,7 @@ enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws
                     STR_ARG(aws_element(res->body, "Message")));
         else
             *err = res->err;
-        return AWS_REJECTED;
+        return AUTH_REJECTED;
     }
 
     if (!res->arrived)
@@ -477,7 +465,7 @@ enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws
     if (sts && !got_xml(c, env, res))
         return fail_chain(err, "no credentials in the response");
     if (sts)
-        return c->state == STATE_ROLE ? AWS_DONE : have_source(c, env, next, err);
+        return c->state == STATE_ROLE ? AUTH_DONE : have_source(c, env, next, err);
 
     return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, env, res, next, err)
                                            : got_json(c, env, res, next, err);
@@ -485,7 +473,7 @@ enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws
 
 /* ---- the chain ---- */
 
-void aws_credentials_files(const struct sigv4_config *config, const struct aws_env *env,
+void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
                            struct str paths[AWS_CREDENTIALS_FILES])
 {
     paths[0] = paths[1] = STR_EMPTY;
@@ -505,8 +493,8 @@ void aws_credentials_files(const struct sigv4_config *config, const struct aws_e
     paths[1] = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
 }
 
-enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_env *env,
-                                    struct aws_request *next, struct err *err)
+enum auth_step aws_credentials_start(struct aws_credentials *c, const struct auth_env *env,
+                                     struct auth_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
     struct err ignored = { 0 };

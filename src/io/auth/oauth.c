@@ -4,7 +4,6 @@
 #include "base/base64.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/rsa.h"
-#include "base/json/reader.h"
 #include "base/json/writer.h"
 #include "base/num.h"
 #include "base/url/url.h"
@@ -13,6 +12,8 @@
 #include "io/auth/auth.h"
 #include "io/http/header.h"
 #include "io/http/message.h"
+
+#include <jansson.h>
 
 /* The same lifetime as upstream. Token endpoints reject long-lived assertions. */
 static const int64_t ASSERTION_LIFE_S = 600;
@@ -228,22 +229,21 @@ static void response_set(struct token_response *out, struct str key, struct str 
 
 static bool read_json(struct arena *a, struct str body, struct token_response *out, struct err *err)
 {
-    struct json_reader r;
-    struct str key, value;
-    json_reader_init(&r, body, a);
-    jr_object(&r);
+    json_t *document = auth_json_parse(body, err), *value;
+    const char *key;
+    if (!document)
+        return false;
 
-    while (jr_member(&r, &key)) {
-        enum jr_type t = jr_peek(&r);
-        if (t == JR_STRING && jr_str(&r, &value))
-            response_set(out, key, value);
-        else if (t == JR_NUMBER && jr_number(&r, &value))
-            response_set(out, key, value);
-        else
-            jr_skip(&r);
-    }
+    /* Some servers send the lifetime as a string, which response_set() handles. */
+    json_object_foreach (document, key, value)
+        if (json_is_string(value))
+            response_set(out, str_c(key), auth_json_text(a, document, key));
+    value = json_object_get(document, "expires_in");
+    if (json_is_number(value))
+        out->expires_in_s = json_number_value(value);
 
-    return jr_finish(&r, err);
+    json_decref(document);
+    return true;
 }
 
 static void read_form(struct arena *a, struct str body, struct token_response *out)
@@ -319,6 +319,13 @@ bool oauth_parse(struct arena *a, int status, struct str content_type, struct st
     if (response.expires_in_s > 0 && response.expires_in_s < 1e12)
         token->lifetime_ms = (int64_t)(response.expires_in_s * 1000);
     return true;
+}
+
+bool oauth_parse_json(struct arena *a, const struct auth_response *r, struct oauth_token *token,
+                      struct err *err)
+{
+    return r->arrived ? oauth_parse(a, r->status, STR("application/json"), r->body, token, err)
+                      : err_copy(err, &r->err);
 }
 
 static void add_text(struct buf *b, struct str s)

@@ -10,15 +10,9 @@
 #include "base/crypto/rsa.h"
 #include "base/err.h"
 #include "base/str.h"
-#include "io/http/client_config.h"
+#include "io/auth/exchange.h"
 
 #include <stdbool.h>
-
-/* Tokens are considered expired this long before their actual expiry. */
-#define OAUTH_EXPIRY_DELTA_MS 10000
-
-/* The maximum size of a token response that is read. */
-#define OAUTH_RESPONSE_BYTES_MAX (1024 * 1024)
 
 /* Returns true for the JWT bearer grant, whose secret is a PEM key, and false for client
  * credentials. */
@@ -49,6 +43,11 @@ struct oauth_token {
  * `oauth2: server response missing access_token`. */
 MUST_CHECK bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body,
                             struct oauth_token *token, struct err *err);
+
+/* Like oauth_parse(), for a server that always sends JSON. If no response arrived, it fails with the
+ * response's error. */
+MUST_CHECK bool oauth_parse_json(struct arena *a, const struct auth_response *r,
+                                 struct oauth_token *token, struct err *err);
 
 /* Returns a key that is equal for configurations that can share tokens. It contains a digest and no
  * secret. */

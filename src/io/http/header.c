@@ -154,7 +154,7 @@ static bool quoted_or_token(struct str s)
 bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m,
                            struct err *err)
 {
-    struct str rest = s, head, param;
+    struct str rest = s, head = STR_EMPTY, param;
     split_quoted(&rest, ';', &head);
     head = str_trim(head);
     size_t slash = str_find_byte(head, '/');

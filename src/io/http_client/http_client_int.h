@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "base/url/url.h"
 #include "io/http/proxy.h"
+#include "io/http_client/credential_fetcher.h"
 #include "io/http_client/host_health_int.h"
 #include "io/http_client/http_client.h"
 #include "io/net/addr.h"
@@ -82,9 +83,10 @@ struct http_call_state {
     enum call_stage stage;
     LIST_ENTRY(http_call_state) link; /* Links the client's calls or its zombies. */
 
-    /* Links the queue of a host or the waiters of a token. */
+    /* Links the queue of a host. */
     TAILQ_ENTRY(http_call_state) in_queue;
     struct token *token; /* The token that the call is waiting for in CALL_TOKEN. */
+    struct credential_waiter token_waiter;
     struct host_queue *host;
     struct loop_timer deadline, later;
     struct arena arena;
@@ -237,7 +239,7 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err);
 /* http_client_token.c */
 enum token_result { TOKEN_READY, TOKEN_WAIT, TOKEN_FAIL };
 
-/* Sets s->authorization, or returns TOKEN_WAIT and later calls call_token_done(). */
+/* Sets s->authorization, or returns TOKEN_WAIT and calls call_token_done() when the result is known. */
 enum token_result token_get(struct http_call_state *s, struct err *err);
 void token_remove_waiter(struct http_call_state *s);
 void tokens_free(struct http_client *c);

@@ -82,9 +82,9 @@ static const struct rest_provider provider = {
     .free = azure_free,
 };
 
-/* Creates the token cache for a service principal, a managed identity or the default credential
+/* Creates the credential provider for a service principal, a managed identity or the default credential
  * chain. */
-static struct bearer *bearer_of(struct azure_bucket *z, struct fs *fs)
+static struct bucket_credentials *bearer_of(struct azure_bucket *z, struct fs *fs)
 {
     const struct azure_config *c = z->config;
     z->identity =
@@ -98,7 +98,8 @@ static struct bearer *bearer_of(struct azure_bucket *z, struct fs *fs)
         z->entra.managed_identity = &z->identity;
     else
         z->entra.sdk = &z->identity;
-    return bearer_new(&z->entra, NULL, z->rest.blocking, fs);
+    return bucket_credentials_new((struct credential_source){ .azure = &z->entra },
+                                  z->rest.blocking, fs);
 }
 
 struct bucket *azure_bucket_new(const struct azure_config *c, struct fs *fs, struct str user_agent,

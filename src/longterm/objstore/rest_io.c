@@ -118,16 +118,16 @@ static void on_response(void *arg, const struct http_result *r)
 
 static bool prepare(struct rest_bucket *r, struct transfer *f, struct err *err)
 {
-    struct str authorization;
+    struct credentials token;
     if (f->from && f->op.md5.n == 0)
         hash_body(f);
     if (!r->provider->request(r, f->arena, &f->op, &f->request, err))
         return false;
 
     if (r->bearer) {
-        if (!bearer_get(r->bearer, f->arena, &r->base.stopped, &authorization, err))
-            return false;
-        rest_header(&f->request, STR("Authorization"), authorization);
+        if (!bucket_credentials_get(r->bearer, f->arena, &r->base.stopped, &token, err))
+            return err_wrap(err, "could not get a token");
+        rest_header(&f->request, STR("Authorization"), token.authorization);
     }
 
     buf_reset(&f->bytes);
@@ -454,7 +454,7 @@ static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, stru
 static void rest_free(struct bucket *b)
 {
     struct rest_bucket *r = container_of(b, struct rest_bucket, base);
-    bearer_free(r->bearer);
+    bucket_credentials_free(r->bearer);
     http_blocking_free(r->blocking);
     r->provider->free(r);
 }

@@ -9,7 +9,8 @@
 struct s3_bucket {
     struct rest_bucket rest;
     struct s3_config config;
-    struct s3_keys *keys; /* This is NULL if static credentials or none are used. */
+    struct bucket_credentials *keys; /* This is NULL if static credentials or none are used. */
+    struct sigv4_config aws;
     struct google_identity google;
     struct buf sse_key;
     struct mutex lock; /* guards region. Rank: 0 */
@@ -25,14 +26,14 @@ static bool request(struct rest_bucket *r, struct arena *a, const struct rest_op
                     struct rest_request *out, struct err *err)
 {
     struct s3_bucket *s = s3_of(r);
-    struct sigv4_credentials keys = { s->config.access_key, s->config.secret_key,
-                                      s->config.session_token };
-    if (s->keys && !s3_keys_get(s->keys, a, &r->base.stopped, &keys, err))
+    struct credentials keys = { .aws = { s->config.access_key, s->config.secret_key,
+                                         s->config.session_token } };
+    if (s->keys && !bucket_credentials_get(s->keys, a, &r->base.stopped, &keys, err))
         return false;
 
     struct s3_target p = { .config = &s->config,
                            .sse_key = buf_view(&s->sse_key),
-                           .credentials = keys.access_key.n ? &keys : NULL,
+                           .credentials = keys.aws.access_key.n ? &keys.aws : NULL,
                            .now = clock_wall() };
     mutex_lock(&s->lock);
     p.region = arena_str(a, buf_view(&s->region));
@@ -124,7 +125,7 @@ static void drop_parts(struct rest_bucket *r, struct rest_upload *u)
 static void s3_free(struct rest_bucket *r)
 {
     struct s3_bucket *s = s3_of(r);
-    s3_keys_free(s->keys);
+    bucket_credentials_free(s->keys);
     buf_deinit(&s->sse_key);
     buf_deinit(&s->region);
     mutex_deinit(&s->lock);
@@ -173,8 +174,16 @@ struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct st
     if (!s3_config_check(c, err))
         return NULL;
     struct s3_bucket *s = new_bucket(*c, user_agent);
-    if (c->access_key.n == 0)
-        s->keys = s3_keys_new(c, &s->rest.http, s->rest.blocking, fs);
+    if (c->access_key.n == 0) {
+        /* STS needs a region for its host name, even if the bucket has none. */
+        const struct credential_source source = {
+            .aws = &s->aws,
+            .aws_options = { .sts_endpoint = c->sts_endpoint, .region = STR("us-east-1") },
+            .http = &s->rest.http,
+        };
+        s->aws.region = c->region;
+        s->keys = bucket_credentials_new(source, s->rest.blocking, fs);
+    }
     if (read_sse_key(s, fs, err))
         return &s->rest.base;
     bucket_free(&s->rest.base);
@@ -195,6 +204,7 @@ struct bucket *gcs_bucket_new(const struct gcs_config *c, struct str emulator, s
                                       STR("https://www.googleapis.com/auth/devstorage.read_write"),
                                   .credentials = c->service_account };
     if (!emulator.n || c->service_account.n)
-        s->rest.bearer = bearer_new(NULL, &s->google, s->rest.blocking, fs);
+        s->rest.bearer = bucket_credentials_new((struct credential_source){ .google = &s->google },
+                                                s->rest.blocking, fs);
     return &s->rest.base;
 }

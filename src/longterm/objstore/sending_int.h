@@ -3,7 +3,7 @@
 #ifndef TOCSIN_LONGTERM_OBJSTORE_SENDING_INT_H
 #define TOCSIN_LONGTERM_OBJSTORE_SENDING_INT_H
 
-#include "io/auth/cloud_token.h"
+#include "io/auth/credentials.h"
 #include "longterm/objstore/azure_int.h"
 #include "longterm/objstore/s3.h"
 
@@ -20,25 +20,20 @@ struct bucket *azure_bucket_new(const struct azure_config *c, struct fs *fs, str
 
 /* ---- Credentials ---- */
 
-/* Credentials from the AWS default chain. They are fetched on demand and cached until shortly
- * before they expire. */
-struct s3_keys;
-struct s3_keys *s3_keys_new(const struct s3_config *c, const struct http_client_config *http,
-                            struct http_blocking *blocking, struct fs *fs);
-void s3_keys_free(struct s3_keys *k);
-MUST_CHECK bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop,
-                            struct sigv4_credentials *out, struct err *err);
+/* A credential provider that several threads can share. The configurations that source points to must
+ * outlive it. If source.http is NULL, identity services are reached through the environment's proxy. */
+struct bucket_credentials;
+struct bucket_credentials *bucket_credentials_new(struct credential_source source,
+                                                  struct http_blocking *blocking, struct fs *fs);
 
-/* A token cache for Microsoft Entra or Google. Exactly one of the two configurations must be given,
- * and it must outlive the cache. */
-struct bearer;
-struct bearer *bearer_new(const struct azuread_config *entra, const struct google_identity *google,
-                          struct http_blocking *blocking, struct fs *fs);
+/* Frees the provider. Accepts NULL. */
+void bucket_credentials_free(struct bucket_credentials *c);
 
-/* Frees the cache. t may be NULL. */
-void bearer_free(struct bearer *t);
-MUST_CHECK bool bearer_get(struct bearer *t, struct arena *a, const _Atomic bool *stop,
-                           struct str *authorization, struct err *err);
+/* Copies the credentials into the arena, and blocks while they are obtained or renewed. Fails with
+ * ERR_CANCELLED if *stop becomes true. */
+MUST_CHECK bool bucket_credentials_get(struct bucket_credentials *c, struct arena *a,
+                                       const _Atomic bool *stop, struct credentials *out,
+                                       struct err *err);
 
 /* ---- Requests ---- */
 
@@ -50,7 +45,7 @@ struct rest_bucket { /* The common state that each provider embeds in its own st
 
     /* The provider may set this and the following settings after rest_bucket_init(). The bucket
      * owns bearer, which is NULL if the provider signs requests itself. */
-    struct bearer *bearer;
+    struct bucket_credentials *bearer;
     size_t part_bytes; /* The multipart size, or 0 to upload files in one request. */
     int64_t retries, pause_first_ms, pause_max_ms; /* Retry settings; 0 selects the default. */
     int64_t timeout_ms; /* The timeout of one attempt, excluding the transfer time. */

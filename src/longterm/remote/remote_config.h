@@ -6,7 +6,7 @@
 #define TOCSIN_LONGTERM_REMOTE_REMOTE_CONFIG_H
 
 #include "base/yaml/bind.h"
-#include "io/auth/cloud_token.h"
+#include "io/auth/azure_token.h"
 #include "io/auth/sigv4_config.h"
 #include "io/http/client_config.h"
 #include "model/relabel.h"

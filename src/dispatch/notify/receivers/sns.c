@@ -154,9 +154,15 @@ static void cache_put(void *arg, struct str key, struct str value)
     send_cache_put(at->cache, key, value, at->now);
 }
 
-static struct aws_env aws_env_of(struct send_attempt *at)
+static struct auth_env aws_env_of(struct send_attempt *at)
 {
-    return (struct aws_env){ at->arena, at->now, at, environment, read_file, cache_get, cache_put };
+    return (struct auth_env){ .arena = at->arena,
+                              .now = at->now,
+                              .arg = at,
+                              .environment = environment,
+                              .read_file = read_file,
+                              .recall = cache_get,
+                              .remember = cache_put };
 }
 
 /* ---- the attempt ---- */
@@ -164,7 +170,7 @@ static struct aws_env aws_env_of(struct send_attempt *at)
 static void list_files(struct send_attempt *at)
 {
     const struct sns_config *c = at->config;
-    const struct aws_env env = aws_env_of(at);
+    const struct auth_env env = aws_env_of(at);
     struct str paths[AWS_CREDENTIALS_FILES];
     aws_credentials_files(&c->sigv4, &env, paths);
     for (size_t i = 0; i < AWS_CREDENTIALS_FILES; i++)
@@ -173,7 +179,7 @@ static void list_files(struct send_attempt *at)
 
 /* Renders the body and determines the endpoint. Returns SEND_DONE if only the credentials are still
  * missing. */
-static enum send_outcome prepare(struct send_attempt *at, const struct aws_env *w,
+static enum send_outcome prepare(struct send_attempt *at, const struct auth_env *w,
                                  struct send_error *why)
 {
     const struct sns_config *c = at->config;
@@ -210,8 +216,8 @@ static enum send_outcome check_response(const struct send_response *res, struct 
 static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct aws_env w = aws_env_of(at);
-    struct aws_request q;
+    const struct auth_env w = aws_env_of(at);
+    struct auth_request q;
     struct err err = { 0 };
     if (res && at->state == STATE_PUBLISH)
         return check_response(res, why);
@@ -220,24 +226,27 @@ static enum send_outcome step(struct send_attempt *at, const struct send_respons
 
     struct sns_state *m = at->memory;
     struct aws_credentials *c = &m->credentials;
-    enum aws_step step =
-        res ? aws_credentials_resume(
-                  c, &w, &(struct aws_response){ res->arrived, res->status, res->body, res->err },
-                  &q, &err)
+    enum auth_step step =
+        res ? aws_credentials_resume(c, &w,
+                                     &(struct auth_response){ .arrived = res->arrived,
+                                                              .status = res->status,
+                                                              .body = res->body,
+                                                              .err = res->err },
+                                     &q, &err)
             : aws_credentials_start(c, &w, &q, &err);
-    if (res && step == AWS_REJECTED) {
+    if (res && step == AUTH_REJECTED) {
         (void)check_response(res, why);
         return SEND_RETRY;
     }
 
-    if (step == AWS_DONE) {
+    if (step == AUTH_DONE) {
         at->state = STATE_PUBLISH;
         step = aws_signed_post(&w, &c->value, c->region, "sns", c->http, m->endpoint, m->body, &q,
                                &err)
-                   ? AWS_SEND_REQUEST
-                   : AWS_FAILED;
+                   ? AUTH_SEND_REQUEST
+                   : AUTH_FAILED;
     }
-    if (step != AWS_SEND_REQUEST)
+    if (step != AUTH_SEND_REQUEST)
         return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
 
     *next = (struct send_request){

@@ -10,32 +10,22 @@
 #include "base/err.h"
 #include "base/fs.h"
 #include "io/http/message.h"
-#include "io/http_client/http_client.h"
+#include "io/http_client/credential_fetcher.h"
 #include "longterm/remote/remote_config.h"
 
 struct remote_auth;
 
 /* Creates the authentication state for c, which must outlive it. Returns NULL if c configures none
  * of sigv4, azuread and google_iam. */
-struct remote_auth *remote_auth_new(struct loop *loop, struct http_client *client, struct fs *fs,
+struct remote_auth *remote_auth_new(struct http_client *client, struct fs *fs,
                                     const struct remote_write_config *c);
 
 /* Cancels a fetch in flight and frees s, which may be NULL. Waiters are not called back. */
 void remote_auth_free(struct remote_auth *s);
 
-struct remote_auth_waiter { /* A request that waits for credentials. The caller owns the memory. */
-    /* err is NULL if the request can be signed now. */
-    void (*ready)(void *arg, const struct err *err);
-    void *arg;
-    struct remote_auth_waiter *next;
-};
-
 /* Returns true if valid credentials are available. Otherwise calls w->ready when the fetch ends, or
- * before returning if the fetch cannot be started. */
-bool remote_auth_ready(struct remote_auth *s, struct remote_auth_waiter *w);
-
-/* Removes w from the waiters. Does nothing if w is not waiting. */
-void remote_auth_cancel_wait(struct remote_auth *s, struct remote_auth_waiter *w);
+ * before returning if the fetch cannot be started. credential_waiter_cancel() ends the wait. */
+bool remote_auth_ready(struct remote_auth *s, struct credential_waiter *w);
 
 #define REMOTE_AUTH_HEADERS_MAX 4
 

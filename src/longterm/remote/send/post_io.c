@@ -293,7 +293,7 @@ static void send(struct post *p)
 void post_set_auth(struct post *p, struct remote_auth *s)
 {
     if (p->waiting)
-        remote_auth_cancel_wait(p->auth, &p->wait);
+        credential_waiter_cancel(&p->wait);
     p->auth = s;
     if (p->waiting)
         send(p);
@@ -305,7 +305,7 @@ void post_init(struct post *p)
 {
     arena_init(&p->arena, ARENA_NO_LIMIT);
     p->timer = (struct loop_timer){ .fire = retry, .arg = p };
-    p->wait = (struct remote_auth_waiter){ .ready = on_auth_ready, .arg = p };
+    p->wait = (struct credential_waiter){ .ready = on_auth_ready, .arg = p };
 }
 
 void post_start(struct post *p)
@@ -324,7 +324,7 @@ void post_cancel(struct post *p)
         return;
     loop_timer_stop(p->loop, &p->timer);
     if (p->auth)
-        remote_auth_cancel_wait(p->auth, &p->wait);
+        credential_waiter_cancel(&p->wait);
     http_client_cancel(p->client, &p->call);
     close_keepalive(p);
     p->in_flight = p->failing = p->waiting = false;

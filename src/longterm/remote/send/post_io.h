@@ -62,7 +62,7 @@ struct post {
      * request and then the response body. */
     struct buf keepalive_url, keepalive_buf;
     struct loop_timer timer;
-    struct remote_auth_waiter wait;
+    struct credential_waiter wait;
     struct stopwatch watch;
     unsigned attempt;
     int64_t pause_ms;

@@ -424,7 +424,7 @@ void queue_manager_configure(struct queue_manager *f, const struct remote_write_
     f->series.rules = c->relabel;
     f->series.rules_count = c->relabel_count;
 
-    f->auth = remote_auth_new(s->o.loop, s->client, s->o.fs, c);
+    f->auth = remote_auth_new(s->client, s->o.fs, c);
     shards_configure(f);
     metadata_configure(f);
 

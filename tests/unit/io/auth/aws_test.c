@@ -14,7 +14,8 @@
 #include "base/base64.h"
 #include "base/url/url.h"
 #include "io/auth/aws.h"
-#include "io/auth/cloud_token.h"
+#include "io/auth/azure_token.h"
+#include "io/auth/google_token.h"
 #include "io/auth/oauth.h"
 
 #include <gnutls/x509.h>
@@ -26,10 +27,11 @@ static struct buf key_pem;
 static struct {
     struct str_pair pairs[PAIRS_MAX]; /* variables, files, and what is remembered */
     size_t n;
-    struct aws_env fixture;
+    struct auth_env fixture;
     struct sigv4_config config;
     struct http_client_config http;
     struct aws_credentials credentials;
+    struct google_exchange google;
 } w;
 
 /* ---- Environment callbacks ---- */
@@ -76,15 +78,15 @@ static void let_time_pass(void)
 
 /* ---- AWS ---- */
 
-static void print_step(enum aws_step step, const struct aws_request *q, const struct err *err)
+static void print_step(enum auth_step step, const struct auth_request *q, const struct err *err)
 {
     const struct sigv4_credentials *v = &w.credentials.value;
-    if (step == AWS_DONE)
+    if (step == AUTH_DONE)
         scenario_print("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key),
                        shown(v->session_token));
-    else if (step != AWS_SEND_REQUEST)
-        scenario_print("%s: %s", step == AWS_FAILED ? "failed" : "refused", err->text);
-    if (step != AWS_SEND_REQUEST)
+    else if (step != AUTH_SEND_REQUEST)
+        scenario_print("%s: %s", step == AUTH_FAILED ? "failed" : "refused", err->text);
+    if (step != AUTH_SEND_REQUEST)
         return;
     scenario_print("%s %s within %lld%s", shown(q->method), shown(q->url), (long long)q->timeout_ms,
                    q->http == &w.http ? ", as configured" : "");
@@ -96,7 +98,7 @@ static void print_step(enum aws_step step, const struct aws_request *q, const st
 
 static void aws(void)
 {
-    struct aws_request q = { 0 };
+    struct auth_request q = { 0 };
     struct err err = { 0 };
     w.config = (struct sigv4_config){ 0 };
     if (!words_bind(&sigv4_config_bind, scenario_word(1), &w.config, &err)) {
@@ -111,8 +113,8 @@ static void aws(void)
 
 static void respond(void)
 {
-    struct aws_response a = { .arrived = scenario_word(1).n > 0, .body = word(2) };
-    struct aws_request q = { 0 };
+    struct auth_response a = { .arrived = scenario_word(1).n > 0, .body = word(2) };
+    struct auth_request q = { 0 };
     struct err err = { 0 };
     if (a.arrived)
         a.status = (int)scenario_f64(scenario_word(1));
@@ -160,27 +162,22 @@ static void print_form(struct str form)
         scenario_print("%s", shown_buf(&line));
 }
 
-static struct token_env token_env(void)
-{
-    return (struct token_env){ scenario_arena(), w.fixture.now, STR("id"), NULL,
-                               environment,      read_file };
-}
-
 /* Stale content that the function under test must overwrite. */
-static const struct token_request used = {
-    STR_INIT("old"), STR_INIT("old"), { STR_INIT("Old"), STR_INIT("") }, true
-};
+static const struct auth_request used = { .url = STR_INIT("old"),
+                                          .body = STR_INIT("old"),
+                                          .headers = { { STR_INIT("Old") } },
+                                          .headers_count = 1 };
 
-static void print_request(bool ok, const struct token_request *q, const struct err *err)
+static void print_request(bool ok, const struct auth_request *q, const struct err *err)
 {
     if (!ok) {
         print_failure(err);
         return;
     }
-    scenario_print("%s%s", q->machine ? "the machine, " : "", shown(q->url));
-    if (q->more.name.n)
-        scenario_print("%s: %s", shown(q->more.name), shown(q->more.value));
-    print_form(q->form);
+    scenario_print("%s%s", q->http ? "" : "the machine, ", shown(q->url));
+    for (size_t i = q->body.n ? 1 : 0; i < q->headers_count; i++) /* A body has a Content-Type. */
+        scenario_print("%s: %s", shown(q->headers[i].name), shown(q->headers[i].value));
+    print_form(q->body);
 }
 
 static void azure(void)
@@ -193,20 +190,20 @@ static void azure(void)
                                         STR_INIT("oauth"), STR_INIT("sdk") };
     struct azuread_identity **ways[] = { &c.managed_identity, &c.workload_identity, &c.oauth,
                                          &c.sdk, &c.certificate };
-    struct token_env fixture = token_env();
-    struct token_request q = used;
+    struct auth_request q = used;
     struct err err = { 0 };
     *ways[str_index(names, ARRAY_LEN(names), scenario_word(1))] = &i;
-    print_request(token_request_azure(&fixture, &c, &q, &err), &q, &err);
+    print_request(azure_token_request(&w.fixture, &c, &w.http, &q, &err), &q, &err);
 }
 
 static void google(void)
 {
     const struct google_identity c = { STR("a b"), scenario_word(1), option("file") };
-    struct token_env fixture = token_env();
-    struct token_request q = used;
+    struct auth_request q = used;
     struct err err = { 0 };
-    print_request(token_request_google(&fixture, &c, &q, &err), &q, &err);
+    print_request(google_token_start(&w.google, &w.fixture, &c, &w.http, &q, &err) ==
+                      AUTH_SEND_REQUEST,
+                  &q, &err);
 }
 
 static void grant(void)
@@ -245,8 +242,9 @@ static void begin(void)
 {
     struct str quoted = go_quote_in(scenario_arena(), buf_view(&key_pem));
     memset(&w, 0, sizeof w);
-    w.fixture = (struct aws_env){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file,
-                                  recall,           remember };
+    w.fixture =
+        (struct auth_env){ scenario_arena(), { 1700000000, 5 }, NULL,     environment, read_file,
+                           recall,           remember,          STR("id") };
     scenario_alias(STR("<KEY>"), str_sub(quoted, 1, quoted.n - 2));
 }
 

@@ -1,18 +1,15 @@
-/* Selects the credential source for Entra or Google and builds its token request. */
-#include "io/auth/cloud_token.h"
+/* Selects the credential source for Entra and builds its token request. */
+#include "io/auth/azure_token.h"
 
 #include "base/base64.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/rsa.h"
 #include "base/json/writer.h"
 #include "base/url/url.h"
-#include "io/auth/json_members.h"
 #include "io/auth/oauth.h"
 
 #define ASSERTION_TYPE "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 #define ASSERTION_S    600
-
-/* ---- Microsoft Entra ---- */
 
 struct cloud {
     struct str name, login, audience;
@@ -34,8 +31,8 @@ static struct str scope_of(struct arena *a, const struct azuread_config *c,
 
 /* Builds the request for a managed identity. The service expects a resource, which is the scope
  * without its suffix. */
-static void request_managed_identity(const struct token_env *w, struct str client_id,
-                                     struct str scope, struct token_request *q)
+static void request_managed_identity(const struct auth_env *w, struct str client_id,
+                                     struct str scope, struct auth_request *q)
 {
     struct buf query = { 0 };
     struct str ending = STR("/.default");
@@ -44,17 +41,20 @@ static void request_managed_identity(const struct token_env *w, struct str clien
         http_form_add(&query, "client_id", client_id);
     http_form_add(&query, "resource",
                   str_ends(scope, ending) ? str_sub(scope, 0, scope.n - ending.n) : scope);
-    *q = (struct token_request){ .more = { STR("Metadata"), STR("true") }, .machine = true };
-    q->url = arena_printf(w->arena, "http://169.254.169.254/metadata/identity/oauth2/token?%.*s",
-                          STR_ARG(buf_view(&query)));
+    *q = auth_get(NULL, arena_printf(w->arena,
+                                     "http://169.254.169.254/metadata/identity/oauth2/token?%.*s",
+                                     STR_ARG(buf_view(&query))));
+    auth_add_header(q, STR("Metadata"), STR("true"));
     buf_deinit(&query);
 }
 
-struct login { /* secret or assertion */
-    struct str tenant, client, secret, assertion;
+struct login {
+    struct str tenant, client;
+    struct str secret, assertion; /* One of these is set. */
+    const struct http_client_config *http;
 };
 
-static struct str login_url(const struct token_env *w, const struct cloud *cloud, struct str tenant)
+static struct str login_url(const struct auth_env *w, const struct cloud *cloud, struct str tenant)
 {
     struct str host = w->environment(w->arg, "AZURE_AUTHORITY_HOST");
     host = host.n ? host : cloud->login;
@@ -62,8 +62,8 @@ static struct str login_url(const struct token_env *w, const struct cloud *cloud
                         str_ends(host, STR("/")) ? "" : "/", STR_ARG(tenant));
 }
 
-static void request_login(const struct token_env *w, const struct cloud *cloud, struct str scope,
-                          const struct login *l, struct token_request *q)
+static void request_login(const struct auth_env *w, const struct cloud *cloud, struct str scope,
+                          const struct login *l, struct auth_request *q)
 {
     struct buf form = { 0 };
     http_form_add(&form, "client_id", l->client);
@@ -75,8 +75,8 @@ static void request_login(const struct token_env *w, const struct cloud *cloud, 
         http_form_add(&form, "client_assertion_type", STR(ASSERTION_TYPE));
         http_form_add(&form, "client_assertion", l->assertion);
     }
-    *q = (struct token_request){ .url = login_url(w, cloud, l->tenant),
-                                 .form = arena_str_take(w->arena, &form) };
+    *q = auth_post_form(l->http, login_url(w, cloud, l->tenant), arena_str_take(w->arena, &form));
+    q->secret = arena_str(w->arena, l->secret);
 }
 
 /* Finds the base64 text of the first certificate in pem. */
@@ -120,7 +120,7 @@ static void write_jwt_header(struct buf *json, struct str certificate, struct st
     buf_deinit(&plain);
 }
 
-static void write_claims(struct buf *json, const struct token_env *w, struct str client,
+static void write_claims(struct buf *json, const struct auth_env *w, struct str client,
                          struct str url)
 {
     struct json_writer jw;
@@ -136,7 +136,7 @@ static void write_claims(struct buf *json, const struct token_env *w, struct str
 }
 
 /* Builds a JWT signed with the key of a certificate that is registered in Entra. */
-static bool sign_assertion(const struct token_env *w, const struct azuread_identity *i,
+static bool sign_assertion(const struct auth_env *w, const struct azuread_identity *i,
                            struct str url, struct str *assertion, struct err *err)
 {
     struct str pem, key, certificate;
@@ -162,11 +162,13 @@ static bool sign_assertion(const struct token_env *w, const struct azuread_ident
 
 /* Follows the order of Microsoft's libraries: environment variables, a projected token, then the
  * managed identity. */
-static bool request_default_chain(const struct token_env *w, const struct azuread_identity *i,
+static bool request_default_chain(const struct auth_env *w, const struct azuread_identity *i,
                                   const struct cloud *cloud, struct str scope,
-                                  struct token_request *q, struct err *err)
+                                  const struct http_client_config *http, struct auth_request *q,
+                                  struct err *err)
 {
-    struct login l = { .tenant = i->tenant_id,
+    struct login l = { .http = http,
+                       .tenant = i->tenant_id,
                        .client = w->environment(w->arg, "AZURE_CLIENT_ID"),
                        .secret = w->environment(w->arg, "AZURE_CLIENT_SECRET") };
     struct str file = w->environment(w->arg, "AZURE_FEDERATED_TOKEN_FILE");
@@ -183,8 +185,9 @@ static bool request_default_chain(const struct token_env *w, const struct azurea
     return true;
 }
 
-bool token_request_azure(const struct token_env *w, const struct azuread_config *c,
-                         struct token_request *q, struct err *err)
+bool azure_token_request(const struct auth_env *w, const struct azuread_config *c,
+                         const struct http_client_config *http, struct auth_request *q,
+                         struct err *err)
 {
     const struct cloud *cloud = &clouds[0];
     const struct azuread_identity *i;
@@ -199,9 +202,10 @@ bool token_request_azure(const struct token_env *w, const struct azuread_config 
     }
 
     if ((i = c->sdk))
-        return request_default_chain(w, i, cloud, scope, q, err);
+        return request_default_chain(w, i, cloud, scope, http, q, err);
     i = c->oauth ? c->oauth : c->workload_identity ? c->workload_identity : c->certificate;
-    struct login l = { .tenant = i->tenant_id,
+    struct login l = { .http = http,
+                       .tenant = i->tenant_id,
                        .client = i->client_id,
                        .secret = c->oauth ? i->client_secret : STR_EMPTY };
 
@@ -212,81 +216,4 @@ bool token_request_azure(const struct token_env *w, const struct azuread_config 
     if (ok)
         request_login(w, cloud, scope, &l, q);
     return ok;
-}
-
-/* ---- Google ---- */
-
-/* Reads the configured credentials file, or else that of the environment or gcloud. text is empty
- * if there is none. */
-static bool find_file(const struct token_env *w, struct str path, struct str *text, struct err *err)
-{
-    struct str home = w->environment(w->arg, "HOME");
-    struct err missing = { 0 };
-    *text = STR_EMPTY;
-    path = path.n ? path : w->environment(w->arg, "GOOGLE_APPLICATION_CREDENTIALS");
-    if (path.n)
-        return w->read_file(w->arg, path, text, err);
-    path = arena_printf(w->arena, "%.*s/.config/gcloud/application_default_credentials.json",
-                        STR_ARG(home));
-    if (!home.n || w->read_file(w->arg, path, text, &missing) || missing.code == ERR_NOT_FOUND)
-        return true;
-    return err_copy(err, &missing);
-}
-
-/* Builds the token request form from the content of a credentials file. */
-static bool write_form(const struct token_env *w, struct str text, struct str scope,
-                       struct token_request *q, struct err *err)
-{
-    struct str type = STR_EMPTY, key = STR_EMPTY, client = STR_EMPTY, secret = STR_EMPTY,
-               refresh = STR_EMPTY;
-    struct http_oauth2_config jwt = { .grant_type = STR(HTTP_OAUTH2_GRANT_JWT),
-                                      .scopes = { &scope, 1 } };
-    const struct json_member members[] = { { "type", .text = &type },
-                                           { "token_uri", .text = &q->url },
-                                           { "client_email", .text = &jwt.iss },
-                                           { "private_key_id",
-                                             .text = &jwt.client_certificate_key_id },
-                                           { "private_key", .text = &key },
-                                           { "client_id", .text = &client },
-                                           { "client_secret", .text = &secret },
-                                           { "refresh_token", .text = &refresh },
-                                           { 0 } };
-    if (!members_parse(w->arena, text, members, MEMBERS_LENIENT, err))
-        return false;
-
-    jwt.token_url = q->url =
-        q->url.n ? arena_str(w->arena, q->url) : STR("https://oauth2.googleapis.com/token");
-    if (str_eq(type, STR("service_account")))
-        return oauth_jwt_form(w->arena, &jwt, key, w->now, w->id, &q->form, err);
-    if (!str_eq(type, STR("authorized_user")))
-        return err_set(err, ERR_INVALID, "credentials of the type \"%.*s\" are not supported",
-                       STR_ARG(type));
-    struct buf form = { 0 };
-    http_form_add(&form, "client_id", client);
-    http_form_add(&form, "client_secret", secret);
-    http_form_add(&form, "grant_type", STR("refresh_token"));
-    http_form_add(&form, "refresh_token", refresh);
-    q->form = arena_str_take(w->arena, &form);
-    return true;
-}
-
-bool token_request_google(const struct token_env *w, const struct google_identity *c,
-                          struct token_request *q, struct err *err)
-{
-    struct str text = c->credentials;
-    struct buf url = { 0 };
-    if (!text.n && !find_file(w, c->credentials_file, &text, err))
-        return err_wrap(err, "error finding default Google credentials");
-
-    *q = (struct token_request){ 0 };
-    if (text.n)
-        return write_form(w, text, c->scope, q, err) ||
-               err_wrap(err, "error reading Google credentials");
-    buf_c(&url, "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/"
-                "default/token?scopes=");
-    http_query_escape(&url, c->scope);
-    q->url = arena_str_take(w->arena, &url);
-    q->more = (struct http_header){ STR("Metadata-Flavor"), STR("Google") };
-    q->machine = true;
-    return true;
 }

@@ -1,0 +1,33 @@
+/* Obtains access tokens for Google Cloud from Application Default Credentials, as Google's API
+ * Improvement Proposal AIP-4110 describes them. The functions do no I/O (see exchange.h), and may be
+ * called on any thread. */
+#ifndef TOCSIN_IO_AUTH_GOOGLE_TOKEN_H
+#define TOCSIN_IO_AUTH_GOOGLE_TOKEN_H
+
+#include "io/auth/exchange.h"
+#include "io/auth/oauth.h"
+
+struct google_identity {
+    struct str scope;
+
+    /* The credentials as JSON or as a file path. If both are empty, the default credentials are
+     * used. */
+    struct str credentials, credentials_file;
+};
+
+struct google_exchange {
+    struct oauth_token token; /* Valid after AUTH_DONE. */
+};
+
+/* Start and continue an exchange. `http` is used for all requests except those to a metadata service,
+ * and must stay valid until the exchange ends. All calls must use the same arena. AUTH_FAILED sets
+ * err. */
+enum auth_step google_token_start(struct google_exchange *x, const struct auth_env *env,
+                                  const struct google_identity *identity,
+                                  const struct http_client_config *http, struct auth_request *next,
+                                  struct err *err);
+enum auth_step google_token_resume(struct google_exchange *x, const struct auth_env *env,
+                                   const struct auth_response *response, struct auth_request *next,
+                                   struct err *err);
+
+#endif

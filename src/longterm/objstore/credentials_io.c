@@ -1,0 +1,85 @@
+/* Runs the credential provider of a bucket with blocking HTTP requests. */
+#include "longterm/objstore/sending_int.h"
+
+#include "base/lock.h"
+#include "base/mem.h"
+#include "io/http_client/credential_fetcher.h"
+#include "io/http_client/http_blocking.h"
+#include "io/os/clock_io.h"
+
+#define TIMEOUT_MS 10000
+
+struct bucket_credentials {
+    struct credential_source source;
+    struct http_blocking *blocking;
+    struct fs *fs;
+
+    /* Protects the provider and is held during an exchange. Lock rank: 0. */
+    struct mutex lock;
+    struct credential_provider *provider;
+};
+
+static bool run_exchange(struct bucket_credentials *c, struct arena *a, const _Atomic bool *stop,
+                         struct err *err)
+{
+    struct credential_system system = credential_system_now(c->fs);
+    struct auth_request request;
+    enum auth_step step =
+        credential_provider_start(c->provider, &c->source, &system, &request, err);
+
+    while (step == AUTH_SEND_REQUEST) {
+        struct buf body = { 0 };
+        struct http_blocking_result result;
+        struct http_call call = credential_http_call(&request, TIMEOUT_MS);
+        call.body_into = &body;
+        const bool ended = http_blocking_request(c->blocking, &call, stop, &result);
+        const struct str text = arena_str_take(a, &body);
+        if (!ended)
+            return err_set(err, ERR_CANCELLED, "stopped");
+
+        struct auth_response response = { .arrived = result.arrived,
+                                          .status = result.status,
+                                          .body = text };
+        if (!result.arrived)
+            err_set(&response.err, ERR_UNAVAILABLE, "%s", result.err.text);
+        system = credential_system_now(c->fs);
+        step = credential_provider_resume(c->provider, &system, &response, &request, err);
+    }
+    return step == AUTH_DONE;
+}
+
+bool bucket_credentials_get(struct bucket_credentials *c, struct arena *a, const _Atomic bool *stop,
+                            struct credentials *out, struct err *err)
+{
+    mutex_lock(&c->lock);
+    const bool ok = credential_provider_state(c->provider, clock_mono()) == CREDENTIALS_FRESH ||
+                    run_exchange(c, a, stop, err);
+    if (ok)
+        *out = credentials_copy(a, credential_provider_value(c->provider));
+    mutex_unlock(&c->lock);
+    return ok;
+}
+
+struct bucket_credentials *bucket_credentials_new(struct credential_source source,
+                                                  struct http_blocking *blocking, struct fs *fs)
+{
+    static const struct http_client_config identity_service = { .proxy.proxy_from_environment =
+                                                                    true };
+    struct bucket_credentials *c = MEM_NEW(struct bucket_credentials);
+    c->source = source;
+    c->source.http = source.http ? source.http : &identity_service;
+    c->blocking = blocking;
+    c->fs = fs;
+    c->provider = credential_provider_new();
+    mutex_init(&c->lock);
+    return c;
+}
+
+void bucket_credentials_free(struct bucket_credentials *c)
+{
+    if (!c)
+        return;
+    credential_provider_free(c->provider);
+    mutex_deinit(&c->lock);
+    mem_free(c);
+}

@@ -1,0 +1,142 @@
+/* Tests the caching and renewal policy of the credential provider, which credentials.h specifies.
+ * credentials.scn covers the requests of each kind of identity. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "io/auth/credentials.h"
+#include "lib/memfs.h"
+
+static const struct http_oauth2_config client = { .client_id = STR_INIT("c"),
+                                                  .token_url = STR_INIT("http://login/") };
+static const struct credential_source oauth2 = { .oauth2 = &client,
+                                                 .oauth2_secret = STR_INIT("s") };
+
+struct fixture {
+    struct credential_provider *provider;
+    struct memfs *files;
+    struct credential_system system;
+    struct auth_request request;
+    struct err err;
+};
+
+static int setup(void **state)
+{
+    static struct fixture f;
+    f = (struct fixture){ .provider = credential_provider_new(), .files = memfs_new() };
+    f.system = (struct credential_system){ .fs = memfs_fs(f.files), .now = { 1000000 } };
+    *state = &f;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+    credential_provider_free(f->provider);
+    memfs_free(f->files);
+    return 0;
+}
+
+static enum auth_step start(struct fixture *f, const struct credential_source *source)
+{
+    return credential_provider_start(f->provider, source, &f->system, &f->request, &f->err);
+}
+
+/* Status 0 means that no response arrived. */
+static enum auth_step respond(struct fixture *f, int status, const char *body)
+{
+    struct auth_response r = { .arrived = status != 0, .status = status, .body = str_c(body) };
+    err_set(&r.err, ERR_IO, "no route");
+    return credential_provider_resume(f->provider, &f->system, &r, &f->request, &f->err);
+}
+
+static enum credential_state state_after(struct fixture *f, int64_t seconds)
+{
+    f->system.now.ms += seconds * 1000;
+    return credential_provider_state(f->provider, f->system.now);
+}
+
+static void token_is_due_five_minutes_before_expiry(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(state_after(f, 0), CREDENTIALS_MISSING);
+    assert_int_equal(start(f, &oauth2), AUTH_SEND_REQUEST);
+    assert_int_equal(respond(f, 200, "{\"access_token\":\"t\",\"expires_in\":3610}"), AUTH_DONE);
+
+    assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
+    assert_int_equal(state_after(f, 3299), CREDENTIALS_FRESH);
+    assert_int_equal(state_after(f, 1), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, 300), CREDENTIALS_MISSING);
+}
+
+static void failed_renewal_keeps_token_until_expiry(void **state)
+{
+    struct fixture *f = *state;
+    start(f, &oauth2);
+    respond(f, 200, "{\"access_token\":\"t\",\"expires_in\":\"90\"}");
+    assert_int_equal(state_after(f, 40), CREDENTIALS_DUE);
+
+    start(f, &oauth2);
+    assert_int_equal(respond(f, 0, ""), AUTH_DONE);
+    assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
+    assert_int_equal(state_after(f, 19), CREDENTIALS_FRESH);
+    assert_int_equal(state_after(f, 1), CREDENTIALS_DUE);
+
+    assert_int_equal(state_after(f, 20), CREDENTIALS_MISSING);
+    start(f, &oauth2);
+    assert_int_equal(respond(f, 0, ""), AUTH_FAILED);
+    assert_string_equal(f->err.text, "no route");
+}
+
+static void rejected_client_secret_is_sent_once_in_the_form(void **state)
+{
+    struct fixture *f = *state;
+    start(f, &oauth2);
+    assert_int_equal(f->request.headers_count, 2);
+    assert_int_equal(respond(f, 401, "{}"), AUTH_SEND_REQUEST);
+    assert_int_equal(f->request.headers_count, 1);
+    assert_true(str_contains(f->request.body, STR("client_secret=s")));
+    assert_int_equal(respond(f, 401, "{}"), AUTH_FAILED);
+}
+
+static void token_without_expiry_lasts_until_invalidated(void **state)
+{
+    struct fixture *f = *state;
+    start(f, &oauth2);
+    respond(f, 200, "{\"access_token\":\"t\"}");
+    assert_int_equal(state_after(f, 1000000000), CREDENTIALS_FRESH);
+    credential_provider_invalidate(f->provider);
+    assert_int_equal(state_after(f, 0), CREDENTIALS_MISSING);
+}
+
+static void temporary_aws_keys_are_reused_by_next_exchange(void **state)
+{
+    static const struct sigv4_config config = { .region = STR_INIT("r") };
+    const struct credential_source source = { .aws = &config };
+    struct fixture *f = *state;
+    f->system.environ = (const char *const[]){ "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/c", NULL };
+
+    assert_int_equal(start(f, &source), AUTH_SEND_REQUEST);
+    assert_int_equal(respond(f, 200, "{\"AccessKeyId\":\"a\",\"SecretAccessKey\":\"s\"}"),
+                     AUTH_DONE);
+    assert_int_equal(state_after(f, 60), CREDENTIALS_DUE);
+    assert_int_equal(start(f, &source), AUTH_DONE);
+    assert_int_equal(state_after(f, 59), CREDENTIALS_FRESH);
+    assert_string_equal(credential_provider_value(f->provider)->aws.secret_key.p, "s");
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(token_is_due_five_minutes_before_expiry),
+        TEST(failed_renewal_keeps_token_until_expiry),
+        TEST(rejected_client_secret_is_sent_once_in_the_form),
+        TEST(token_without_expiry_lasts_until_invalidated),
+        TEST(temporary_aws_keys_are_reused_by_next_exchange),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
