@@ -3,7 +3,7 @@
  * 1. Configured keys.
  * 2. Environment variables, unless a profile is configured.
  * 3. Web identity, through an unsigned STS request.
- * 4. The shared credentials file.
+ * 4. A profile in the shared credentials file or the configuration file.
  * 5. The container endpoint, with one GET.
  * 6. EC2 instance metadata, with requests for a token, the role and its keys.
  *
@@ -197,6 +197,7 @@ static enum auth_step have_source(struct aws_credentials *c, const struct auth_e
 {
     const struct sigv4_config *config = c->config;
     struct buf b = { 0 };
+    c->found_no_source = false;
     if (config->role_arn.n == 0)
         return AUTH_DONE;
 
@@ -250,7 +251,28 @@ static enum auth_step request_web_identity(struct aws_credentials *c, const stru
     return AUTH_SEND_REQUEST;
 }
 
-/* ---- shared credentials file ---- */
+/* ---- Environment variables and profiles ---- */
+
+static struct str environment_either(const struct auth_env *env, const char *name,
+                                     const char *alias)
+{
+    const struct str value = aws_environment(env, name);
+    return value.n > 0 ? value : aws_environment(env, alias);
+}
+
+static struct sigv4_credentials environment_keys(const struct auth_env *env)
+{
+    return (struct sigv4_credentials){
+        environment_either(env, "AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY"),
+        environment_either(env, "AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY"),
+        aws_environment(env, "AWS_SESSION_TOKEN"),
+    };
+}
+
+static bool has_keys(struct sigv4_credentials c)
+{
+    return c.access_key.n > 0 && c.secret_key.n > 0;
+}
 
 static struct str credentials_path(const struct auth_env *env)
 {
@@ -259,26 +281,84 @@ static struct str credentials_path(const struct auth_env *env)
     return path.n > 0 ? path : arena_printf(env->arena, "%.*s/.aws/credentials", STR_ARG(home));
 }
 
-/* Reads one profile from an INI file. */
-static void read_profile(struct str text, struct str profile, struct sigv4_credentials *out)
+static struct str config_path(const struct auth_env *env)
 {
-    struct str line;
+    struct str path = aws_environment(env, "AWS_CONFIG_FILE"), home = aws_environment(env, "HOME");
+    return path.n > 0 ? path : arena_printf(env->arena, "%.*s/.aws/config", STR_ARG(home));
+}
+
+struct profile {
+    struct sigv4_credentials keys;
+    bool has_role;
+    struct str other_source; /* The name of a setting that selects a source other than keys. */
+};
+
+/* Returns whether a section name denotes the profile. In the configuration file, the word "profile"
+ * precedes the name, which is optional for the default profile. */
+static bool names_profile(struct str section, struct str name, bool in_config_file)
+{
+    if (!in_config_file || str_eq(section, STR("default")))
+        return str_eq(section, name);
+    return str_starts(section, STR("profile ")) &&
+           str_eq(str_trim(str_from(section, strlen("profile "))), name);
+}
+
+/* Adds the settings of one profile in an INI file to *out. A file that cannot be read has none. */
+static void read_profile(const struct auth_env *env, struct str name, bool in_config_file,
+                         struct profile *out)
+{
+    static const char *const other_sources[] = { "credential_process", "sso_session",
+                                                 "sso_start_url", NULL };
+    struct sigv4_credentials keys = { 0 };
+    struct str text, line;
     bool inside = false;
+    if (!env->read_file(env->arg, in_config_file ? config_path(env) : credentials_path(env), &text,
+                        &(struct err){ 0 }))
+        return;
+
     while (str_split(&text, '\n', &line)) {
         line = str_trim(line);
         size_t eq = str_find_byte(line, '=');
         if (line.n > 1 && line.p[0] == '[' && line.p[line.n - 1] == ']')
-            inside = str_eq(str_trim(str_sub(line, 1, line.n - 2)), profile);
+            inside = names_profile(str_trim(str_sub(line, 1, line.n - 2)), name, in_config_file);
         if (!inside || eq == STR_NPOS || line.p[0] == '#' || line.p[0] == ';')
             continue;
+
         struct str key = str_trim(str_sub(line, 0, eq)), value = str_trim(str_from(line, eq + 1));
         if (str_eq_nocase(key, STR("aws_access_key_id")))
-            out->access_key = value;
+            keys.access_key = value;
         else if (str_eq_nocase(key, STR("aws_secret_access_key")))
-            out->secret_key = value;
+            keys.secret_key = value;
         else if (str_eq_nocase(key, STR("aws_session_token")))
-            out->session_token = value;
+            keys.session_token = value;
+        else if (str_eq_nocase(key, STR("role_arn")))
+            out->has_role = true;
+        else if (str_is_one_of(key, other_sources))
+            out->other_source = key;
     }
+    if (!has_keys(out->keys))
+        out->keys = keys;
+}
+
+/* Sets c->value to the keys of a profile, which may be none. Fails if the profile selects an identity
+ * in an unsupported way, because continuing with the chain would use a different identity. */
+static bool load_profile(struct aws_credentials *c, const struct auth_env *env, struct str name,
+                         struct err *err)
+{
+    struct profile profile = { 0 };
+    read_profile(env, name, false, &profile);
+    if (!c->options.skips_config_file)
+        read_profile(env, name, true, &profile);
+    c->value = profile.keys;
+
+    const struct str unsupported = profile.has_role && !c->options.skips_config_file
+                                       ? STR("role_arn")
+                                   : has_keys(profile.keys) ? STR_EMPTY
+                                                            : profile.other_source;
+    if (unsupported.n > 0)
+        fail_chain(err, "the AWS profile %.*s uses %.*s, which is not supported", STR_ARG(name),
+                   STR_ARG(unsupported));
+    return unsupported.n == 0;
 }
 
 /* ---- container ---- */
@@ -354,6 +434,7 @@ static enum auth_step get_metadata(struct aws_credentials *c, const struct auth_
 static enum auth_step request_metadata(struct aws_credentials *c, const struct auth_env *env,
                                        struct auth_request *next, struct err *err)
 {
+    c->found_no_source = true; /* This holds until the metadata service names a role. */
     if (environment_is_true(env, "AWS_EC2_METADATA_DISABLED"))
         return fail_chain(err, "no valid credential sources found");
     c->metadata_url = metadata_url(env);
@@ -395,6 +476,7 @@ static enum auth_step got_metadata_role(struct aws_credentials *c, const struct 
     struct str rest = res->body, role;
     if (res->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
         return fail_chain(err, "no EC2 IMDS role found: status %d", res->status);
+    c->found_no_source = false;
     struct str path = arena_printf(env->arena, METADATA_PATH "%.*s", STR_ARG(str_trim(role)));
     return get_metadata(c, env, path, STATE_METADATA_KEYS, next);
 }
@@ -476,13 +558,12 @@ enum auth_step aws_credentials_resume(struct aws_credentials *c, const struct au
 void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
                            struct str paths[AWS_CREDENTIALS_FILES])
 {
-    paths[0] = paths[1] = STR_EMPTY;
+    paths[0] = paths[1] = paths[2] = STR_EMPTY;
     if (config->access_key.n > 0 && config->secret_key.n > 0)
         return;
 
     if (config->access_key.n == 0 && config->profile.n == 0) {
-        if (aws_environment(env, "AWS_ACCESS_KEY_ID").n > 0 &&
-            aws_environment(env, "AWS_SECRET_ACCESS_KEY").n > 0)
+        if (has_keys(environment_keys(env)))
             return;
         paths[0] = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
         if (paths[0].n > 0)
@@ -491,32 +572,30 @@ void aws_credentials_files(const struct sigv4_config *config, const struct auth_
 
     paths[0] = credentials_path(env);
     paths[1] = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    paths[2] = config_path(env);
 }
 
 enum auth_step aws_credentials_start(struct aws_credentials *c, const struct auth_env *env,
                                      struct auth_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
-    struct err ignored = { 0 };
-    struct str text, profile = config->profile;
+    struct str profile = config->profile;
     c->state = STATE_START;
+    c->found_no_source = false;
     c->value = (struct sigv4_credentials){ .access_key = config->access_key,
                                            .secret_key = config->secret_key };
 
     if (c->value.access_key.n == 0 && profile.n == 0) {
-        c->value = (struct sigv4_credentials){ aws_environment(env, "AWS_ACCESS_KEY_ID"),
-                                               aws_environment(env, "AWS_SECRET_ACCESS_KEY"),
-                                               aws_environment(env, "AWS_SESSION_TOKEN") };
+        c->value = environment_keys(env);
         struct str web = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        if ((c->value.access_key.n == 0 || c->value.secret_key.n == 0) && web.n > 0)
+        if (!has_keys(c->value) && web.n > 0)
             return request_web_identity(c, env, web, next, err);
         profile = aws_environment(env, "AWS_PROFILE");
     }
 
-    if (c->value.access_key.n == 0 &&
-        env->read_file(env->arg, credentials_path(env), &text, &ignored))
-        read_profile(text, profile.n > 0 ? profile : STR("default"), &c->value);
-    if (c->value.access_key.n > 0 && c->value.secret_key.n > 0)
+    if (!has_keys(c->value) && !load_profile(c, env, profile.n > 0 ? profile : STR("default"), err))
+        return AUTH_FAILED;
+    if (has_keys(c->value))
         return have_source(c, env, next, err);
 
     struct str relative = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");

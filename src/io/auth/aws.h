@@ -1,7 +1,7 @@
 /* AWS credentials, endpoints and signed form requests.
  *
  * Credentials come from the configuration or from the AWS SDK's default chain: environment, web
- * identity, shared credentials file, container, EC2 instance. A configured role is then assumed
+ * identity, shared credentials and configuration files, container, EC2 instance. A configured role is then assumed
  * with them. Temporary credentials are cached until shortly before they expire.
  *
  * The chain is a state machine without I/O: it returns requests, and the caller passes in the
@@ -21,6 +21,8 @@
 struct aws_chain_options {
     struct str sts_endpoint; /* Takes precedence over the environment. */
     struct str region;       /* Used if neither the configuration nor the environment has one. */
+    bool skips_config_file;  /* ~/.aws/config and AWS_CONFIG_FILE are not read. */
+    bool allows_anonymous;   /* The credential provider may report success without keys. */
 };
 
 struct aws_credentials {
@@ -31,6 +33,7 @@ struct aws_credentials {
     /* Used only for STS, and not for local credential sources. */
     const struct http_client_config *http;
     struct str region;
+    bool found_no_source; /* After AUTH_FAILED: no source exists, as opposed to one that failed. */
 
     /* The remaining fields are private. */
     int state;
@@ -39,7 +42,7 @@ struct aws_credentials {
 
 /* Sets paths to the files that aws_credentials_start() may read, so that the caller can read them in
  * advance. Unused elements are empty. */
-enum { AWS_CREDENTIALS_FILES = 2 };
+enum { AWS_CREDENTIALS_FILES = 3 };
 void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
                            struct str paths[AWS_CREDENTIALS_FILES]);
 

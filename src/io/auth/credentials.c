@@ -210,6 +210,14 @@ static enum auth_step after_aws_step(struct credential_provider *p, enum auth_st
     if (step == AUTH_DONE)
         return store(p, (struct credentials){ .aws = p->aws.value, .aws_region = p->aws.region },
                      AWS_VALID_MS);
+
+    /* Once there have been keys, their absence is an outage of their source. */
+    if (step == AUTH_FAILED && p->aws.found_no_source && p->aws.options.allows_anonymous &&
+        p->value.aws.access_key.n == 0) {
+        if (p->value.aws_region.n == 0)
+            log_warn("No AWS credentials were found, sending unsigned requests", LOG_ERR(err));
+        return store(p, (struct credentials){ .aws_region = p->aws.region }, AWS_VALID_MS);
+    }
     if (step != AUTH_REJECTED)
         return step;
 

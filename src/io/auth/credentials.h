@@ -41,8 +41,8 @@ struct credential_system {
 };
 
 struct credentials {
-    struct str authorization; /* The value of the Authorization header. Empty for AWS. */
-    struct sigv4_credentials aws;
+    struct str authorization;     /* The value of the Authorization header. Empty for AWS. */
+    struct sigv4_credentials aws; /* Empty for anonymous access. */
     struct str aws_region;
 };
 

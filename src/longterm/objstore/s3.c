@@ -75,6 +75,11 @@ static bool check_sse(const struct s3_sse_config *c, struct err *err)
     return true;
 }
 
+struct str s3_endpoint_host(const struct s3_config *c)
+{
+    return str_sub(c->endpoint, 0, c->endpoint.n - str_ends(c->endpoint, STR("/")));
+}
+
 bool s3_config_check(const struct s3_config *c, struct err *err)
 {
     static const char *const versions[] = { "", "v1", "v2", NULL }, *const lookups[] = {
@@ -83,7 +88,7 @@ bool s3_config_check(const struct s3_config *c, struct err *err)
     if (!str_is_one_of(c->bucket_lookup_type, lookups))
         return err_set(err, ERR_INVALID, "unsupported bucket lookup type: %.*s",
                        STR_ARG(c->bucket_lookup_type));
-    if (c->endpoint.n == 0)
+    if (s3_endpoint_host(c).n == 0)
         return err_set(err, ERR_INVALID, "no s3 endpoint in config file");
     if (c->aws_sdk_auth && c->access_key.n)
         return err_set(err, ERR_INVALID,
@@ -98,7 +103,7 @@ bool s3_config_check(const struct s3_config *c, struct err *err)
                        "no s3 access_key specified while secret_key is present in config file; "
                        "either both should be "
                        "present in config or envvars/IAM should be used.");
-    if (str_contains(c->endpoint, STR("/")))
+    if (str_contains(s3_endpoint_host(c), STR("/")))
         return err_set(err, ERR_INVALID, "Endpoint url cannot have fully qualified paths.");
     if (!str_is_one_of(c->list_objects_version, versions))
         return err_set(err, ERR_INVALID,

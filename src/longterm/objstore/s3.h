@@ -34,6 +34,9 @@ struct s3_config {
 extern const struct bind_type s3_config_bind;
 MUST_CHECK bool s3_config_check(const struct s3_config *c, struct err *err);
 
+/* Returns the endpoint without the slash that it may end with. */
+struct str s3_endpoint_host(const struct s3_config *c);
+
 struct gcs_config {
     struct str bucket, service_account;
     bool use_grpc;

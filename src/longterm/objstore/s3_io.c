@@ -150,6 +150,7 @@ static struct s3_bucket *new_bucket(struct s3_config c, struct str user_agent)
     s->rest.retries = c.max_retries;
     s->rest.part_bytes = c.disable_multipart ? 0 : (size_t)c.part_size;
     s->config = c;
+    s->config.endpoint = s3_endpoint_host(&c);
     mutex_init(&s->lock);
     buf_str(&s->region, c.region);
     return s;
@@ -178,7 +179,10 @@ struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct st
         /* STS needs a region for its host name, even if the bucket has none. */
         const struct credential_source source = {
             .aws = &s->aws,
-            .aws_options = { .sts_endpoint = c->sts_endpoint, .region = STR("us-east-1") },
+            .aws_options = { .sts_endpoint = c->sts_endpoint,
+                             .region = STR("us-east-1"),
+                             .skips_config_file = !c->aws_sdk_auth,
+                             .allows_anonymous = !c->aws_sdk_auth },
             .http = &s->rest.http,
         };
         s->aws.region = c->region;

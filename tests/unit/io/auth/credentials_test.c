@@ -127,6 +127,68 @@ static void temporary_aws_keys_are_reused_by_next_exchange(void **state)
     assert_string_equal(credential_provider_value(f->provider)->aws.secret_key.p, "s");
 }
 
+static const char *aws_key(struct fixture *f, const char *profile)
+{
+    const struct sigv4_config config = { .region = STR("r"), .profile = str_c(profile) };
+    credential_provider_invalidate(f->provider);
+    return start(f, &(struct credential_source){ .aws = &config }) == AUTH_DONE
+               ? credential_provider_value(f->provider)->aws.access_key.p
+               : f->err.text;
+}
+
+/* The file format is described in the AWS SDKs and Tools Reference Guide. */
+static void aws_profile_comes_from_credentials_file_or_config_file(void **state)
+{
+    struct fixture *f = *state;
+    f->system.environ = (const char *const[]){ "HOME=/h", "AWS_EC2_METADATA_DISABLED=true", NULL };
+    memfs_put(f->files, STR("/h/.aws/credentials"),
+              STR("[both]\naws_access_key_id=first\naws_secret_access_key=s\n"));
+    memfs_put(f->files, STR("/h/.aws/config"),
+              STR("[default]\naws_access_key_id=d\naws_secret_access_key=s\n"
+                  "[profile  p]\naws_access_key_id=p\naws_secret_access_key=s\n"
+                  "[profile both]\naws_access_key_id=second\naws_secret_access_key=s\n"
+                  "[bare]\naws_access_key_id=b\naws_secret_access_key=s\n"
+                  "[profile role]\nrole_arn=r\n[profile sso]\nsso_session=s\n"));
+
+    assert_string_equal(aws_key(f, ""), "d");
+    assert_string_equal(aws_key(f, "p"), "p");
+    assert_string_equal(aws_key(f, "both"), "first");
+    assert_non_null(strstr(aws_key(f, "bare"), "no valid credential sources"));
+    assert_non_null(strstr(aws_key(f, "role"), "uses role_arn"));
+    assert_non_null(strstr(aws_key(f, "sso"), "uses sso_session"));
+}
+
+/* Runs the chain on a machine whose metadata service does not respond. */
+static enum auth_step run_without_metadata(struct fixture *f,
+                                           const struct credential_source *source)
+{
+    enum auth_step step = start(f, source);
+    while (step == AUTH_SEND_REQUEST)
+        step = respond(f, 0, "");
+    return step;
+}
+
+static void access_is_anonymous_only_if_there_never_was_a_source(void **state)
+{
+    static const struct sigv4_config config = { .region = STR_INIT("r") };
+    const struct credential_source source = { .aws = &config,
+                                              .aws_options.allows_anonymous = true };
+    struct fixture *f = *state;
+
+    f->system.environ = (const char *const[]){ "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/c", NULL };
+    assert_int_equal(run_without_metadata(f, &source), AUTH_FAILED);
+
+    f->system.environ = NULL;
+    assert_int_equal(run_without_metadata(f, &source), AUTH_DONE);
+    assert_int_equal(credential_provider_value(f->provider)->aws.access_key.n, 0);
+
+    f->system.environ = (const char *const[]){ "AWS_ACCESS_KEY=a", "AWS_SECRET_KEY=s", NULL };
+    assert_int_equal(run_without_metadata(f, &source), AUTH_DONE);
+    assert_int_equal(state_after(f, 600), CREDENTIALS_MISSING);
+    f->system.environ = NULL;
+    assert_int_equal(run_without_metadata(f, &source), AUTH_FAILED);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -137,6 +199,8 @@ int main(void)
         TEST(rejected_client_secret_is_sent_once_in_the_form),
         TEST(token_without_expiry_lasts_until_invalidated),
         TEST(temporary_aws_keys_are_reused_by_next_exchange),
+        TEST(aws_profile_comes_from_credentials_file_or_config_file),
+        TEST(access_is_anonymous_only_if_there_never_was_a_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
