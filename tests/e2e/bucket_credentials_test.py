@@ -1,4 +1,4 @@
-"""Tests which credentials a bucket sends. Thanos 0.43 accepts the same configurations."""
+"""Tests which credentials a bucket sends."""
 
 import json
 import pathlib
@@ -54,3 +54,26 @@ def test_s3_with_sdk_auth_requires_credentials():
     config = {"endpoint": RecordingS3().address, "insecure": True, "region": "r"}
     code, errors = list_bucket("S3", {**config, "aws_sdk_auth": True})
     assert code != 0 and "could not get SigV4 credentials" in errors, errors
+
+
+def test_gcs_external_account_exchanges_its_token():
+    class Google(RecordingS3):
+        def serve(self, request, body):
+            if request.path != "/sts":
+                return super().serve(request, body)
+            status = 200 if body.endswith(b"&subject_token=subject") else 400
+            return request.respond(status, b'{"access_token": "federated", "expires_in": 3600}')
+
+    google, token = Google(), pathlib.Path(scratch(), "token")
+    token.write_text("subject\n")
+    account = {
+        "type": "external_account",
+        "audience": "pool",
+        "subject_token_type": "urn:ietf:params:oauth:token-type:jwt",
+        "token_url": f"http://{google.address}/sts",
+        "credential_source": {"file": str(token)},
+    }
+    code, errors = list_bucket(
+        "GCS", {"service_account": json.dumps(account)}, STORAGE_EMULATOR_HOST=google.address
+    )
+    assert code == 0 and set(google.authorizations) == {"Bearer federated"}, errors

@@ -1,13 +1,20 @@
 /* Finds Google credentials and exchanges them for an access token. A service account signs a JWT, a
  * user account presents its refresh token, and without a file the metadata server issues the token.
- */
+ *
+ * An external account takes up to three requests. It reads a subject token from a file or URL,
+ * exchanges that at the Security Token Service (RFC 8693), and may then use the result to obtain the
+ * token of a service account. */
 #include "io/auth/google_token.h"
 
+#include "base/json/writer.h"
 #include "base/url/url.h"
+#include "io/http/header.h"
 
 #include <jansson.h>
 
-#define TOKEN_URL "https://oauth2.googleapis.com/token"
+#define TOKEN_URL      "https://oauth2.googleapis.com/token"
+#define STS_URL        "https://sts.googleapis.com/v1/token"
+#define PLATFORM_SCOPE "https://www.googleapis.com/auth/cloud-platform"
 #define METADATA_URL                                                                               \
     "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token"
 
@@ -73,6 +80,178 @@ static bool request_with_account(const struct auth_env *env, const json_t *file,
     return true;
 }
 
+/* ---- External accounts ---- */
+
+/* Prepares the request to the Security Token Service. */
+static void prepare_exchange(struct google_exchange *x, struct arena *a, const json_t *file,
+                             struct str scope, const struct http_client_config *http)
+{
+    const struct str url = auth_json_text(a, file, "token_url"),
+                     project = auth_json_text(a, file, "workforce_pool_user_project");
+    const struct http_oauth2_config client = { .client_id = auth_json_text(a, file, "client_id") };
+    struct buf form = { 0 };
+
+    http_form_add(&form, "audience", auth_json_text(a, file, "audience"));
+    http_form_add(&form, "grant_type", STR("urn:ietf:params:oauth:grant-type:token-exchange"));
+    http_form_add(&form, "requested_token_type",
+                  STR("urn:ietf:params:oauth:token-type:access_token"));
+    http_form_add(&form, "scope", scope);
+    http_form_add(&form, "subject_token_type", auth_json_text(a, file, "subject_token_type"));
+    if (project.n && !client.client_id.n) {
+        struct buf options = { 0 };
+        struct json_writer json;
+        json_writer_init(&json, &options);
+        jw_object(&json);
+        jw_kv(&json, STR("userProject"), project);
+        jw_object_end(&json);
+        http_form_add(&form, "options", arena_str_take(a, &options));
+    }
+
+    x->exchange = auth_post_form(http, url.n ? url : STR(STS_URL), arena_str_take(a, &form));
+    if (client.client_id.n)
+        auth_add_header(&x->exchange, STR("Authorization"),
+                        oauth_authorization(a, &client, auth_json_text(a, file, "client_secret")));
+}
+
+/* Prepares a call of generateAccessToken in the Service Account Credentials API. */
+static void prepare_impersonation(struct google_exchange *x, struct arena *a, const json_t *file,
+                                  struct str scope, const struct http_client_config *http)
+{
+    const double seconds = json_number_value(json_object_get(
+        json_object_get(file, "service_account_impersonation"), "token_lifetime_seconds"));
+    struct buf body = { 0 };
+    struct json_writer json;
+
+    json_writer_init(&json, &body);
+    jw_object(&json);
+    jw_kv(&json, STR("lifetime"), arena_printf(a, "%.0fs", seconds > 0 ? seconds : 3600));
+    jw_key_array(&json, STR("scope"));
+    jw_str(&json, scope);
+    jw_array_end(&json);
+    jw_object_end(&json);
+
+    x->impersonation = (struct auth_request){
+        .method = STR("POST"),
+        .url = auth_json_text(a, file, "service_account_impersonation_url"),
+        .body = arena_str_take(a, &body),
+        .http = http,
+    };
+    auth_add_header(&x->impersonation, STR("Content-Type"), STR("application/json"));
+}
+
+/* Completes the request to the Security Token Service with the content of the credential source. */
+static bool request_exchange(struct google_exchange *x, struct arena *a, struct str content,
+                             struct auth_request *next, struct err *err)
+{
+    struct str token = str_trim(content);
+    if (x->subject_field.n) {
+        json_t *document = auth_json_parse(content, err);
+        if (!document)
+            return err_wrap(err, "credential_source");
+        token = auth_json_text(a, document, arena_cstr(a, x->subject_field));
+        json_decref(document);
+    }
+    if (token.n == 0)
+        return err_set(err, ERR_INVALID, "credential_source has no subject token");
+
+    struct buf form = { 0 };
+    buf_str(&form, x->exchange.body);
+    http_form_add(&form, "subject_token", token);
+    *next = x->exchange;
+    next->body = arena_str_take(a, &form);
+    next->secret = token;
+    x->awaited = GOOGLE_ACCESS_TOKEN;
+    return true;
+}
+
+static bool request_subject_token(struct google_exchange *x, struct arena *a, const json_t *source,
+                                  const struct http_client_config *http, struct auth_request *next,
+                                  struct err *err)
+{
+    json_t *headers = json_object_get(source, "headers"), *value;
+    const char *name;
+    if (json_object_size(headers) > AUTH_HEADERS_MAX)
+        return err_set(err, ERR_LIMIT, "credential_source has more than %d headers",
+                       AUTH_HEADERS_MAX);
+
+    *next = auth_get(http, auth_json_text(a, source, "url"));
+    json_object_foreach (headers, name, value) {
+        const struct str text = auth_json_text(a, headers, name);
+        if (!http_header_name_valid(str_c(name)) || !http_header_value_valid(text))
+            return err_set(err, ERR_INVALID, "credential_source has an invalid header");
+        auth_add_header(next, arena_str(a, str_c(name)), text);
+    }
+    x->awaited = GOOGLE_SUBJECT_TOKEN;
+    return true;
+}
+
+/* Builds the first request for an external account, and prepares the later ones. */
+static bool request_with_external_account(struct google_exchange *x, const struct auth_env *env,
+                                          const json_t *file, struct str scope,
+                                          const struct http_client_config *http,
+                                          struct auth_request *next, struct err *err)
+{
+    struct arena *a = env->arena;
+    const json_t *source = json_object_get(file, "credential_source"),
+                 *format = json_object_get(source, "format");
+    const struct str path = auth_json_text(a, source, "file");
+    if (json_object_get(source, "environment_id") || (!path.n && !json_object_get(source, "url")))
+        return err_set(err, ERR_INVALID,
+                       "the credential_source of an external_account must be a file or a url; "
+                       "AWS, executable and certificate sources are not supported");
+
+    if (str_eq(auth_json_text(a, format, "type"), STR("json"))) {
+        x->subject_field = auth_json_text(a, format, "subject_token_field_name");
+        if (x->subject_field.n == 0)
+            return err_set(err, ERR_INVALID, "credential_source lacks subject_token_field_name");
+    }
+    prepare_impersonation(x, a, file, scope, http);
+    prepare_exchange(x, a, file, x->impersonation.url.n ? STR(PLATFORM_SCOPE) : scope, http);
+
+    struct str content;
+    if (path.n == 0)
+        return request_subject_token(x, a, source, http, next, err);
+    return env->read_file(env->arg, path, &content, err) &&
+           request_exchange(x, a, content, next, err);
+}
+
+/* Fails unless a response with a successful status arrived. `what` names the request. */
+static bool check_response(const struct auth_response *r, const char *what, struct err *err)
+{
+    if (r->arrived && r->status / 100 == 2)
+        return true;
+
+    if (r->arrived)
+        err_set(err, ERR_UNAVAILABLE, "status %d: %.*s", r->status,
+                STR_ARG(str_sub(r->body, 0, 256)));
+    else
+        err_copy(err, &r->err);
+    return err_wrap(err, "%s", what);
+}
+
+static bool read_impersonated_token(struct google_exchange *x, const struct auth_env *env,
+                                    const struct auth_response *r, struct err *err)
+{
+    if (!check_response(r, "impersonating the service account", err))
+        return false;
+
+    json_t *body = auth_json_parse(r->body, &(struct err){ 0 });
+    const struct str token = auth_json_text(env->arena, body, "accessToken"),
+                     expiry = auth_json_text(env->arena, body, "expireTime");
+    struct wire_time end;
+    json_decref(body);
+    if (token.n == 0 || !http_header_value_valid(token) || !rfc3339_parse(expiry, &end, NULL))
+        return err_set(err, ERR_INVALID,
+                       "impersonating the service account: the response lacks a valid accessToken "
+                       "or expireTime");
+
+    x->token = (struct oauth_token){ arena_printf(env->arena, "Bearer %.*s", STR_ARG(token)),
+                                     wire_time_to_ms(end) - wire_time_to_ms(env->now) };
+    return true;
+}
+
+/* ---- The exchange ---- */
+
 enum auth_step google_token_start(struct google_exchange *x, const struct auth_env *env,
                                   const struct google_identity *identity,
                                   const struct http_client_config *http, struct auth_request *next,
@@ -91,7 +270,9 @@ enum auth_step google_token_start(struct google_exchange *x, const struct auth_e
 
     enum auth_step step = AUTH_FAILED;
     json_t *file = auth_json_parse(text, err);
-    if (file && request_with_account(env, file, identity->scope, http, next, err))
+    const bool external = str_eq(auth_json_text(env->arena, file, "type"), STR("external_account"));
+    if (external ? request_with_external_account(x, env, file, identity->scope, http, next, err)
+                 : file && request_with_account(env, file, identity->scope, http, next, err))
         step = AUTH_SEND_REQUEST;
     json_decref(file);
 
@@ -104,6 +285,21 @@ enum auth_step google_token_resume(struct google_exchange *x, const struct auth_
                                    const struct auth_response *response, struct auth_request *next,
                                    struct err *err)
 {
-    (void)next;
-    return oauth_parse_json(env->arena, response, &x->token, err) ? AUTH_DONE : AUTH_FAILED;
+    if (x->awaited == GOOGLE_SUBJECT_TOKEN)
+        return check_response(response, "credential_source", err) &&
+                       request_exchange(x, env->arena, response->body, next, err)
+                   ? AUTH_SEND_REQUEST
+                   : AUTH_FAILED;
+    if (x->awaited == GOOGLE_IMPERSONATION)
+        return read_impersonated_token(x, env, response, err) ? AUTH_DONE : AUTH_FAILED;
+
+    if (!oauth_parse_json(env->arena, response, &x->token, err))
+        return AUTH_FAILED;
+    if (x->impersonation.url.n == 0)
+        return AUTH_DONE;
+
+    *next = x->impersonation;
+    auth_add_header(next, STR("Authorization"), x->token.authorization);
+    x->awaited = GOOGLE_IMPERSONATION;
+    return AUTH_SEND_REQUEST;
 }

@@ -1,5 +1,5 @@
 /* Obtains access tokens for Google Cloud from Application Default Credentials, as Google's API
- * Improvement Proposal AIP-4110 describes them. The functions do no I/O (see exchange.h), and may be
+ * Improvement Proposal AIP-4110 describes them, and AIP-4117 for external accounts. The functions do no I/O (see exchange.h), and may be
  * called on any thread. */
 #ifndef TOCSIN_IO_AUTH_GOOGLE_TOKEN_H
 #define TOCSIN_IO_AUTH_GOOGLE_TOKEN_H
@@ -17,6 +17,12 @@ struct google_identity {
 
 struct google_exchange {
     struct oauth_token token; /* Valid after AUTH_DONE. */
+
+    /* The remaining fields are private. */
+    enum { GOOGLE_ACCESS_TOKEN, GOOGLE_SUBJECT_TOKEN, GOOGLE_IMPERSONATION } awaited;
+    struct str subject_field;          /* The JSON member with the subject token. Empty for text. */
+    struct auth_request exchange;      /* Its form lacks the subject token. */
+    struct auth_request impersonation; /* It lacks the authorization. The URL may be empty. */
 };
 
 /* Start and continue an exchange. `http` is used for all requests except those to a metadata service,

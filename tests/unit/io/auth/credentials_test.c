@@ -189,6 +189,75 @@ static void access_is_anonymous_only_if_there_never_was_a_source(void **state)
     assert_int_equal(run_without_metadata(f, &source), AUTH_FAILED);
 }
 
+#define EXTERNAL(rest)                                                                             \
+    "{\"type\":\"external_account\",\"audience\":\"pool\",\"subject_token_type\":\"jwt\"," rest "}"
+
+static enum auth_step start_google(struct fixture *f, const char *json)
+{
+    const struct google_identity identity = { .scope = STR("read"), .credentials = str_c(json) };
+    return start(f, &(struct credential_source){ .google = &identity });
+}
+
+/* The requests of an external account are specified in AIP-4117. */
+static void external_account_exchanges_token_from_file(void **state)
+{
+    struct fixture *f = *state;
+    memfs_put(f->files, STR("/t"), STR("a+b\n"));
+    assert_int_equal(start_google(f, EXTERNAL("\"credential_source\":{\"file\":\"/t\"}")),
+                     AUTH_SEND_REQUEST);
+    assert_string_equal(f->request.url.p, "https://sts.googleapis.com/v1/token");
+    assert_string_equal(f->request.body.p,
+                        "audience=pool&grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3A"
+                        "token-exchange&requested_token_type=urn%3Aietf%3Aparams%3Aoauth%3A"
+                        "token-type%3Aaccess_token&scope=read&subject_token_type=jwt&"
+                        "subject_token=a%2Bb");
+    assert_int_equal(respond(f, 200, "{\"access_token\":\"t\",\"expires_in\":3600}"), AUTH_DONE);
+    assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
+}
+
+static void external_account_fetches_token_and_impersonates(void **state)
+{
+    struct fixture *f = *state;
+    start_google(
+        f, EXTERNAL("\"service_account_impersonation_url\":\"https://iam/\","
+                    "\"credential_source\":{\"url\":\"http://idp/\",\"headers\":{\"A\":\"b\"},"
+                    "\"format\":{\"type\":\"json\",\"subject_token_field_name\":\"id\"}}"));
+    assert_string_equal(f->request.url.p, "http://idp/");
+    assert_string_equal(f->request.headers[0].value.p, "b");
+
+    assert_int_equal(respond(f, 200, "{\"id\":\"subject\"}"), AUTH_SEND_REQUEST);
+    assert_true(str_ends(f->request.body,
+                         STR("cloud-platform&subject_token_type=jwt&subject_token=subject")));
+
+    assert_int_equal(respond(f, 200, "{\"access_token\":\"federated\"}"), AUTH_SEND_REQUEST);
+    assert_string_equal(f->request.url.p, "https://iam/");
+    assert_string_equal(f->request.headers[1].value.p, "Bearer federated");
+    assert_string_equal(f->request.body.p, "{\"lifetime\":\"3600s\",\"scope\":[\"read\"]}");
+
+    assert_int_equal(
+        respond(f, 200, "{\"accessToken\":\"t\",\"expireTime\":\"1970-01-01T01:00:10Z\"}"),
+        AUTH_DONE);
+    assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
+    assert_int_equal(state_after(f, 3599), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, 1), CREDENTIALS_MISSING);
+}
+
+static void external_account_with_unusable_source_fails(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(
+        start_google(f,
+                     EXTERNAL("\"credential_source\":{\"environment_id\":\"aws1\",\"url\":\"u\"}")),
+        AUTH_FAILED);
+    assert_non_null(strstr(f->err.text, "not supported"));
+    assert_int_equal(start_google(f, EXTERNAL("\"credential_source\":{\"file\":\"/none\"}")),
+                     AUTH_FAILED);
+
+    start_google(f, EXTERNAL("\"credential_source\":{\"url\":\"http://idp/\"}"));
+    assert_int_equal(respond(f, 403, "denied"), AUTH_FAILED);
+    assert_string_equal(f->err.text, "credential_source: status 403: denied");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -201,6 +270,9 @@ int main(void)
         TEST(temporary_aws_keys_are_reused_by_next_exchange),
         TEST(aws_profile_comes_from_credentials_file_or_config_file),
         TEST(access_is_anonymous_only_if_there_never_was_a_source),
+        TEST(external_account_exchanges_token_from_file),
+        TEST(external_account_fetches_token_and_impersonates),
+        TEST(external_account_with_unusable_source_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
