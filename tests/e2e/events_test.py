@@ -4,6 +4,14 @@ standard output, and Kafka.
 
 import ctypes
 
+from google.protobuf import (
+    descriptor_pb2,
+    descriptor_pool,
+    duration_pb2,
+    json_format,
+    message_factory,
+    timestamp_pb2,
+)
 from harness import *
 
 CONFIG = """
@@ -146,3 +154,43 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
     wait_for("the alert at Kafka", lambda: read("alertCreated"))
     s.stop()
     wait_for("the last event, sent while it stopped", lambda: read("alertmanagerShutdownEvent"))
+
+
+def event_class():
+    """Compiles the event schema for Google's library, with the standard types for times."""
+    directory, compiled = os.path.join(ROOT, "src/server/alertmanager/proto"), scratch() + "/set"
+    assert run([require_program("protoc"), "-I", directory, "-o", compiled, "events.proto"])[0] == 0
+    with open(compiled, "rb") as f:
+        schema = descriptor_pb2.FileDescriptorSet.FromString(f.read()).file[0]
+
+    pool = descriptor_pool.DescriptorPool()
+    for standard in timestamp_pb2, duration_pb2:
+        pool.AddSerializedFile(standard.DESCRIPTOR.serialized_pb)
+        schema.dependency.append(standard.DESCRIPTOR.name)
+    for field in (field for message in schema.message_type for field in message.field):
+        if field.type_name.endswith((".Timestamp", ".Duration")):
+            field.type_name = field.type_name.replace("tocsin.events", "google.protobuf")
+    pool.AddSerializedFile(schema.SerializeToString())
+    event = pool.FindMessageTypeByName(schema.package + ".Event")
+    return message_factory.MessageFactory(pool).GetPrototype(event)
+
+
+def test_kafka_protobuf_events_equal_the_json_events():
+    kafka, pager, event = Kafka("alerts"), Sink(), event_class()
+    output = (
+        f'  kafka_outputs: [{{brokers: ["{kafka.brokers}"], topic: alerts, format: protobuf}}]\n'
+    )
+    s = Server(
+        CONFIG % {"pager": pager.url, "hook": Sink().url} + output,
+        extra=["--enable-feature=event-recorder"],
+    )
+    file = os.path.join(os.path.dirname(s.config_path), "events.jsonl")
+    post_silence(s.port, silence({"alertname": "Silenced"}))
+    post_alerts(s.port, *[alert(name) for name in ("ToNotify", "Silenced", "Source", "Target")])
+    wait_for("every kind in the file", lambda: KINDS <= {kind_of(e) for e in read_events(file)}, 60)
+    s.stop()
+
+    for written in read_events(file):
+        written["timestamp"] = written.pop("@timestamp")
+        _, payload = wait_for("the next message", kafka.read, 60)
+        assert event.FromString(payload) == json_format.ParseDict(written, event())

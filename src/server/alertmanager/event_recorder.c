@@ -13,6 +13,7 @@
 #include "io/kafka/kafka_producer.h"
 #include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
+#include "server/alertmanager/event_protobuf.h"
 
 #include <stdio.h>
 
@@ -47,6 +48,7 @@ struct output {
 
     /* If file, webhook and kafka are all NULL, the output is standard output. */
     struct kafka_producer *kafka;
+    bool is_protobuf;
     struct post *gathering, *waiting, **last, *under_way;
     size_t waiting_count;
     int64_t busy;
@@ -264,11 +266,23 @@ static void kafka_failed(void *arg, struct str category, struct str why)
 }
 
 /* Sends an event with the host name as its key, so that a host's events stay ordered in one
- * partition. */
-static void produce(struct output *o, struct str json)
+ * partition. Sets *bytes to the size of the message, and returns false if it cannot be encoded. */
+static bool produce(struct output *o, struct str json, size_t *bytes)
 {
-    if (!kafka_producer_send(o->kafka, o->r->instance, json))
+    struct buf encoded = { 0 };
+    struct err err = { 0 };
+    const bool ok = !o->is_protobuf || event_to_protobuf(json, &encoded, &err);
+    const struct str message = o->is_protobuf ? buf_view(&encoded) : json;
+
+    if (!ok)
+        log_error("Failed to encode event as protobuf", LOG_STR("component", STR("eventrecorder")),
+                  LOG_STR("output", o->name), LOG_ERR(&err));
+    else if (!kafka_producer_send(o->kafka, o->r->instance, message))
         counter_add(metric_vec_counter(o->r->stats.output_drops, &o->name), 1);
+
+    *bytes = message.n;
+    buf_deinit(&encoded);
+    return ok;
 }
 
 /* Formats the output's name, for example "kafka:a:9092,b:9092/topic". */
@@ -335,11 +349,12 @@ static void write_lines(struct output *o, struct str lines)
                   LOG_ERR(&err));
 
     while (events_next(&lines, &type, &json)) {
+        size_t bytes = json.n + !one_by_one;
         if (o->webhook)
             post_event(o, json);
         else if (o->kafka)
-            produce(o, json);
-        count_event(o, type, json.n + !one_by_one, ok);
+            ok = produce(o, json, &bytes);
+        count_event(o, type, bytes, ok);
     }
     buf_deinit(&text);
 }
@@ -405,6 +420,7 @@ static void add_kafka(struct event_recorder *r, const struct config *config,
         .arg = o,
     };
 
+    o->is_protobuf = str_eq(c->format, STR("protobuf"));
     o->kafka = kafka_producer_open(&options, &err);
     if (o->kafka)
         return;
@@ -434,8 +450,7 @@ static void configure(struct event_recorder *r, const struct config *c)
     for (size_t i = 0; e && i < e->webhook_outputs_count; i++)
         add_output(r, c, NULL, &e->webhook_outputs[i], NULL);
     for (size_t i = 0; e && i < e->kafka_outputs_count; i++)
-        if (str_eq(e->kafka_outputs[i].format, STR("json")))
-            add_kafka(r, c, &e->kafka_outputs[i]);
+        add_kafka(r, c, &e->kafka_outputs[i]);
     for (size_t i = 0; e && i < e->stdout_outputs_count; i++)
         add_output(r, c, NULL, NULL, NULL);
 }

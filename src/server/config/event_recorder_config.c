@@ -76,6 +76,7 @@ static bool is_one_of(struct str value, const struct str *known, size_t n)
 
 static bool kafka_check(struct binding *b, void *object, struct err *err)
 {
+    (void)b;
     static const struct str acks[] = { STR_INIT("none"), STR_INIT("leader"), STR_INIT("all") };
     static const struct str codecs[] = { STR_INIT("none"), STR_INIT("gzip"), STR_INIT("snappy"),
                                          STR_INIT("lz4"), STR_INIT("zstd") };
@@ -99,10 +100,7 @@ static bool kafka_check(struct binding *b, void *object, struct err *err)
 
     if (c->format.n == 0)
         c->format = STR("json");
-    if (str_eq(c->format, STR("protobuf")))
-        notice_add(b->notices, NOTICE_INACTIVE, c->line, NULL, 0,
-                   "kafka_outputs: format protobuf is accepted, but events are not sent");
-    else if (!str_eq(c->format, STR("json")))
+    if (!str_eq(c->format, STR("json")) && !str_eq(c->format, STR("protobuf")))
         return err_set(
             err, ERR_INVALID,
             "event_recorder kafka: unknown format \"%.*s\", must be \"json\" or \"protobuf\"",

@@ -361,10 +361,8 @@ static void config_settings_without_effect_produce_warnings(void **state)
         notice_write(&text, &notices.v[i]);
         buf_byte(&text, '\n');
     }
-    assert_string_equal(
-        text.p, "line 3: tracing: accepted, but traces are not exported\n"
-                "line 5: kafka_outputs: format protobuf is accepted, but events are not sent\n"
-                "line 4: Inhibition rule name is not unique name=a\n");
+    assert_string_equal(text.p, "line 3: tracing: accepted, but traces are not exported\n"
+                                "line 4: Inhibition rule name is not unique name=a\n");
     buf_deinit(&text);
     config_release(c);
     notices_deinit(&notices);
