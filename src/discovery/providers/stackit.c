@@ -26,8 +26,8 @@ static const struct bind fields[] = {
     BIND_STR(struct stackit_config, private_key_path, "private_key_path",
              "File of the private key."),
     BIND_STR(struct stackit_config, credentials_file_path, "credentials_file_path",
-             "File that names the others.",
-             .inactive = "accepted, but the keys are read from the other fields only"),
+             "JSON file with STACKIT_PRIVATE_KEY or STACKIT_PRIVATE_KEY_PATH, used if no private "
+             "key is configured."),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -38,6 +38,10 @@ static bool check(struct binding *b, void *config, struct err *err)
         return err_set(err, ERR_INVALID, "stackit_sd: endpoint and region missing");
     if (!provider_parse_url(b, c->endpoint, &u, err))
         return err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(c->endpoint).text);
+    if (c->credentials_file_path.n && !c->service_account_key.n && !c->service_account_key_path.n)
+        notice_add(b->notices, NOTICE_INACTIVE, c->common.line, NULL, 0,
+                   "credentials_file_path: it has no effect without service_account_key or "
+                   "service_account_key_path, as in Prometheus");
     return provider_check_http(b, config, err);
 }
 
@@ -49,14 +53,32 @@ static bool text_or_file(struct refresh *r, struct str text, struct str path, st
     return text.n || path.n == 0 || bearer_file(r, path, out, err);
 }
 
+/* Reads the private key from the configuration, or else through the credentials file. *key is empty if
+ * neither has one. */
+static bool read_private_key(struct refresh *r, struct str *key, struct err *err)
+{
+    const struct stackit_config *c = r->config;
+    if (c->private_key.n || c->private_key_path.n || c->credentials_file_path.n == 0)
+        return text_or_file(r, c->private_key, c->private_key_path, key, err);
+
+    struct str text;
+    if (!bearer_file(r, c->credentials_file_path, &text, err))
+        return err_wrap(err, "credentials_file_path");
+    const json_t *file = refresh_own(r, js_parse(text, &(struct err){ 0 }));
+    if (!json_is_object(file))
+        return err_set(err, ERR_INVALID, "credentials_file_path: the file is not a JSON object");
+    return text_or_file(r, js_str(file, "STACKIT_PRIVATE_KEY"),
+                        js_str(file, "STACKIT_PRIVATE_KEY_PATH"), key, err);
+}
+
 static bool identity(struct refresh *r, struct credential_source *source,
                      struct credential_system *system, struct err *err)
 {
     const struct stackit_config *c = r->config;
-    struct str text, key, url = mechanism_getenv(r->m->env, "STACKIT_TOKEN_BASEURL");
+    struct str text, key = STR_EMPTY, url = mechanism_getenv(r->m->env, "STACKIT_TOKEN_BASEURL");
     (void)system;
     if (!text_or_file(r, c->service_account_key, c->service_account_key_path, &text, err) ||
-        !text_or_file(r, c->private_key, c->private_key_path, &key, err))
+        !read_private_key(r, &key, err))
         return err_wrap(err, "setting up authentication");
     const json_t *account = refresh_own(r, js_parse(text, err));
     if (!account)
