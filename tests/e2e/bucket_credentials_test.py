@@ -77,3 +77,9 @@ def test_gcs_external_account_exchanges_its_token():
         "GCS", {"service_account": json.dumps(account)}, STORAGE_EMULATOR_HOST=google.address
     )
     assert code == 0 and set(google.authorizations) == {"Bearer federated"}, errors
+
+
+def test_bucket_setting_without_effect_causes_a_warning():
+    config = {"endpoint": RecordingS3().address, "insecure": True, "region": "r"}
+    code, errors = list_bucket("S3", {**config, "signature_version2": True})
+    assert code == 0 and "signature_version2: accepted, but" in errors, errors

@@ -15,7 +15,8 @@
 
 static const struct bind reader_fields[] = {
     BIND_I64(struct azure_reader_config, max_retry_requests, "max_retry_requests",
-             "Ignored. Reads are retried like other requests."),
+             "Retries of a read.",
+             .inactive = "accepted, but reads are retried like other requests"),
 };
 static const struct bind_type reader_bind =
     BIND_TYPE("azure.ReaderConfig", struct azure_reader_config, reader_fields);

@@ -1,6 +1,7 @@
 /* Parses objstore.yml and calls the constructor for the configured bucket type. */
 #include "longterm/objstore/objstore_config.h"
 
+#include "base/log.h"
 #include "base/mem.h"
 #include "longterm/objstore/sending_int.h"
 
@@ -115,13 +116,33 @@ static const struct bucket_type {
     { "FILESYSTEM", &filesystem_bind, open_filesystem, true },
 };
 
+/* Reads the settings of a bucket type, and logs a warning for each one that has no effect. */
+static bool read_settings(struct objstore *o, const struct bucket_type *type,
+                          const struct yaml_node *node, struct err *err)
+{
+    struct notices notices;
+    struct binding b = { .arena = &o->arena,
+                         .notices = &notices,
+                         .ignores_unknown = type->ignores_unknown };
+    notices_init(&notices);
+    const bool ok = bind_document(&b, type->bind, node, &o->config, err);
+
+    for (size_t i = 0; ok && i < notices.n; i++) {
+        struct buf line = { 0 };
+        notice_write(&line, &notices.v[i]);
+        log_warn("Ignoring a setting of the bucket", LOG_STR("notice", buf_view(&line)));
+        buf_deinit(&line);
+    }
+    notices_deinit(&notices);
+    return ok;
+}
+
 static bool open_type(struct objstore *o, const struct top *top, const struct open_env *s,
                       struct err *err)
 {
     for (const struct bucket_type *t = types; t < types + ARRAY_LEN(types); t++) {
-        struct binding b = { .arena = &o->arena, .ignores_unknown = t->ignores_unknown };
         if (str_eq_nocase(top->type, str_c(t->name)))
-            return bind_document(&b, t->bind, top->config, &o->config, err) &&
+            return read_settings(o, t, top->config, err) &&
                    (o->bucket = t->open(o, s, err)) != NULL;
     }
     return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));

@@ -12,9 +12,9 @@
 
 #define DATE_LAYOUT "Mon, 02 Jan 2006 15:04:05 GMT"
 
-#define TIME(field_, default_, doc_)                                                               \
+#define TIME(field_, default_, doc_, ...)                                                          \
     BIND_SCALAR(struct rest_http_config, field_##_ms, #field_, doc_, &duration_scalar,             \
-                .fallback = default_)
+                .fallback = default_, __VA_ARGS__)
 static const struct bind http_fields[] = {
     TIME(idle_conn_timeout, "90s", "How long an unused connection is kept."),
     TIME(response_header_timeout, "2m",
@@ -22,7 +22,8 @@ static const struct bind http_fields[] = {
     BIND_BOOL(struct rest_http_config, insecure_skip_verify, "insecure_skip_verify",
               "Do not verify the server's certificate."),
     TIME(tls_handshake_timeout, "10s", "How long a TLS handshake may take."),
-    TIME(expect_continue_timeout, "1s", "Ignored. Request bodies are sent immediately."),
+    TIME(expect_continue_timeout, "1s", "How long to wait for 100 Continue.",
+         .inactive = "accepted, but request bodies are sent immediately"),
     BIND_I64(struct rest_http_config, max_idle_conns, "max_idle_conns",
              "Unused connections that are kept.", .fallback = "100"),
     BIND_I64(struct rest_http_config, max_idle_conns_per_host, "max_idle_conns_per_host",
@@ -31,7 +32,8 @@ static const struct bind http_fields[] = {
              "Maximum number of connections per host. 0 means no limit."),
     BIND_OBJECT(struct rest_http_config, tls_config, "tls_config", "TLS.", &http_tls_config_bind),
     BIND_BOOL(struct rest_http_config, disable_compression, "disable_compression",
-              "Accepted; nothing is compressed."),
+              "Do not request compressed responses.",
+              .inactive = "accepted, but responses are never compressed"),
 };
 const struct bind_type rest_http_bind =
     BIND_TYPE("exthttp.HTTPConfig", struct rest_http_config, http_fields);

@@ -21,7 +21,8 @@ static const struct bind_type sse_bind =
     BIND_TYPE("s3.SSEConfig", struct s3_sse_config, sse_fields);
 
 static const struct bind trace_fields[] = {
-    BIND_BOOL(struct s3_trace_config, enable, "enable", "Accepted; requests are not traced."),
+    BIND_BOOL(struct s3_trace_config, enable, "enable", "Trace requests.",
+              .inactive = "accepted, but requests are not traced"),
 };
 static const struct bind_type trace_bind =
     BIND_TYPE("s3.TraceConfig", struct s3_trace_config, trace_fields);
@@ -36,7 +37,8 @@ static const struct bind fields[] = {
     FLAG(aws_sdk_auth, "Use the default credential chain of the AWS SDK."),
     TEXT(access_key, "Access key."),
     FLAG(insecure, "HTTP instead of HTTPS."),
-    FLAG(signature_version2, "Ignored. Requests always use Signature Version 4."),
+    FLAG(signature_version2, "Use Signature Version 2.",
+         .inactive = "accepted, but requests use Signature Version 4"),
     BIND_SECRET(struct s3_config, secret_key, "secret_key", "Secret key."),
     BIND_SECRET(struct s3_config, session_token, "session_token", "Session token."),
     BIND_STR_MAP(struct s3_config, put_user_metadata, "put_user_metadata",
@@ -125,9 +127,10 @@ static const struct bind gcs_fields[] = {
     BIND_STR(struct gcs_config, bucket, "bucket", "Its name."),
     BIND_SECRET(struct gcs_config, service_account, "service_account",
                 "The JSON of a key; empty: Google's default credentials."),
-    BIND_BOOL(struct gcs_config, use_grpc, "use_grpc", "Ignored. HTTP is always used."),
+    BIND_BOOL(struct gcs_config, use_grpc, "use_grpc", "Use the gRPC API.",
+              .inactive = "accepted, but the XML API is used"),
     BIND_I64(struct gcs_config, grpc_conn_pool_size, "grpc_conn_pool_size",
-             "Ignored. HTTP is always used."),
+             "Number of gRPC connections.", .inactive = "accepted, but the XML API is used"),
     BIND_OBJECT(struct gcs_config, http_config, "http_config", "HTTP client settings.",
                 &rest_http_bind),
     BIND_U64(struct gcs_config, chunk_size_bytes, "chunk_size_bytes",

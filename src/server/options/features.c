@@ -70,8 +70,12 @@ static const struct {
     { "promql-negative-offset", NONE, NULL },
     { "remote-write-receiver", NONE, NULL },
     { "search-api", NONE, NULL },
-    { "st-storage", NONE, NULL },
-    { "st-synthesis", NONE, NULL },
+    { "st-storage", NONE,
+      "This feature has no effect: start timestamps are neither stored nor sent by remote write; "
+      "created-timestamp-zero-ingestion stores them as samples" },
+    { "st-synthesis", NONE,
+      "This feature has no effect: counters are stored as scraped, including their first sample, "
+      "and get no start timestamp" },
     { "use-uncached-io", NONE, NULL },
     { "xor2-encoding", NONE, NULL },
 };
