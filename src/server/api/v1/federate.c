@@ -169,6 +169,11 @@ void api_v1_federate(struct api_call *c)
         api_respond_error(c, 500, STR("unsupported operation with WAL-only storage"));
         return;
     }
+    if (!c->v1->local) { /* A querier has no samples of its own. */
+        http_respond_not_found(c->res);
+        api_finish(c);
+        return;
+    }
     if (c->params.error.n) {
         api_respond_error(c, 400,
                           arena_printf(c->req->arena, "error parsing form values: %.*s",
