@@ -1,10 +1,13 @@
-/* Prints the configuration reference, from the tables that parse the configuration file.
- * tools/gen_reference.py writes the output to docs/reference/configuration.md. */
+/* Prints a reference page from the tables in the source. Without an argument it is the configuration,
+ * with "web" the web configuration, and with "routes" the role of each HTTP route.
+ * tools/gen_reference.py writes the output to docs/reference. */
 #include "base/buf.h"
 #include "base/compiler.h"
 #include "base/mem.h"
 #include "base/yaml/bind.h"
+#include "io/http/web_config.h"
 #include "server/config/config.h"
+#include "server/web/web.h"
 
 #include <stdio.h>
 
@@ -23,6 +26,24 @@ static const char head[] =
     "- *inherited*: If the key is absent, the value comes from the parent route or `global`.\n"
     "- *template*: The value is a Go template that receives the notification.\n"
     "- *not active*: The key is validated but has no effect, and the server logs a warning.\n";
+
+static const char web_head[] = "# Web configuration\n"
+                               "\n"
+                               "The file of `--web.config.file`, or `--http.config` in the Thanos "
+                               "components, has the format of\n"
+                               "Prometheus with additional keys for [roles](roles.md). The server "
+                               "applies a change to the next\n"
+                               "request. Check a file with `tocsinctl check web-config FILE`.\n";
+
+static const char routes_head[] =
+    "# Roles by route\n"
+    "\n"
+    "The table lists the [role](roles.md) that each route requires. A server serves only the "
+    "routes\n"
+    "of its components. In a path, `:name` stands for one segment and `*name` for the rest.\n"
+    "\n"
+    "| Methods | Path | Role |\n"
+    "|---|---|---|\n";
 
 #define SECTIONS_MAX   512
 #define PATH_MAX_BYTES 256
@@ -112,7 +133,9 @@ static void write_type(struct buf *out, const struct bind *f)
             }
         return;
     }
-    buf_c(out, kind_text(f->kind));
+    const bool is_list = f->scalar && f->scalar->go_type && f->scalar->go_type[0] == '[' &&
+                         f->kind == BIND_KIND_SCALAR;
+    buf_c(out, kind_text(is_list ? BIND_KIND_STRS : f->kind));
 }
 
 static void write_row(struct page *p, struct buf *out, struct str path, struct str key,
@@ -163,22 +186,44 @@ static void visit(void *arg, struct str path, const struct bind_type *owner,
     write_row(p, &s->rows, path, dot == STR_NPOS ? path : str_from(path, dot + 1), field);
 }
 
-int main(void)
+static void write_keys(struct buf *out, const char *introduction, const struct bind_type *type)
 {
     static struct page page;
-    struct buf out = { 0 };
-    buf_c(&out, head);
-    bind_walk(&config_bind, visit, &page);
+    buf_c(out, introduction);
+    bind_walk(type, visit, &page);
     for (size_t i = 0; i < page.count; i++) {
         struct section *s = &page.sections[i];
         if (*s->path)
-            buf_printf(&out, "\n## `%s`\n", s->path);
+            buf_printf(out, "\n## `%s`\n", s->path);
         else
-            buf_c(&out, "\n## Top-level keys\n");
-        buf_c(&out, "\n| Key | Type | Default | Description |\n|---|---|---|---|\n");
-        buf_str(&out, buf_view(&s->rows));
+            buf_c(out, "\n## Top-level keys\n");
+        buf_c(out, "\n| Key | Type | Default | Description |\n|---|---|---|---|\n");
+        buf_str(out, buf_view(&s->rows));
         buf_deinit(&s->rows);
     }
+}
+
+static void write_route(void *out, struct str base, const struct api_route *route)
+{
+    buf_printf(out, "| %s | `%.*s%s` | %.*s |\n", route->at.methods, STR_ARG(base),
+               route->at.pattern, STR_ARG(access_role_name(route->role)));
+}
+
+int main(int argc, char **argv)
+{
+    struct buf out = { 0 };
+    if (argc == 1) {
+        write_keys(&out, head, &config_bind);
+    } else if (strcmp(argv[1], "web") == 0) {
+        write_keys(&out, web_head, &web_config_bind);
+    } else if (strcmp(argv[1], "routes") == 0) {
+        buf_c(&out, routes_head);
+        web_visit_routes(write_route, &out);
+    } else {
+        fputs("usage: gen_docs [web | routes]\n", stderr);
+        return 2;
+    }
+
     bool ok = fwrite(out.p, 1, out.n, stdout) == out.n && fflush(stdout) == 0;
     buf_deinit(&out);
     return ok ? 0 : 1;

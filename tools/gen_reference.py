@@ -3,8 +3,8 @@
 
 usage: tools/gen_reference.py BUILD_DIRECTORY
 
-The configuration page is the output of gen_docs, which walks the tables that parse the
-configuration. The flag and command pages are the programs' --help-long output, converted to
+The configuration and route pages are the output of gen_docs, which walks the tables in the
+source. The flag and command pages are the programs' --help-long output, converted to
 Markdown. The metrics page comes from the metric tables in src/, because no single process exposes
 every metric. tests/e2e/reference_test.py fails if a page is stale, and compares the metrics page
 with a running server.
@@ -165,6 +165,8 @@ def pages(build):
     build = Path(build).resolve()
     texts = {
         "configuration.md": output_of(build / "gen_docs"),
+        "web-configuration.md": output_of(build / "gen_docs", "web"),
+        "routes.md": output_of(build / "gen_docs", "routes"),
         "flags.md": server_flags_page(build),
         "thanos-flags.md": thanos_flags_page(build),
         "tocsinctl.md": tocsinctl_page(build),

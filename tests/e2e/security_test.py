@@ -832,7 +832,7 @@ def test_open_port_serves_everything_not_gated_by_a_flag():
         assert call(server.port, "POST", path)[0] == status, path
 
 
-def test_password_grants_full_access_even_cross_site():
+def test_password_without_roles_grants_full_access_except_cross_site():
     server = Member(
         web=with_password(),
         extra=[
@@ -843,14 +843,15 @@ def test_password_grants_full_access_even_cross_site():
         ],
     )
     browser = {**ADMIN, "Sec-Fetch-Site": "cross-site", "Origin": "http://other"}
-    assert push(server, {}) == 401 and push(server, {}, browser) == 204
+    assert [push(server, {}, h) for h in ({}, browser, ADMIN)] == [401, 403, 204]
     for path, status in (
         ("/-/reload", 200),
         ("/api/v1/admin/tsdb/clean_tombstones", 204),
         ("/-/quit", 200),
     ):
-        assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser)] == [
+        assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser, ADMIN)] == [
             401,
+            403,
             status,
         ], path
 

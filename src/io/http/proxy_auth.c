@@ -14,6 +14,16 @@ static bool parse_network(struct str text, struct ip_prefix *p)
     return ok;
 }
 
+bool proxy_networks_add(struct proxy_networks *networks, struct str text, struct err *err)
+{
+    if (networks->n == PROXY_AUTH_NETWORKS_MAX)
+        return err_set(err, ERR_LIMIT, "more than %d networks", PROXY_AUTH_NETWORKS_MAX);
+    if (!parse_network(text, &networks->v[networks->n]))
+        return err_set(err, ERR_INVALID, "\"%.*s\" is not an IP address or network", STR_ARG(text));
+    networks->n++;
+    return true;
+}
+
 bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from, struct err *err)
 {
     struct str rest = from, one;
@@ -23,24 +33,15 @@ bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from
                err_set(err, ERR_INVALID, "--web.trusted-proxies: --web.user-header is not given");
 
     while (str_split(&rest, ',', &one)) {
-        one = str_trim(one);
-        if (auth->from_count == PROXY_AUTH_NETWORKS_MAX)
-            return err_set(err, ERR_LIMIT, "--web.trusted-proxies: more than %d networks",
-                           PROXY_AUTH_NETWORKS_MAX);
-        if (!parse_network(one, &auth->from[auth->from_count]))
-            return err_set(err, ERR_INVALID,
-                           "--web.trusted-proxies: \"%.*s\" is not an IP address or network",
-                           STR_ARG(one));
-        auth->from_count++;
+        if (!proxy_networks_add(&auth->from, str_trim(one), err))
+            return err_wrap(err, "--web.trusted-proxies");
     }
-    return auth->from_count > 0 || err_set(err, ERR_INVALID,
-                                           "--web.user-header requires --web.trusted-proxies: the "
-                                           "header is accepted only from trusted proxies");
+    return auth->from.n > 0 || err_set(err, ERR_INVALID,
+                                       "--web.user-header requires --web.trusted-proxies: the "
+                                       "header is accepted only from trusted proxies");
 }
 
-/* Returns the header's value if it occurs exactly once. A proxy may append its header to one that
- * the client sent, and then neither can be trusted. */
-static struct str single_header_value(const struct http_request *req, struct str name)
+struct str proxy_auth_single_header(const struct http_request *req, struct str name)
 {
     struct str value = STR_EMPTY;
     size_t n = 0;
@@ -49,7 +50,7 @@ static struct str single_header_value(const struct http_request *req, struct str
             value = str_trim(req->headers[i].value);
             n++;
         }
-    return n == 1 && value.n <= USER_BYTES_MAX ? value : STR_EMPTY;
+    return n == 1 ? value : STR_EMPTY;
 }
 
 /* Replaces invalid bytes. A header may use any encoding, such as Latin-1, but a silence's author
@@ -63,18 +64,26 @@ static struct str to_valid_utf8(struct arena *a, struct str name)
     return arena_str_take(a, &text);
 }
 
-struct str proxy_auth_user(const struct proxy_auth *auth, const struct http_request *req)
+bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request *req)
 {
     struct str host, port;
     const char *why;
     struct ip ip;
     if (auth->header.n == 0 || !host_port_split(req->peer, &host, &port, &why) ||
         !ip_parse(host, &ip))
-        return STR_EMPTY;
+        return false;
 
     ip = ip_unmap(&ip);
-    for (size_t i = 0; i < auth->from_count; i++)
-        if (ip_prefix_contains(&auth->from[i], &ip))
-            return to_valid_utf8(req->arena, single_header_value(req, auth->header));
-    return STR_EMPTY;
+    for (size_t i = 0; i < auth->from.n; i++)
+        if (ip_prefix_contains(&auth->from.v[i], &ip))
+            return true;
+    return false;
+}
+
+struct str proxy_auth_user(const struct proxy_auth *auth, const struct http_request *req)
+{
+    if (!proxy_auth_trusts(auth, req))
+        return STR_EMPTY;
+    const struct str user = proxy_auth_single_header(req, auth->header);
+    return user.n <= USER_BYTES_MAX ? to_valid_utf8(req->arena, user) : STR_EMPTY;
 }

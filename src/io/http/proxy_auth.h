@@ -1,5 +1,5 @@
 /* Reads the user name that an authenticating reverse proxy sends in the header named by
- * --web.user-header. The header is accepted only from the trusted proxy networks, so a client that
+ * --web.user-header or by the web configuration. The header is accepted only from the trusted proxy networks, so a client that
  * bypasses the proxy cannot impersonate a user. Once initialized, the struct may be read on any
  * thread. */
 #ifndef TOCSIN_IO_HTTP_PROXY_AUTH_H
@@ -11,10 +11,18 @@
 
 #define PROXY_AUTH_NETWORKS_MAX 32
 
+struct proxy_networks {
+    struct ip_prefix v[PROXY_AUTH_NETWORKS_MAX];
+    size_t n;
+};
+
+/* Adds an IP address or a network in CIDR notation. Fails with ERR_INVALID or ERR_LIMIT. */
+MUST_CHECK bool proxy_networks_add(struct proxy_networks *networks, struct str text,
+                                   struct err *err);
+
 struct proxy_auth { /* A zeroed struct disables proxy authentication. */
     struct str header;
-    struct ip_prefix from[PROXY_AUTH_NETWORKS_MAX];
-    size_t from_count;
+    struct proxy_networks from;
 };
 
 /* Initializes *auth. from is a comma-separated list of addresses or networks, and header is
@@ -22,6 +30,14 @@ struct proxy_auth { /* A zeroed struct disables proxy authentication. */
  * is given. */
 MUST_CHECK bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from,
                                 struct err *err);
+
+/* Returns true if the request's connection comes from a trusted address. Headers such as
+ * X-Forwarded-For play no part. */
+bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request *req);
+
+/* Returns the value of a header if it occurs exactly once, and otherwise an empty string. A proxy
+ * may append its header to one that the client sent, and then neither can be trusted. */
+struct str proxy_auth_single_header(const struct http_request *req, struct str name);
 
 /* Returns the user name, which lives as long as the request. It is empty if the peer is not trusted
  * or the header is missing, repeated or too long. */

@@ -5,6 +5,7 @@
 #include "io/http/web_config.h"
 
 #include "base/num.h"
+#include "io/http/access_config_int.h"
 
 /* ---- TLS ---- */
 
@@ -218,6 +219,7 @@ static const struct bind web_fields[] = {
     BIND_STR_MAP(struct web_config, users, "basic_auth_users",
                  "Users and the bcrypt hashes of their passwords.", .secret = true,
                  .go_type = "map[string]config.Secret"),
+    BIND_INLINE(struct web_config, access, &access_policy_bind),
 };
 const struct bind_type web_config_bind =
     BIND_TYPE("web.Config", struct web_config, web_fields, .title = "web configuration file");
@@ -369,12 +371,14 @@ bool web_config_parse(struct arena *a, struct str text, struct str base, struct 
     bool ok = parse_file(a, text, notices, &web_config_bind, out, &root, &doc, err) &&
               headers_check(&out->http.headers, err) && users_check(&out->users, notices, err);
     out->tls_enabled = ok && tls_is_configured(&out->tls);
-    ok = ok && (!out->tls_enabled || tls_check(&out->tls, err));
+    ok = ok && (!out->tls_enabled || tls_check(&out->tls, err)) &&
+         access_config_check(out, root, notices, err);
 
     if (ok) {
         copy_server_tls(a, &out->tls);
         copy_map(a, &out->http.headers);
         copy_map(a, &out->users);
+        out->access = access_policy_copy(a, &out->access);
         tls_resolve(&out->tls, base, a);
     }
     yaml_doc_deinit(&doc);

@@ -9,6 +9,7 @@
 #include "base/str.h"
 #include "base/yaml/bind.h"
 #include "base/yaml/doc.h"
+#include "io/http/access.h"
 #include "io/http/client_config.h"
 
 #include <stdbool.h>
@@ -52,10 +53,11 @@ struct web_config {
     struct web_http_config http;
     struct str_map users; /* Maps user names to bcrypt hashes. */
     struct web_rate_limit rate_limit;
+    struct access_policy access; /* The keys that tocsin adds to the format. */
 };
 
 /* Parses a web configuration. base is the file's directory, and *out is allocated in the arena. An
- * empty text disables all features. Errors match those of exporter-toolkit. */
+ * empty text disables all features. Errors in the keys of exporter-toolkit match its errors. */
 MUST_CHECK bool web_config_parse(struct arena *a, struct str text, struct str base,
                                  struct notices *notices, struct web_config *out, struct err *err);
 

@@ -43,6 +43,7 @@ struct http_auth {
     size_t users_count;
     struct http_header *headers;
     size_t headers_count;
+    struct access_policy policy;
     struct str broken;
 
     struct mutex rate_lock; /* Protects rate_tokens and rate_at_ns. */
@@ -76,6 +77,7 @@ struct http_auth *http_auth_new(const struct http_auth_spec *spec)
         auth->headers[i] = (struct http_header){ arena_str(&auth->arena, spec->headers[i].name),
                                                  arena_str(&auth->arena, spec->headers[i].value) };
 
+    auth->policy = access_policy_copy(&auth->arena, &spec->policy);
     auth->broken = arena_str(&auth->arena, spec->broken);
     auth->rate_interval_ns = spec->rate_interval_ns;
     auth->rate_burst = spec->rate_burst;
@@ -157,18 +159,12 @@ static void salted_digest(struct http_auth *auth, struct str hash, struct str pa
     buf_deinit(&b);
 }
 
-enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct http_request *req,
-                                        int64_t now_ns, struct password_check *t)
+static enum basic_auth_result check_password(struct http_auth *auth, const struct http_request *req,
+                                             struct password_check *t)
 {
-    if (auth->broken.n)
-        return BASIC_AUTH_CONFIG_ERROR;
-    if (!rate_allows(auth, now_ns))
-        return BASIC_AUTH_RATE_LIMITED;
-    if (auth->users_count == 0)
-        return BASIC_AUTH_PASS;
-
     struct str user, password;
-    if (!http_basic_parse(req->arena, http_request_header(req, STR("Authorization")), &user,
+    if (auth->users_count == 0 ||
+        !http_basic_parse(req->arena, http_request_header(req, STR("Authorization")), &user,
                           &password))
         return BASIC_AUTH_UNAUTHORIZED;
 
@@ -177,12 +173,53 @@ enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct htt
         if (str_eq(auth->users[i].name, user)) {
             t->known_user = true;
             t->hash = auth->users[i].hash;
+            t->identity = access_identify_user(&auth->policy, auth->users[i].name);
         }
     }
 
     salted_digest(auth, t->hash, password, t->digest);
     return t->known_user && cache_has(auth, &auth->good, t->digest) ? BASIC_AUTH_PASS
                                                                     : BASIC_AUTH_VERIFY_PASSWORD;
+}
+
+const struct access_policy *basic_auth_policy(const struct http_auth *auth)
+{
+    return &auth->policy;
+}
+
+enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct http_request *req,
+                                        const struct request_facts *facts, int64_t now_ns,
+                                        struct password_check *t)
+{
+    const struct access_policy *policy = &auth->policy;
+    if (auth->broken.n)
+        return BASIC_AUTH_CONFIG_ERROR;
+    if (!rate_allows(auth, now_ns))
+        return BASIC_AUTH_RATE_LIMITED;
+    if (!policy->control && auth->users_count == 0) {
+        t->identity = (struct access_identity){ .roles = ACCESS_ALL_ROLES | ACCESS_PROBE };
+        return BASIC_AUTH_PASS;
+    }
+
+    enum access_result result = ACCESS_NO_CREDENTIALS;
+    if (policy->control)
+        result = access_identify(policy, req, facts->certificate_names, &t->identity);
+    else if (http_request_has_header(req, STR("Authorization")))
+        result = ACCESS_CHECK_PASSWORD;
+
+    switch (result) {
+    case ACCESS_IDENTIFIED:
+        return BASIC_AUTH_PASS;
+    case ACCESS_CHECK_PASSWORD:
+        return check_password(auth, req, t);
+    case ACCESS_NO_CREDENTIALS:
+        /* The router rejects this identity unless the route really is a health check. */
+        t->identity = access_identify_anonymous(policy);
+        return t->identity.roles && facts->may_be_probe ? BASIC_AUTH_PASS : BASIC_AUTH_UNAUTHORIZED;
+    case ACCESS_WRONG_CREDENTIALS:
+        break;
+    }
+    return BASIC_AUTH_UNAUTHORIZED;
 }
 
 void basic_auth_add_headers(const struct http_auth *auth, struct http_response *res)

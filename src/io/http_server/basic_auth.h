@@ -1,4 +1,4 @@
-/* Access control for the HTTP server: basic authentication, the rate limit and the extra response
+/* Access control for the HTTP server: authentication, the rate limit and the extra response
  * headers of the web configuration. struct http_auth is an immutable, reference-counted snapshot of
  * those settings. The functions may be called on any thread.
  *
@@ -8,12 +8,16 @@
  * connections. Client addresses are served round robin. At most HTTP_AUTH_QUEUE_MAX requests wait
  * for a check, and one address may use a quarter of the queue; further requests get status 503.
  *
- * Failed authentication gets status 401 with "WWW-Authenticate: Basic". A request above the rate
+ * If the policy enables roles, tokens, client certificates and proxy headers also authenticate a
+ * client (io/http/access.h).
+ *
+ * Failed authentication gets status 401 with a WWW-Authenticate header. A request above the rate
  * limit gets 429. If the configuration file has become invalid, every request gets 500. */
 #ifndef TOCSIN_IO_HTTP_SERVER_BASIC_AUTH_H
 #define TOCSIN_IO_HTTP_SERVER_BASIC_AUTH_H
 
 #include "base/str.h"
+#include "io/http/access.h"
 #include "io/http/message.h"
 
 #include <stddef.h>
@@ -34,6 +38,7 @@ struct http_auth_spec { /* The settings from which a snapshot is built. */
     size_t headers_count;
     int64_t rate_interval_ns; /* 0: no rate limit */
     uint64_t rate_burst;
+    struct access_policy policy;
     struct str broken; /* If this error text is not empty, every request gets status 500. */
 };
 

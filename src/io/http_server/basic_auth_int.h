@@ -30,14 +30,25 @@ struct password_check { /* One password check. It is embedded in the exchange th
     struct str hash, password;
     struct ip client_ip; /* The address of the client. */
     bool known_user, matched;
+    struct access_identity identity; /* It applies only once the request has passed. */
     uint8_t digest[SHA256_BYTES];
     void (*done)(struct password_check *t);
 };
 
+/* Returns the access policy, which lives as long as the snapshot. */
+const struct access_policy *basic_auth_policy(const struct http_auth *g);
+
+/* What the server knows about a request in addition to its headers. */
+struct request_facts {
+    struct str_list certificate_names; /* The names in a verified client certificate. */
+    bool may_be_probe;                 /* It looks like a health check and has no body. */
+};
+
 /* Applies the rate limit and authentication to a request whose headers are complete. now_ns is
- * monotonic time. Fills in *t if the request has credentials to check. */
+ * monotonic time. Sets t->identity, and the rest of *t if the request has a password to check. */
 enum basic_auth_result basic_auth_check(struct http_auth *g, const struct http_request *req,
-                                        int64_t now_ns, struct password_check *t);
+                                        const struct request_facts *facts, int64_t now_ns,
+                                        struct password_check *t);
 
 /* Adds the configured response headers, as far as res has room for them. */
 void basic_auth_add_headers(const struct http_auth *g, struct http_response *res);

@@ -565,6 +565,8 @@ static enum MHD_Result send_response(struct exchange *x)
     struct http_response *res = &x->pub.response;
     set_phase(x->conn, CONN_WRITING);
     x->stage = STAGE_RESPONDED;
+    if (x->reject && x->server->config.rejected)
+        x->server->config.rejected(x->server->config.arg, &x->pub);
     if (x->add_headers)
         basic_auth_add_headers(x->auth, res);
 
@@ -757,7 +759,8 @@ static void on_password_checked(struct password_check *t)
 
 static void reject_unauthorized(struct exchange *x)
 {
-    http_response_header(&x->pub.response, STR("WWW-Authenticate"), STR("Basic"));
+    http_response_header(&x->pub.response, STR("WWW-Authenticate"),
+                         access_challenge(x->pub.access.policy));
     reject_request(x, 401, STR("Unauthorized\n"));
     counter_add_shared(&unauthorized, 1);
 }
@@ -766,6 +769,7 @@ static void apply_auth_result(struct exchange *x, enum basic_auth_result v)
 {
     switch (v) {
     case BASIC_AUTH_PASS:
+        x->pub.access.identity = x->password_check.identity;
         return;
     case BASIC_AUTH_CONFIG_ERROR:
         reject_request(x, 500, STR("Internal Server Error\n"));
@@ -783,6 +787,18 @@ static void apply_auth_result(struct exchange *x, enum basic_auth_result v)
     }
 }
 
+static struct request_facts gather_facts(struct exchange *x)
+{
+    const struct access_control *control = x->pub.access.policy->control;
+    struct request_facts facts = { .may_be_probe = is_health_check_request(x) &&
+                                                   announced_bytes(&x->pub.request) == 0 };
+    if (x->conn->tls && control && control->certificates_count)
+        facts.certificate_names = tls_server_client_names(
+            MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session,
+            &x->arena);
+    return facts;
+}
+
 /* Applies the rate limit and authentication. Returns true if the connection was suspended for a
  * password check. */
 static bool authenticate(struct exchange *x, void **context)
@@ -792,8 +808,10 @@ static bool authenticate(struct exchange *x, void **context)
     if (!x->auth)
         return false;
 
+    x->pub.access.policy = basic_auth_policy(x->auth);
+    const struct request_facts facts = gather_facts(x);
     enum basic_auth_result v =
-        basic_auth_check(x->auth, &x->pub.request, clock_mono_ns(), &x->password_check);
+        basic_auth_check(x->auth, &x->pub.request, &facts, clock_mono_ns(), &x->password_check);
     x->add_headers = v != BASIC_AUTH_CONFIG_ERROR && v != BASIC_AUTH_RATE_LIMITED;
     x->password_check.client_ip = x->conn->client_ip;
     if (v == BASIC_AUTH_PASS && x->password_check.known_user &&
@@ -974,8 +992,7 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
         /* fall through */
     case STAGE_VERIFY_PASSWORD:
         atomic_store(&x->state, EXCHANGE_READING);
-        if (!x->password_check.matched)
-            reject_unauthorized(x);
+        apply_auth_result(x, x->password_check.matched ? BASIC_AUTH_PASS : BASIC_AUTH_UNAUTHORIZED);
         return start_body(x);
     case STAGE_BODY:
         if (*upload_bytes)

@@ -30,6 +30,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/str.h"
+#include "io/http/access.h"
 #include "io/http/message.h"
 
 #include <stdbool.h>
@@ -44,6 +45,7 @@ struct http_exchange {
     /* The handler reads it. It is valid until the exchange is finished. */
     struct http_request request;
     struct http_response response; /* written by the handler */
+    struct access access;          /* The authenticated client. The handler must authorize it. */
     void *user;                    /* The handler may store anything here. */
 };
 
@@ -129,7 +131,13 @@ struct http_server_config {
     void (*handle)(void *arg, struct http_exchange *x);
     void *arg;
 
-    /* Identifies the requests that are served even at the connection limit. May be NULL. */
+    /* Reports a request that the server rejected without calling `handle`, for example because of a
+     * wrong password. x has the response but no request body, and is valid only during the call,
+     * which runs on a pool thread. May be NULL. */
+    void (*rejected)(void *arg, struct http_exchange *x);
+
+    /* Identifies the requests that are served even at the connection limit, and that reach the
+     * handler without credentials if the policy allows unauthenticated probes. May be NULL. */
     bool (*is_health_check)(const struct http_request *req);
 
     /* The response body after a timeout. The default is "Exceeded configured timeout.\n". */

@@ -132,4 +132,9 @@ bool tls_session_pending(const struct tls_session *s);
 struct gnutls_session_int;
 bool tls_server_apply(struct tls_server *s, struct gnutls_session_int *session);
 
+/* Returns the subject alternative names of the client's certificate in such a session, after its
+ * handshake. The list is allocated in the arena. It is empty unless the handshake verified the
+ * certificate. */
+struct str_list tls_server_client_names(struct gnutls_session_int *session, struct arena *arena);
+
 #endif

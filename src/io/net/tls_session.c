@@ -103,6 +103,37 @@ static int verify_client(gnutls_session_t session)
     return rejected;
 }
 
+struct name_list {
+    struct arena *arena;
+    struct str *v;
+    size_t n, capacity;
+};
+
+static bool collect_name(void *arg, int type, struct str name)
+{
+    struct name_list *names = arg;
+    if (type != GNUTLS_SAN_DNSNAME && type != GNUTLS_SAN_RFC822NAME && type != GNUTLS_SAN_URI &&
+        type != GNUTLS_SAN_IPADDRESS)
+        return false;
+    ARENA_RESERVE(names->arena, names->v, names->capacity, names->n + 1);
+    names->v[names->n++] = arena_str(names->arena, name);
+    return false;
+}
+
+struct str_list tls_server_client_names(struct gnutls_session_int *session, struct arena *arena)
+{
+    const struct tls_server *s = gnutls_db_get_ptr(session);
+    const bool verified = s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
+                          s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    struct name_list names = { .arena = arena };
+    gnutls_x509_crt_t crt;
+    if (verified && peer_certificate(session, &crt)) {
+        (void)visit_sans(crt, collect_name, &names);
+        gnutls_x509_crt_deinit(crt);
+    }
+    return (struct str_list){ names.v, names.n };
+}
+
 static int before_certificate(gnutls_session_t session, unsigned type, unsigned when,
                               unsigned incoming, const gnutls_datum_t *message)
 {

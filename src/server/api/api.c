@@ -9,6 +9,25 @@
 #include "server/api/v1.h"
 #include "server/config/config.h"
 
+/* ---- Access ---- */
+
+void api_call_dispatch(struct api_call *c)
+{
+    const struct api_route *route = api_call_route(c);
+    if (access_permits(&c->access, route->role)) {
+        route->handle(c);
+        return;
+    }
+    access_respond_denied(&c->access, route->role, c->res);
+    api_finish(c);
+}
+
+void api_audit_detail(struct api_call *c, const char *key, struct str value)
+{
+    ASSERT(c->audit_details_count < API_AUDIT_DETAILS_MAX);
+    c->audit_details[c->audit_details_count++] = (struct api_audit_detail){ key, value };
+}
+
 /* ---- Responses ---- */
 
 void api_finish(struct api_call *c)

@@ -12,6 +12,7 @@
 #define TOCSIN_SERVER_API_API_H
 
 #include "base/json/writer.h"
+#include "io/http/access.h"
 #include "io/http/message.h"
 #include "io/http/router.h"
 #include "model/matcher.h"
@@ -22,6 +23,8 @@
 
 struct api_v1;
 struct api_v1_job;
+
+#define API_AUDIT_DETAILS_MAX 6
 
 /* One request in progress. The HTTP router creates it. */
 struct api_call {
@@ -34,7 +37,18 @@ struct api_call {
 
     /* The same instant in cluster time, which alerts and silences use. */
     struct wire_time cluster_now;
-    struct str user; /* The user that an authenticating proxy reported, or empty if unknown. */
+    struct access access; /* The client's identity and roles. */
+
+    /* The author of silences and acknowledgements, or empty if the request body names the author. */
+    struct str user;
+
+    /* The full route pattern if the call gets an audit record, and otherwise empty. */
+    struct str audited_route;
+    struct api_audit_detail {
+        const char *key;
+        struct str value;
+    } audit_details[API_AUDIT_DETAILS_MAX];
+    size_t audit_details_count;
 
     /* Passes the response to the HTTP server and invalidates c. */
     void (*finish)(struct api_call *c);
@@ -49,10 +63,14 @@ struct api_call {
     struct api_v1_job *job; /* The query job (v1.h), or NULL if the call has none. */
 };
 
-/* An entry of a route table, such as { { "GET,POST", "/query" }, v1_query }. */
+/* An entry of a route table, such as { { "GET,POST", "/query" }, v1_query, ACCESS_READ, 0 }. */
 struct api_route {
     struct http_route at;
     void (*handle)(struct api_call *c);
+
+    /* The role that a client needs. Every role but ACCESS_READ and ACCESS_PROBE marks a write, which
+     * other sites may not trigger. Requests for ACCESS_SILENCE and ACCESS_ADMIN are audited. */
+    enum access_role role;
     unsigned flags; /* Each table defines its own flags. */
 };
 
@@ -61,6 +79,11 @@ static inline const struct api_route *api_call_route(const struct api_call *c)
 {
     return (const struct api_route *)(const void *)c->route.route;
 }
+
+/* Calls the handler of the matched route if the client has its role, and otherwise responds with an
+ * error. The HTTP router has already authorized the request. Checking the entry that is about to run
+ * ensures that no difference between two lookups of a path can bypass a role. */
+void api_call_dispatch(struct api_call *c);
 
 /* Counters behind alertmanager_alerts_received_total and alertmanager_alerts_invalid_total. */
 struct api_stats {
@@ -105,6 +128,13 @@ struct api {
  * response carries the CORS and cache headers. */
 void api_v2_handle(struct api_call *c, struct str path);
 
+/* Returns the route table of /api/v2, whose entries are of type struct api_route. */
+struct http_routes api_v2_routes(void);
+
+/* Looks up the route for a request below /api/v2, exactly as api_v2_handle() does. */
+enum http_route_result api_v2_find_route(const struct http_request *req, struct str path,
+                                         struct http_route_match *match);
+
 /* Handles a request for API_RULE_STATE_PATH in the metrics process. It has the parameters of GET
  * /api/v2/tocsin/why, and the response tells the main process what the rules know about the alert. */
 #define API_RULE_STATE_PATH "/tocsin-internal/rule-state"
@@ -114,6 +144,10 @@ void api_get_rule_state(struct api_call *c);
 
 /* Ends the call: releases its job and configuration and sends the response. */
 void api_finish(struct api_call *c);
+
+/* Adds a field to the call's audit record, if it gets one. key must be static, and value must live as
+ * long as the request. A call has room for API_AUDIT_DETAILS_MAX fields. */
+void api_audit_detail(struct api_call *c, const char *key, struct str value);
 
 /* Responds with a copy of body, which must be JSON. */
 void api_respond_json(struct api_call *c, int status, struct str body);

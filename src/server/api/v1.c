@@ -4,17 +4,36 @@
 
 #include "server/api/v1/v1_int.h"
 
-#define ROW(methods, path, handler, flags, ...) { { (methods), (path) }, (handler), (flags) },
+#define ROW(methods, path, handler, role, flags, ...)                                              \
+    { { (methods), (path) }, (handler), (role), (flags) },
 static const struct api_route routes[] = { V1_ROUTES(ROW) };
+
+static const struct api_route ruler_routes[] = {
+    { { "GET", "/rules" }, v1_ruler, ACCESS_READ, 0 },
+    { { "GET", "/rules/:namespace" }, v1_ruler, ACCESS_READ, 0 },
+    { { "POST,DELETE", "/rules/:namespace" }, v1_ruler, ACCESS_ADMIN, 0 },
+    { { "GET", "/rules/:namespace/:group" }, v1_ruler, ACCESS_READ, 0 },
+    { { "DELETE", "/rules/:namespace/:group" }, v1_ruler, ACCESS_ADMIN, 0 },
+};
+
+struct http_routes api_v1_routes(void)
+{
+    return HTTP_ROUTES(routes);
+}
+
+struct http_routes api_v1_ruler_routes(void)
+{
+    return HTTP_ROUTES(ruler_routes);
+}
 
 static void others_handle(struct api_call *c);
 
 /* On a querier, these routes take precedence and return the merged responses of its stores. */
 static const struct api_route others[] = {
-    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, 0 },
-    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, 0 },
-    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, 0 },
-    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, 0 },
+    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, ACCESS_READ, 0 },
+    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, ACCESS_READ, 0 },
+    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, ACCESS_READ, 0 },
+    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, ACCESS_READ, 0 },
 };
 
 static void others_work(struct api_call *c)
@@ -85,7 +104,7 @@ static void handle(struct api_call *c, const struct api_route *r)
     } else if (!v1_is_served(c->v1, r->flags)) {
         respond_unrouted(c, HTTP_ROUTE_NOT_FOUND);
     } else {
-        r->handle(c);
+        api_call_dispatch(c);
     }
 }
 
@@ -109,15 +128,10 @@ void api_v1_handle(struct api_call *c, struct str path)
 
 void api_v1_handle_ruler(struct api_call *c, struct str path)
 {
-    static const struct api_route ruler[] = {
-        { { "GET", "/rules" }, v1_ruler, 0 },
-        { { "GET,POST,DELETE", "/rules/:namespace" }, v1_ruler, 0 },
-        { { "GET,DELETE", "/rules/:namespace/:group" }, v1_ruler, 0 },
-    };
     enum http_route_result found =
-        http_route(HTTP_ROUTES(ruler), c->req->method, path, c->req->arena, &c->route);
+        http_route(HTTP_ROUTES(ruler_routes), c->req->method, path, c->req->arena, &c->route);
     if (found == HTTP_ROUTE_FOUND)
-        v1_ruler(c);
+        api_call_dispatch(c);
     else
         respond_unrouted(c, found);
 }

@@ -182,6 +182,10 @@ void api_v1_handle(struct api_call *c, struct str path);
  * v1->client_rules. */
 void api_v1_handle_ruler(struct api_call *c, struct str path);
 
+/* Return the route tables of the two functions above. Their entries are of type struct api_route. */
+struct http_routes api_v1_routes(void);
+struct http_routes api_v1_ruler_routes(void);
+
 /* Handles GET /federate, which returns the newest sample of each selected series in an exposition
  * format. */
 void api_v1_federate(struct api_call *c);

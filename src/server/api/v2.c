@@ -156,27 +156,27 @@ static void post_alerts(struct api_call *c)
 /* ---- routing ---- */
 
 static const struct api_route routes[] = {
-    { { "GET", "/alerts" }, api_get_alerts, 0 },
-    { { "POST", "/alerts" }, post_alerts, 0 },
-    { { "GET", "/alerts/groups" }, api_get_groups, 0 },
-    { { "GET", "/receivers" }, get_receivers, 0 },
-    { { "GET", "/silences" }, api_get_silences, 0 },
-    { { "POST", "/silences" }, api_post_silences, 0 },
-    { { "GET", "/silence/:silenceID" }, api_get_silence, 0 },
-    { { "DELETE", "/silence/:silenceID" }, api_delete_silence, 0 },
-    { { "GET", "/status" }, get_status, 0 },
-    { { "GET", "/tocsin/session" }, api_get_session, 0 },
-    { { "GET", "/tocsin/flags" }, api_get_flags, 0 },
-    { { "GET", "/tocsin/groups" }, api_get_summary, 0 },
-    { { "GET", "/tocsin/alerts" }, api_get_group_alerts, 0 },
-    { { "POST", "/tocsin/acks" }, api_post_acks, 0 },
-    { { "GET", "/tocsin/match" }, api_get_match, 0 },
-    { { "GET", "/tocsin/events" }, api_get_events, 0 },
-    { { "GET", "/tocsin/routes" }, api_get_routes, 0 },
-    { { "GET", "/tocsin/mutes" }, api_get_mutes, 0 },
-    { { "GET", "/tocsin/activity" }, api_get_activity, 0 },
-    { { "GET", "/tocsin/why" }, api_get_why, 0 },
-    { { "GET", "/tocsin/cluster" }, api_get_cluster, 0 },
+    { { "GET", "/alerts" }, api_get_alerts, ACCESS_READ, 0 },
+    { { "POST", "/alerts" }, post_alerts, ACCESS_SEND, 0 },
+    { { "GET", "/alerts/groups" }, api_get_groups, ACCESS_READ, 0 },
+    { { "GET", "/receivers" }, get_receivers, ACCESS_READ, 0 },
+    { { "GET", "/silences" }, api_get_silences, ACCESS_READ, 0 },
+    { { "POST", "/silences" }, api_post_silences, ACCESS_SILENCE, 0 },
+    { { "GET", "/silence/:silenceID" }, api_get_silence, ACCESS_READ, 0 },
+    { { "DELETE", "/silence/:silenceID" }, api_delete_silence, ACCESS_SILENCE, 0 },
+    { { "GET", "/status" }, get_status, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/session" }, api_get_session, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/flags" }, api_get_flags, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/groups" }, api_get_summary, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/alerts" }, api_get_group_alerts, ACCESS_READ, 0 },
+    { { "POST", "/tocsin/acks" }, api_post_acks, ACCESS_SILENCE, 0 },
+    { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/mutes" }, api_get_mutes, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, 0 },
+    { { "GET", "/tocsin/cluster" }, api_get_cluster, ACCESS_READ, 0 },
 };
 
 static bool cors_method_allowed(struct str method)
@@ -312,15 +312,24 @@ static struct str upper(struct arena *a, struct str s)
     return str_of(p, s.n);
 }
 
+struct http_routes api_v2_routes(void)
+{
+    return HTTP_ROUTES(routes);
+}
+
+enum http_route_result api_v2_find_route(const struct http_request *req, struct str path,
+                                         struct http_route_match *match)
+{
+    /* go-openapi's router ignores a trailing slash and the case of the method. */
+    if (path.n > 1 && path.p[path.n - 1] == '/')
+        path.n--;
+    return http_route_exact(HTTP_ROUTES(routes), upper(req->arena, req->method), path, req->arena,
+                            match);
+}
+
 void api_v2_handle(struct api_call *c, struct str requested)
 {
     struct arena *a = c->req->arena;
-    struct str path = requested;
-
-    /* go-openapi's router ignores a trailing slash. */
-    if (path.n > 1 && path.p[path.n - 1] == '/')
-        path.n--;
-
     c->config = c->api->backend.config(c->api->backend.arg);
     if (str_eq(c->req->method, STR("OPTIONS")) &&
         http_request_header(c->req, STR("Access-Control-Request-Method")).n) {
@@ -329,8 +338,7 @@ void api_v2_handle(struct api_call *c, struct str requested)
     }
 
     add_cors_headers(c->req, c->res);
-    enum http_route_result found =
-        http_route_exact(HTTP_ROUTES(routes), upper(a, c->req->method), path, a, &c->route);
+    enum http_route_result found = api_v2_find_route(c->req, requested, &c->route);
 
     /* go-openapi ignores Accept if the request has a body, because it offers the body's type for
      * the response. */
@@ -343,5 +351,5 @@ void api_v2_handle(struct api_call *c, struct str requested)
         reject(c, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
     else if (!has_body || check_content_type(c))
-        api_call_route(c)->handle(c);
+        api_call_dispatch(c);
 }

@@ -40,7 +40,7 @@ static const struct flag flags[] = {
     F(BOOL, web_systemd_socket, "web.systemd-socket", "false",
       "Serve on the sockets that systemd passes to the process, and ignore --web.listen-address."),
     F(STR, web_config_file, "web.config.file", "",
-      "YAML file with the TLS settings and the basic authentication users of the HTTP server.",
+      "YAML file with the TLS settings, users and roles of the HTTP server.",
       .placeholder = "FILE"),
     F(STR, web_external_url, "web.external-url", "",
       "URL that users open to reach this server, for example through a reverse proxy. Links in "
@@ -52,7 +52,8 @@ static const struct flag flags[] = {
       .placeholder = "PATH"),
     F(STR, web_user_header, "web.user-header", "",
       "Request header in which an authenticating proxy passes the user name. That user becomes the "
-      "author of silences. Requires --web.trusted-proxies.",
+      "author of silences. Requires --web.trusted-proxies. With roles, use access_control.proxy in "
+      "the web configuration instead.",
       .placeholder = "NAME"),
     F(STR, web_user_header_from, "web.trusted-proxies", "",
       "Addresses or networks of the authenticating proxy, separated by commas. --web.user-header "

@@ -9,6 +9,7 @@
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "io/net/addr.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
 #include "longterm/remote/ha_tracker.h"
@@ -205,10 +206,17 @@ static bool open_gossip(struct ha_service *h, struct err *err)
         !gossip_service_open(&h->gossip, h->process, &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
 
+    struct addr bind;
+    const bool is_local = addr_parse(&bind, io.bind) && ip_is_loopback(&bind.ip);
     h->authenticated = io.authenticated;
     if (!may_share_state(h))
         log_warn("The cluster has no secret: HA tracker elections are not shared with peers",
                  LOG_STR("component", STR("ha-tracker")),
+                 LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
+    else if (!io.authenticated && !is_local)
+        log_warn("The cluster has no secret: anyone who can reach its port can change HA tracker "
+                 "elections",
+                 LOG_STR("component", STR("ha-tracker")), LOG_STR("address", io.bind),
                  LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
     gossip_io_start(h->gossip.io);
     return true;

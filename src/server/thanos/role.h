@@ -73,8 +73,7 @@ struct role_options {
         ROLE_FLAG(type, PROM_DURATION, common.http_grace_ms, "http-grace-period", "2m",            \
                   "How long shutdown waits for HTTP requests that are in progress."),              \
         ROLE_FLAG(type, STR, common.http_config, "http.config", "",                                \
-                  "YAML file with the TLS settings and the basic authentication users of the "     \
-                  "HTTP server.",                                                                  \
+                  "YAML file with the TLS settings, users and roles of the HTTP server.",          \
                   .placeholder = "FILE"),                                                          \
         ROLE_FLAG(type, STR, common.debug_name, "debug.name", "",                                  \
                   "Log lines carry no instance name.", .hidden = true, .inactive = true),          \

@@ -24,24 +24,66 @@ static void serve_metrics(const struct role_http *h, struct http_exchange *x)
     http_response_compress(&x->request, &x->response);
 }
 
+static void serve_probe(struct http_exchange *x, bool ok)
+{
+    http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
+                       ok ? STR("OK") : STR("NOT OK"));
+}
+
+static void serve_healthy(const struct role_http *h, struct http_exchange *x)
+{
+    (void)h;
+    serve_probe(x, true);
+}
+
+static void serve_ready(const struct role_http *h, struct http_exchange *x)
+{
+    serve_probe(x, role_is_ready(h->context));
+}
+
+static void serve_not_found(const struct role_http *h, struct http_exchange *x)
+{
+    (void)h;
+    http_respond_not_found(&x->response);
+}
+
+/* As in Thanos, these paths accept every method and lie outside the route prefix. */
+static const struct own_route {
+    struct str path;
+    void (*serve)(const struct role_http *h, struct http_exchange *x);
+    unsigned roles; /* The client needs one of these access roles. */
+} own_routes[] = {
+    { STR_INIT("/metrics"), serve_metrics, ACCESS_READ },
+    { STR_INIT("/-/healthy"), serve_healthy, ACCESS_PROBE },
+    { STR_INIT("/-/ready"), serve_ready, ACCESS_PROBE },
+};
+static const struct own_route no_route = { .serve = serve_not_found, .roles = ACCESS_ALL_ROLES };
+
 static void handle(void *arg, struct http_exchange *x)
 {
     const struct role_http *h = arg;
-    struct str path = x->request.path;
-    const bool is_ready_probe = str_eq(path, STR("/-/ready"));
-    if (str_eq(path, STR("/metrics"))) {
-        serve_metrics(h, x);
-    } else if (is_ready_probe || str_eq(path, STR("/-/healthy"))) {
-        const bool ok = !is_ready_probe || role_is_ready(h->context);
-        http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
-                           ok ? STR("OK") : STR("NOT OK"));
-    } else if (h->router) {
+    const struct own_route *route = &no_route;
+    for (size_t i = 0; i < ARRAY_LEN(own_routes); i++)
+        if (str_eq(x->request.path, own_routes[i].path))
+            route = &own_routes[i];
+
+    if (route == &no_route && h->router) {
         web_access_serve(h->router, x);
         return;
-    } else {
-        http_respond_error(&x->response, 404, STR("404 page not found"));
     }
+
+    if (access_permits(&x->access, route->roles))
+        route->serve(h, x);
+    else
+        access_respond_denied(&x->access, route->roles, &x->response);
     http_exchange_finish(x);
+}
+
+static void audit_rejection(void *arg, struct http_exchange *x)
+{
+    const struct role_http *h = arg;
+    if (h->router)
+        web_access_rejected(h->router, x);
 }
 
 static bool is_probe_request(const struct http_request *req)
@@ -62,6 +104,7 @@ static bool start_listener(void *arg, struct err *err)
                                                .listeners_count = 1,
                                                .hooks = web_access_hooks(h->access),
                                                .handle = handle,
+                                               .rejected = audit_rejection,
                                                .arg = h,
                                                .is_health_check = is_probe_request };
     h->server = http_server_new(&config, err);

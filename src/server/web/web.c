@@ -7,9 +7,14 @@
  * runs; otherwise it returns Alertmanager's removal notice.
  *
  * In combined mode, both processes have a router. The main process's router forwards the requests
- * for the Prometheus component unchanged, and the other router routes them again. */
+ * for the Prometheus component unchanged, and the other router routes them again.
+ *
+ * Authorization precedes all of this, and takes place only in the process that has the listeners.
+ * It looks the request up in the route tables of all components, whether or not they run. No header
+ * carries an identity to the metrics process, so a client has none to forge. */
 #include "server/web/web.h"
 
+#include "base/metric_global.h"
 #include "base/url/url.h"
 #include "io/http/compress.h"
 #include "io/http/router.h"
@@ -20,6 +25,12 @@
 
 /* The metrics process serves its own metrics here, outside the route prefix. */
 #define OWN_METRICS_PATH "/tocsin-internal/metrics"
+
+static struct counter denied, cross_site;
+METRIC_GLOBAL(COUNTER, denied, "tocsin_http_server_denied_total",
+              "HTTP requests rejected because the client lacks the role of the route.");
+METRIC_GLOBAL(COUNTER, cross_site, "tocsin_http_server_cross_site_total",
+              "Writes rejected because a browser sent them for a page of another origin.");
 
 static const double duration_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
 static const double size_bounds[] = { 100, 1000, 10000, 100000, 1000000, 10000000, 100000000 };
@@ -98,12 +109,14 @@ static void measure(struct web *w, const struct web_call *c, struct str handler,
         histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
 }
 
-/* Records metrics, releases the GET slot and compresses API responses before calling the caller's
+/* Writes the audit record, records metrics, releases the GET slot and compresses API responses before calling the caller's
  * finish callback. */
 static void measured_finish(struct api_call *call)
 {
     struct web_call *c = web_call_of(call);
     struct web *w = c->web;
+    if (call->audited_route.n)
+        audit_write(&w->audit, call, call->audited_route);
 
     /* Only matched routes become label values, which bounds the cardinality. */
     if (c->is_v1 && call->route.route)
@@ -167,11 +180,15 @@ static void forwarded(void *call, bool ok)
 }
 
 /* Forwards the request and returns true if there is a metrics process. That process also measures
- * the request and compresses the response. */
+ * the request and compresses the response.
+ *
+ * The metrics process checks no roles. A request without a route therefore stays in this process,
+ * because the other one might parse its target differently and find a route. OPTIONS is exempt: it
+ * matches no route, and its response needs the CORS settings of the Prometheus component. */
 static bool forward(struct web_call *c)
 {
     const struct web_metrics_process *child = c->web->metrics_process;
-    if (!child)
+    if (!child || (!c->has_route && !str_eq(c->call.req->method, STR("OPTIONS"))))
         return false;
     c->handler = STR_EMPTY;
     child->forward(child->arg, &c->call, forwarded);
@@ -431,42 +448,45 @@ enum {
     EARLY = 8,             /* Also served while the storage is opening. */
 };
 static const struct api_route routes[] = {
-    { { "GET,HEAD", "/" }, handle_page, EARLY },
-    { { "GET,HEAD", "/query" }, handle_page, EARLY },
-    { { "GET,HEAD", "/alerts" }, handle_page, EARLY },
-    { { "GET,HEAD", "/rules" }, handle_page, EARLY },
-    { { "GET,HEAD", "/targets" }, handle_page, EARLY },
-    { { "GET,HEAD", "/service-discovery" }, handle_page, EARLY },
-    { { "GET,HEAD", "/alertmanager-discovery" }, handle_page, EARLY },
-    { { "GET,HEAD", "/status" }, handle_page, EARLY },
-    { { "GET,HEAD", "/tsdb-status" }, handle_page, EARLY },
-    { { "GET,HEAD", "/config" }, handle_page, EARLY },
-    { { "GET,HEAD", "/flags" }, handle_page, EARLY },
-    { { "GET,HEAD", "/assets/*path" }, handle_asset, EARLY },
-    { { "GET", "/ui/*path" }, handle_ui_page, 0 },
-    { { "GET", "/graph" }, handle_old_page, 0 },
-    { { "GET", "/classic/:page" }, handle_old_page, PROMETHEUS },
-    { { "GET", "/new/:page" }, handle_old_page, PROMETHEUS },
+    { { "GET,HEAD", "/" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/query" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/alerts" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/rules" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/targets" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/service-discovery" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/alertmanager-discovery" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/status" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/tsdb-status" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/config" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/flags" }, handle_page, ACCESS_READ, EARLY },
+    { { "GET,HEAD", "/assets/*path" }, handle_asset, ACCESS_READ, EARLY },
+    { { "GET", "/ui/*path" }, handle_ui_page, ACCESS_READ, 0 },
+    { { "GET", "/graph" }, handle_old_page, ACCESS_READ, 0 },
+    { { "GET", "/classic/:page" }, handle_old_page, ACCESS_READ, PROMETHEUS },
+    { { "GET", "/new/:page" }, handle_old_page, ACCESS_READ, PROMETHEUS },
     /* These two routes also work without the Alertmanager component. */
-    { { "GET", "/api/v2/tocsin/session" }, api_get_session, 0 },
-    { { "GET", "/api/v2/tocsin/flags" }, handle_flags, 0 },
-    { { "GET", "/favicon.ico" }, handle_not_found, 0 },
-    { { "GET", "/metrics" }, handle_metrics, EARLY },
-    { { "GET", "/version" }, handle_version, PROMETHEUS },
-    { { "GET", "/federate" }, handle_federate, PROMETHEUS },
-    { { "POST", "/-/reload" }, handle_reload, 0 },
-    { { "PUT", "/-/reload" }, handle_reload, LIFECYCLE },
-    { { "POST,PUT", "/-/quit" }, handle_quit, LIFECYCLE },
-    { { "GET", "/-/reload" }, reject_get, PROMETHEUS },
-    { { "GET", "/-/quit" }, reject_get, PROMETHEUS },
-    { { "GET,HEAD", "/-/healthy" }, handle_healthy, EARLY },
-    { { "GET,HEAD", "/-/ready" }, handle_ready, EARLY },
-    { { "GET,POST", "/debug/*path" }, handle_not_found, 0 },
-    { { "GET", "/api/v1/status" }, handle_v1_gone, ALERTMANAGER_ONLY },
-    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ALERTMANAGER_ONLY },
-    { { "GET,POST", "/api/v1/alerts" }, handle_v1_gone, ALERTMANAGER_ONLY },
-    { { "GET,POST", "/api/v1/silences" }, handle_v1_gone, ALERTMANAGER_ONLY },
-    { { "GET,DELETE", "/api/v1/silence/:id" }, handle_v1_gone, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v2/tocsin/session" }, api_get_session, ACCESS_READ, 0 },
+    { { "GET", "/api/v2/tocsin/flags" }, handle_flags, ACCESS_READ, 0 },
+    { { "GET", "/favicon.ico" }, handle_not_found, ACCESS_READ, 0 },
+    { { "GET", "/metrics" }, handle_metrics, ACCESS_READ, EARLY },
+    { { "GET", "/version" }, handle_version, ACCESS_READ, PROMETHEUS },
+    { { "GET", "/federate" }, handle_federate, ACCESS_READ, PROMETHEUS },
+    { { "POST", "/-/reload" }, handle_reload, ACCESS_ADMIN, 0 },
+    { { "PUT", "/-/reload" }, handle_reload, ACCESS_ADMIN, LIFECYCLE },
+    { { "POST,PUT", "/-/quit" }, handle_quit, ACCESS_ADMIN, LIFECYCLE },
+    { { "GET", "/-/reload" }, reject_get, ACCESS_READ, PROMETHEUS },
+    { { "GET", "/-/quit" }, reject_get, ACCESS_READ, PROMETHEUS },
+    { { "GET,HEAD", "/-/healthy" }, handle_healthy, ACCESS_PROBE, EARLY },
+    { { "GET,HEAD", "/-/ready" }, handle_ready, ACCESS_PROBE, EARLY },
+    { { "GET,POST", "/debug/*path" }, handle_not_found, ACCESS_READ, 0 },
+    { { "GET", "/api/v1/status" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/alerts" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/alerts" }, handle_v1_gone, ACCESS_SEND, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/silences" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/silences" }, handle_v1_gone, ACCESS_SILENCE, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/silence/:id" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
+    { { "DELETE", "/api/v1/silence/:id" }, handle_v1_gone, ACCESS_SILENCE, ALERTMANAGER_ONLY },
 };
 
 static bool route_is_enabled(const struct web *w, bool early, unsigned flags)
@@ -478,6 +498,17 @@ static bool route_is_enabled(const struct web *w, bool early, unsigned flags)
     if ((flags & ALERTMANAGER_ONLY) && w->v1)
         return false;
     return !(flags & LIFECYCLE) || w->v1 || w->lifecycle_enabled;
+}
+
+/* Outside the APIs, an escaped slash separates path segments. */
+static struct str unescaped(struct arena *a, struct str path)
+{
+    struct buf decoded = { 0 };
+    struct err ignored = { 0 };
+    if (http_path_unescape(&decoded, path, &ignored))
+        path = arena_str(a, buf_view(&decoded));
+    buf_deinit(&decoded);
+    return path;
 }
 
 /* Looks up the path in the route table and calls its handler. Returns false, without responding, if
@@ -493,17 +524,13 @@ static bool dispatch_route(struct web_call *c, struct str path, bool early,
     for (size_t i = 0; i < ARRAY_LEN(routes); i++)
         if (route_is_enabled(c->web, early, routes[i].flags))
             enabled[table.count++] = routes[i];
-    struct buf decoded = { 0 }; /* Outside the APIs, an escaped slash separates path segments. */
-    struct err ignored = { 0 };
-    if (http_path_unescape(&decoded, path, &ignored))
-        path = arena_str(call->req->arena, buf_view(&decoded));
-    buf_deinit(&decoded);
 
-    *found = http_route(table, call->req->method, path, call->req->arena, &call->route);
+    struct arena *a = call->req->arena;
+    *found = http_route(table, call->req->method, unescaped(a, path), a, &call->route);
     if (*found != HTTP_ROUTE_FOUND)
         return false;
     c->handler = str_c(call->route.route->pattern);
-    api_call_route(call)->handle(call);
+    api_call_dispatch(call);
     return true;
 }
 
@@ -571,7 +598,58 @@ static void handle_ruler(struct web_call *c, struct str path)
     api_v1_handle_ruler(&c->call, str_from(path, str_find(path, root) + root.n));
 }
 
+static bool runs_v1(const struct web *w)
+{
+    return w->v1 != NULL;
+}
+
+static bool runs_v2(const struct web *w)
+{
+    return w->api != NULL;
+}
+
+static bool runs_ruler(const struct web *w)
+{
+    return w->metrics_process ? w->metrics_process->has_ruler_api : w->v1 && w->v1->client_rules;
+}
+
+/* The APIs, each of which has its own route table below its path. */
+static const struct mounted_api {
+    struct str path;
+    void (*handle)(struct web_call *c, struct str path);
+    bool (*runs)(const struct web *w);
+    struct http_routes (*routes)(void);
+
+    /* Replaces the plain lookup in the table if the API has matching rules of its own. */
+    enum http_route_result (*find_route)(const struct http_request *req, struct str path,
+                                         struct http_route_match *match);
+} apis[] = {
+    { STR_INIT("/api/v1"), handle_v1, runs_v1, api_v1_routes, NULL },
+    { STR_INIT("/api/v2"), handle_v2, runs_v2, api_v2_routes, api_v2_find_route },
+    { STR_INIT("/config/v1"), handle_ruler, runs_ruler, api_v1_ruler_routes, NULL },
+    /* mimirtool uses Mimir's default prefix. */
+    { STR_INIT("/prometheus/config/v1"), handle_ruler, runs_ruler, api_v1_ruler_routes, NULL },
+};
+
+void web_visit_routes(void (*visit)(void *arg, struct str base, const struct api_route *route),
+                      void *arg)
+{
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++)
+        visit(arg, STR_EMPTY, &routes[i]);
+    for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
+        const struct http_routes table = apis[i].routes();
+        for (size_t k = 0; k < table.count; k++)
+            visit(arg, apis[i].path, (const struct api_route *)table.entries + k);
+    }
+}
+
 /* ---- Path normalization ---- */
+
+/* Returns true if the path continues with a slash after the prefix. */
+static bool is_below(struct str path, struct str prefix)
+{
+    return str_starts(path, prefix) && path.n > prefix.n && path.p[prefix.n] == '/';
+}
 
 /* Extracts the path from the request target, which may be an absolute URL. Returns false if it has
  * no path. */
@@ -605,7 +683,7 @@ static struct str cleaned(struct arena *a, struct str path)
 /* Redirects "/" to the prefix. As upstream, this route exists only for GET. */
 static void redirect_to_prefix(struct web_call *c)
 {
-    static const struct api_route front[] = { { { "GET", "/" }, NULL, 0 } };
+    static const struct api_route front[] = { { { "GET", "/" }, NULL, ACCESS_READ, 0 } };
     struct api_call *call = &c->call;
     enum http_route_result found =
         http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
@@ -624,7 +702,7 @@ static bool strip_prefix(struct web_call *c, struct str *path)
     struct str prefix = c->web->prefix;
     if (prefix.n == 0)
         return true;
-    if (str_starts(*path, prefix) && path->n > prefix.n && path->p[prefix.n] == '/') {
+    if (is_below(*path, prefix)) {
         *path = str_from(*path, prefix.n);
         return true;
     }
@@ -662,16 +740,6 @@ static bool find_path(struct web_call *c, struct str *path)
     return strip_prefix(c, path);
 }
 
-/* Prevents cross-site request forgery: another site must not create silences as the authenticated
- * user. Browsers report the request's origin in Sec-Fetch-Site. */
-static bool is_cross_site(const struct web_call *c)
-{
-    const struct http_request *req = c->call.req;
-    return c->call.user.n && !str_eq(req->method, STR("GET")) &&
-           !str_eq(req->method, STR("HEAD")) &&
-           str_eq(http_request_header(req, STR("Sec-Fetch-Site")), STR("cross-site"));
-}
-
 /* Routes a request after startup has completed. */
 static void handle_open(struct web_call *c)
 {
@@ -682,20 +750,8 @@ static void handle_open(struct web_call *c)
     if (!find_path(c, &path))
         return;
 
-    const bool has_ruler_api =
-        w->metrics_process ? w->metrics_process->has_ruler_api : w->v1 && w->v1->client_rules;
-    struct {
-        struct str path;
-        void (*handle)(struct web_call *c, struct str path);
-        bool runs;
-    } apis[] = { { STR("/api/v1"), handle_v1, w->v1 != NULL },
-                 { STR("/api/v2"), handle_v2, w->api != NULL },
-                 { STR("/config/v1"), handle_ruler, has_ruler_api },
-                 /* mimirtool uses Mimir's default prefix. */
-                 { STR("/prometheus/config/v1"), handle_ruler, has_ruler_api } };
-
     for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
-        if (!apis[i].runs || !str_starts(path, apis[i].path))
+        if (!apis[i].runs(w) || !str_starts(path, apis[i].path))
             continue;
         if (path.n == apis[i].path.n) {
             redirect(
@@ -716,6 +772,88 @@ static void handle_open(struct web_call *c)
         http_respond_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
         api_finish(&c->call);
     }
+}
+
+/* ---- Authorization ---- */
+
+/* Returns the route that the request addresses and sets *base to the path of its API, or returns
+ * NULL. It reads no field of w that changes during startup. */
+static const struct api_route *find_declared_route(const struct web *w, struct api_call *call,
+                                                   struct str *base)
+{
+    const struct http_request *req = call->req;
+    struct err ignored = { 0 };
+    struct str raw, path;
+    if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, &path, &ignored) ||
+        !is_below(path, w->prefix))
+        return NULL;
+    path = str_from(path, w->prefix.n);
+
+    struct http_route_match match = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(apis) && !match.route; i++) {
+        if (!is_below(path, apis[i].path))
+            continue;
+        const struct str rest = str_from(path, apis[i].path.n);
+        *base = apis[i].path;
+        if (apis[i].find_route)
+            (void)apis[i].find_route(req, rest, &match);
+        else
+            (void)http_route_exact(apis[i].routes(), req->method, rest, req->arena, &match);
+    }
+    if (!match.route) {
+        *base = STR_EMPTY;
+        (void)http_route_exact(HTTP_ROUTES(routes), req->method, unescaped(req->arena, path),
+                               req->arena, &match);
+    }
+    return (const struct api_route *)(const void *)match.route;
+}
+
+/* Determines the author of the call and whether it is audited. Returns its route, or NULL. */
+static const struct api_route *classify(const struct web *w, struct api_call *call)
+{
+    struct str base = STR_EMPTY;
+    const struct api_route *route = find_declared_route(w, call, &base);
+    if (route && audit_is_required(&call->access, route->role))
+        call->audited_route =
+            arena_printf(call->req->arena, "%.*s%s", STR_ARG(base), route->at.pattern);
+
+    call->user = access_has_roles(&call->access) ? call->access.identity.name
+                                                 : proxy_auth_user(&w->login, call->req);
+    return route;
+}
+
+/* Returns true if the request may proceed, and otherwise responds. A request without a route runs no
+ * handler. It gets a redirect, an error or the response to OPTIONS, for which any role suffices. */
+static bool authorize(struct web_call *c)
+{
+    struct api_call *call = &c->call;
+    const struct api_route *route = classify(c->web, call);
+    const unsigned roles = route ? route->role : ACCESS_ALL_ROLES;
+    c->has_route = route != NULL;
+    if (!access_permits(&call->access, roles)) {
+        counter_add_shared(&denied, 1);
+        access_respond_denied(&call->access, roles, call->res);
+        api_finish(call);
+        return false;
+    }
+
+    const bool is_write = route && route->role != ACCESS_READ && route->role != ACCESS_PROBE;
+    if (is_write && access_is_cross_site(&call->access, call->req, c->web->origin)) {
+        counter_add_shared(&cross_site, 1);
+        return api_respond_error(call, 403,
+                                 STR("Cross-site requests are not allowed. To allow this origin, "
+                                     "add it to allowed_origins in the web configuration."));
+    }
+    return true;
+}
+
+void web_audit_rejection(struct web *w, struct api_call *call)
+{
+    if (!call->access.policy || !call->access.policy->audit_log)
+        return;
+    (void)classify(w, call);
+    if (call->audited_route.n)
+        audit_write(&w->audit, call, call->audited_route);
 }
 
 /* ---- Startup ---- */
@@ -821,9 +959,6 @@ void web_handle(struct web *w, struct web_call *c)
     c->call.finish = measured_finish;
 
     http_request_params(c->call.req, &c->call.params);
-    c->call.user = proxy_auth_user(&w->login, c->call.req);
-    if (is_cross_site(c))
-        respond_text(&c->call, 403, STR("Cross-site requests are not allowed."));
-    else
+    if (w->is_metrics_process || authorize(c))
         route_request(c);
 }

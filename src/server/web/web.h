@@ -1,4 +1,4 @@
-/* The HTTP router in front of the APIs. It handles the route prefix, lifecycle endpoints, /metrics,
+/* The HTTP router in front of the APIs. It handles authorization, the route prefix, lifecycle endpoints, /metrics,
  * the web UI, the limit on concurrent GET requests, compression and request metrics. It performs no
  * I/O: it turns a request value into a response value.
  *
@@ -16,6 +16,7 @@
 #include "base/str.h"
 #include "io/http/proxy_auth.h"
 #include "server/api/api.h"
+#include "server/web/audit.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -42,7 +43,7 @@ extern const size_t web_prometheus_metrics_count;
 
 struct web;
 
-/* One request. The caller allocates it in the request's arena and sets req, res, the times, finish
+/* One request. The caller allocates it in the request's arena and sets req, res, access, the times, finish
  * and carrier in `call`. */
 struct web_call {
     struct api_call call;
@@ -50,6 +51,7 @@ struct web_call {
     struct web *web;
     struct stopwatch watch;
     struct str handler;    /* The value of the handler label in metrics. */
+    bool has_route;        /* Authorization has found a route for the request. */
     bool counted;          /* Whether the request holds a GET concurrency slot. */
     bool is_api;           /* API responses are excluded from the Alertmanager size histogram. */
     bool is_v1;            /* For /api/v1, the handler label comes from the matched route. */
@@ -84,7 +86,9 @@ struct web {
     struct api *control;
     struct api_v1 *v1;       /* The Prometheus component, or NULL if it does not run. */
     struct str prefix;       /* The route prefix: empty, or of the form "/x". */
-    struct proxy_auth login; /* Identifies the user from the header of an authenticating proxy. */
+    struct str origin;       /* The origin of the external URL, such as "https://host", or empty. */
+    struct proxy_auth login; /* --web.user-header, which names the author while roles are off. */
+    struct audit_log audit;
 
     /* The maximum number of concurrent GET requests to /api/v2. It must be positive. */
     int get_limit;
@@ -120,6 +124,15 @@ struct str web_prefix(struct arena *a, struct str flag);
 /* Routes a request. The call's finish callback runs exactly once, possibly later on another thread.
  */
 void web_handle(struct web *w, struct web_call *c);
+
+/* Writes the audit record, if one is due, for a request that the HTTP server has rejected. The caller
+ * sets req, res, access and now in the call. May be called on any thread. */
+void web_audit_rejection(struct web *w, struct api_call *call);
+
+/* Calls visit for each entry of all route tables. The entry's pattern is relative to base, which is
+ * a path such as "/api/v2" or empty. The reference and the test of the roles derive from this. */
+void web_visit_routes(void (*visit)(void *arg, struct str base, const struct api_route *route),
+                      void *arg);
 
 /* Marks startup as complete and handles the waiting requests. */
 void web_open(struct web *w);

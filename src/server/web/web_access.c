@@ -32,7 +32,8 @@ struct web_access {
     uint8_t digest[SHA256_BYTES]; /* The hash of the text that was read last. */
     struct http_auth *guard;
     struct tls_server *tls;
-    atomic_bool guarded; /* Whether requests need a password or a certificate. */
+    atomic_bool guarded; /* Whether requests need credentials. */
+    atomic_bool has_roles;
 
     /* Fixed at startup, because a listener cannot switch between HTTP and HTTPS. */
     bool tls_enabled;
@@ -58,7 +59,8 @@ static struct http_auth *make_guard(struct arena *arena, const struct web_config
                                                    .headers = headers,
                                                    .headers_count = c->http.headers.n,
                                                    .rate_interval_ns = c->rate_limit.interval_ns,
-                                                   .rate_burst = (uint64_t)c->rate_limit.burst });
+                                                   .rate_burst = (uint64_t)c->rate_limit.burst,
+                                                   .policy = c->access });
 }
 
 /* Adds the file name and the hints of the last load to an error. The result is only for the
@@ -91,19 +93,25 @@ static bool load(struct web_access *a, struct str text, struct http_auth **guard
                      "client certificates are required, but the listener was opened without TLS; a "
                      "restart is needed");
 
+    if (ok && !c.access.control && atomic_load(&a->has_roles))
+        ok = err_set(err, ERR_INVALID,
+                     "access_control is missing; a restart is needed to disable roles");
+
     if (ok && c.tls_enabled)
         ok = (*tls = web_tls_load(a->fs, &c.tls, err)) != NULL;
     if (ok) {
         *guard = make_guard(&arena, &c);
-        atomic_store(&a->guarded, c.users.n > 0 || certificates);
+        atomic_store(&a->guarded, c.users.n > 0 || certificates || c.access.control);
+        atomic_store(&a->has_roles, c.access.control != NULL);
     }
 
     for (size_t i = 0; !ok && i < notices.n; i++)
         if (notices.v[i].kind == NOTICE_HINT)
             buf_printf(&a->hints, "; %.*s", STR_ARG(notices.v[i].text));
-    for (size_t i = 0; ok && !a->warned_http2 && i < notices.n; i++)
-        log_warn("Ignoring setting in the web configuration", LOG_STR("file", path),
-                 LOG_INT("line", notices.v[i].line), LOG_STR("notice", notices.v[i].text));
+    for (size_t i = 0; ok && i < notices.n; i++)
+        if (!a->warned_http2 || notices.v[i].kind == NOTICE_WARNING)
+            log_warn("Ignoring setting in the web configuration", LOG_STR("file", path),
+                     LOG_INT("line", notices.v[i].line), LOG_STR("notice", notices.v[i].text));
     a->warned_http2 = true;
     notices_deinit(&notices);
     arena_deinit(&arena);
@@ -243,6 +251,11 @@ bool web_access_requires_auth(const struct web_access *a)
     return atomic_load(&a->guarded);
 }
 
+bool web_access_has_roles(const struct web_access *a)
+{
+    return atomic_load(&a->has_roles);
+}
+
 struct http_auth_hooks web_access_hooks(struct web_access *a)
 {
     if (a->path.n == 0)
@@ -262,9 +275,18 @@ void web_access_serve(void *web, struct http_exchange *x)
     struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
     c->call = (struct api_call){ .req = &x->request,
                                  .res = &x->response,
+                                 .access = x->access,
                                  .carrier = x,
                                  .finish = finish,
                                  .now = clock_wall(),
                                  .cluster_now = clock_cluster() };
     web_handle(web, c);
+}
+
+void web_access_rejected(void *web, struct http_exchange *x)
+{
+    struct api_call call = {
+        .req = &x->request, .res = &x->response, .access = x->access, .now = clock_wall()
+    };
+    web_audit_rejection(web, &call);
 }

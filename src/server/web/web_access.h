@@ -3,7 +3,8 @@
  *
  * The file is checked on every request and handshake and is reloaded when it changes, so users and
  * certificates can change without a restart. If the file becomes invalid, every request fails with
- * 500 until it is fixed.
+ * 500 until it is fixed. Once a file has enabled roles, a file without them counts as invalid, so
+ * that a truncated file cannot open the server.
  *
  * Open and close on the main thread. The other functions and the hooks may be called on any thread.
  */
@@ -27,13 +28,19 @@ void web_access_close(struct web_access *a);
 /* Returns true if the listeners use TLS. This is fixed at startup. */
 bool web_access_tls(const struct web_access *a);
 
-/* Returns true if the last loaded file requires a password or a client certificate. */
+/* Returns true if the last loaded file requires credentials. */
 bool web_access_requires_auth(const struct web_access *a);
+
+/* Returns true if the file has enabled roles. They then stay enabled until the process exits. */
+bool web_access_has_roles(const struct web_access *a);
 
 /* Returns the hooks through which the HTTP server obtains the current settings. */
 struct http_auth_hooks web_access_hooks(struct web_access *a);
 
 /* Passes an authenticated request to the router. web is a struct web. */
 void web_access_serve(void *web, struct http_exchange *x);
+
+/* Passes a request that the HTTP server has rejected to the audit log of the same router. */
+void web_access_rejected(void *web, struct http_exchange *x);
 
 #endif

@@ -2,7 +2,7 @@
  * generators. */
 #include "server/api/v1/v1_int.h"
 
-#define ROUTE_DOC(methods, path, handler, flags, summary, params)                                  \
+#define ROUTE_DOC(methods, path, handler, role, flags, summary, params)                            \
     { { (methods), (path) }, (flags), (summary), (params) },
 static const struct route_doc {
     struct http_route at;
@@ -79,12 +79,15 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
     buf_c(out, "      responses: {default: {$ref: '#/components/responses/result'}}\n");
 }
 
+/* Writes the methods of a route, preceded by its path unless the previous route has the same one. */
 static void write_route(struct buf *out, const struct route_doc *n)
 {
     struct str methods = str_c(n->at.methods), pattern = str_c(n->at.pattern), method;
-    buf_c(out, "  ");
-    write_path(out, pattern, false);
-    buf_c(out, ":\n");
+    if (n == route_docs || !str_eq(str_c(n[-1].at.pattern), pattern)) {
+        buf_c(out, "  ");
+        write_path(out, pattern, false);
+        buf_c(out, ":\n");
+    }
     while (str_split(&methods, ',', &method))
         write_method(out, method, pattern, n->summary, str_c(n->params));
 }

@@ -49,27 +49,8 @@ static void handle_ruler_request(struct api_call *c)
     buf_deinit(&yaml);
 }
 
-/* Detects cross-site requests. Rules are accepted with any media type, so a browser posts them
- * without a preflight request. Browsers send Sec-Fetch-Site over TLS; otherwise Origin is compared
- * with Host. */
-static bool is_cross_site(const struct http_request *req)
-{
-    struct str site = http_request_header(req, STR("Sec-Fetch-Site")),
-               origin = http_request_header(req, STR("Origin"));
-    if (site.n)
-        return !str_eq(site, STR("same-origin")) && !str_eq(site, STR("none"));
-    size_t at = str_find(origin, STR("://"));
-    return origin.n && (at == STR_NPOS || !str_eq_nocase(str_from(origin, at + strlen("://")),
-                                                         http_request_header(req, STR("Host"))));
-}
-
 void v1_ruler(struct api_call *c)
 {
-    if (str_eq(c->req->method, STR("POST")) && is_cross_site(c->req)) {
-        v1_error(c, 403, "forbidden", "cross-site requests may not set rules");
-        return;
-    }
-
     for (size_t i = 0; i < c->route.params_count; i++) {
         if (!is_local(c->route.params[i].value)) {
             v1_error(c, 500, "server_error", "invalid %s: path traversal not allowed",

@@ -85,6 +85,8 @@ static void on_stored(struct api_op *op)
         return;
     }
 
+    api_audit_detail(call, "silence_id", str_of(op->id_out, SILENCE_ID_TEXT));
+
     struct json_writer writer;
     api_body_begin(call, &writer);
     jw_object(&writer);
@@ -141,6 +143,17 @@ static void on_alerts(struct api_op *op)
     api_submit(call, API_SILENCE_SET, on_stored);
 }
 
+static void audit_request(struct api_call *call, const struct ack_request *request)
+{
+    struct buf list = { 0 };
+    for (size_t i = 0; i < request->alerts_count; i++) {
+        buf_c(&list, i ? "," : "");
+        fingerprint_write(&list, request->alerts[i]);
+    }
+    api_audit_detail(call, "comment", request->comment);
+    api_audit_detail(call, "fingerprints", arena_str_take(call->req->arena, &list));
+}
+
 void api_post_acks(struct api_call *call)
 {
     struct ack_call *state = ARENA_NEW(call->req->arena, struct ack_call);
@@ -150,6 +163,8 @@ void api_post_acks(struct api_call *call)
         return;
     }
 
+    if (call->audited_route.n)
+        audit_request(call, &state->request);
     if (call->user.n)
         state->request.created_by = call->user;
     if (state->request.created_by.n == 0) {

@@ -6,6 +6,7 @@
 #include "base/json/writer.h"
 #include "model/matcher_json.h"
 #include "server/api/silence_decode.h"
+#include "server/api/silence_policy.h"
 
 #define CHUNK_BYTES (48 * 1024)
 
@@ -173,9 +174,32 @@ static void set_done(struct api_op *q)
         return;
     }
 
+    api_audit_detail(c, "silence_id",
+                     arena_printf(c->req->arena, "%.*s", SILENCE_ID_TEXT, q->id_out));
     struct str body =
         arena_printf(c->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, q->id_out);
     api_respond_json(c, 200, body);
+}
+
+static struct str format_time(struct arena *arena, struct wire_time t)
+{
+    struct buf text = { 0 };
+    rfc3339_write_ms(&text, t);
+    return arena_str_take(arena, &text);
+}
+
+static void audit_silence(struct api_call *c, const struct silence_spec *spec)
+{
+    struct arena *arena = c->req->arena;
+    struct buf matchers = { 0 };
+    for (size_t i = 0; i < spec->sets_count; i++)
+        matchers_write(&matchers, &spec->sets[i]);
+
+    api_audit_detail(c, "comment", spec->comment);
+    api_audit_detail(c, "previous_id", spec->id);
+    api_audit_detail(c, "matchers", arena_str_take(arena, &matchers));
+    api_audit_detail(c, "ends_at", format_time(arena, spec->ends_at));
+    api_audit_detail(c, "starts_at", format_time(arena, spec->starts_at));
 }
 
 void api_post_silences(struct api_call *c)
@@ -186,7 +210,13 @@ void api_post_silences(struct api_call *c)
         api_respond_rejection(c, &rejection);
         return;
     }
-    if (!silence_check_times(&c->op.silence_spec, c->cluster_now, &err)) {
+
+    const struct silence_spec *spec = &c->op.silence_spec;
+    const struct access_policy *policy = c->access.policy;
+    if (c->audited_route.n)
+        audit_silence(c, spec);
+    if (!silence_check_times(spec, c->cluster_now, &err) ||
+        (policy && !silence_policy_check(&policy->silences, spec, c->cluster_now, &err))) {
         api_respond_string(c, 400, err_text(&err));
         return;
     }
@@ -211,5 +241,6 @@ static void expire_done(struct api_op *q)
 void api_delete_silence(struct api_call *c)
 {
     c->op.id = http_route_param(&c->route, STR("silenceID"));
+    api_audit_detail(c, "silence_id", c->op.id);
     api_submit(c, API_SILENCE_EXPIRE, expire_done);
 }

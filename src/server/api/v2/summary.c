@@ -2,7 +2,7 @@
  * few hundred groups take a few kilobytes. The UI therefore loads group summaries first and
  * requests a group's alerts when the user opens it.
  *
- * - GET session returns the running components and the authenticated user.
+ * - GET session returns the running components, the authenticated user and the user's roles.
  * - GET flags returns flag values and defaults.
  * - GET groups?filter=&search=&by= returns, for each group, the counts by state, the common labels
  *   and the number of values of the other labels.
@@ -665,6 +665,11 @@ void api_get_session(struct api_call *c)
         jw_str(&w, user);
     else
         jw_null(&w);
+    jw_key_array(&w, STR("roles"));
+    for (unsigned role = ACCESS_READ; role <= ACCESS_ADMIN; role <<= 1)
+        if (access_permits(&c->access, role))
+            jw_str(&w, access_role_name((enum access_role)role));
+    jw_array_end(&w);
     jw_object_end(&w);
     api_body_end(c);
 }

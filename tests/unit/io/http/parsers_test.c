@@ -224,7 +224,7 @@ static void login(void)
     const struct http_request req = {
         .peer = word(2), .headers = headers, .headers_count = 2, .arena = scenario_arena()
     };
-    struct proxy_auth l = { .from_count = PROXY_AUTH_NETWORKS_MAX };
+    struct proxy_auth l = { .from.n = PROXY_AUTH_NETWORKS_MAX };
     struct err err = { 0 };
     if (proxy_auth_init(&l, STR("U"), scenario_has("nowhere") ? (struct str){ 0 } : word(1), &err))
         scenario_print("[%s]", shown(proxy_auth_user(&l, &req)));

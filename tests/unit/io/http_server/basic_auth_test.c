@@ -117,12 +117,13 @@ static void correct_basic_auth_password_is_hashed_only_once(void **state)
     struct http_request req = { .headers = &h, .headers_count = 1, .arena = &a };
     struct password_check t;
     struct fixture f;
-    assert_int_equal(basic_auth_check(g, &req, 0, &t), BASIC_AUTH_VERIFY_PASSWORD);
+    const struct request_facts facts = { 0 };
+    assert_int_equal(basic_auth_check(g, &req, &facts, 0, &t), BASIC_AUTH_VERIFY_PASSWORD);
     assert_true(t.known_user);
     start(&f, &(struct http_auth_spec){ .users = &alice, .users_count = 1 });
     expect(&f, GOOD, "HTTP/1.1 200 ");
-    assert_int_equal(basic_auth_check(f.guard, &req, 0, &t), BASIC_AUTH_PASS);
-    assert_int_equal(basic_auth_check(g, &req, 0, &t), BASIC_AUTH_VERIFY_PASSWORD);
+    assert_int_equal(basic_auth_check(f.guard, &req, &facts, 0, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 0, &t), BASIC_AUTH_VERIFY_PASSWORD);
     stop(&f);
     http_auth_release(g);
     arena_deinit(&a);
@@ -190,13 +191,14 @@ static void http_rate_limit_refills_over_time(void **state)
     struct http_auth *g =
         http_auth_new(&(struct http_auth_spec){ .rate_interval_ns = 1000, .rate_burst = 2 });
     struct http_request req = { 0 };
+    const struct request_facts facts = { 0 };
     struct password_check t;
-    assert_int_equal(basic_auth_check(g, &req, 5000, &t), BASIC_AUTH_PASS);
-    assert_int_equal(basic_auth_check(g, &req, 5000, &t), BASIC_AUTH_PASS);
-    assert_int_equal(basic_auth_check(g, &req, 5000, &t), BASIC_AUTH_RATE_LIMITED);
-    assert_int_equal(basic_auth_check(g, &req, 5999, &t), BASIC_AUTH_RATE_LIMITED);
-    assert_int_equal(basic_auth_check(g, &req, 6001, &t), BASIC_AUTH_PASS);
-    assert_int_equal(basic_auth_check(g, &req, 6002, &t), BASIC_AUTH_RATE_LIMITED);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 5000, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 5000, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 5000, &t), BASIC_AUTH_RATE_LIMITED);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 5999, &t), BASIC_AUTH_RATE_LIMITED);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 6001, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, &facts, 6002, &t), BASIC_AUTH_RATE_LIMITED);
     http_auth_release(g);
 }
 

@@ -1,0 +1,277 @@
+/* Maps credentials to roles, and decides whether a request is permitted. The lists of a policy are
+ * searched linearly, because the size of the web configuration file bounds them. */
+#include "io/http/access.h"
+
+#include "base/crypto/aead.h"
+#include "io/http/router.h"
+
+struct str access_role_name(enum access_role role)
+{
+    switch (role) {
+    case ACCESS_READ:
+        return STR("read");
+    case ACCESS_SEND:
+        return STR("send");
+    case ACCESS_SILENCE:
+        return STR("silence");
+    case ACCESS_ADMIN:
+        return STR("admin");
+    case ACCESS_PROBE:
+        return STR("probe");
+    }
+    return STR_EMPTY;
+}
+
+unsigned access_role_parse(struct str name)
+{
+    for (unsigned role = ACCESS_READ; role <= ACCESS_ADMIN; role <<= 1)
+        if (str_eq(access_role_name((enum access_role)role), name))
+            return role;
+    return 0;
+}
+
+struct str access_method_name(enum access_method method)
+{
+    static const struct str names[] = {
+        [ACCESS_BY_NOTHING] = STR_INIT("none"), [ACCESS_BY_PASSWORD] = STR_INIT("password"),
+        [ACCESS_BY_TOKEN] = STR_INIT("token"),  [ACCESS_BY_CERTIFICATE] = STR_INIT("certificate"),
+        [ACCESS_BY_PROXY] = STR_INIT("proxy"),
+    };
+    return names[method];
+}
+
+/* ---- Copying ---- */
+
+static struct str_list copy_strings(struct arena *arena, struct str_list list)
+{
+    struct str *copy = arena_alloc_array(arena, list.n, sizeof *copy);
+    for (size_t i = 0; i < list.n; i++)
+        copy[i] = arena_str(arena, list.v[i]);
+    return (struct str_list){ list.v ? copy : NULL, list.n };
+}
+
+static struct access_grant *copy_grants(struct arena *arena, const struct access_grant *grants,
+                                        size_t count)
+{
+    struct access_grant *copy = arena_alloc_array(arena, count, sizeof *copy);
+    for (size_t i = 0; i < count; i++) {
+        copy[i] = grants[i];
+        copy[i].name = arena_str(arena, grants[i].name);
+    }
+    return copy;
+}
+
+static struct access_proxy *copy_proxy(struct arena *arena, const struct access_proxy *proxy)
+{
+    struct access_proxy *copy = ARENA_NEW(arena, struct access_proxy);
+    *copy = *proxy;
+    copy->trust.header = arena_str(arena, proxy->trust.header);
+    copy->groups_header = arena_str(arena, proxy->groups_header);
+    copy->users = copy_grants(arena, proxy->users, proxy->users_count);
+    copy->groups = copy_grants(arena, proxy->groups, proxy->groups_count);
+    return copy;
+}
+
+static struct access_control *copy_control(struct arena *arena,
+                                           const struct access_control *control)
+{
+    struct access_control *copy = ARENA_NEW(arena, struct access_control);
+    *copy = *control;
+    copy->users = copy_grants(arena, control->users, control->users_count);
+    copy->tokens = copy_grants(arena, control->tokens, control->tokens_count);
+    copy->certificates = copy_grants(arena, control->certificates, control->certificates_count);
+    copy->proxy = control->proxy ? copy_proxy(arena, control->proxy) : NULL;
+    return copy;
+}
+
+struct access_policy access_policy_copy(struct arena *arena, const struct access_policy *policy)
+{
+    struct access_policy copy = *policy;
+    copy.control = policy->control ? copy_control(arena, policy->control) : NULL;
+    copy.silences.required_matchers = copy_strings(arena, policy->silences.required_matchers);
+    copy.allowed_origins = copy_strings(arena, policy->allowed_origins);
+    return copy;
+}
+
+/* ---- Authentication ---- */
+
+/* Builds an identity, and adds the roles that the configured ones imply. */
+static struct access_identity identity_of(const struct access_policy *policy,
+                                          enum access_method method, struct str name,
+                                          unsigned roles)
+{
+    if (roles & ACCESS_ADMIN)
+        roles |= ACCESS_ALL_ROLES;
+    if (roles || policy->unauthenticated_probes)
+        roles |= ACCESS_PROBE;
+    return (struct access_identity){ method, name, roles };
+}
+
+static const struct access_grant *find_grant(const struct access_grant *grants, size_t count,
+                                             struct str name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (str_eq(grants[i].name, name))
+            return &grants[i];
+    return NULL;
+}
+
+static unsigned roles_of(const struct access_grant *grants, size_t count, struct str name)
+{
+    const struct access_grant *grant = find_grant(grants, count, name);
+    return grant ? grant->roles : 0;
+}
+
+struct access_identity access_identify_anonymous(const struct access_policy *policy)
+{
+    return identity_of(policy, ACCESS_BY_NOTHING, STR_EMPTY, 0);
+}
+
+struct access_identity access_identify_user(const struct access_policy *policy, struct str name)
+{
+    const struct access_control *control = policy->control;
+    const unsigned roles =
+        control ? roles_of(control->users, control->users_count, name) : ACCESS_ALL_ROLES;
+    return identity_of(policy, ACCESS_BY_PASSWORD, name, roles);
+}
+
+static enum access_result identify_proxy_user(const struct access_policy *policy,
+                                              const struct http_request *req,
+                                              struct access_identity *identity)
+{
+    const struct access_proxy *proxy = policy->control->proxy;
+    const struct str user = proxy_auth_user(&proxy->trust, req);
+    if (user.n == 0)
+        return ACCESS_WRONG_CREDENTIALS;
+
+    unsigned roles = proxy->default_roles | roles_of(proxy->users, proxy->users_count, user);
+    struct str groups = proxy_auth_single_header(req, proxy->groups_header), group;
+    while (str_split(&groups, ',', &group))
+        roles |= roles_of(proxy->groups, proxy->groups_count, str_trim(group));
+
+    *identity = identity_of(policy, ACCESS_BY_PROXY, user, roles);
+    return ACCESS_IDENTIFIED;
+}
+
+/* A token is long and random, so a fast hash without a salt protects it well enough. */
+static enum access_result identify_token(const struct access_policy *policy, struct str token,
+                                         struct access_identity *identity)
+{
+    uint8_t digest[SHA256_BYTES];
+    hash_sha256(token, digest);
+
+    for (size_t i = 0; token.n && i < policy->control->tokens_count; i++) {
+        const struct access_grant *grant = &policy->control->tokens[i];
+        if (crypto_equal(str_of((const char *)digest, SHA256_BYTES),
+                         str_of((const char *)grant->token.digest, SHA256_BYTES))) {
+            *identity = identity_of(policy, ACCESS_BY_TOKEN, grant->name, grant->roles);
+            return ACCESS_IDENTIFIED;
+        }
+    }
+    return ACCESS_WRONG_CREDENTIALS;
+}
+
+/* A certificate can have several names. The first entry of the configuration that matches decides.
+ */
+static enum access_result identify_certificate(const struct access_policy *policy,
+                                               struct str_list names,
+                                               struct access_identity *identity)
+{
+    for (size_t i = 0; i < policy->control->certificates_count; i++) {
+        const struct access_grant *grant = &policy->control->certificates[i];
+        if (str_list_has(&names, grant->name)) {
+            *identity = identity_of(policy, ACCESS_BY_CERTIFICATE, grant->name, grant->roles);
+            return ACCESS_IDENTIFIED;
+        }
+    }
+    return ACCESS_NO_CREDENTIALS;
+}
+
+enum access_result access_identify(const struct access_policy *policy,
+                                   const struct http_request *req,
+                                   struct str_list certificate_names,
+                                   struct access_identity *identity)
+{
+    /* The proxy comes first, because it may pass on an Authorization header that was meant for
+     * itself, and may connect with a certificate of its own. */
+    const struct access_proxy *proxy = policy->control->proxy;
+    if (proxy && proxy_auth_trusts(&proxy->trust, req) &&
+        http_request_has_header(req, proxy->trust.header))
+        return identify_proxy_user(policy, req, identity);
+
+    if (!http_request_has_header(req, STR("Authorization")))
+        return identify_certificate(policy, certificate_names, identity);
+
+    const struct str scheme = STR("Bearer ");
+    const struct str value = http_request_header(req, STR("Authorization"));
+    if (!str_eq_nocase(str_sub(value, 0, scheme.n), scheme))
+        return ACCESS_CHECK_PASSWORD;
+    return identify_token(policy, str_trim(str_from(value, scheme.n)), identity);
+}
+
+struct str access_challenge(const struct access_policy *policy)
+{
+    /* A browser asks for a password when it sees "Basic", which is useless without users. */
+    return policy->control && policy->control->users_count == 0 ? STR("Bearer") : STR("Basic");
+}
+
+/* ---- Authorization ---- */
+
+bool access_has_roles(const struct access *access)
+{
+    return access->policy && access->policy->control;
+}
+
+bool access_permits(const struct access *access, unsigned roles)
+{
+    return (access->policy ? access->identity.roles & roles : roles) != 0;
+}
+
+void access_respond_denied(const struct access *access, unsigned roles, struct http_response *res)
+{
+    if (access->policy && access->identity.method == ACCESS_BY_NOTHING) {
+        http_response_header(res, STR("WWW-Authenticate"), access_challenge(access->policy));
+        http_respond_error(res, 401, STR("Unauthorized"));
+        return;
+    }
+
+    struct buf text = { 0 };
+    const struct str role = access_role_name((enum access_role)(roles & ACCESS_ALL_ROLES));
+    if (role.n)
+        buf_printf(&text, "Forbidden: this request requires the %.*s role.", STR_ARG(role));
+    else
+        buf_c(&text, "Forbidden: the client has no role that permits this request.");
+    http_respond_error(res, 403, buf_view(&text));
+    buf_deinit(&text);
+}
+
+static bool origin_is_allowed(const struct access_policy *policy, struct str origin)
+{
+    for (size_t i = 0; policy && i < policy->allowed_origins.n; i++) {
+        const struct str allowed = policy->allowed_origins.v[i];
+        if (str_eq(allowed, STR("*")) || str_eq_nocase(allowed, origin))
+            return true;
+    }
+    return false;
+}
+
+/* Browsers send Sec-Fetch-Site only to HTTPS and loopback addresses. Elsewhere, Origin is compared
+ * with Host. A request with neither header does not come from a browser. Sources: "Fetch Metadata
+ * Request Headers" (W3C) and RFC 6454. */
+bool access_is_cross_site(const struct access *access, const struct http_request *req,
+                          struct str own_origin)
+{
+    const struct str site = http_request_header(req, STR("Sec-Fetch-Site"));
+    const struct str origin = http_request_header(req, STR("Origin"));
+    if (origin_is_allowed(access->policy, origin) ||
+        (origin.n && str_eq_nocase(origin, own_origin)))
+        return false;
+    if (site.n)
+        return !str_eq(site, STR("same-origin")) && !str_eq(site, STR("none"));
+    if (origin.n == 0)
+        return false;
+
+    const size_t separator = str_find(origin, STR("://"));
+    return separator == STR_NPOS || !str_eq_nocase(str_from(origin, separator + strlen("://")),
+                                                   http_request_header(req, STR("Host")));
+}

@@ -1,0 +1,66 @@
+/* Tests the default of the role check, and the detection of cross-site requests. The header values
+ * come from "Fetch Metadata Request Headers" (W3C). tests/e2e/roles_test.py tests the identities. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "io/http/access.h"
+
+static void route_without_a_role_is_closed_to_everyone(void **state)
+{
+    (void)state;
+    const struct access_policy policy = { 0 };
+    const struct access open = { 0 };
+    const struct access user = { &policy, access_identify_user(&policy, STR("ann")) };
+    const struct access unidentified = { .policy = &policy };
+
+    assert_true(access_permits(&open, ACCESS_ADMIN) && access_permits(&user, ACCESS_ADMIN));
+    assert_false(access_permits(&open, 0) || access_permits(&user, 0));
+    assert_false(access_permits(&unidentified, ACCESS_ALL_ROLES | ACCESS_PROBE));
+}
+
+static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *site, *origin, *allowed;
+        bool is_cross_site;
+    } cases[] = {
+        { "", "", "", false },
+        { "none", "", "", false },
+        { "same-origin", "http://proxy", "", false },
+        { "same-site", "http://sibling", "", true },
+        { "cross-site", "", "", true },
+        { "cross-site", "http://here:1", "", true },
+        { "", "http://HERE:1", "", false },
+        { "", "http://here:2", "", true },
+        { "", "null", "", true },
+        { "", "https://external", "", false },
+        { "cross-site", "https://karma", "https://karma", false },
+        { "cross-site", "https://karma:444", "https://karma", true },
+        { "cross-site", "https://any", "*", false },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct http_header headers[] = { { STR("Host"), STR("here:1") },
+                                               { STR("Sec-Fetch-Site"), str_c(cases[i].site) },
+                                               { STR("Origin"), str_c(cases[i].origin) } };
+        const struct http_request req = { .headers = headers, .headers_count = 3 };
+        const struct str allowed = str_c(cases[i].allowed);
+        const struct access_policy policy = { .allowed_origins = { &allowed, allowed.n > 0 } };
+        if (access_is_cross_site(&(struct access){ .policy = &policy }, &req,
+                                 STR("https://external")) != cases[i].is_cross_site)
+            fail_msg("case %zu", i);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(route_without_a_role_is_closed_to_everyone),
+        cmocka_unit_test(cross_site_is_detected_by_fetch_metadata_or_by_origin),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
