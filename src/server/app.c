@@ -20,7 +20,6 @@
 #include "base/regex/regex.h"
 #include "base/url/url.h"
 #include "io/http_server/http_server.h"
-#include "io/net/addr.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -426,22 +425,6 @@ static bool is_health_check(const struct http_request *req)
     return str_ends(req->path, STR("/-/healthy")) || str_ends(req->path, STR("/-/ready"));
 }
 
-/* Logs the flags that do not work as an operator who has enabled roles might expect. */
-static void warn_of_role_exceptions(const struct options *o)
-{
-    if (o->web_user_header.n)
-        log_warn("--web.user-header has no effect while roles are enabled",
-                 LOG_STR("see", STR("access_control.proxy in the web configuration")));
-
-    struct addr grpc;
-    const bool is_local = addr_parse(&grpc, o->grpc_address) && ip_is_loopback(&grpc.ip);
-    if (o->grpc_address.n && !o->grpc_client_ca_file.n && !is_local)
-        log_warn("Roles do not apply to the gRPC port: any client that reaches it can read all "
-                 "samples, rules and targets",
-                 LOG_STR("address", o->grpc_address),
-                 LOG_STR("see", STR("--grpc-server-tls-client-ca")));
-}
-
 static bool bind_listeners(struct app *a, struct err *err)
 {
     struct http_listener listeners[LISTENERS_MAX];
@@ -452,8 +435,9 @@ static bool bind_listeners(struct app *a, struct err *err)
     a->process.web = a->access = web_access_open(fs_posix(), a->o->web_config_file, err);
     if (!a->access)
         return false;
-    if (web_access_has_roles(a->access))
-        warn_of_role_exceptions(a->o);
+    if (web_access_has_roles(a->access) && a->o->web_user_header.n)
+        log_warn("--web.user-header has no effect while roles are enabled",
+                 LOG_STR("see", STR("access_control.proxy in the web configuration")));
 
     int64_t timeout_ns = a->o->web_timeout_ns > 0 ? a->o->web_timeout_ns : 0;
     struct buf shown = { 0 };

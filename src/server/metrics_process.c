@@ -2,8 +2,9 @@
  * supervisor/supervisor.h describes the other side.
  *
  * The process has no listener, reads no configuration file by itself and does not gossip. All of
- * that arrives from the main process, and only after this process has entered its sandbox. Its
- * components are:
+ * that arrives from the main process, and only after this process has entered its sandbox. The
+ * exception is the gRPC port, for which it reads the roles in the web configuration. Its components
+ * are:
  *
  * 1. The link to the main process, which delivers the configuration for opening the TSDB.
  * 2. An HTTP server for forwarded requests. It reports the progress of WAL replay.
@@ -15,6 +16,7 @@
 
 #include "base/crypto/aead.h"
 #include "base/url/url.h"
+#include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
 #include "server/supervisor/parent_link.h"
 #include "server/supervisor/protocol.h"
@@ -63,6 +65,8 @@ static bool start_listener(void *arg, struct err *err)
     struct http_url url;
     app_prepare_web(a);
     a->web.is_metrics_process = true;
+    a->process.web = a->access =
+        web_access_watch(fs_posix(), a->o->grpc_address.n ? a->o->web_config_file : STR_EMPTY);
     if (!http_url_parse(&a->arena, a->process.external_url, &url, err))
         return false;
     app_set_route_prefix(a, url.path);

@@ -70,6 +70,7 @@ struct stream {
     int32_t id;
     size_t bytes; /* The memory accounted to this stream. Used only by the loop. */
     struct buf method, request;
+    struct buf authorization; /* Empty once the headers have been checked. */
     bool handled, began;
     struct loop_call wake;
     struct mutex lock; /* guards what follows. Rank: 60 */
@@ -111,6 +112,7 @@ static void release(struct stream *st)
     if (atomic_fetch_sub(&st->count, 1) != 1)
         return;
     buf_deinit(&st->method);
+    buf_deinit(&st->authorization);
     buf_deinit(&st->request);
     buf_deinit(&st->out);
     buf_deinit(&st->status_text);
@@ -434,10 +436,39 @@ static void handle(struct stream *st)
     }
 }
 
+/* Rejects the call if the owner does not permit it. The rest of the request is then discarded. */
+static void authorize(struct stream *st)
+{
+    const struct grpc_server_options *o = &st->server->o;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct grpc_caller caller = {
+        .address = tcp_remote(st->connection->tcp)->ip,
+        .authorization = buf_view(&st->authorization),
+        .certificate_names = tcp_client_names(st->connection->tcp, &arena),
+        .is_health_check = str_eq(buf_view(&st->method), STR(HEALTH_CHECK)),
+    };
+    const char *why = "";
+    const enum grpc_status status = o->authorize(o->arg, &caller, &why);
+    arena_deinit(&arena);
+    buf_deinit(&st->authorization);
+
+    if (status != GRPC_OK) {
+        st->handled = true;
+        st->connection->calls++;
+        reject_call(st, status, why);
+    }
+}
+
+static bool is_request_head(const nghttp2_frame *frame)
+{
+    return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
+}
+
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
     struct connection *c = arg;
-    if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST)
+    if (!is_request_head(frame))
         return 0;
 
     struct stream *st = MEM_NEW(struct stream);
@@ -462,6 +493,9 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     (void)arg;
     if (st && str_eq(key, STR(":path")) && st->method.n == 0)
         buf_str(&st->method, text);
+    if (st && st->server->o.authorize && is_request_head(frame) &&
+        str_eq(key, STR("authorization")) && st->authorization.n == 0)
+        buf_str(&st->authorization, text);
     if (st && str_eq(key, STR("grpc-timeout")))
         st->pub.timeout_ms = read_timeout(text);
     return 0;
@@ -490,10 +524,24 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
                  (frame->hd.flags & NGHTTP2_FLAG_END_STREAM);
     struct stream *st = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     (void)arg;
+    if (st && st->server->o.authorize && is_request_head(frame))
+        authorize(st);
     if (st && whole)
         handle(st);
     if (st)
         count_bytes(st);
+    return 0;
+}
+
+/* Closes a stream whose response has ended before its request, as RFC 9113, section 8.1 describes.
+ * A rejected client then stops sending, and its connection can be evicted. */
+static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
+{
+    (void)arg;
+    if (frame->hd.type == NGHTTP2_HEADERS && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) &&
+        nghttp2_session_get_stream_remote_close(session, frame->hd.stream_id) == 0)
+        nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
+                                  NGHTTP2_NO_ERROR);
     return 0;
 }
 
@@ -574,6 +622,7 @@ static void make_session(struct connection *c)
     nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(calls, on_data);
     nghttp2_session_callbacks_set_on_frame_recv_callback(calls, on_frame);
+    nghttp2_session_callbacks_set_on_frame_send_callback(calls, on_frame_sent);
     nghttp2_session_callbacks_set_on_stream_close_callback(calls, on_stream_close);
     failed = nghttp2_session_server_new(&c->session, calls, c);
     ASSERT(!failed);

@@ -25,11 +25,13 @@ enum grpc_status { /* those that are used here */
                    GRPC_UNKNOWN = 2,
                    GRPC_INVALID_ARGUMENT = 3,
                    GRPC_DEADLINE_EXCEEDED = 4,
+                   GRPC_PERMISSION_DENIED = 7,
                    GRPC_RESOURCE_EXHAUSTED = 8,
                    GRPC_ABORTED = 10,
                    GRPC_UNIMPLEMENTED = 12,
                    GRPC_INTERNAL = 13,
                    GRPC_UNAVAILABLE = 14,
+                   GRPC_UNAUTHENTICATED = 16,
 };
 
 #define GRPC_REQUEST_BYTES_MAX ((size_t)16 << 20)
@@ -55,10 +57,23 @@ bool grpc_call_is_cancelled(const struct grpc_call *c);
 /* Ends the call with a status. c is invalid afterwards. */
 void grpc_call_finish(struct grpc_call *c, enum grpc_status status, struct str message);
 
+/* What is known about a call when its headers have arrived. */
+struct grpc_caller {
+    struct ip address;
+    struct str authorization;          /* The value of the first such header, or empty. */
+    struct str_list certificate_names; /* The names in a verified client certificate. */
+    bool is_health_check;
+};
+
 struct grpc_server_options {
     struct str address;                             /* "host:port" */
     void (*handle)(void *arg, struct grpc_call *c); /* on the loop */
     void *arg;
+
+    /* An optional check of every call, including reflection and health checks. It runs on the loop
+     * before the request is read. It returns GRPC_OK, or the status of the rejection and a static
+     * text in *why. *caller is valid only until it returns. */
+    enum grpc_status (*authorize)(void *arg, const struct grpc_caller *caller, const char **why);
 
     /* An optional handler for server reflection, the only call with a request stream. It runs on
      * the loop and appends the response to one request. */

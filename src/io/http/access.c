@@ -81,6 +81,7 @@ static struct access_control *copy_control(struct arena *arena,
     copy->tokens = copy_grants(arena, control->tokens, control->tokens_count);
     copy->certificates = copy_grants(arena, control->certificates, control->certificates_count);
     copy->proxy = control->proxy ? copy_proxy(arena, control->proxy) : NULL;
+    copy->grpc.certificate_names = copy_strings(arena, control->grpc.certificate_names);
     return copy;
 }
 
@@ -153,10 +154,16 @@ static enum access_result identify_proxy_user(const struct access_policy *policy
     return ACCESS_IDENTIFIED;
 }
 
-/* A token is long and random, so a fast hash without a salt protects it well enough. */
-static enum access_result identify_token(const struct access_policy *policy, struct str token,
+/* Identifies the token in the value of an Authorization header. A token is long and random, so a fast
+ * hash without a salt protects it well enough. */
+static enum access_result identify_token(const struct access_policy *policy, struct str header,
                                          struct access_identity *identity)
 {
+    const struct str scheme = STR("Bearer ");
+    if (!str_eq_nocase(str_sub(header, 0, scheme.n), scheme))
+        return ACCESS_CHECK_PASSWORD;
+
+    const struct str token = str_trim(str_from(header, scheme.n));
     uint8_t digest[SHA256_BYTES];
     hash_sha256(token, digest);
 
@@ -202,11 +209,31 @@ enum access_result access_identify(const struct access_policy *policy,
     if (!http_request_has_header(req, STR("Authorization")))
         return identify_certificate(policy, certificate_names, identity);
 
-    const struct str scheme = STR("Bearer ");
-    const struct str value = http_request_header(req, STR("Authorization"));
-    if (!str_eq_nocase(str_sub(value, 0, scheme.n), scheme))
-        return ACCESS_CHECK_PASSWORD;
-    return identify_token(policy, str_trim(str_from(value, scheme.n)), identity);
+    return identify_token(policy, http_request_header(req, STR("Authorization")), identity);
+}
+
+static bool is_listed_grpc_client(const struct access_grpc *grpc,
+                                  const struct access_grpc_client *client)
+{
+    for (size_t i = 0; i < client->certificate_names.n; i++)
+        if (str_list_has(&grpc->certificate_names, client->certificate_names.v[i]))
+            return true;
+    return proxy_networks_contain(&grpc->networks, &client->address);
+}
+
+bool access_identify_grpc(const struct access_policy *policy,
+                          const struct access_grpc_client *client, unsigned *roles)
+{
+    if (client->authorization.n) {
+        struct access_identity identity = { 0 };
+        const enum access_result result = identify_token(policy, client->authorization, &identity);
+        *roles = identity.roles;
+        return result == ACCESS_IDENTIFIED;
+    }
+
+    const bool is_listed = is_listed_grpc_client(&policy->control->grpc, client);
+    *roles = is_listed ? ACCESS_READ | ACCESS_PROBE : access_identify_anonymous(policy).roles;
+    return is_listed;
 }
 
 struct str access_challenge(const struct access_policy *policy)

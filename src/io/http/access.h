@@ -60,11 +60,19 @@ struct access_proxy {
     uint32_t line;
 };
 
+/* The clients that have the read role on the gRPC port without a token. The certificates are listed
+ * apart from those of the HTTP port, because another CA verifies them. */
+struct access_grpc {
+    struct proxy_networks networks;
+    struct str_list certificate_names;
+};
+
 /* The `access_control` section. */
 struct access_control {
     struct access_grant *users, *tokens, *certificates;
     size_t users_count, tokens_count, certificates_count;
     struct access_proxy *proxy; /* NULL if no proxy is trusted. */
+    struct access_grpc grpc;
 };
 
 /* The restrictions on silences. server/api/silence_policy.h applies them. */
@@ -135,6 +143,18 @@ enum access_result access_identify(const struct access_policy *policy,
                                    const struct http_request *req,
                                    struct str_list certificate_names,
                                    struct access_identity *identity);
+
+/* What the server knows about the client of a gRPC call. */
+struct access_grpc_client {
+    struct ip address;
+    struct str authorization;          /* The value of the header, or empty. */
+    struct str_list certificate_names; /* The names in a verified client certificate. */
+};
+
+/* Sets *roles to the roles of a gRPC client, and returns true if the client is authenticated. Roles
+ * must be enabled. An Authorization header decides if there is one, and it must contain a token. */
+bool access_identify_grpc(const struct access_policy *policy,
+                          const struct access_grpc_client *client, unsigned *roles);
 
 /* Returns the value of the WWW-Authenticate header in a 401 response. */
 struct str access_challenge(const struct access_policy *policy);

@@ -91,7 +91,7 @@ static const struct bind_scalar hash_scalar = {
     .is_zero = hash_is_zero,
 };
 
-/* ---- Addresses of the proxy ---- */
+/* ---- Addresses ---- */
 
 /* Fills in the networks of a struct proxy_networks. */
 static enum bind_result networks_read(struct binding *b, const struct yaml_node *node, void *out)
@@ -211,6 +211,14 @@ static const struct bind_type proxy_bind =
     BIND_TYPE("web.Proxy", struct access_proxy, proxy_fields,
               .line_offset = offsetof(struct access_proxy, line));
 
+static const struct bind grpc_fields[] = {
+    BIND_SCALAR(struct access_grpc, networks, "trusted_addresses",
+                "IP addresses or networks of replicas and queriers.", &networks_scalar),
+    BIND_STRS(struct access_grpc, certificate_names, "client_certificates",
+              "Subject alternative names of certificates from `--grpc-server-tls-client-ca`."),
+};
+static const struct bind_type grpc_bind = BIND_TYPE("web.Grpc", struct access_grpc, grpc_fields);
+
 static const struct bind control_fields[] = {
     BIND_LIST(struct access_control, users, "users", "Roles of the `basic_auth_users`.",
               &grant_bind),
@@ -220,6 +228,8 @@ static const struct bind control_fields[] = {
               "Roles by subject alternative name. The first matching entry applies.", &grant_bind),
     BIND_POINTER(struct access_control, proxy, "proxy", "A reverse proxy that authenticates users.",
                  &proxy_bind),
+    BIND_OBJECT(struct access_control, grpc, "grpc",
+                "Clients that have the read role on the gRPC port without a token.", &grpc_bind),
 };
 static const struct bind_type control_bind =
     BIND_TYPE("web.AccessControl", struct access_control, control_fields);

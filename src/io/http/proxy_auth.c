@@ -24,6 +24,15 @@ bool proxy_networks_add(struct proxy_networks *networks, struct str text, struct
     return true;
 }
 
+bool proxy_networks_contain(const struct proxy_networks *networks, const struct ip *address)
+{
+    const struct ip ip = ip_unmap(address);
+    for (size_t i = 0; i < networks->n; i++)
+        if (ip_prefix_contains(&networks->v[i], &ip))
+            return true;
+    return false;
+}
+
 bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from, struct err *err)
 {
     struct str rest = from, one;
@@ -69,15 +78,8 @@ bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request 
     struct str host, port;
     const char *why;
     struct ip ip;
-    if (auth->header.n == 0 || !host_port_split(req->peer, &host, &port, &why) ||
-        !ip_parse(host, &ip))
-        return false;
-
-    ip = ip_unmap(&ip);
-    for (size_t i = 0; i < auth->from.n; i++)
-        if (ip_prefix_contains(&auth->from.v[i], &ip))
-            return true;
-    return false;
+    return auth->header.n && host_port_split(req->peer, &host, &port, &why) &&
+           ip_parse(host, &ip) && proxy_networks_contain(&auth->from, &ip);
 }
 
 struct str proxy_auth_user(const struct proxy_auth *auth, const struct http_request *req)

@@ -20,6 +20,9 @@ struct proxy_networks {
 MUST_CHECK bool proxy_networks_add(struct proxy_networks *networks, struct str text,
                                    struct err *err);
 
+/* Returns true if one of the networks contains the address, which may be an IPv4-mapped one. */
+bool proxy_networks_contain(const struct proxy_networks *networks, const struct ip *address);
+
 struct proxy_auth { /* A zeroed struct disables proxy authentication. */
     struct str header;
     struct proxy_networks from;

@@ -182,7 +182,7 @@ static enum basic_auth_result check_password(struct http_auth *auth, const struc
                                                                     : BASIC_AUTH_VERIFY_PASSWORD;
 }
 
-const struct access_policy *basic_auth_policy(const struct http_auth *auth)
+const struct access_policy *http_auth_policy(const struct http_auth *auth)
 {
     return &auth->policy;
 }

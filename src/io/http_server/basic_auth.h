@@ -51,4 +51,7 @@ struct http_auth *http_auth_retain(struct http_auth *g);
 /* Drops a reference and frees the snapshot with the last one. Accepts NULL. */
 void http_auth_release(struct http_auth *g);
 
+/* Returns the access policy, which lives as long as the snapshot. */
+const struct access_policy *http_auth_policy(const struct http_auth *auth);
+
 #endif

@@ -35,9 +35,6 @@ struct password_check { /* One password check. It is embedded in the exchange th
     void (*done)(struct password_check *t);
 };
 
-/* Returns the access policy, which lives as long as the snapshot. */
-const struct access_policy *basic_auth_policy(const struct http_auth *g);
-
 /* What the server knows about a request in addition to its headers. */
 struct request_facts {
     struct str_list certificate_names; /* The names in a verified client certificate. */

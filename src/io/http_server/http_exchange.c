@@ -808,7 +808,7 @@ static bool authenticate(struct exchange *x, void **context)
     if (!x->auth)
         return false;
 
-    x->pub.access.policy = basic_auth_policy(x->auth);
+    x->pub.access.policy = http_auth_policy(x->auth);
     const struct request_facts facts = gather_facts(x);
     enum basic_auth_result v =
         basic_auth_check(x->auth, &x->pub.request, &facts, clock_mono_ns(), &x->password_check);

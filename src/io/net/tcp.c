@@ -624,6 +624,11 @@ void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name
     update_poll(c);
 }
 
+struct str_list tcp_client_names(const struct tcp *c, struct arena *arena)
+{
+    return c->tls ? tls_session_client_names(c->tls, arena) : (struct str_list){ 0 };
+}
+
 const struct addr *tcp_remote(const struct tcp *c)
 {
     return &c->remote;

@@ -70,6 +70,10 @@ void tcp_free(struct tcp *c);
 void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name);
 const struct addr *tcp_remote(const struct tcp *c);
 
+/* Returns the subject alternative names of the verified client certificate of an accepted connection
+ * that has delivered data. The list is allocated in the arena, and is empty without a certificate. */
+struct str_list tcp_client_names(const struct tcp *c, struct arena *arena);
+
 struct tcp_listener;
 struct tcp_listener_options {
     /* A "host:port" as for Go's net.Listen. If it is not empty, it overrides the bind argument. */

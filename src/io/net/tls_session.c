@@ -134,6 +134,11 @@ struct str_list tls_server_client_names(struct gnutls_session_int *session, stru
     return (struct str_list){ names.v, names.n };
 }
 
+struct str_list tls_session_client_names(const struct tls_session *s, struct arena *arena)
+{
+    return tls_server_client_names(s->gnutls, arena);
+}
+
 static int before_certificate(gnutls_session_t session, unsigned type, unsigned when,
                               unsigned incoming, const gnutls_datum_t *message)
 {

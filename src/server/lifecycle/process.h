@@ -26,7 +26,7 @@ struct process {
     struct fs *fs;
     struct loop *loop; /* The main thread's loop. */
     struct reload *reload;
-    const struct web_access *web; /* The web server's access control. NULL in a ruler. */
+    struct web_access *web; /* The web configuration. NULL in a ruler. */
     struct metric_registry *registry;
 
     /* The memory budget for alerts, from which the limits of their queues are derived too. */

@@ -94,6 +94,7 @@ bool store_api_start(struct store_api *s, struct err *err)
     if (s->api->memory_max_bytes < server.memory_max)
         server.memory_max = s->api->memory_max_bytes;
     server.watchdog = s->watchdog;
+    server.access = s->process->web;
     server.source = (struct store_source){ .open = open_parts,
                                            .info = describe_store,
                                            .api_get = get_from_api,

@@ -4,12 +4,18 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metric_global.h"
 #include "io/grpc/grpc_server.h"
 #include "io/net/tls.h"
 #include "longterm/storeapi/reflection.h"
+#include "server/web/web_access.h"
 
 /* The timeout for a call that has no deadline. */
 #define DAY_MS ((int64_t)24 * 3600 * 1000)
+
+static struct counter denied;
+METRIC_GLOBAL(COUNTER, denied, "tocsin_grpc_server_denied_total",
+              "gRPC calls rejected because the client is unknown or lacks the read role.");
 
 struct store_server {
     struct store_server_options o;
@@ -70,6 +76,25 @@ static void handle(void *arg, struct grpc_call *c)
     j->server = s;
     j->call = c;
     query_pool_submit(s->queries, &j->base);
+}
+
+/* No method of this port changes anything, so all but the health check need the read role. */
+static enum grpc_status authorize(void *arg, const struct grpc_caller *caller, const char **why)
+{
+    const struct store_server *s = arg;
+    const struct access_grpc_client client = { .address = caller->address,
+                                               .authorization = caller->authorization,
+                                               .certificate_names = caller->certificate_names };
+    unsigned roles;
+    const bool is_authenticated = web_access_identify_grpc(s->o.access, &client, &roles);
+    if (roles & (caller->is_health_check ? ACCESS_PROBE : ACCESS_READ))
+        return GRPC_OK;
+
+    counter_add_shared(&denied, 1);
+    *why = is_authenticated ? "this call requires the read role"
+                            : "the client needs a valid token, or an entry in access_control.grpc "
+                              "in the server's web configuration";
+    return is_authenticated ? GRPC_PERMISSION_DENIED : GRPC_UNAUTHENTICATED;
 }
 
 /* ---- TLS ---- */
@@ -153,6 +178,7 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     const struct grpc_server_options g = { .address = o->address,
                                            .handle = handle,
                                            .arg = s,
+                                           .authorize = authorize,
                                            .reflect = store_reflect,
                                            .tls = s->tls ? tls : NULL };
     if (ok && (s->grpc = grpc_server_start(&g, err)) != NULL) {

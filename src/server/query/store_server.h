@@ -8,12 +8,15 @@
 #include "longterm/storeapi/serve.h"
 #include "server/query/query_pool.h"
 
+struct web_access;
+
 struct store_server_options {
     struct str address; /* For example, "0.0.0.0:10901". */
 
     /* The --grpc-server-tls-* flags. Without a certificate, TLS is disabled. */
     struct str cert_file, key_file, client_ca_file, min_tls_version;
     struct fs *fs;
+    struct web_access *access; /* The roles of the clients. It must outlive the server. */
     struct store_source source;
     struct query_watchdog *watchdog;
     size_t concurrency; /* The number of threads that serve calls. */

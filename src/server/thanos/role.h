@@ -116,6 +116,7 @@ struct role_context {
     struct runtime *runtime;
     struct metric_registry *registry; /* Only the main thread registers metrics. */
     struct query_watchdog *watchdog;
+    struct web_access *access; /* The file of --http.config. The HTTP component owns it. */
     atomic_bool ready;
 };
 

@@ -23,6 +23,7 @@ bool role_grpc_start(void *grpc, struct err *err)
         .client_ca_file = o->client_ca_file,
         .min_tls_version = o->min_tls_version,
         .fs = fs_posix(),
+        .access = g->context->access,
         .source = source,
         .watchdog = g->context->watchdog,
         .concurrency = g->concurrency > 0 ? (size_t)g->concurrency : QUERIES_RUNNING_MAX,

@@ -95,14 +95,14 @@ static bool start_listener(void *arg, struct err *err)
 {
     struct role_http *h = arg;
     const struct role_options *o = h->context->options;
-    h->access = web_access_open(fs_posix(), o->http_config, err);
-    if (!h->access)
+    h->context->access = web_access_open(fs_posix(), o->http_config, err);
+    if (!h->context->access)
         return err_wrap(err, "--http.config");
 
     const struct http_listener listener = { .address = o->http_address, .fd = -1 };
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
-                                               .hooks = web_access_hooks(h->access),
+                                               .hooks = web_access_hooks(h->context->access),
                                                .handle = handle,
                                                .rejected = audit_rejection,
                                                .arg = h,
@@ -127,7 +127,7 @@ static void free_listener(void *arg)
 {
     struct role_http *h = arg;
     http_server_free(h->server);
-    web_access_close(h->access);
+    web_access_close(h->context->access);
 }
 
 struct component role_http_component(struct role_http *h)

@@ -8,8 +8,6 @@
 #include "server/thanos/role.h"
 #include "server/web/web.h"
 
-struct web_access;
-
 /* The role sets the first two fields and zeroes the others. */
 struct role_http {
     struct role_context *context;
@@ -18,7 +16,6 @@ struct role_http {
     struct web *router;
 
     struct http_server *server;
-    struct web_access *access;
 };
 
 /* Returns the component that listens on --http-address. It serves requests from its start, so it

@@ -34,9 +34,11 @@ struct web_access {
     struct tls_server *tls;
     atomic_bool guarded; /* Whether requests need credentials. */
     atomic_bool has_roles;
+    bool has_loaded; /* Whether any version of the file was valid. */
 
     /* Fixed at startup, because a listener cannot switch between HTTP and HTTPS. */
     bool tls_enabled;
+    bool has_listener;
     bool warned_http2;
 
     /* The last load failed. The file is then reloaded every time, even if its contents are
@@ -88,7 +90,7 @@ static bool load(struct web_access *a, struct str text, struct http_auth **guard
     bool ok = web_config_parse(&arena, text, fs_dir_of(path), &notices, &c, err);
     bool certificates = c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY ||
                         c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
-    if (ok && certificates && a->guard && !a->tls_enabled)
+    if (ok && certificates && a->has_listener && !a->tls_enabled)
         ok = err_set(err, ERR_INVALID,
                      "client certificates are required, but the listener was opened without TLS; a "
                      "restart is needed");
@@ -101,6 +103,7 @@ static bool load(struct web_access *a, struct str text, struct http_auth **guard
         ok = (*tls = web_tls_load(a->fs, &c.tls, err)) != NULL;
     if (ok) {
         *guard = make_guard(&arena, &c);
+        a->has_loaded = true;
         atomic_store(&a->guarded, c.users.n > 0 || certificates || c.access.control);
         atomic_store(&a->has_roles, c.access.control != NULL);
     }
@@ -207,12 +210,27 @@ static struct tls_server *hook_tls(void *arg)
     return s;
 }
 
-struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err)
+static struct web_access *create(struct fs *fs, struct str path)
 {
     struct web_access *a = MEM_NEW(struct web_access);
     a->fs = fs;
     mutex_init(&a->lock);
     buf_str(&a->path, path);
+    return a;
+}
+
+struct web_access *web_access_watch(struct fs *fs, struct str path)
+{
+    struct web_access *a = create(fs, path);
+    a->warned_http2 = true; /* The main process has logged that notice. */
+    if (path.n)
+        http_auth_release(hook_guard(a));
+    return a;
+}
+
+struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err)
+{
+    struct web_access *a = create(fs, path);
     if (path.n == 0)
         return a;
 
@@ -222,6 +240,7 @@ struct web_access *web_access_open(struct fs *fs, struct str path, struct err *e
     buf_deinit(&text);
     if (ok) {
         a->tls_enabled = a->tls != NULL;
+        a->has_listener = true;
         return a;
     }
     explain_error(a, err);
@@ -254,6 +273,24 @@ bool web_access_requires_auth(const struct web_access *a)
 bool web_access_has_roles(const struct web_access *a)
 {
     return atomic_load(&a->has_roles);
+}
+
+bool web_access_identify_grpc(struct web_access *a, const struct access_grpc_client *client,
+                              unsigned *roles)
+{
+    *roles = ACCESS_ALL_ROLES | ACCESS_PROBE;
+    if (a->path.n == 0)
+        return true;
+
+    mutex_lock(&a->lock);
+    refresh(a);
+    bool is_authenticated = a->has_loaded && !atomic_load(&a->has_roles);
+    if (!is_authenticated && a->broken)
+        *roles = 0;
+    else if (!is_authenticated)
+        is_authenticated = access_identify_grpc(http_auth_policy(a->guard), client, roles);
+    mutex_unlock(&a->lock);
+    return is_authenticated;
 }
 
 struct http_auth_hooks web_access_hooks(struct web_access *a)

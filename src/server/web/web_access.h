@@ -25,6 +25,10 @@ struct web_access;
 MUST_CHECK struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err);
 void web_access_close(struct web_access *a);
 
+/* Like web_access_open(), for the metrics process, which needs the file only for its gRPC port. An
+ * invalid file must not stop the rules, so this function logs the error instead of failing. */
+struct web_access *web_access_watch(struct fs *fs, struct str path);
+
 /* Returns true if the listeners use TLS. This is fixed at startup. */
 bool web_access_tls(const struct web_access *a);
 
@@ -33,6 +37,12 @@ bool web_access_requires_auth(const struct web_access *a);
 
 /* Returns true if the file has enabled roles. They then stay enabled until the process exits. */
 bool web_access_has_roles(const struct web_access *a);
+
+/* Sets *roles to the roles of a gRPC client, and returns true unless it has failed to authenticate.
+ * Every client has all roles if roles are disabled. No client has any while the file is invalid,
+ * unless an earlier version of the file has shown that roles are disabled. */
+bool web_access_identify_grpc(struct web_access *a, const struct access_grpc_client *client,
+                              unsigned *roles);
 
 /* Returns the hooks through which the HTTP server obtains the current settings. */
 struct http_auth_hooks web_access_hooks(struct web_access *a);
