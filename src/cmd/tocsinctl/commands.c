@@ -476,6 +476,30 @@ static const struct command bucket_commands[] = {
     },
 };
 
+/* ---- token ---- */
+
+static const struct flag token_create_flags[] = {
+    F(STRS, roles, "role", 0, NULL, "Role of the token: read, send, silence or admin. Repeatable.",
+      .required = true, .placeholder = "ROLE"),
+};
+static const struct command_arg token_create_args[] = {
+    ARG(token_name, "name", false, "Name of the client in silences and audit records.",
+        .required = true),
+};
+static const struct command token_commands[] = {
+    {
+        .name = "create",
+        .run = ctl_token_create,
+        FLAGS(token_create_flags),
+        ARGS(token_create_args),
+        .help = "Generate a bearer token and its hash.\n\n"
+                "The command prints a random token, and an entry for access_control.tokens in the "
+                "web configuration that contains only its hash. It does not contact a server. With "
+                "-o json it prints one object with the name, the hash, the roles and the token.",
+        .examples = "% token create grafana --role=read",
+    },
+};
+
 /* ---- top level ---- */
 
 static const struct command commands[] = {
@@ -536,6 +560,13 @@ static const struct command commands[] = {
         .is_extension = true,
         .help = "List and mark blocks in object storage.",
         .examples = "% bucket --objstore.config-file=bucket.yml",
+    },
+    {
+        .name = "token",
+        COMMANDS(token_commands),
+        .is_extension = true,
+        .help = "Create credentials for the HTTP API.",
+        .examples = "% token create prometheus --role=send",
     },
 };
 

@@ -75,6 +75,8 @@ struct ctl_flags {
     int64_t listen_count;
     struct str bucket_config, bucket_config_file, bucket_marker, bucket_details;
     bool bucket_unmark;
+    struct str token_name;
+    struct str_list roles;
 
     /* Flags of promtool's subcommands. */
     struct str tsdb_path, format, match, pattern, input, output_dir;
@@ -353,6 +355,7 @@ int ctl_cluster_watch(struct ctl *c);
 int ctl_listen(struct ctl *c);
 int ctl_bucket_ls(struct ctl *c);
 int ctl_bucket_mark(struct ctl *c);
+int ctl_token_create(struct ctl *c);
 int ctl_template_render(struct ctl *c);
 int ctl_tsdb_list(struct ctl *c);
 int ctl_tsdb_dump(struct ctl *c);

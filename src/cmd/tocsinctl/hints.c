@@ -6,6 +6,7 @@
 #include "cmd/tocsinctl/ctl.h"
 
 #define SILENCE_IDS "\"tocsinctl silence list\" shows the IDs of silences."
+#define NEEDS_ROLE  "Check that the web configuration gives these credentials the required role."
 #define USE_HTTPS   "If the server uses TLS, begin its URL with https://."
 
 static const struct {
@@ -24,6 +25,8 @@ static const struct {
     { "SilenceNotFound", "No silence has this ID. " SILENCE_IDS },
     { "(status 401)", "The server requires credentials. Put them in --url or --http.config.file." },
     { "client error: 401", "The server requires credentials. Put them in --http.config.file." },
+    { "(status 403)", NEEDS_ROLE },
+    { "client error: 403", NEEDS_ROLE },
     { "/api/v2/api/v2/", "--url takes the base URL of the server, without /api/v2." },
     { "(status 404)", "Check the path in --url, and that the server runs the Alertmanager "
                       "component. Commands that amtool does not have need a tocsin server." },

@@ -232,9 +232,18 @@ static bool check_web_file(struct ctl *c, struct str path, struct err *err)
 {
     struct str text;
     struct web_config web = { 0 };
-    if (!ctl_read_file(c, path, &text, err) ||
-        !web_config_parse(c->arena, text, fs_dir_of(path), NULL, &web, err))
+    struct notices notices;
+    notices_init(&notices);
+    const bool ok = ctl_read_file(c, path, &text, err) &&
+                    web_config_parse(c->arena, text, fs_dir_of(path), &notices, &web, err);
+    for (size_t i = 0; i < notices.n; i++)
+        if (notices.v[i].kind == NOTICE_WARNING)
+            ctl_warn(c, arena_printf(c->arena, "%.*s: line %u: %.*s", STR_ARG(path),
+                                     notices.v[i].line, STR_ARG(notices.v[i].text)));
+    notices_deinit(&notices);
+    if (!ok)
         return false;
+
     struct tls_server *tls = web.tls_enabled ? web_tls_load(fs_posix(), &web.tls, err) : NULL;
     tls_server_release(tls);
     return tls || !web.tls_enabled;

@@ -92,7 +92,7 @@ static const struct command check_commands[] = {
         .name = "web-config",
         .run = promtool_check_web_config,
         ARGS(check_web_config_args),
-        .help = "Validate TLS and authentication settings.",
+        .help = "Validate TLS, authentication and role settings.",
         .examples = "% check web-config web.yml",
     },
     {

@@ -1,0 +1,85 @@
+/* The subcommand `token create`, which generates a bearer token and the entry of the web
+ * configuration that accepts it. It does not contact a server. */
+#include "cmd/tocsinctl/ctl.h"
+
+#include "base/base64.h"
+#include "base/crypto/aead.h"
+#include "base/crypto/hash.h"
+#include "io/http/access.h"
+
+/* The prefix lets secret scanners recognize a leaked token. */
+#define TOKEN_PREFIX       "tocsin_"
+#define TOKEN_RANDOM_BYTES 32
+
+/* Collects the roles of all --role flags, each of which may be a list with commas. */
+static bool parse_roles(struct ctl *c, unsigned *roles)
+{
+    *roles = 0;
+    for (size_t i = 0; i < c->f.roles.n; i++) {
+        struct str rest = c->f.roles.v[i], name;
+        while (str_split(&rest, ',', &name)) {
+            const unsigned role = access_role_parse(name);
+            if (!role)
+                return err_set(&c->err, ERR_INVALID,
+                               "--role: unknown role \"%.*s\"; use read, send, silence or admin",
+                               STR_ARG(name));
+            *roles |= role;
+        }
+    }
+    return true;
+}
+
+static struct str generate_token(struct arena *arena)
+{
+    char random[TOKEN_RANDOM_BYTES];
+    struct buf token = { 0 };
+    crypto_init();
+    crypto_random(random, sizeof random);
+    buf_c(&token, TOKEN_PREFIX);
+    base64_encode(str_of(random, sizeof random), BASE64_URL_RAW, &token);
+    return arena_str_take(arena, &token);
+}
+
+/* Writes the members of an entry of access_control.tokens. */
+static void write_entry(struct json_writer *w, struct str name, struct str token, unsigned roles)
+{
+    struct buf hash = { 0 };
+    hash_sha256_hex(token, &hash);
+    jw_kv(w, STR("name"), name);
+    jw_kv(w, STR("sha256"), buf_view(&hash));
+    buf_deinit(&hash);
+
+    jw_key_array(w, STR("roles"));
+    for (unsigned role = ACCESS_READ; role <= ACCESS_ADMIN; role <<= 1)
+        if (roles & role)
+            jw_str(w, access_role_name((enum access_role)role));
+    jw_array_end(w);
+}
+
+int ctl_token_create(struct ctl *c)
+{
+    unsigned roles;
+    if (!parse_roles(c, &roles))
+        return ctl_fail(c);
+    if (c->f.token_name.n == 0 || !utf8_valid(c->f.token_name))
+        return ctl_failf(c, "the name must be a non-empty UTF-8 string");
+
+    const struct str token = generate_token(c->arena);
+    const bool is_json = str_eq(c->f.output, STR("json"));
+    if (!is_json)
+        buf_printf(&c->out,
+                   "Give this token to the client. It is not stored anywhere:\n\n%.*s\n\n"
+                   "Add this entry to access_control.tokens in the web configuration:\n\n- ",
+                   STR_ARG(token));
+
+    /* JSON is valid YAML, and it quotes any name correctly. */
+    struct json_writer w;
+    json_writer_init(&w, &c->out);
+    jw_object(&w);
+    write_entry(&w, c->f.token_name, token, roles);
+    if (is_json)
+        jw_kv(&w, STR("token"), token);
+    jw_object_end(&w);
+    buf_byte(&c->out, '\n');
+    return 0;
+}
