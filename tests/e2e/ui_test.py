@@ -868,6 +868,69 @@ def test_ui_uses_login_proxy_user_as_silence_author(w, b):
 
 
 @in_browser
+def test_ui_hides_the_controls_that_the_roles_do_not_permit(w, b):
+    web = os.path.join(scratch(), "web.yml")
+    with open(web, "w", encoding="utf-8") as f:
+        f.write("""
+unauthenticated_probes: true
+silence_policy: {max_duration: 1d}
+access_control:
+  proxy:
+    trusted_addresses: [127.0.0.1]
+    user_header: X-User
+    default_roles: [read]
+    users: [{name: grace, roles: [silence, send]}]
+""")
+    server = Server(BY_NAME, extra=[f"--web.config.file={web}"])
+
+    def as_grace(method, path, body=None):
+        status, _, response = call(
+            server.port, method, "/api/v2/" + path, body, {"X-User": "grace"}
+        )
+        assert status == 200, response
+        return json.loads(response or "null")
+
+    as_grace("POST", "alerts", [alert("Open"), alert("Taken")])
+    fingerprints = {a["labels"]["alertname"]: a["fingerprint"] for a in as_grace("GET", "alerts")}
+    ack = as_grace("POST", "tocsin/acks", {"fingerprints": [fingerprints["Taken"]]})["id"]
+    muted = as_grace("POST", "silences", silence({"job": "j"}, comment="planned"))["silenceID"]
+
+    changes = {"Ack", "Unacknowledge", "Silence", "New silence", "Select all 1"}
+    changes |= {"+1h", "+1d", "Edit", "Expire", "Save"}
+    silence_actions = {"+1h", "+1d", "Edit", "Expire"}
+    pages = (
+        ("#/alerts?filter=alertname%3DOpen", "Details", {"Ack", "Silence"}),
+        (f"#/alert/{fingerprints['Open']}", "Show group", {"Ack", "Silence"}),
+        (f"#/alert/{fingerprints['Taken']}", "Show group", {"Unacknowledge", "Silence"}),
+        ("#/silences", "planned", {"New silence", "Select all 1", *silence_actions}),
+        (f"#/silences/{muted}", "planned", silence_actions),
+        (f"#/silences/{ack}", "It was created for", {"Unacknowledge"}),
+    )
+    reader, grace = LoginProxy(server.port, "reader"), LoginProxy(server.port, "grace")
+    for address, loaded, controls in pages:
+        for proxy, expected in ((grace, controls), (reader, set())):
+            b.load(proxy.port, "am/" + address)
+            b.see(loaded)
+            shown = b.driver.execute_script(
+                "return [...document.querySelectorAll('button, a')].map((e) => e.textContent.trim())"
+            )
+            assert changes & set(shown) == expected, (address, shown)
+
+    for address in ("#/silences/new?filter=a%3Db", f"#/silences/{muted}/edit"):
+        b.load(reader.port, "am/" + address)
+        b.see("requires the silence role")
+
+    # The form shows a rejection by the policy, and can create a silence of the maximum duration.
+    b.load(grace.port, "am/#/silences/new?filter=a%3Db")
+    b.click("button", "3d")
+    b.click("button.primary", "Silence")
+    b.see("the silence policy limits a silence to 1d")
+    b.click("button", "1d")
+    b.click("button.primary", "Silence")
+    b.see("by grace")
+
+
+@in_browser
 def test_ui_pages_are_accessible_responsive_and_self_contained(w, b):
     b.driver.get("about:blank")
     b.errors(), b.requested()

@@ -12,6 +12,7 @@ import { ConfigPage, FlagsPage } from "./pages/config";
 import { StatusPage, StatusTabs, TsdbPage, replicaName } from "./pages/status";
 import { AlertmanagersPage, DiscoveryPage, TargetsPage } from "./pages/targets";
 import { WhyPage } from "./pages/why";
+import { MaySilence } from "./roles";
 import { type Place, go, usePlace } from "./router";
 import type { Cluster, Session } from "./types";
 import { switchZone, zone } from "./time";
@@ -21,6 +22,7 @@ interface Page {
   half?: "alerts" | "metrics";
   title: string;
   under?: string;
+  silences?: true; // the page needs the silence role
 }
 const PAGES: Record<string, Page> = {
   alerts: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
@@ -36,12 +38,14 @@ const PAGES: Record<string, Page> = {
   },
   "silence-edit": {
     title: "Edit silence",
+    silences: true,
     under: "Silences",
     half: "alerts",
     show: (p) => <SilencePage {...p} edit />,
   },
   "silence-new": {
     title: "New silence",
+    silences: true,
     under: "Silences",
     half: "alerts",
     show: (p) => <NewSilencePage {...p} />,
@@ -322,6 +326,7 @@ function App() {
   );
   useKeys();
   const session = live.data;
+  const maySilence = !!session?.roles.includes("silence");
   const wanted =
     place.page === "rules" && session?.metrics === false && location.pathname.endsWith("/alerts")
       ? "alerts"
@@ -340,8 +345,12 @@ function App() {
       {(s) =>
         page.half && !s[page.half] ? (
           <Empty>{SECTION[page.half]}</Empty>
+        ) : page.silences && !maySilence ? (
+          <Empty>Creating and editing silences requires the silence role.</Empty>
         ) : (
-          <Guard key={name + place.arg}>{page.show({ place, session: s })}</Guard>
+          <MaySilence.Provider value={maySilence}>
+            <Guard key={name + place.arg}>{page.show({ place, session: s })}</Guard>
+          </MaySilence.Provider>
         )
       }
     </Loaded>

@@ -6,7 +6,8 @@ export interface Session {
   alerts: boolean; // the Alertmanager component is enabled
   metrics: boolean; // the Prometheus component is enabled
   version: string;
-  user: string | null; // from an authenticating proxy or basic auth
+  user: string | null; // the authenticated user
+  roles: ("read" | "send" | "silence" | "admin")[]; // all four unless the server has roles enabled
 }
 
 export interface Alert {

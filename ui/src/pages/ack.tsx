@@ -6,6 +6,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { send, useChange, useLive } from "../api";
 import { remember, remembered } from "../author";
 import { Loaded, Text, Time, ErrorMessage, alertsCount } from "../parts";
+import { IfMaySilence } from "../roles";
 import type { Acks, Alert, Session, Silence } from "../types";
 
 /* The server accepts at most this many alerts in one acknowledgement. */
@@ -30,7 +31,7 @@ export function AckButton({
 }) {
   const [open, setOpen] = useState(false);
   return (
-    <>
+    <IfMaySilence>
       <button
         class="primary"
         data-key="a"
@@ -40,7 +41,7 @@ export function AckButton({
         Ack
       </button>
       {open && <AckDialog load={load} session={session} close={() => setOpen(false)} done={done} />}
-    </>
+    </IfMaySilence>
   );
 }
 
@@ -69,10 +70,10 @@ export function UnackButton({
     await Promise.all(Object.keys(counts).map(removeAck));
   };
   return (
-    <>
+    <IfMaySilence>
       <button onClick={() => act(remove)}>Unacknowledge</button>
       <ErrorMessage text={error} />
-    </>
+    </IfMaySilence>
   );
 }
 
@@ -231,7 +232,11 @@ export function AckDetails({ silence, again }: { silence: Silence; again: () => 
         ))}
         {fingerprints.length > shown.length && `and ${fingerprints.length - shown.length} more`}
       </p>
-      {!expired && <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>}{" "}
+      {!expired && (
+        <IfMaySilence>
+          <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>
+        </IfMaySilence>
+      )}{" "}
       <ErrorMessage text={error} />
     </article>
   );

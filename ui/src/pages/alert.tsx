@@ -2,6 +2,7 @@
 import { useOwn } from "../api";
 import { fromLabels } from "../matchers";
 import { DayBars, Empty, LabelList, Loaded, Severity, Text, Time, useDay } from "../parts";
+import { IfMaySilence } from "../roles";
 import { ALL_STATES, type Place, labelsLink } from "../router";
 import type { Event, Groups, Session } from "../types";
 import { AlertAckButton } from "./ack";
@@ -46,9 +47,11 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
                   session={session}
                   done={live.again}
                 />
-                <a class="button" href={labelsLink("silences/new", a.labels)}>
-                  Silence
-                </a>
+                <IfMaySilence>
+                  <a class="button" href={labelsLink("silences/new", a.labels)}>
+                    Silence
+                  </a>
+                </IfMaySilence>
                 <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>
                   Show group
                 </a>

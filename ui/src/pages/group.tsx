@@ -18,6 +18,7 @@ import {
   summaryOf,
   useDay,
 } from "../parts";
+import { IfMaySilence } from "../roles";
 import { ALL_STATES, alertsLink, labelsLink } from "../router";
 import { now } from "../time";
 import type {
@@ -225,9 +226,11 @@ export function GroupRow({
         ) : (
           <AckButton load={loadUnacknowledged} session={session} done={reload} />
         )}
-        <button data-key="s" onClick={() => silence(matchers)}>
-          Silence
-        </button>
+        <IfMaySilence>
+          <button data-key="s" onClick={() => silence(matchers)}>
+            Silence
+          </button>
+        </IfMaySilence>
         <a
           class="button"
           data-key="w"
@@ -344,7 +347,9 @@ function ExpandedGroup(props: GroupProps) {
         <td class="controls">
           <div class="actions">
             <AlertAckButton alert={a} ackId={ackId} acks={acks} session={session} done={reload} />
-            <button onClick={() => silence(fromLabels(a.labels))}>Silence</button>
+            <IfMaySilence>
+              <button onClick={() => silence(fromLabels(a.labels))}>Silence</button>
+            </IfMaySilence>
             <a class="button" href={labelsLink("why", a.labels)}>
               Why
             </a>

@@ -23,6 +23,7 @@ import {
   ErrorMessage,
   alertsCount,
 } from "../parts";
+import { useMaySilence } from "../roles";
 import { ALL_STATES, type Place, alertsLink, go, withParams } from "../router";
 import { clock, fromField, full, now, parseSpan, relative, span, toField } from "../time";
 import type { Match, Matcher, Mutes, Session, Silence } from "../types";
@@ -397,6 +398,7 @@ async function extend({ id }: Silence, ms: number): Promise<void> {
 function Actions({ s, again }: { s: Silence; again: () => void }) {
   const [act, error] = useChange(again);
   const over = s.status.state === "expired";
+  if (!useMaySilence()) return null;
   return (
     <span class="actions">
       {!over && <button onClick={() => act(() => extend(s, 3600e3))}>+1h</button>}
@@ -435,6 +437,8 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
     .filter((s) => s.status.state === state && has(s) && (!author || s.createdBy === author))
     .sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
   const mutes = useOwn<Mutes>("mutes", undefined, String(some.length)).data;
+  const maySilence = useMaySilence();
+  const selectable = maySilence && state !== "expired";
   const [marks, mark] = useState<string[]>([]);
   const marked = some.filter((s) => marks.includes(s.id));
   const [act, error] = useChange(live.again);
@@ -459,16 +463,18 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             by {author || me}
           </button>
         )}
-        {state !== "expired" && some.length > 0 && (
+        {selectable && some.length > 0 && (
           <button onClick={() => mark(marked.length ? [] : some.map((s) => s.id))}>
             {marked.length ? `Deselect ${marked.length}` : `Select all ${some.length}`}
           </button>
         )}
-        <a class="button primary" href="#/silences/new">
-          New silence
-        </a>
+        {maySilence && (
+          <a class="button primary" href="#/silences/new">
+            New silence
+          </a>
+        )}
       </div>
-      {state !== "expired" && marked.length > 0 && (
+      {selectable && marked.length > 0 && (
         <div class="tools">
           <button onClick={extendMarked}>Extend by 1h</button>
           <button onClick={() => act(() => expire(marked))}>Expire {marked.length}</button>
@@ -490,7 +496,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                 {(s) => (
                   <li class="row" key={s.id}>
                     <div class="head">
-                      {state !== "expired" && (
+                      {selectable && (
                         <input
                           type="checkbox"
                           class="name"
