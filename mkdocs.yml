@@ -51,6 +51,7 @@ nav:
   - guides/operate.md
   - guides/combined-mode.md
   - guides/secure.md
+  - guides/roles.md
   - guides/upgrade.md
   - guides/backup.md
   - guides/capacity.md
@@ -68,10 +69,13 @@ nav:
   - concepts/security.md
 - Reference:
   - reference/configuration.md
+  - reference/web-configuration.md
   - reference/flags.md
   - reference/thanos-flags.md
   - reference/tocsinctl.md
   - reference/api.md
+  - reference/roles.md
+  - reference/routes.md
   - reference/metrics.md
   - reference/limits.md
   - reference/failure-modes.md

@@ -238,12 +238,16 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [alerts, metrics, version, user]
+                required: [alerts, metrics, version, user, roles]
                 properties:
                   alerts: {type: boolean, description: The Alertmanager component runs.}
                   metrics: {type: boolean, description: The Prometheus component runs.}
                   version: {type: string}
                   user: {type: [string, "null"]}
+                  roles:
+                    type: array
+                    description: The roles of the client, or all roles if they are not enabled.
+                    items: {type: string, enum: [read, send, silence, admin]}
 
   /flags:
     get:
