@@ -523,14 +523,15 @@ void broadcast_submit(struct gossip *g, struct str key, struct str data, bool re
     flush_soon(g);
 }
 
-void broadcast_send_direct(struct gossip *g, struct str name, struct str key, struct str data)
+void broadcast_send_direct(struct gossip *g, const struct gossip_event *ev)
 {
-    struct node *n = node_find(g, name);
+    const struct str key = ev->key, data = ev->bytes;
+    struct node *n = node_find(g, ev->name);
     if (!n || !receives_own_keys(g, n) || !gossip_key_is_own(key))
         return;
 
     gossip_part_encode(new_message(g), key, data);
-    if (g->message.n + 1 > packet_budget(g)) {
+    if (ev->reliable || g->message.n + 1 > packet_budget(g)) {
         if (!node_is_member(n))
             return;
         struct blob *b = blob_new(g, key, data);

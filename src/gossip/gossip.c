@@ -157,7 +157,7 @@ static void handle_event(struct gossip *g, const struct gossip_event *ev)
         broadcast_submit(g, ev->key, ev->bytes, ev->relay);
         break;
     case GOSSIP_SEND:
-        broadcast_send_direct(g, ev->name, ev->key, ev->bytes);
+        broadcast_send_direct(g, ev);
         break;
     case GOSSIP_STATE:
         stream_handle_state(g, ev->tag, ev->bytes);
@@ -173,6 +173,9 @@ static void handle_event(struct gossip *g, const struct gossip_event *ev)
         break;
     case GOSSIP_KEYRING:
         replace_keyring(g, ev->keyring);
+        break;
+    case GOSSIP_SET_META:
+        members_set_meta(g, ev->bytes);
         break;
     }
 }

@@ -28,16 +28,13 @@
 #include "base/metric.h"
 #include "base/str.h"
 #include "base/url/ip.h"
+#include "gossip/meta.h"
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #define GOSSIP_OWN_PREFIX "tocsin." /* The prefix of keys that only tocsin nodes understand. */
-
-/* The first bytes of a tocsin node's metadata. The third byte is the version of the extensions. */
-#define GOSSIP_META       "tc\1"
-#define GOSSIP_META_BYTES 3
 
 /* A received update that changed the local state is relayed once, unmodified, if it is no longer
  * than this. The sender has already sent longer updates to every member over TCP. */
@@ -97,7 +94,7 @@ struct gossip_config {
     /* The address that peers connect to. Its port is the default for messages that have none. */
     struct gossip_addr advertise;
 
-    /* GOSSIP_META, or empty to appear as an Alertmanager node. At most 512 bytes. */
+    /* Encoded metadata (meta.h), or empty to appear as an Alertmanager node. At most 512 bytes. */
     struct str meta;
     struct str label; /* At most 255 bytes. */
     uint64_t seed;
@@ -170,21 +167,23 @@ enum gossip_event_kind {
     /* Broadcasts `bytes` under `key`. Alertmanager's keys take one length-delimited record, and
      * tocsin's keys take any message. `relay` marks an update that was received from a peer. */
     GOSSIP_BROADCAST,
-    GOSSIP_SEND,  /* Sends `bytes` under `key` to the tocsin node `name` only. */
+    /* Sends `bytes` under `key` to the tocsin node `name` only, over TCP if `reliable` is set. */
+    GOSSIP_SEND,
     GOSSIP_STATE, /* Responds to GOSSIP_NEED_STATE `tag`. `bytes` is an encoded FullState. */
     /* Joins the cluster by a push/pull with addr. GOSSIP_JOINED reports the result with `tag`. */
     GOSSIP_JOIN,
     /* Fetches missed updates now, by push/pulls with several Alertmanager and tocsin members. If
      * `tag` is not 0, GOSSIP_COMPARED reports when all of them have ended. */
     GOSSIP_COMPARE,
-    GOSSIP_LEAVE,   /* Announces that the local node leaves. GOSSIP_LEFT reports completion. */
-    GOSSIP_KEYRING, /* Replaces the keyring and takes ownership of `keyring`. */
+    GOSSIP_LEAVE,    /* Announces that the local node leaves. GOSSIP_LEFT reports completion. */
+    GOSSIP_KEYRING,  /* Replaces the keyring and takes ownership of `keyring`. */
+    GOSSIP_SET_META, /* Replaces the local node's metadata with `bytes` and announces it. */
 };
 
 /* An input to gossip_step(). The kind determines which fields are used. */
 struct gossip_event {
     enum gossip_event_kind kind;
-    bool relay;
+    bool relay, reliable;
     struct gossip_addr addr;
     uint64_t stream, tag;
     struct str key, name, bytes;

@@ -339,6 +339,8 @@ void nodes_deinit(struct gossip *g);
 /* members.c */
 /* Creates and announces the local node. */
 void members_start(struct gossip *g);
+/* Handles GOSSIP_SET_META. It has no effect after members_leave(). */
+void members_set_meta(struct gossip *g, struct str meta);
 /* Apply a membership message. A malformed or outdated message is ignored. */
 void members_alive(struct gossip *g, const struct msg_alive *m);
 void members_suspect(struct gossip *g, const struct msg_failure *m);
@@ -422,7 +424,7 @@ void broadcast_send_parts(struct gossip *g, struct gossip_addr to, bool crc);
 
 /* Handle GOSSIP_BROADCAST and GOSSIP_SEND. */
 void broadcast_submit(struct gossip *g, struct str key, struct str data, bool relay);
-void broadcast_send_direct(struct gossip *g, struct str name, struct str key, struct str data);
+void broadcast_send_direct(struct gossip *g, const struct gossip_event *ev);
 
 /* Delivers a received user message, which is an encoded Part. */
 void broadcast_receive_user(struct gossip *g, struct gossip_addr from, struct str payload);

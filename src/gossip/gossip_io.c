@@ -5,7 +5,7 @@
  *   effect causes another event, such as a join, that event is a nested step with its own list of
  *   effects.
  * - I2: Commands from other threads arrive through a mailbox, in the order of each sender. The
- *   response to need_state is exempt from the mailbox limit.
+ *   response to need_state and new metadata are exempt from the mailbox limit.
  * - I3: No callback runs after gossip_io_free().
  * - I4: The view is reported at most once per outermost event, after all nested steps, because one
  *   event can add thousands of members. */
@@ -124,6 +124,7 @@ struct gossip_io_options gossip_io_options_default(void)
         .advertise = STR_EMPTY,
         .name = STR_EMPTY,
         .label = STR_EMPTY,
+        .meta = { .tocsin = true, .hostname = STR_EMPTY },
         .gossip_interval_ms = g.gossip_interval_ms,
         .pushpull_interval_ms = g.pushpull_interval_ms,
         .tcp_timeout_ms = g.tcp_timeout_ms,
@@ -198,27 +199,18 @@ static void end_event(struct gossip_io *io)
     io->events.view(io->events.arg, &view);
 }
 
-/* A tocsin node's metadata continues after GOSSIP_META with its host name and a newline. Later
- * versions can append more. */
-#define META_HOSTNAME_BYTES_MAX 64
-
-static struct str hostname_of(const struct gossip_effect *e)
-{
-    struct str rest = e->tocsin ? str_from(e->bytes, GOSSIP_META_BYTES) : STR_EMPTY;
-    return str_sub(rest, 0, str_find_byte(rest, '\n'));
-}
-
 static void report_member(struct gossip_io *io, const struct gossip_effect *e)
 {
+    const struct gossip_meta meta = gossip_meta_decode(e->bytes);
     struct peer_event ev = { .kind = e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
                                      : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
                                                                      : PEER_MEMBER_UPDATED,
                              .name = e->name,
-                             .hostname = hostname_of(e),
+                             .hostname = meta.hostname,
                              .addr = e->addr,
                              .dead = e->dead };
     if (io->events.member) /* The member is reported before the view that contains it. */
-        io->events.member(io->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, e->tocsin,
+        io->events.member(io->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, &meta,
                           e->is_self);
     run_peer_step(io, &ev);
     if (!e->is_self)
@@ -505,6 +497,28 @@ bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struc
                         .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
 }
 
+bool gossip_io_send_reliable(struct gossip_io *io, struct str name, struct str key,
+                             struct str bytes)
+{
+    return post(
+        io, command_new((struct gossip_event){
+                .kind = GOSSIP_SEND, .reliable = true, .name = name, .key = key, .bytes = bytes }));
+}
+
+bool gossip_io_set_meta(struct gossip_io *io, const struct gossip_meta *meta)
+{
+    struct buf bytes = { 0 };
+    gossip_meta_encode(&bytes, meta);
+    struct io_command *m =
+        command_new((struct gossip_event){ .kind = GOSSIP_SET_META, .bytes = buf_view(&bytes) });
+    buf_deinit(&bytes);
+
+    if (mailbox_post_response(io->mailbox, &m->envelope))
+        return true;
+    command_free(m);
+    return false;
+}
+
 void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *state)
 {
     struct io_command *m = command_new((struct gossip_event){ .kind = GOSSIP_STATE, .tag = tag });
@@ -679,10 +693,6 @@ static bool create_state_machines(struct gossip_io *io, const struct gossip_io_o
     g.advertise = io->advertised;
     g.label = o->label;
     g.peers_configured = o->peers_count;
-    char meta[GOSSIP_META_BYTES + META_HOSTNAME_BYTES_MAX + 2];
-    snprintf(meta, sizeof meta, GOSSIP_META "%.*s\n",
-             STR_ARG(str_sub(o->hostname, 0, META_HOSTNAME_BYTES_MAX)));
-    g.meta = o->plain ? STR_EMPTY : str_c(meta);
     g.backlog_bytes_max = o->backlog_bytes_max;
     g.unverified_burst = o->authenticated ? 0 : UNVERIFIED_BURST;
     g.gossip_interval_ms = o->gossip_interval_ms;
@@ -694,7 +704,11 @@ static bool create_state_machines(struct gossip_io *io, const struct gossip_io_o
     g.nonce = random_nonce;
     crypto_random(&g.seed, sizeof g.seed);
 
+    struct buf meta = { 0 };
+    gossip_meta_encode(&meta, &o->meta);
+    g.meta = buf_view(&meta);
     io->gossip = gossip_new(&g, o->stats, err);
+    buf_deinit(&meta);
     if (!io->gossip)
         return false;
     *keyring = NULL;

@@ -40,9 +40,10 @@ struct gossip_io_events {
      * gossip_io_provide_state() with `tag`. If `own` is set, the state includes tocsin's keys. */
     void (*need_state)(void *arg, uint64_t tag, bool own);
 
-    /* Reports that a member, possibly the local node, joined, changed or left. `tocsin` is set if
-     * it understands tocsin's keys. May be NULL. */
-    void (*member)(void *arg, struct str name, bool joined, bool tocsin, bool is_self);
+    /* Reports that a member, possibly the local node, joined, changed its metadata or left.
+     * May be NULL. */
+    void (*member)(void *arg, struct str name, bool joined, const struct gossip_meta *meta,
+                   bool is_self);
 
     /* Reports a change of the members, the position or readiness. */
     void (*view)(void *arg, const struct peer_view *view);
@@ -61,8 +62,7 @@ struct gossip_io_options { /* gossip_io_open() copies the options, except where 
     struct str bind;      /* --cluster.listen-address: an optional literal IP address and a port. */
     struct str advertise; /* --cluster.advertise-address, or empty to detect it. */
     bool allow_public_advertise;
-    struct str name;     /* --cluster.peer-name, or empty to generate a ULID. */
-    struct str hostname; /* Sent to peers, which show it in place of a generated name. */
+    struct str name; /* --cluster.peer-name, or empty to generate a ULID. */
     struct str label;
     const struct str *peers;
     size_t peers_count;
@@ -80,7 +80,10 @@ struct gossip_io_options { /* gossip_io_open() copies the options, except where 
 
     /* Peers must have a key or a client certificate, so new nodes need no verification. */
     bool authenticated;
-    bool plain; /* Disables tocsin's extensions, so that the node appears to be an Alertmanager. */
+
+    /* The initial metadata. Peers show its host name in place of a generated name. Unless
+     * meta.tocsin is set, the node appears to be an Alertmanager. */
+    struct gossip_meta meta;
     struct gossip_stats *stats; /* All statistics must outlive the driver. */
     struct peer_stats *peer_stats;
     struct gossip_io_stats *io_stats;
@@ -119,6 +122,15 @@ bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes,
 
 /* Sends bytes to the tocsin member `name` only. */
 bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struct str bytes);
+
+/* Like gossip_io_send(), but always over TCP, so that the message arrives where UDP is blocked or
+ * large packets are lost. It is still dropped if the connection fails or the member's queue is full.
+ * Messages may arrive out of order. */
+bool gossip_io_send_reliable(struct gossip_io *io, struct str name, struct str key,
+                             struct str bytes);
+
+/* Replaces the local node's metadata and announces it. The mailbox limit does not apply. */
+bool gossip_io_set_meta(struct gossip_io *io, const struct gossip_meta *meta);
 
 /* Responds to need_state. Takes over the memory of *state and leaves it empty. The mailbox limit
  * does not apply. */

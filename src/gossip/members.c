@@ -240,14 +240,16 @@ static void conflict(struct gossip *g, struct node *n, const struct report *r)
                STR_ARG(r->name), STR_ARG(known_text), STR_ARG(reported_text));
 }
 
-static void announce_self(struct gossip *g, uint32_t incarnation)
+/* Announces the local node with an incarnation above `previous`. The number saturates, because peers
+ * ignore a node that announces incarnation 0. */
+static void announce_self(struct gossip *g, uint32_t previous, struct str meta)
 {
     transition(g, g->self,
                &(struct report){ .state = GOSSIP_ALIVE,
                                  .name = g->config.name,
-                                 .incarnation = incarnation,
+                                 .incarnation = previous < UINT32_MAX ? previous + 1 : UINT32_MAX,
                                  .addr = g->config.advertise,
-                                 .meta = g->config.meta,
+                                 .meta = meta,
                                  .vsn = vsn_own });
 }
 
@@ -258,8 +260,7 @@ static void refute(struct gossip *g, struct node *self, const struct report *r)
         str_eq(r->meta, node_meta(self)) && memcmp(r->vsn, self->vsn, VSN_BYTES) == 0)
         return;
 
-    /* The number saturates, because peers ignore a node that announces incarnation 0. */
-    announce_self(g, r->incarnation < UINT32_MAX ? r->incarnation + 1 : UINT32_MAX);
+    announce_self(g, r->incarnation, node_meta(self));
     health_add(g, 1);
 }
 
@@ -535,8 +536,15 @@ void members_merge(struct gossip *g, struct str nodes)
 void members_start(struct gossip *g)
 {
     g->self = node_add(g, g->config.name);
-    announce_self(g, 1);
+    announce_self(g, 0, g->config.meta);
     count_alive_message(g, g->config.name);
+}
+
+void members_set_meta(struct gossip *g, struct str meta)
+{
+    ASSERT(meta.n <= GOSSIP_META_BYTES_MAX);
+    if (g->self->state != GOSSIP_GONE && !str_eq(meta, node_meta(g->self)))
+        announce_self(g, g->self->incarnation, meta);
 }
 
 static void finish_leave(struct gossip *g, struct gtimer *t)

@@ -106,19 +106,20 @@ static void free_meta(const struct gossip *g, struct node *n)
 
 void node_set_meta(struct gossip *g, struct node *n, struct str meta)
 {
+    /* Records that share the local node's metadata need their own copy before it changes. */
+    for (size_t i = 0; n == g->self && n->meta && i < g->nodes_count; i++)
+        if (g->nodes[i] != n && g->nodes[i]->meta == n->meta)
+            g->nodes[i]->meta = mem_dup(n->meta, n->meta_bytes);
+
     free_meta(g, n);
     if (meta.n == 0)
         n->meta = NULL;
-    else if (str_eq(meta, node_meta(g->self)))
+    else if (n != g->self && str_eq(meta, node_meta(g->self)))
         n->meta = g->self->meta;
     else
         n->meta = mem_dup(meta.p, meta.n);
     n->meta_bytes = u16_from_size(meta.n);
-
-    /* The last byte of GOSSIP_META is a version number. Every version from 1 on is recognized. */
-    const size_t version_at = GOSSIP_META_BYTES - 1;
-    n->tocsin = meta.n > version_at && memcmp(meta.p, GOSSIP_META, version_at) == 0 &&
-                meta.p[version_at] != 0;
+    n->tocsin = gossip_meta_decode(meta).tocsin;
 }
 
 static void node_free(struct gossip *g, struct node *n)

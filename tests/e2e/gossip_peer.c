@@ -72,11 +72,13 @@ static void on_need_state(void *arg, uint64_t tag, bool own)
     gossip_io_provide_state(gossip, tag, &state);
 }
 
-static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)
+static void on_member(void *arg, struct str name, bool joined, const struct gossip_meta *meta,
+                      bool is_self)
 {
     (void)arg;
     if (!is_self)
-        printf("member %s %.*s tocsin=%d\n", joined ? "joined" : "left", STR_ARG(name), tocsin);
+        printf("member %s %.*s tocsin=%d\n", joined ? "joined" : "left", STR_ARG(name),
+               meta->tocsin);
     fflush(stdout);
 }
 

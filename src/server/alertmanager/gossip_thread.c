@@ -219,8 +219,8 @@ static void sync_step(struct gossip_thread *m, const struct alert_sync_event *ev
 {
     alert_sync_step(m->sync, loop_now(m->alerts->loop), clock_cluster_ms(), ev, &m->sync_out);
     for (size_t i = 0; i < m->sync_out.count && shares_alerts(m); i++)
-        (void)gossip_io_send(m->service.io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key,
-                             m->sync_out.msgs[i].bytes);
+        (void)gossip_io_send_reliable(m->service.io, m->sync_out.msgs[i].to,
+                                      m->sync_out.msgs[i].key, m->sync_out.msgs[i].bytes);
     alert_sync_out_reset(&m->sync_out);
     alert_thread_arm(m->alerts, &m->sync_timer, alert_sync_deadline(m->sync));
 }
@@ -479,11 +479,12 @@ static void need_state(void *arg, uint64_t tag, bool own)
 }
 
 /* Tracks tocsin peers as they join and leave. */
-static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)
+static void on_member(void *arg, struct str name, bool joined, const struct gossip_meta *meta,
+                      bool is_self)
 {
     struct gossip_thread *m = arg;
     struct tocsin_member *known = map_get(&m->tocsin, name);
-    bool wanted = joined && tocsin && shares_alerts(m);
+    bool wanted = joined && meta->tocsin && shares_alerts(m);
     if ((known && known->up) == wanted)
         return;
 
@@ -666,8 +667,9 @@ static bool open_gossip(struct gossip_thread *m, struct err *err)
         return false;
 
     m->closed = io.authenticated;
-    io.plain = !shares_alerts(m);
-    io.hostname = p->hostname;
+    io.meta = (struct gossip_meta){ .tocsin = shares_alerts(m),
+                                    .hostname = p->hostname,
+                                    .capabilities = GOSSIP_CAPABILITIES };
     io.loop = m->loop;
     io.events = (struct gossip_io_events){ .deliver = deliver,
                                            .need_state = need_state,

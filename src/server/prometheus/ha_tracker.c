@@ -192,7 +192,7 @@ static void left(void *arg)
 static bool open_gossip(struct ha_service *h, struct err *err)
 {
     struct gossip_io_options io = gossip_io_options_default();
-    io.hostname = h->process->hostname;
+    io.meta.hostname = h->process->hostname;
     io.loop = h->loop;
     io.events = (struct gossip_io_events){ .deliver = deliver,
                                            .need_state = need_state,

@@ -1,0 +1,71 @@
+/* Encodes and decodes node metadata. The fields follow the host name's newline, because the first
+ * version of the format ended there and its readers ignore the rest. */
+#include "gossip/meta.h"
+
+#include "base/wire/pb.h"
+
+enum { FIELD_CAPABILITIES = 1, FIELD_DELIVERY_HASH = 2, FIELD_SHARING_DISABLED = 3, FIELDS };
+
+const char *gossip_capability_name(uint64_t bit)
+{
+    return bit == GOSSIP_CAPABILITY_ALERT_RECORDS ? "alert-records" : NULL;
+}
+
+void gossip_meta_encode(struct buf *out, const struct gossip_meta *m)
+{
+    if (!m->tocsin)
+        return;
+
+    const struct str hostname = str_sub(m->hostname, 0, GOSSIP_META_HOSTNAME_BYTES_MAX);
+    buf_str(out, STR(GOSSIP_META));
+    buf_str(out, str_sub(hostname, 0, str_find_byte(hostname, '\n')));
+    buf_byte(out, '\n');
+
+    if (m->capabilities)
+        pb_write_u64(out, FIELD_CAPABILITIES, m->capabilities);
+    if (m->delivery_hash)
+        pb_write_fixed64(out, FIELD_DELIVERY_HASH, m->delivery_hash);
+    if (m->sharing_disabled)
+        pb_write_bool(out, FIELD_SHARING_DISABLED, true);
+}
+
+struct gossip_meta gossip_meta_decode(struct str bytes)
+{
+    struct gossip_meta m = { .hostname = STR_EMPTY };
+
+    /* Every version from 1 on is recognized. */
+    const size_t version_at = GOSSIP_META_BYTES - 1;
+    m.tocsin = bytes.n > version_at && str_starts(bytes, str_of(GOSSIP_META, version_at)) &&
+               bytes.p[version_at] != 0;
+    if (!m.tocsin)
+        return m;
+
+    const struct str rest = str_from(bytes, GOSSIP_META_BYTES);
+    const size_t newline = str_find_byte(rest, '\n');
+    m.hostname = str_sub(rest, 0, newline);
+
+    struct pb_field fields[FIELDS];
+    if (newline == STR_NPOS || !pb_last_fields(str_from(rest, newline + 1), fields, FIELDS))
+        return m;
+    m.capabilities = pb_u64(&fields[FIELD_CAPABILITIES]);
+    m.delivery_hash = pb_u64(&fields[FIELD_DELIVERY_HASH]);
+    m.sharing_disabled = pb_bool(&fields[FIELD_SHARING_DISABLED]);
+    return m;
+}
+
+enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struct gossip_meta *b)
+{
+    if (!(a->capabilities & b->capabilities & GOSSIP_CAPABILITY_ALERT_RECORDS))
+        return GOSSIP_SHARING_UNSUPPORTED;
+    if (a->sharing_disabled || b->sharing_disabled)
+        return GOSSIP_SHARING_DISABLED;
+    if (a->delivery_hash == 0 || a->delivery_hash != b->delivery_hash)
+        return GOSSIP_SHARING_CONFIG_DIFFERS;
+    return GOSSIP_SHARING_ACTIVE;
+}
+
+bool gossip_meta_shares_leases(const struct gossip_meta *a, const struct gossip_meta *b)
+{
+    return a->tocsin && b->tocsin &&
+           (!a->delivery_hash || !b->delivery_hash || a->delivery_hash == b->delivery_hash);
+}

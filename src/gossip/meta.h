@@ -1,0 +1,73 @@
+/* The metadata that a node announces with its name and address. It tells peers whether the node
+ * runs tocsin, which optional parts of the protocol it supports, and how it delivers alerts.
+ *
+ * Negotiation needs no messages: two nodes use a capability if both announce it. Readers ignore
+ * unknown capabilities and fields, so later versions can add both. docs/formats/gossip.md describes
+ * the encoding.
+ *
+ * The functions are pure and may be called on any thread. */
+#ifndef TOCSIN_GOSSIP_META_H
+#define TOCSIN_GOSSIP_META_H
+
+#include "base/buf.h"
+#include "base/str.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The first bytes of a tocsin node's metadata. The third byte is the version of the extensions. */
+#define GOSSIP_META       "tc\1"
+#define GOSSIP_META_BYTES 3
+
+#define GOSSIP_META_HOSTNAME_BYTES_MAX 64
+
+/* The bits of gossip_meta.capabilities. A bit is never reused for another meaning. */
+enum gossip_capability {
+    /* The node replicates alerts as one record per alert and source (docs/formats/alerts.md). */
+    GOSSIP_CAPABILITY_ALERT_RECORDS = 1 << 0,
+};
+
+/* All capabilities that this build knows. */
+#define GOSSIP_CAPABILITIES ((uint64_t)GOSSIP_CAPABILITY_ALERT_RECORDS)
+
+/* Returns the name of a single capability bit in the API, or NULL if this build does not know it. */
+const char *gossip_capability_name(uint64_t bit);
+
+/* Decoded metadata. A zeroed value describes an Alertmanager node. */
+struct gossip_meta {
+    bool tocsin;
+    struct str hostname; /* Borrowed. It may be empty. */
+    uint64_t capabilities;
+
+    /* Identifies the parts of the configuration that decide where and when alerts are delivered. It
+     * is 0 if the node announces none. */
+    uint64_t delivery_hash;
+    bool sharing_disabled; /* The operator has turned alert sharing off on this node. */
+};
+
+/* Appends the encoding of m, which is empty unless m->tocsin is set. The host name is cut at a
+ * newline and after GOSSIP_META_HOSTNAME_BYTES_MAX bytes. */
+void gossip_meta_encode(struct buf *out, const struct gossip_meta *m);
+
+/* Decodes any bytes. The host name points into them. If the fields after the host name are
+ * malformed, the result has none of them. */
+struct gossip_meta gossip_meta_decode(struct str bytes);
+
+/* Whether two nodes exchange alerts, and if not, the first reason that applies. */
+enum gossip_sharing {
+    GOSSIP_SHARING_UNSUPPORTED,    /* One of them lacks GOSSIP_CAPABILITY_ALERT_RECORDS. */
+    GOSSIP_SHARING_DISABLED,       /* One of them has sharing turned off. */
+    GOSSIP_SHARING_CONFIG_DIFFERS, /* Their delivery hashes differ, or one has none yet. */
+    GOSSIP_SHARING_ACTIVE,
+};
+
+/* Decides whether two nodes exchange alerts. The relation is symmetric and transitive, so it
+ * divides a cluster into groups whose members all deliver an alert to the same receivers. */
+enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struct gossip_meta *b);
+
+/* Returns whether two nodes coordinate their notifications with send leases. They do if both run
+ * tocsin, unless they are known to deliver differently: waiting for a peer that notifies another
+ * receiver would only delay the notification. */
+bool gossip_meta_shares_leases(const struct gossip_meta *a, const struct gossip_meta *b);
+
+#endif
