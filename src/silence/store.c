@@ -7,7 +7,11 @@
  * - S3: Every change to the set of values increments `version`, which views and readers rely on.
  * - S4: A local change has an updated_at at least one nanosecond after the version that it
  *   replaces, so it wins on every peer despite clock skew.
- * - S5: Commands only plan changes. silence_store_apply() applies them. */
+ * - S5: Commands only plan changes. silence_store_apply() applies them.
+ * - S6: A local change is stored for as long as an earlier version of the silence could mute, so
+ *   that a replica which missed the change cannot bring that version back. After the retention
+ *   period, such an entry is a tombstone: it is replicated and persisted, but queries and limits
+ *   ignore it. */
 #include "silence/store_int.h"
 
 #include "base/crypto/ids.h"
@@ -17,6 +21,9 @@
 #include "base/utf8.h"
 #include "base/wire/pb_time.h"
 #include "base/wire/varint.h"
+
+/* The longest time that S6 keeps a change. Some silences are created to last for centuries. */
+#define TOMBSTONE_MS_MAX (INT64_C(30) * 24 * 3600 * 1000)
 
 /* Peers relay records up to this size, which is half a packet. */
 static const size_t GOSSIP_BYTES_MAX = 700;
@@ -90,9 +97,19 @@ static size_t allocate_position(struct silence_store *st)
     return st->entries_count++;
 }
 
+static void set_tombstone(struct silence_store *st, struct entry *e, bool tombstone)
+{
+    if (e->tombstone == tombstone)
+        return;
+    e->tombstone = tombstone;
+    st->tombstones_count = tombstone ? st->tombstones_count + 1 : st->tombstones_count - 1;
+    st->version++;
+}
+
 static void entry_remove(struct silence_store *st, struct entry *e)
 {
     ASSERT(!e->dead);
+    set_tombstone(st, e, false);
     silence_index_remove(&st->index, e);
     const struct entry *live = map_remove(&st->by_id, e->value->id);
     ASSERT(live == e && st->entries[e->at] == e); /* S1 */
@@ -173,6 +190,7 @@ static struct entry *store_value(struct silence_store *st, const struct silence 
     e->value = value;
     e->expires_at = expires_at;
     e->unverified = false;
+    set_tombstone(st, e, false);
     const struct entry *previous = map_put(&st->by_id, value->id, e);
     ASSERT(!previous); /* S1 */
     ASSERT(st->by_id.count + st->free_count == st->entries_count);
@@ -236,7 +254,7 @@ void silence_store_collect(struct silence_store *st, struct wire_time now)
 {
     size_t counts[SILENCE_EXPIRED + 1] = { 0 };
     for (size_t i = 0; i < st->entries_count; i++)
-        if (st->entries[i] && !st->entries[i]->value->uncompiled)
+        if (silence_entry_is_visible(st->entries[i]))
             counts[silence_state_at(st->entries[i]->value, now)]++;
 
     size_t compiled = counts[SILENCE_ACTIVE] + counts[SILENCE_PENDING] + counts[SILENCE_EXPIRED];
@@ -404,12 +422,32 @@ static bool can_be_expired(const struct silence *s, struct err *err)
     return ok;
 }
 
+/* Returns the time until which a local change to the silence `id` is stored (S6). */
+static struct wire_time expiry_of_change(const struct silence_store *st, struct str id,
+                                         struct wire_time updated_at, struct wire_time ends_at)
+{
+    const struct wire_time retained = wire_time_add_ms(ends_at, st->options.retention_ms);
+    const struct entry *e = map_get(&st->by_id, id);
+    if (!e)
+        return retained;
+
+    /* An expiry beyond the retention period stands for the end of a still earlier version. */
+    struct wire_time needed = e->value->ends_at;
+    if (wire_time_cmp(e->expires_at, wire_time_add_ms(needed, st->options.retention_ms)) > 0)
+        needed = e->expires_at;
+
+    const struct wire_time limit = wire_time_add_ms(updated_at, TOMBSTONE_MS_MAX);
+    if (wire_time_cmp(needed, limit) > 0)
+        needed = limit;
+    return wire_time_cmp(needed, retained) > 0 ? needed : retained;
+}
+
 /* Builds a silence from its parts and sets p->expires_at. Returns NULL with err set if it is too
  * large. The configured size limit applies only if `limited` is set. */
 static struct silence *build(struct silence_store *st, struct silence_parts *p, bool limited,
                              struct err *err)
 {
-    p->expires_at = wire_time_add_ms(p->ends_at, st->options.retention_ms);
+    p->expires_at = expiry_of_change(st, p->id, p->updated_at, p->ends_at);
     struct buf record = { 0 };
     silence_record_write(&record, p);
 
@@ -436,7 +474,7 @@ static void plan(struct silence_store *st, struct silence_changes *c, int kind,
     ASSERT(c->n == 0 || (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED));
     c->planned = st;
     c->v[c->n].kind = kind;
-    c->v[c->n].expires_at = wire_time_add_ms(s->ends_at, st->options.retention_ms);
+    c->v[c->n].expires_at = expiry_of_change(st, s->id, s->updated_at, s->ends_at);
     c->v[c->n++].silence = s;
     st->planned_count += kind == SILENCE_CREATED;
 }
@@ -495,7 +533,7 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
         ASSERT(is_valid_id(prev->id));
         memcpy(id_out, prev->id.p, prev->id.n < SILENCE_ID_TEXT ? prev->id.n : SILENCE_ID_TEXT);
     } else {
-        size_t count = st->by_id.count + st->planned_count;
+        size_t count = silence_store_count(st) + st->planned_count;
         if (st->options.silences_max > 0 && count + 1 > (uint64_t)st->options.silences_max)
             return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
                            count, (long long)st->options.silences_max);
@@ -564,9 +602,14 @@ bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cu
         if (wire_time_cmp(e->expires_at, now) <= 0) {
             entry_remove(st, e);
             st->version++;
-        } else if (silence_state_at(e->value, now) == SILENCE_EXPIRED) {
-            silence_index_remove(&st->index, e);
+            continue;
         }
+
+        const struct wire_time retained =
+            wire_time_add_ms(e->value->ends_at, st->options.retention_ms);
+        set_tombstone(st, e, wire_time_cmp(retained, now) <= 0);
+        if (silence_state_at(e->value, now) == SILENCE_EXPIRED)
+            silence_index_remove(&st->index, e);
     }
     return *cursor < st->entries_count;
 }
@@ -709,12 +752,12 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
 const struct silence *silence_store_get(const struct silence_store *st, struct str id)
 {
     const struct entry *e = map_get(&st->by_id, id);
-    return e && !e->value->uncompiled ? e->value : NULL;
+    return silence_entry_is_visible(e) ? e->value : NULL;
 }
 
 size_t silence_store_count(const struct silence_store *st)
 {
-    return st->by_id.count;
+    return st->by_id.count - st->tombstones_count;
 }
 
 uint64_t silence_store_version(const struct silence_store *st)

@@ -21,6 +21,7 @@ struct entry {
     struct wire_time expires_at;
     uint32_t refs;
     bool dead;                        /* It has been removed from the store. */
+    bool tombstone;                   /* It is past its retention and kept only for replication. */
     bool unverified;                  /* See silence_store_mark_unverified(). */
     struct index_position *positions; /* The positions of all references to it in the index. */
     size_t positions_count;           /* 0 if it is not indexed. */
@@ -28,6 +29,12 @@ struct entry {
     size_t at;                        /* Its position in the store's array. */
     uint64_t seen;                    /* The number of the last query that visited it. */
 };
+
+/* Returns whether queries see the entry, which may be NULL. */
+static inline bool silence_entry_is_visible(const struct entry *e)
+{
+    return e && !e->tombstone && !e->value->uncompiled;
+}
 
 /* A reference from the index to one matcher set of an entry. */
 struct index_ref {
@@ -71,6 +78,7 @@ struct silence_store {
     uint64_t version, queries;
     uint64_t steps;       /* See silencer_steps(). */
     size_t planned_count; /* The number of planned creations that are not applied yet. */
+    size_t tombstones_count;
     bool has_silencer;
 
     /* A FIFO queue of retained entries that must be matched against the alerts. */

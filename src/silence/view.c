@@ -12,7 +12,7 @@ static struct silence_view *view_new(const struct silence_store *st)
     v->version = st->version;
     atomic_init(&v->refs, 1);
     for (size_t i = 0; i < st->entries_count; i++)
-        if (st->entries[i] && !st->entries[i]->value->uncompiled)
+        if (silence_entry_is_visible(st->entries[i]))
             v->v[v->n++] = silence_retain(st->entries[i]->value);
     ASSERT(v->n <= st->by_id.count);
     return v;

@@ -1239,6 +1239,56 @@ static void over_8192_matchers_in_all_sets_are_rejected(void **state)
     end(&w);
 }
 
+static void copy_state(struct fixture *from, struct fixture *to, int64_t now)
+{
+    struct buf bytes = { 0 };
+    const struct replicated_state source = silence_store_replica(from->st),
+                                  target = silence_store_replica(to->st);
+    source.encode(source.state, &(uint64_t){ 0 }, SIZE_MAX, &bytes);
+    target.merge(target.state, at(now), buf_view(&bytes), SIZE_MAX, NULL, NULL);
+    buf_deinit(&bytes);
+}
+
+static void stale_replica_cannot_restore_a_silence_that_ended_early(void **state)
+{
+    (void)state;
+    enum { SHORTEN = 1, EXPIRE = 2 };
+    const int64_t returns_s = 2 * RETENTION_S, month_s = 30 * 24 * 3600;
+    for (int changes = SHORTEN; changes <= (SHORTEN | EXPIRE); changes++) {
+        struct fixture w, stale;
+        char id[SILENCE_ID_TEXT + 1] = "";
+        begin_with(&w, 1, 0);
+        begin(&stale);
+        assert_true(set(&w, 0, "", "x", 0, 12 * month_s));
+        memcpy(id, w.id, SILENCE_ID_TEXT);
+        copy_state(&w, &stale, 0);
+
+        if (changes & SHORTEN)
+            assert_true(set(&w, 10, id, "x", 0, 100));
+        if (changes & EXPIRE) {
+            silence_changes_deinit(&w.changes);
+            assert_true(silence_store_expire(w.st, at(20), str_c(id), &w.changes, &w.err));
+            silence_store_apply(w.st, &w.changes);
+        }
+
+        silence_store_gc(w.st, at(returns_s), &(size_t){ 0 }, SIZE_MAX);
+        copy_state(&stale, &w, returns_s);
+        copy_state(&w, &stale, returns_s);
+        assert_null(get(&w, str_c(id)));
+        assert_int_equal(silence_state_at(get(&stale, str_c(id)), at(returns_s)), SILENCE_EXPIRED);
+
+        /* The tombstone leaves room for another silence, and is removed after 30 days. */
+        assert_true(set(&w, returns_s, "", "y", returns_s, returns_s + 1));
+        struct buf rest = { 0 };
+        silence_store_gc(w.st, at(month_s + 20), &(size_t){ 0 }, SIZE_MAX);
+        silence_store_snapshot(w.st, &(uint64_t){ 0 }, SIZE_MAX, &rest);
+        assert_int_equal(rest.n, 0);
+        buf_deinit(&rest);
+        end(&w);
+        end(&stale);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1279,6 +1329,7 @@ int main(void)
         cmocka_unit_test(regex_is_indexed_by_its_literal_prefix),
         cmocka_unit_test(silence_is_indexed_by_rarest_value_until_expired),
         cmocka_unit_test(states_have_upstreams_names),
+        cmocka_unit_test(stale_replica_cannot_restore_a_silence_that_ended_early),
         cmocka_unit_test(an_expression_of_up_to_256_literals_is_indexed),
         cmocka_unit_test(silences_that_share_a_value_leave_the_index_in_any_order),
         cmocka_unit_test(each_state_is_sorted_by_its_own_time_and_then_by_id),
