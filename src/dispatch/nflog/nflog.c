@@ -475,6 +475,8 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
         twice_ms < life_ms)
         life_ms = twice_ms;
     e.expires_at = wire_time_add_ms(e.timestamp, life_ms);
+    if (wire_time_cmp(e.expires_at, entry->expires_at) < 0)
+        e.expires_at = entry->expires_at;
 
     buf_reset(&l->scratch);
     write_record(&l->scratch, &e);
@@ -484,14 +486,15 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
 }
 
 void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
-                  struct buf *record)
+                  int64_t min_life_ms, struct buf *record)
 {
-    if (wire_time_cmp(entry->expires_at, wire_time_add_ms(now, l->retention_ms / 2)) > 0)
+    const int64_t life_ms = l->retention_ms > min_life_ms ? l->retention_ms : min_life_ms;
+    if (wire_time_cmp(entry->expires_at, wire_time_add_ms(now, life_ms / 2)) > 0)
         return;
 
     struct nflog_entry e = *entry;
     e.timestamp = wire_time_add_ns(entry->timestamp, 1);
-    e.expires_at = wire_time_add_ms(now, l->retention_ms);
+    e.expires_at = wire_time_add_ms(now, life_ms);
 
     struct buf key = { 0 };
     nflog_key_write(&key, e.group_key, &e.receiver);

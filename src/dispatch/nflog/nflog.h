@@ -60,7 +60,7 @@ extern const size_t nflog_metrics_count;
 
 struct nflog;
 
-/* Returns an empty log whose entries live for at most retention_ms. The caller frees it with
+/* Returns an empty log whose entries live for at most retention_ms unless they are extended. The caller frees it with
  * nflog_free(). */
 struct nflog *nflog_new(int64_t retention_ms);
 void nflog_free(struct nflog *l);
@@ -89,15 +89,16 @@ MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t key_hash, struct wir
                             struct buf *record);
 
 /* Records a notification. The timestamp is max(now, stored timestamp + 1 ns), and the entry expires
- * min(retention, 2 * repeat interval) later; both times in *entry are ignored. Appends the
+ * min(retention, 2 * repeat interval) later, or at entry->expires_at if that is later still.
+ * entry->timestamp is ignored. Appends the
  * length-prefixed record to `record` unless it exceeds NFLOG_RECORD_BYTES_MAX. */
 void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
                int64_t repeat_interval_ms, struct buf *record);
-/* Makes an entry that nflog_query() returned expire one retention period after now. Does nothing while more than half of that period
+/* Makes an entry that nflog_query() returned expire one retention period after now, or min_life_ms if that is longer. Does nothing while more than half of that period
  * is left. The timestamp advances by one nanosecond so that peers accept the new record; the next repeat is due as before. The record
  * is appended to `record` as by nflog_log(). */
 void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
-                  struct buf *record);
+                  int64_t min_life_ms, struct buf *record);
 
 /* Returns an estimate of the memory that the log needs while it is written or exchanged, in bytes. */
 size_t nflog_peak_bytes(const struct nflog *l);

@@ -495,6 +495,7 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
     f->mute = spec->mute;
     f->mute_count = spec->mute_count;
     f->repeat_interval_ms = spec->repeat_interval_ms;
+    f->timeout_ms = spec->timeout_ms;
     f->tick = spec->tick;
     f->taken = spec->taken;
     f->deadline = mono_add(now, spec->timeout_ms + notify_peer_wait_ms(nt, nt->members.self));

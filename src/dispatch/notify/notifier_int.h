@@ -117,7 +117,7 @@ struct notify_flush {
     const struct matchers *matchers;
     const struct notify_window *active, *mute;
     size_t active_count, mute_count;
-    int64_t repeat_interval_ms;
+    int64_t repeat_interval_ms, timeout_ms; /* As in the flush's specification. */
     struct wire_time tick;
     mono_ms deadline;
     struct inhibitor *inhibitor;

@@ -427,6 +427,32 @@ static bool all_acknowledged(struct stage_call *c, const struct delivery *r)
     return true;
 }
 
+/* Returns how long a log entry must live to be seen by the following flushes of its group, which can
+ * extend it. It is at most two repeat intervals, which is the life of an entry under an ample
+ * retention. */
+static int64_t entry_min_life_ms(const struct notify_flush *f)
+{
+    return 2 *
+           (f->repeat_interval_ms < 2 * f->timeout_ms ? f->repeat_interval_ms : 2 * f->timeout_ms);
+}
+
+static void extend_entry(struct stage_call *c, const struct delivery *r,
+                         const struct nflog_entry *entry)
+{
+    buf_reset(&c->nt->text);
+    nflog_extend(c->nt->log, c->wall, entry, entry_min_life_ms(r->flush), &c->nt->text);
+    publish_record(c);
+}
+
+/* Returns true if the entry of a firing group would expire before its repeat is sent, because
+ * --data.retention is shorter than repeat_interval. The group would then be notified early. */
+static bool expires_before_repeat(const struct notify_flush *f, const struct nflog_entry *entry)
+{
+    const struct wire_time due = wire_time_add_ms(entry->timestamp, f->repeat_interval_ms);
+    return entry->firing_count > 0 &&
+           wire_time_cmp(entry->expires_at, wire_time_add_ms(due, entry_min_life_ms(f) / 2)) < 0;
+}
+
 /* Decides whether a repeat that is due is skipped because its alerts are acknowledged.
  *
  * A log entry expires after two repeat intervals unless a repeat replaces it. Without the entry, the group would be notified as new
@@ -437,9 +463,7 @@ static bool skip_acknowledged_repeat(struct stage_call *c, const struct delivery
     if (!all_acknowledged(c, r))
         return false;
 
-    buf_reset(&c->nt->text);
-    nflog_extend(c->nt->log, c->wall, entry, &c->nt->text);
-    publish_record(c);
+    extend_entry(c, r, entry);
     counter_add(&c->nt->stats.repeats_acknowledged, 1);
     return true;
 }
@@ -473,6 +497,9 @@ static enum notify_reason decide(struct stage_call *c, struct delivery *r,
 
     enum notify_reason reason =
         f->left ? compare_with_entry(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
+    if (reason == NOTIFY_REASON_NONE && r->hashes->firing_count > 0 &&
+        expires_before_repeat(f, entry))
+        extend_entry(c, r, entry);
     return reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry)
                ? NOTIFY_REASON_NONE
                : reason;
@@ -703,6 +730,9 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
         entry.firing_count = 1;
         entry.resolved_count = 0;
     }
+
+    if (entry.firing_count > 0)
+        entry.expires_at = wire_time_add_ms(sent_at, entry_min_life_ms(f));
 
     buf_reset(&c->nt->text);
     nflog_log(c->nt->log, sent_at, &entry, f->repeat_interval_ms, &c->nt->text);

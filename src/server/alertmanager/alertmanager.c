@@ -120,7 +120,7 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
     am->next = NULL;
     gauge_set(&am->stats.config_hash, am->active->config->hash);
     compiled_config_release(old);
-    compiled_config_log_warnings(am->active, am->process->options->data_retention_ns / 1000000);
+    compiled_config_log_warnings(am->active);
 }
 
 /* ---- lifecycle ---- */

@@ -183,7 +183,7 @@ struct compiled_config *compiled_config_of(struct notify_receivers *r)
     return r->context;
 }
 
-void compiled_config_log_warnings(const struct compiled_config *g, int64_t retention_ms)
+void compiled_config_log_warnings(const struct compiled_config *g)
 {
     for (size_t i = 0; i < g->config->receivers_count; i++)
         if (!g->config->receivers[i].used)
@@ -193,13 +193,6 @@ void compiled_config_log_warnings(const struct compiled_config *g, int64_t reten
 
     for (size_t i = 0; i < route_tree_count(g->routes); i++) {
         const struct route *r = route_tree_at(g->routes, i);
-        if (r->repeat_interval_ms > retention_ms)
-            log_warn("This route may repeat notifications early, because its notification log "
-                     "entries expire before "
-                     "repeat_interval has passed. Raise --data.retention.",
-                     LOG_STR("component", STR("configuration")),
-                     LOG_DUR("repeat_interval", r->repeat_interval_ms),
-                     LOG_DUR("retention", retention_ms), LOG_STR("route", r->key));
         if (r->repeat_interval_ms < r->group_interval_ms)
             log_warn("This route repeats notifications later than repeat_interval, because its "
                      "groups are flushed only "

@@ -41,6 +41,6 @@ void compiled_config_release(struct compiled_config *g);
 struct compiled_config *compiled_config_of(struct notify_receivers *r);
 
 /* Logs unused receivers and intervals that will not behave as configured. */
-void compiled_config_log_warnings(const struct compiled_config *g, int64_t retention_ms);
+void compiled_config_log_warnings(const struct compiled_config *g);
 
 #endif

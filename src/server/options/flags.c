@@ -84,8 +84,8 @@ static const struct flag flags[] = {
       "the default of that flag has one. Set both flags to be independent of existing data.",
       .placeholder = "DIR"),
     F(GO_DURATION, data_retention_ns, "data.retention", "120h",
-      "How long expired silences and notification log entries are kept. It should exceed every "
-      "repeat_interval."),
+      "How long expired silences and notification log entries are kept. The entry of a group that "
+      "still fires is kept until its next repeat."),
     F(GO_DURATION, data_maintenance_interval_ns, "data.maintenance-interval", "15m",
       "How often expired silences and notification log entries are removed and a snapshot is "
       "written. The journal holds the changes between snapshots."),

@@ -58,7 +58,8 @@ static void peers(struct fixture *w, size_t n, size_t self, bool settled)
     w->now = mono_add(w->now, 500); /* Skip the probe period that follows a membership change. */
 }
 
-static void begin_with(struct fixture *w, size_t integrations, struct notify_options no)
+static void begin_retaining(struct fixture *w, size_t integrations, struct notify_options no,
+                            int64_t retention_ms)
 {
     *w = (struct fixture){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
     struct alert_store_options ao = { 0 };
@@ -67,7 +68,7 @@ static void begin_with(struct fixture *w, size_t integrations, struct notify_opt
     w->silences = silence_store_new(&so);
     w->silencer = silencer_new(w->silences, w->alerts);
     w->inhibitor = inhibitor_new(NULL, 0, w->alerts);
-    w->log = nflog_new(120 * 3600 * 1000LL);
+    w->log = nflog_new(retention_ms);
     rng_seed(&w->rng, 1);
     w->nt = notifier_new(&no, w->alerts, w->silencer, w->log, &w->rng);
     notify_out_init(&w->out);
@@ -82,6 +83,11 @@ static void begin_with(struct fixture *w, size_t integrations, struct notify_opt
         (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     atomic_init(&w->receivers.refs, 1);
     peers(w, 1, 0, true);
+}
+
+static void begin_with(struct fixture *w, size_t integrations, struct notify_options no)
+{
+    begin_retaining(w, integrations, no, 120 * 3600 * 1000LL);
 }
 
 static void begin(struct fixture *w, size_t integrations)
@@ -556,6 +562,24 @@ static enum notify_reason flush_after(struct fixture *w, int64_t ms, struct aler
     assert_int_equal(outcome(w), 1);
     drop_attempts(w);
     return reason;
+}
+
+static void short_retention_does_not_shorten_repeat_interval(void **state)
+{
+    (void)state;
+    enum { MINUTE_MS = 60000 }; /* The group interval. */
+    const int64_t retentions_ms[] = { 1000, 10 * MINUTE_MS, HOUR_MS };
+    for (size_t i = 0; i < ARRAY_LEN(retentions_ms); i++) {
+        struct fixture w;
+        begin_retaining(&w, 1, (struct notify_options){ .peer_timeout_ms = 15000 },
+                        retentions_ms[i]);
+        struct alert_slot *s = put(&w, "A", 100 * HOUR_MS);
+        assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
+        for (int minute = 1; minute <= 60; minute++)
+            assert_int_equal(flush_after(&w, MINUTE_MS, &s, 1), NOTIFY_REASON_NONE);
+        assert_int_equal(flush_after(&w, MINUTE_MS, &s, 1), NOTIFY_REASON_REPEAT);
+        end(&w);
+    }
 }
 
 static void ack_stops_repeats_until_it_expires(void **state)
@@ -3327,6 +3351,7 @@ int main(void)
         cmocka_unit_test(without_send_resolved_the_log_is_written_and_nothing_sent),
         cmocka_unit_test(receiver_data_carries_over_until_first_notification),
         cmocka_unit_test(silenced_alerts_are_omitted_and_flush_succeeds),
+        cmocka_unit_test(short_retention_does_not_shorten_repeat_interval),
         cmocka_unit_test(ack_stops_repeats_until_it_expires),
         cmocka_unit_test(ack_keeps_the_resolved_notification),
         cmocka_unit_test(ack_does_not_hold_back_other_alerts_of_the_group),
