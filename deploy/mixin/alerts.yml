@@ -42,6 +42,14 @@ groups:
       summary: "{{ $labels.instance }} is connected to only part of the running cluster."
       description: Expect duplicate notifications and missing silences. Check --cluster.peer and the gossip port, both TCP and UDP.
 
+  - alert: TocsinClockSkew
+    expr: tocsin_peer_clock_skew_seconds{job="tocsin"} > 5
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The clock of {{ $labels.instance }} differs from that of a peer by {{ $value }} seconds.
+      description: Silences and alerts end at different times on the replicas. Check NTP on all hosts.
+
 - name: tocsin-configuration
   rules:
   - alert: TocsinConfigRejected

@@ -253,3 +253,18 @@ tests:
       exp_annotations:
         summary: a is rejecting series because it is short of memory.
         description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise --memory.limit.
+
+- name: a delayed status message is ignored, lasting clock skew fires
+  interval: 1m
+  input_series:
+  - series: 'tocsin_peer_clock_skew_seconds{job="tocsin", instance="a"}'
+    values: '0x4 14 0x9 40x20'
+  alert_rule_test:
+  - {eval_time: 5m, alertname: TocsinClockSkew}
+  - eval_time: 25m
+    alertname: TocsinClockSkew
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin, instance: a}
+      exp_annotations:
+        summary: The clock of a differs from that of a peer by 40 seconds.
+        description: Silences and alerts end at different times on the replicas. Check NTP on all hosts.
