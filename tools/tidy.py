@@ -68,7 +68,6 @@ TERMS = {
     "far ends?": "remote write endpoint",
     "(?:alert|prometheus) half": "Alertmanager or Prometheus component",
     "node cards?": "peer status message",
-    "agreed clock": "cluster time",
     "strangers?": "unverified peer or untrusted client",
     "newcomers?": "new peer or new connection",
     "folders?": "directory",

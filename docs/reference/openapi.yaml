@@ -407,6 +407,7 @@ components:
         self: {type: boolean}
         up: {type: boolean}
         version: {type: string}
+        phase: {type: string, enum: [starting, syncing, active], description: Only an active replica sends notifications.}
         configuration: {type: string, description: The hash of the alerting configuration.}
         silences: {type: integer}
         alerts: {type: integer}

@@ -26,12 +26,6 @@ const struct metric_desc alert_engine_metrics[] = {
            "How long the journal write in progress has been waiting for the disk."),
     METRIC(COUNTER, struct alert_engine_stats, failures, "tocsin_journal_failures_total",
            "Failed writes of the journal or of a snapshot."),
-    METRIC(GAUGE, struct alert_engine_stats, clock_ahead_seconds, "tocsin_peer_clock_skew_seconds",
-           "How far recent timestamps from peers were ahead of the local clock. Skew below 5 "
-           "seconds is reported as 0."),
-    METRIC(GAUGE, struct alert_engine_stats, clock_off_seconds, "tocsin_clock_offset_seconds",
-           "Correction added to the local clock for alerts and silences, to match the majority of "
-           "replicas."),
 };
 const size_t alert_engine_metrics_count = ARRAY_LEN(alert_engine_metrics);
 
@@ -258,9 +252,6 @@ static void merge_alerts(struct alert_engine *engine, struct engine_time now,
                                                               .alerts = alerts + at,
                                                               .alerts_count = count });
         journal_alerts(engine, now.wall, alerts + at, count, broadcast);
-        for (size_t i = at; i < at + count; i++)
-            if (alerts[i].spec)
-                engine_compare_clocks(engine, now, alerts[i].spec->updated_at);
     }
 }
 
@@ -440,7 +431,7 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
 {
     if (engine->merge_queue || engine->gc_under_way)
         return (mono_ms){ 0 };
-    mono_ms own = mono_min(mono_min(engine->maintenance_at, engine->gc_at), engine->begin_at);
+    mono_ms own = mono_min(engine->maintenance_at, engine->gc_at);
     own = mono_min(own, budget_deadline(engine));
     return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
@@ -470,7 +461,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
 
     engine->maintenance_at = mono_add(now, options->maintenance_ms);
     engine->gc_at = mono_add(now, options->alerts_gc_ms);
-    engine->sync_at = engine->stall_check_at = engine->begin_at = MONO_NEVER;
+    engine->sync_at = engine->stall_check_at = MONO_NEVER;
     engine->written_at = engine->saved_at = engine->tight_gc_at = now;
     return engine;
 }
@@ -541,7 +532,6 @@ void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time 
 {
     int64_t since_ms = mono_min(engine_oldest_job_time(engine), now.mono).ms;
     gauge_set(&engine->stats.stalled_seconds, (double)(now.mono.ms - since_ms) / 1000);
-    gauge_set(&engine->stats.clock_ahead_seconds, (double)engine->ahead_ms / 1000);
     dispatch_collect(engine->dispatch, now.wall);
     silence_store_collect(engine->silences, now.wall);
 }

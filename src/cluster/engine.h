@@ -41,9 +41,6 @@
 /* A warning is logged when a journal write or sync takes longer than this. */
 #define ENGINE_STALL_MS 1000
 
-/* A warning is logged when a peer's clock is ahead by at least this much. */
-#define ENGINE_SKEW_MS 5000
-
 struct engine_time { /* One instant, read from both the monotonic and the wall clock. */
     mono_ms mono;
     struct wire_time wall;
@@ -172,7 +169,7 @@ struct engine_output {
 };
 
 struct alert_engine_stats {
-    struct gauge stalled_seconds, clock_ahead_seconds, clock_off_seconds;
+    struct gauge stalled_seconds;
     struct counter failures;
 };
 extern const struct metric_desc alert_engine_metrics[];
@@ -246,9 +243,8 @@ void alert_engine_rebroadcast_source(struct alert_engine *engine, struct engine_
 void alert_engine_receive(struct alert_engine *engine, struct engine_time now, struct str key,
                           struct buf *bytes);
 
-/* Reports that the state pull with this ID, which the dispatcher requested, has been delivered in
- * full. */
-void alert_engine_pull_done(struct alert_engine *engine, struct engine_time now, uint64_t id);
+/* Returns true while state from peers is queued for merging. */
+bool alert_engine_is_merging(const struct alert_engine *engine);
 
 /* Returns a job that the disk thread has finished. */
 void alert_engine_job_done(struct alert_engine *engine, struct engine_time now,

@@ -4,7 +4,7 @@
  *      engine.c          events, effects and the dispatcher
  *      journal_writer.c  journal batches, waiting requests and disk failures
  *      silences.c        planning and committing silence requests
- *      merge.c           state received from peers, and clock skew
+ *      merge.c           state received from peers
  *      snapshot.c        garbage collection and snapshots
  *      restore.c         the storage directory at startup */
 #ifndef TOCSIN_CLUSTER_ENGINE_INT_H
@@ -37,9 +37,6 @@ struct merge_entry {
     const struct replicated_state *replica;
     struct buf bytes;
     size_t at;
-
-    /* If not 0, the entry has no data and marks the end of the state pull with this ID. */
-    uint64_t pull_id;
 };
 
 /* The phases of a snapshot, in the order in which they run. */
@@ -94,11 +91,6 @@ struct alert_engine {
 
     /* Owned by merge.c. */
     struct merge_entry *merge_queue, **merge_queue_last;
-    int64_t ahead_ms; /* The largest recent lead of a peer's clock over the local clock. */
-    mono_ms ahead_seen;
-
-    /* The time of the next check for silences that have started by that peer's clock. */
-    mono_ms begin_at;
 
     /* Owned by snapshot.c. */
     enum snapshot_phase phase;
@@ -181,13 +173,6 @@ void engine_plan_blocked(struct alert_engine *engine, struct engine_time now);
 /* ---- merge.c ---- */
 
 void engine_merge_step(struct alert_engine *engine, struct engine_time now);
-
-/* Records clock skew if a peer's timestamp lies in the future. */
-void engine_compare_clocks(struct alert_engine *engine, struct engine_time now,
-                           struct wire_time written);
-
-/* Activates the silences that have started according to a peer whose clock is ahead. */
-void engine_begin_silences(struct alert_engine *engine, struct engine_time now);
 void engine_merge_queue_free(struct alert_engine *engine);
 
 /* ---- snapshot.c ---- */

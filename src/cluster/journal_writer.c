@@ -78,10 +78,8 @@ static size_t complete_written(struct alert_engine *engine, struct engine_time n
         }
     }
 
-    if (changed) {
-        engine_begin_silences(engine, now);
+    if (changed)
         alert_engine_dispatch_event(engine, now, NULL);
-    }
     engine_plan_blocked(engine, now);
     return n;
 }

@@ -42,9 +42,6 @@ static const size_t BACKLOG_MAX = 256;
 
 static const size_t LARGE_BLOCK_BYTES = 8192;
 
-/* A step that is this late indicates that the process was suspended. */
-static const int64_t PAUSE_MS = 1000;
-
 /* After a suspension this long, the per-source alert state is marked as stale. */
 static const int64_t STALE_SOURCES_MS = 5000;
 
@@ -299,7 +296,7 @@ static void activate_config(struct dispatch *d, struct notify_out *out)
 /* Applies an incoming alert to the store and sets a->slot. */
 static enum alert_change store_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
 {
-    if (!from_peer && a->spec->pending && (!d->settled || d->sync_id) &&
+    if (!from_peer && a->spec->pending && (!d->settled || d->held) &&
         wire_time_cmp(a->spec->ends_at, d->wall) > 0)
         return ALERT_OLDER; /* It could prolong an alert that peers know has resolved. */
     if (!from_peer)
@@ -403,39 +400,18 @@ static void mark_expired_unconfirmed(struct dispatch *d)
     d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
 }
 
-/* Handles a suspension. If there are peers, holds the pipeline and requests their missed updates.
- */
-static void begin_sync(struct dispatch *d, struct notify_out *out)
+static void set_hold(struct dispatch *d, bool hold)
+{
+    d->held = hold && d->phase != PHASE_STOPPED;
+    notifier_hold(d->notifier, d->now, d->held);
+}
+
+static void on_suspension(struct dispatch *d)
 {
     notifier_paused(d->notifier, d->now);
     mark_expired_unconfirmed(d);
-
-    mono_ms until = mono_add(d->now, DISPATCH_SYNC_MS);
-    bool just_requested = d->sync_id && until.ms == d->sync_until.ms;
-    if (!d->has_peers || d->phase == PHASE_STOPPED || just_requested)
-        return;
-
-    if (!mono_before(d->now, mono_add(d->stepped_at, STALE_SOURCES_MS)))
+    if (d->has_peers && !mono_before(d->now, mono_add(d->stepped_at, STALE_SOURCES_MS)))
         alert_store_mark_sources_stale(d->alerts, d->wall);
-    d->sync_id = ++d->last_sync_id;
-    d->sync_until = until;
-    notifier_hold(d->notifier, d->now, true);
-    notify_out_add(out, NOTIFY_SYNC)->sync_id = d->sync_id;
-}
-
-static void end_sync(struct dispatch *d)
-{
-    d->sync_id = 0;
-    notifier_hold(d->notifier, d->now, false);
-}
-
-/* Returns true if the wall clock has jumped forward or this step is late. The first step may also
- * return true, which is harmless because there are no peers or unconfirmed alerts yet. */
-static bool was_paused(struct dispatch *d)
-{
-    int64_t ahead_ms = wire_time_to_ms(d->wall) - d->now.ms, jump_ms = ahead_ms - d->wall_ahead_ms;
-    d->wall_ahead_ms = ahead_ms;
-    return jump_ms > PAUSE_MS || mono_before(mono_add(d->expected, PAUSE_MS), d->now);
 }
 
 static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct notify_out *out)
@@ -444,11 +420,11 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
     case DISPATCH_TIMER:
         break;
     case DISPATCH_PAUSED:
-        begin_sync(d, out);
+        on_suspension(d);
+        set_hold(d, ev->hold);
         break;
-    case DISPATCH_SYNCED:
-        if (ev->sync_id == d->sync_id)
-            end_sync(d);
+    case DISPATCH_HOLD:
+        set_hold(d, ev->hold);
         break;
     case DISPATCH_CONFIG:
         if (d->phase != PHASE_STOPPED)
@@ -573,8 +549,7 @@ static void load_slice(struct dispatch *d)
 
 static bool can_flush(const struct dispatch *d)
 {
-    return d->phase == PHASE_RUNNING && d->settled && !d->sync_id &&
-           !mono_before(d->now, d->start_at);
+    return d->phase == PHASE_RUNNING && d->settled && !d->held && !mono_before(d->now, d->start_at);
 }
 
 static void flush_slice(struct dispatch *d)
@@ -635,11 +610,6 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
     d->now = now;
     d->wall = wall;
 
-    if (was_paused(d))
-        begin_sync(d, out);
-    else if (d->sync_id && !mono_before(now, d->sync_until))
-        end_sync(d);
-
     if (ev)
         on_event(d, ev, out);
 
@@ -658,8 +628,6 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
     silencer_step(d->silencer, SLICE);
     dispatch_update_budget(d);
 
-    mono_ms next = dispatch_deadline(d);
-    d->expected = mono_before(next, now) ? now : next;
     d->stepped_at = now;
     d->stepped_wall = wall;
 }
@@ -671,15 +639,13 @@ mono_ms dispatch_next_dedup_time(const struct dispatch *d)
 
 mono_ms dispatch_deadline(const struct dispatch *d)
 {
-    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->sync_id;
+    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->held;
     if (d->phase == PHASE_LOADING || d->next.router || d->unrouted_count ||
         silencer_pending(d->silencer) || (d->due_first && may_flush))
         return (mono_ms){ 0 };
 
     mono_ms at =
         mono_min(notifier_deadline(d->notifier), mono_min(d->grace_until, d->inhibit_gc_at));
-    if (d->sync_id)
-        at = mono_min(at, d->sync_until);
 
     if (!may_flush)
         return at; /* Only an event can allow flushing. */
@@ -702,11 +668,6 @@ bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *c
             silencer_query(d->silencer, now, s, NULL, 0);
     }
     return true;
-}
-
-bool dispatch_is_syncing(const struct dispatch *d)
-{
-    return d->sync_id != 0;
 }
 
 size_t dispatch_groups_count(const struct dispatch *d)

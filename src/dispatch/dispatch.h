@@ -12,9 +12,8 @@
  * No group is flushed until all stored alerts are routed, the cluster has settled and the start
  * delay has passed. Timers run during that time.
  *
- * A process that was suspended, by a signal, a VM migration or a stalled disk, has missed silences
- * and notifications. If a step is late or the wall clock has jumped, the dispatcher therefore
- * synchronizes with its peers, for at most DISPATCH_SYNC_MS, before it flushes or decides anything.
+ * A replica that may have missed silences and notifications holds the dispatcher while it
+ * synchronizes with its peers (cluster/startup.h). A held dispatcher flushes and decides nothing.
  *
  * Work is measured by its cost, so an alert that needs thousands of matchers counts as many alerts.
  * Routes take turns in starting flushes, and flushes take turns in the pipeline.
@@ -122,9 +121,10 @@ enum dispatch_event_kind {
     DISPATCH_RESULT,      /* `result` of an attempt. */
     /* `leases` from a peer. They are passed as a batch because every step also does other work. */
     DISPATCH_LEASES,
-    DISPATCH_PAUSED, /* The caller has detected that the process was suspended. */
-    /* The NOTIFY_SYNC with this `sync_id` is complete, and the peers' updates have been applied. */
-    DISPATCH_SYNCED,
+    /* Holds or releases all flushes and deliveries, according to `hold`. Those that were waiting
+     * check their silences and the notification log again. */
+    DISPATCH_HOLD,
+    DISPATCH_PAUSED, /* Like DISPATCH_HOLD, and the process was suspended since the last step. */
     /* Memory is low. The cached view and the inhibitor release their resolved alerts. */
     DISPATCH_LOW_MEMORY,
     /* Stops flushing. Attempts in flight finish and are logged; a second DISPATCH_STOP cancels
@@ -132,7 +132,6 @@ enum dispatch_event_kind {
     DISPATCH_STOP,
 };
 #define DISPATCH_ALERTS_MAX 500 /* This many new alerts take about 3 ms. */
-#define DISPATCH_SYNC_MS    3000
 
 struct dispatch_event {
     enum dispatch_event_kind kind;
@@ -144,7 +143,7 @@ struct dispatch_event {
     const struct notify_result *result;
     const struct lease_message *leases;
     size_t leases_count;
-    uint64_t sync_id;
+    bool hold;
 };
 
 /* Applies ev, does a bounded amount of pending work and appends the effects to out. `now` and
@@ -164,9 +163,6 @@ mono_ms dispatch_next_dedup_time(const struct dispatch *d);
  * waits until this is first true. */
 bool dispatch_loaded(const struct dispatch *d);
 size_t dispatch_groups_count(const struct dispatch *d);
-
-/* Returns true while the dispatcher waits for updates from its peers after a suspension. */
-bool dispatch_is_syncing(const struct dispatch *d);
 
 /* Returns the next flush time of the group with these labels at route r. It is in the past while
  * the group is due or being flushed. Returns MONO_NEVER if there is no such group or r belongs to

@@ -135,15 +135,11 @@ struct dispatch {
     struct due_queue *due_first, *due_last;
     bool settled, grace_begun, grace_over;
     bool has_peers;
-    uint64_t sync_id; /* ID of the synchronization in progress, or 0. */
-    uint64_t last_sync_id;
-    mono_ms sync_until;
+    bool held;          /* See DISPATCH_HOLD. */
     mono_ms stepped_at; /* Time of the last step. */
     struct wire_time stepped_wall;
-    mono_ms expected;      /* Deadline of the next step. */
-    int64_t wall_ahead_ms; /* Wall clock minus monotonic clock at the last step. */
-    mono_ms start_at;      /* End of the start delay. */
-    mono_ms grace_until;   /* End of the grace period of unconfirmed alerts. */
+    mono_ms start_at;    /* End of the start delay. */
+    mono_ms grace_until; /* End of the grace period of unconfirmed alerts. */
     mono_ms inhibit_gc_at;
     struct map64 timers_restored; /* Group ID to struct restored_timer. */
     struct buf timer_records;     /* See dispatch_timer_records(). */

@@ -1,14 +1,9 @@
-/* The I/O driver that connects gossip_step() and peer_step() to sockets, DNS and one timer. For
- * each input, it runs a step, performs the effects and rearms the timer.
+/* The I/O driver that connects a gossip node (node.h) to sockets, DNS and one timer. For each input,
+ * it runs a step and rearms the timer.
  *
- * - I1: Effects are performed in order, after the step that produced them has returned. If an
- *   effect causes another event, such as a join, that event is a nested step with its own list of
- *   effects.
- * - I2: Commands from other threads arrive through a mailbox, in the order of each sender. The
+ * - I1: Commands from other threads arrive through a mailbox, in the order of each sender. The
  *   response to need_state and new metadata are exempt from the mailbox limit.
- * - I3: No callback runs after gossip_io_free().
- * - I4: The view is reported at most once per outermost event, after all nested steps, because one
- *   event can add thousands of members. */
+ * - I2: No callback runs after gossip_io_free(). */
 #include "gossip/gossip_io.h"
 
 #include "base/crypto/aead.h"
@@ -26,7 +21,6 @@
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 
-#include <stdatomic.h>
 #include <stdio.h>
 
 /* The number of queued commands above which further ones are rejected. */
@@ -34,9 +28,6 @@
 
 /* New nodes admitted without verification. A typical cluster is smaller. */
 #define UNVERIFIED_BURST 8
-
-/* Marks the tags of joins for PEER_JOIN_NAME. The peer layer's own tags are small. */
-#define NAME_JOIN_TAG (UINT64_C(1) << 63)
 
 #define S struct gossip_io_stats
 const struct metric_desc gossip_io_metrics[] = {
@@ -60,8 +51,6 @@ const struct metric_desc gossip_io_metrics[] = {
 #undef S
 const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);
 
-#define PAUSE_MS 1000 /* A timer that is this late indicates that the process was suspended. */
-
 struct io_command {
     struct mailbox_message envelope;
 
@@ -78,41 +67,22 @@ struct io_command {
 struct lookup { /* A DNS lookup in progress. */
     struct gossip_io *io;
     struct dns_lookup *handle;
-    uint64_t peer_tag;
-    bool join; /* Join all resolved addresses and report one result. */
-};
-
-/* The joins for one PEER_JOIN_NAME. It succeeds if any of them does. */
-struct name_join {
-    uint64_t peer_tag;
-    size_t waiting;
-    bool ok;
-    char why[200]; /* The error of the last failed join. */
+    uint64_t tag;
 };
 
 struct gossip_io {
     struct loop *loop;
-    struct gossip_io_events events;
     struct transport *transport;
-    struct gossip *gossip;
-    struct peer *peer;
+    struct gossip_node *node;
     struct dns *dns;
     struct mailbox *mailbox;
     struct loop_timer timer;
-    struct gossip_out out;
-    struct peer_out peer_out;
-    struct map64 lookups;    /* by peer tag */
-    struct map64 name_joins; /* by gossip tag */
-    uint64_t next_name_join;
+    struct map64 lookups; /* by tag */
     int64_t resolve_timeout_ms;
     struct gossip_addr advertised;
     char name[GOSSIP_NAME_BYTES_MAX + 1], warning[200];
     size_t name_bytes;
-    bool started, started_reported, closing;
-    unsigned depth;              /* The nesting depth of steps. */
-    bool view_due;               /* The view has changed since it was last reported. */
-    _Atomic int64_t expected_ms; /* The monotonic time at which the timer is due. */
-    _Atomic uint64_t pauses;
+    bool started, closing;
 };
 
 struct gossip_io_options gossip_io_options_default(void)
@@ -139,293 +109,74 @@ struct gossip_io_options gossip_io_options_default(void)
 
 /* ---- steps ---------------------------------------------------------------------------------------------------------------- */
 
-static void run_gossip_step(struct gossip_io *io, const struct gossip_event *ev);
-static void run_peer_step(struct gossip_io *io, const struct peer_event *ev);
-
-static bool is_late(const struct gossip_io *io, mono_ms now)
-{
-    return now.ms - atomic_load(&io->expected_ms) > PAUSE_MS;
-}
-
-uint64_t gossip_io_pauses(const struct gossip_io *io, mono_ms now)
-{
-    uint64_t pauses = atomic_load(&io->pauses);
-
-    /* Include a suspension that the gossip thread has not counted yet. */
-    return pauses + is_late(io, now);
-}
-
-/* Sets the timer to the earlier deadline of the two state machines, and counts a suspension if the
- * previous deadline is long past. */
 static void arm_timer(struct gossip_io *io)
 {
-    mono_ms next = mono_min(gossip_deadline(io->gossip), peer_deadline(io->peer));
-    mono_ms now = loop_now(io->loop);
-
-    if (is_late(io, now))
-        atomic_fetch_add(&io->pauses, 1);
-    atomic_store(&io->expected_ms, mono_before(next, now) ? now.ms : next.ms);
+    mono_ms next = gossip_node_deadline(io->node);
     if (next.ms != INT64_MAX)
         loop_timer_at(io->loop, &io->timer, next);
 }
 
-static void on_timer(void *arg)
+static void run_step(struct gossip_io *io, const struct gossip_event *ev)
 {
-    struct gossip_io *io = arg;
-    struct gossip_event ev = { .kind = GOSSIP_TIMER };
-    run_gossip_step(io, &ev);
-    struct peer_event pev = { .kind = PEER_TIMER };
-    if (!mono_before(loop_now(io->loop), peer_deadline(io->peer)))
-        run_peer_step(io, &pev);
+    gossip_node_step(io->node, loop_now(io->loop), ev);
     arm_timer(io);
 }
 
-static void log_message(enum log_level level, struct str text)
+static void on_timer(void *arg)
+{
+    run_step(arg, &(struct gossip_event){ .kind = GOSSIP_TIMER });
+}
+
+static void log_message(void *arg, enum log_level level, struct str text)
 {
     char line[512];
+    (void)arg;
     snprintf(line, sizeof line, "%.*s", STR_ARG(text));
     LOG_AT(level, line, LOG_CSTR("component", "cluster"));
 }
 
-/* Leaves one nesting level, and reports a changed view at the outermost one (I4). */
-static void end_event(struct gossip_io *io)
+static void perform(void *arg, const struct gossip_effect *e)
 {
-    struct peer_view view;
-    ASSERT(io->depth > 0);
-    if (--io->depth > 0 || !io->view_due)
-        return;
-    io->view_due = false;
-    peer_view_get(io->peer, &view);
-    io->events.view(io->events.arg, &view);
-}
-
-static void report_member(struct gossip_io *io, const struct gossip_effect *e)
-{
-    const struct gossip_meta meta = gossip_meta_decode(e->bytes);
-    struct peer_event ev = { .kind = e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
-                                     : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
-                                                                     : PEER_MEMBER_UPDATED,
-                             .name = e->name,
-                             .hostname = meta.hostname,
-                             .addr = e->addr,
-                             .dead = e->dead };
-    if (io->events.member) /* The member is reported before the view that contains it. */
-        io->events.member(io->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, &meta,
-                          e->is_self);
-    run_peer_step(io, &ev);
-    if (!e->is_self)
-        LOG_AT(LOG_DEBUG, e->kind == GOSSIP_MEMBER_LEFT ? "Member left" : "Member joined",
-               LOG_CSTR("component", "cluster"), LOG_STR("node", e->name));
-}
-
-/* Passes a join result to the peer layer. The results for one name are combined into one. */
-static void report_join_result(struct gossip_io *io, uint64_t tag, bool ok, struct str why)
-{
-    struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = tag, .ok = ok, .bytes = why };
-    struct name_join *j = map64_remove(&io->name_joins, tag);
-    if (j) {
-        j->ok = j->ok || ok;
-        if (!ok)
-            snprintf(j->why, sizeof j->why, "%.*s", (int)(why.n < 150 ? why.n : 150), why.p);
-        if (--j->waiting > 0)
-            return;
-        ev = (struct peer_event){
-            .kind = PEER_JOIN_RESULT, .tag = j->peer_tag, .ok = j->ok, .bytes = str_c(j->why)
-        };
-    }
-
-    run_peer_step(io, &ev);
-    mem_free(j);
-}
-
-static void perform(struct gossip_io *io, const struct gossip_effect *e)
-{
-    switch (e->kind) {
-    case GOSSIP_SEND_PACKET:
+    struct gossip_io *io = arg;
+    if (e->kind == GOSSIP_SEND_PACKET)
         transport_send(io->transport, e->addr, e->bytes);
-        break;
-    case GOSSIP_DIAL:
+    else if (e->kind == GOSSIP_DIAL)
         transport_dial(io->transport, e->stream, e->addr);
-        break;
-    case GOSSIP_WRITE:
+    else if (e->kind == GOSSIP_WRITE)
         transport_write(io->transport, e->stream, e->bytes);
-        break;
-    case GOSSIP_CLOSE:
+    else if (e->kind == GOSSIP_CLOSE)
         transport_close(io->transport, e->stream);
-        break;
-    case GOSSIP_ABORT:
+    else if (e->kind == GOSSIP_ABORT)
         transport_abort(io->transport, e->stream);
-        break;
-    case GOSSIP_DELIVER:
-        io->events.deliver(io->events.arg, e->key, e->bytes, e->full);
-        break;
-    case GOSSIP_NEED_STATE:
-        io->events.need_state(io->events.arg, e->tag, e->own);
-        break;
-    case GOSSIP_MEMBER_JOINED:
-    case GOSSIP_MEMBER_LEFT:
-    case GOSSIP_MEMBER_UPDATED:
-        report_member(io, e);
-        break;
-    case GOSSIP_MEMBER_ENDED: {
-        struct peer_event ended = { .kind = PEER_MEMBER_ENDED, .name = e->name };
-        run_peer_step(io, &ended);
-        break;
-    }
-    case GOSSIP_JOINED:
-        report_join_result(io, e->tag, e->ok, e->bytes);
-        break;
-    case GOSSIP_COMPARED:
-        io->events.compared(io->events.arg, e->tag);
-        break;
-    case GOSSIP_LEFT:
-        if (io->events.left)
-            io->events.left(io->events.arg);
-        break;
-    case GOSSIP_LOG:
-        log_message(e->level, e->bytes);
-        break;
-    }
 }
 
-/* Runs one gossip step and performs its effects. The list is detached from io meanwhile, because
- * steps can nest. */
-static void run_gossip_step(struct gossip_io *io, const struct gossip_event *ev)
-{
-    struct gossip_out out = io->out; /* I1 */
-    io->depth++;
-    io->out = (struct gossip_out){ 0 };
-    gossip_out_reset(&out);
-
-    gossip_step(io->gossip, loop_now(io->loop), ev, &out);
-    for (size_t i = 0; i < out.count; i++)
-        perform(io, &out.effects[i]);
-
-    gossip_out_deinit(&io->out);
-    io->out = out;
-    arm_timer(io);
-    end_event(io);
-}
-
-/* ---- names ------------------------------------------------------------------------------------------------------------------ */
-
-/* Joins all addresses of a name. If there is none, it reports the error `why`. */
-static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossip_addr *addrs,
-                     size_t count, struct str why)
-{
-    if (count == 0) {
-        struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = peer_tag, .bytes = why };
-        run_peer_step(io, &ev);
-        return;
-    }
-
-    struct name_join *j = MEM_NEW(struct name_join);
-    j->peer_tag = peer_tag;
-    j->waiting = count;
-    uint64_t first = io->next_name_join;
-    io->next_name_join += count;
-    for (size_t i = 0; i < count; i++)
-        map64_put(&io->name_joins, NAME_JOIN_TAG | (first + i), j);
-
-    for (size_t i = 0; i < count; i++) {
-        struct gossip_event ev = { .kind = GOSSIP_JOIN,
-                                   .addr = addrs[i],
-                                   .tag = NAME_JOIN_TAG | (first + i) };
-        run_gossip_step(io, &ev);
-    }
-}
+/* ---- names ---- */
 
 static void on_resolved(void *arg, const struct addr *addrs, size_t count, const struct err *err)
 {
     struct lookup *l = arg;
     struct gossip_io *io = l->io;
-    uint64_t tag = l->peer_tag;
-    bool join = l->join;
+    uint64_t tag = l->tag;
     struct gossip_addr found[PEER_ADDRS_MAX];
     size_t n = 0;
     bool ok = err == NULL || err->code == ERR_NONE;
     for (; ok && n < count && n < PEER_ADDRS_MAX; n++)
         found[n] = gossip_addr_of(addrs[n].ip, addrs[n].port);
-    struct str why = ok ? STR_EMPTY : err_text(err);
 
     mem_free(map64_remove(&io->lookups, tag));
-    if (join) {
-        join_all(io, tag, found, n, why);
-    } else {
-        struct peer_event ev = { .kind = PEER_RESOLVED,
-                                 .tag = tag,
-                                 .ok = ok,
-                                 .addrs = found,
-                                 .addrs_count = n,
-                                 .bytes = why };
-        run_peer_step(io, &ev);
-    }
+    gossip_node_resolved(io->node, loop_now(io->loop), tag, found, n,
+                         ok ? STR_EMPTY : err_text(err));
     arm_timer(io);
 }
 
-static void start_lookup(struct gossip_io *io, const struct peer_effect *e, bool join)
+static void start_lookup(void *arg, uint64_t tag, struct str host, uint16_t port)
 {
+    struct gossip_io *io = arg;
     struct lookup *l = MEM_NEW(struct lookup);
-    *l = (struct lookup){ .io = io, .peer_tag = e->tag, .join = join };
-    map64_put(&io->lookups, e->tag, l);
-    l->handle = dns_resolve(io->dns, e->host, e->port,
+    *l = (struct lookup){ .io = io, .tag = tag };
+    map64_put(&io->lookups, tag, l);
+    l->handle = dns_resolve(io->dns, host, port,
                             mono_add(loop_now(io->loop), io->resolve_timeout_ms), on_resolved, l);
-}
-
-/* Reports the outcome of startup once. `fatal` is the error, or empty on success. */
-static void report_started(struct gossip_io *io, struct str fatal)
-{
-    struct err err = { 0 };
-    if (io->started_reported)
-        return;
-    io->started_reported = true;
-    if (fatal.n)
-        err_set(&err, ERR_UNAVAILABLE, "%.*s", STR_ARG(fatal));
-    if (io->events.started)
-        io->events.started(io->events.arg, &err);
-}
-
-static void perform_peer(struct gossip_io *io, const struct peer_effect *e)
-{
-    switch (e->kind) {
-    case PEER_RESOLVE:
-    case PEER_JOIN_NAME:
-        start_lookup(io, e, e->kind == PEER_JOIN_NAME);
-        break;
-    case PEER_JOIN: {
-        struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = e->addr, .tag = e->tag };
-        run_gossip_step(io, &ev);
-        break;
-    }
-    case PEER_STARTED:
-    case PEER_FATAL:
-        report_started(io, e->bytes);
-        break;
-    case PEER_READY:
-    case PEER_CHANGED:
-        io->view_due = true; /* I4 */
-        break;
-    case PEER_LOG:
-        log_message(e->level, e->bytes);
-        break;
-    }
-}
-
-/* Runs one step of the peer layer and performs its effects. Steps can nest. */
-static void run_peer_step(struct gossip_io *io, const struct peer_event *ev)
-{
-    struct peer_out out = io->peer_out; /* I1 */
-    io->depth++;
-    io->peer_out = (struct peer_out){ 0 };
-    peer_out_reset(&out);
-
-    peer_step(io->peer, loop_now(io->loop), ev, &out);
-    for (size_t i = 0; i < out.count; i++)
-        perform_peer(io, &out.effects[i]);
-
-    peer_out_deinit(&io->peer_out);
-    io->peer_out = out;
-    end_event(io);
 }
 
 /* ---- from the transport ------------------------------------------------------------------------------------------------------ */
@@ -434,7 +185,7 @@ static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream
                          struct gossip_addr addr, struct str bytes)
 {
     struct gossip_event ev = { .kind = kind, .stream = stream, .addr = addr, .bytes = bytes };
-    run_gossip_step(arg, &ev);
+    run_step(arg, &ev);
 }
 
 /* ---- commands --------------------------------------------------------------------------------------------------------------------- */
@@ -456,10 +207,8 @@ static void on_command(void *arg, struct mailbox_message *envelope)
     struct io_command *m = container_of(envelope, struct io_command, envelope);
     if (!io->closing && m->client) {
         transport_set_tls(io->transport, m->client, m->server);
-    } else if (!io->closing) { /* I3 */
-        if (m->event.kind == GOSSIP_LEAVE)
-            run_peer_step(io, &(struct peer_event){ .kind = PEER_STOP });
-        run_gossip_step(io, &m->event);
+    } else if (!io->closing) { /* I2 */
+        run_step(io, &m->event);
         m->event.keyring = NULL; /* The state machine now owns the keyring. */
     }
     command_free(m);
@@ -483,6 +232,12 @@ static bool post(struct gossip_io *io, struct io_command *m)
         return true;
     command_free(m);
     return false;
+}
+
+bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *ev)
+{
+    ASSERT(!ev->keyring);
+    return post(io, command_new(*ev));
 }
 
 bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes, bool relay)
@@ -526,7 +281,7 @@ void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *sta
     m->state = *state;
     *state = (struct buf){ 0 };
     if (!mailbox_post_response(io->mailbox,
-                               &m->envelope)) /* I2: this fails only during shutdown. */
+                               &m->envelope)) /* I1: this fails only during shutdown. */
         command_free(m);
 }
 
@@ -684,9 +439,8 @@ static bool choose_name(struct gossip_io *io, struct str name, struct err *err)
     return true;
 }
 
-/* Creates both state machines. Sets *keyring to NULL once the gossip instance owns it. */
-static bool create_state_machines(struct gossip_io *io, const struct gossip_io_options *o,
-                                  struct gossip_keyring **keyring, struct err *err)
+/* Creates the node, which takes ownership of the keyring. */
+static bool create_node(struct gossip_io *io, const struct gossip_io_options *o, struct err *err)
 {
     struct gossip_config g = gossip_config_default();
     g.name = gossip_io_name(io);
@@ -700,18 +454,9 @@ static bool create_state_machines(struct gossip_io *io, const struct gossip_io_o
     g.probe_timeout_ms = o->probe_timeout_ms;
     g.pushpull_interval_ms = o->pushpull_interval_ms;
     g.tcp_timeout_ms = o->tcp_timeout_ms;
-    g.keyring = *keyring;
+    g.keyring = o->keyring;
     g.nonce = random_nonce;
     crypto_random(&g.seed, sizeof g.seed);
-
-    struct buf meta = { 0 };
-    gossip_meta_encode(&meta, &o->meta);
-    g.meta = buf_view(&meta);
-    io->gossip = gossip_new(&g, o->stats, err);
-    buf_deinit(&meta);
-    if (!io->gossip)
-        return false;
-    *keyring = NULL;
 
     struct peer_config p = peer_config_default();
     p.name = gossip_io_name(io);
@@ -724,18 +469,29 @@ static bool create_state_machines(struct gossip_io *io, const struct gossip_io_o
     p.reconnect_interval_ms = o->reconnect_interval_ms;
     p.reconnect_timeout_ms = o->reconnect_timeout_ms;
     p.linger_ms = peer_linger_ms(o->peer_timeout_ms, o->probe_interval_ms);
-    io->peer = peer_new(&p, o->peer_stats, err);
-    return io->peer != NULL;
+
+    struct buf meta = { 0 };
+    gossip_meta_encode(&meta, &o->meta);
+    g.meta = buf_view(&meta);
+    const struct gossip_node_config config = {
+        .gossip = g,
+        .peer = p,
+        .stats = o->stats,
+        .peer_stats = o->peer_stats,
+        .events = o->events,
+        .network = { .perform = perform, .resolve = start_lookup, .log = log_message, .arg = io },
+    };
+    io->node = gossip_node_new(&config, err);
+    buf_deinit(&meta);
+    return io->node != NULL;
 }
 
 struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *err)
 {
     struct gossip_io *io = MEM_NEW(struct gossip_io);
-    atomic_init(&io->expected_ms, INT64_MAX);
     struct gossip_keyring *keyring = o->keyring;
     struct gossip_addr bind;
     io->loop = o->loop;
-    io->events = o->events;
     io->resolve_timeout_ms = o->resolve_timeout_ms;
     io->timer = (struct loop_timer){ .fire = on_timer, .arg = io };
 
@@ -763,7 +519,8 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
         io->advertised.port = bind.port;
     warn_of_loopback(io, o);
 
-    if (!create_state_machines(io, o, &keyring, err))
+    keyring = NULL;
+    if (!create_node(io, o, err))
         goto bad;
 
     io->dns = dns_new(o->loop);
@@ -779,11 +536,7 @@ void gossip_io_start(struct gossip_io *io)
 {
     ASSERT(!io->started);
     io->started = true;
-    struct gossip_event ev = { .kind = GOSSIP_START };
-    run_gossip_step(io, &ev);
-    struct peer_event pev = { .kind = PEER_START };
-    run_peer_step(io, &pev);
-    arm_timer(io);
+    run_step(io, &(struct gossip_event){ .kind = GOSSIP_START });
 }
 
 void gossip_io_free(struct gossip_io *io)
@@ -807,16 +560,7 @@ void gossip_io_free(struct gossip_io *io)
         dns_free(io->dns);
 
     transport_free(io->transport);
-    struct name_join *j;
-    for (size_t at = 0; (j = map64_next(&io->name_joins, &at)) != NULL;)
-        if (--j->waiting == 0)
-            mem_free(j);
-    map64_deinit(&io->name_joins);
-
-    gossip_free(io->gossip);
-    peer_free(io->peer);
-    gossip_out_deinit(&io->out);
-    peer_out_deinit(&io->peer_out);
+    gossip_node_free(io->node);
     mem_free(io);
 }
 

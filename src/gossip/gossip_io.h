@@ -1,4 +1,4 @@
-/* The I/O driver of the gossip module. It runs the state machines of gossip.h and peer.h on the
+/* The I/O driver of the gossip module. It runs a gossip node (node.h) on the
  * event loop of the gossip thread. It uses UDP and TCP on one port, or TLS over TCP only, and
  * resolves peer names with DNS. It corresponds to memberlist's net_transport.go and Alertmanager's
  * cluster/cluster.go and tls_transport.go.
@@ -14,8 +14,7 @@
 #ifndef TOCSIN_GOSSIP_GOSSIP_IO_H
 #define TOCSIN_GOSSIP_GOSSIP_IO_H
 
-#include "gossip/gossip.h"
-#include "gossip/peer.h"
+#include "gossip/node.h"
 
 struct loop;
 struct tls_client;
@@ -29,33 +28,6 @@ struct gossip_io_stats { /* These counters change only when TLS is enabled. */
 };
 extern const struct metric_desc gossip_io_metrics[];
 extern const size_t gossip_io_metrics_count;
-
-struct gossip_io_events {
-    /* Delivers bytes that arrived under a key, in a push/pull if `full` is set, otherwise in a user
-     * message. "sil" and "nfl" carry records of replicated state. The format under a tocsin key is
-     * defined by the module that uses the key. */
-    void (*deliver)(void *arg, struct str key, struct str bytes, bool full);
-
-    /* Requests the local state for a push/pull. The owner responds by calling
-     * gossip_io_provide_state() with `tag`. If `own` is set, the state includes tocsin's keys. */
-    void (*need_state)(void *arg, uint64_t tag, bool own);
-
-    /* Reports that a member, possibly the local node, joined, changed its metadata or left.
-     * May be NULL. */
-    void (*member)(void *arg, struct str name, bool joined, const struct gossip_meta *meta,
-                   bool is_self);
-
-    /* Reports a change of the members, the position or readiness. */
-    void (*view)(void *arg, const struct peer_view *view);
-
-    /* Reports PEER_STARTED with ERR_NONE, or an error that must fail startup. */
-    void (*started)(void *arg, const struct err *err);
-    void (*left)(void *arg); /* Reports that the leave message was transmitted or timed out. */
-
-    /* Reports that gossip_io_compare() has ended and all received state was delivered. */
-    void (*compared)(void *arg, uint64_t tag);
-    void *arg;
-};
 
 struct gossip_io_options { /* gossip_io_open() copies the options, except where noted. */
     struct loop *loop;
@@ -87,7 +59,7 @@ struct gossip_io_options { /* gossip_io_open() copies the options, except where 
     struct gossip_stats *stats; /* All statistics must outlive the driver. */
     struct peer_stats *peer_stats;
     struct gossip_io_stats *io_stats;
-    struct gossip_io_events events;
+    struct gossip_node_events events;
 };
 struct gossip_io_options gossip_io_options_default(void);
 
@@ -139,10 +111,8 @@ void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *sta
 /* Starts push/pulls to fetch missed updates (GOSSIP_COMPARE). */
 bool gossip_io_compare(struct gossip_io *io, uint64_t tag);
 
-/* Returns how often the process was suspended for over a second, for example by a signal or a VM
- * migration. The driver detects this from its regular timer. The count includes a suspension from
- * which the gossip thread has not woken yet, so another thread can check it before acting. */
-uint64_t gossip_io_pauses(const struct gossip_io *io, mono_ms now);
+/* Passes any event without a keyring to the node. */
+bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *ev);
 
 /* Stops reconnecting to peers and announces that the local node leaves. */
 bool gossip_io_leave(struct gossip_io *io);

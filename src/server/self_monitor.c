@@ -114,7 +114,7 @@ static int64_t evaluate(void *arg)
 
     arena_reset(&m->arena);
     const struct builtin_inputs inputs = collect_inputs(m);
-    const struct wire_time now = m->o.alerts ? clock_cluster() : clock_wall();
+    const struct wire_time now = clock_wall();
     const size_t n =
         builtin_alerts_evaluate(m->builtin, clock_mono(), now, &inputs, &m->arena, m->specs);
 

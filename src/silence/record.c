@@ -427,7 +427,6 @@ struct silence *silence_from_record(struct str record, struct buf *scratch,
     fill_annotations(s, annotation_v, sv.silence);
     ASSERT(s->sets_count <= sets && s->annotations.n <= sv.annotations); /* R1 */
     atomic_init(&s->refs, 1);
-    atomic_init(&s->begun, false);
     return s;
 }
 
@@ -481,8 +480,7 @@ enum silence_state silence_state_at(const struct silence *s, struct wire_time t)
      * updated_at, and a silence that had started has starts_at no later than updated_at. These
      * comparisons do not depend on clock skew between replicas. */
     bool ended = wire_time_cmp(s->ends_at, s->updated_at) == 0;
-    bool begun = wire_time_cmp(s->starts_at, s->updated_at) <= 0 ||
-                 atomic_load_explicit(&s->begun, memory_order_relaxed);
+    bool begun = wire_time_cmp(s->starts_at, s->updated_at) <= 0;
     if (ended || wire_time_cmp(t, s->ends_at) > 0)
         return SILENCE_EXPIRED;
     return begun || wire_time_cmp(t, s->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;

@@ -43,9 +43,6 @@ struct str silence_state_text(enum silence_state s); /* "active", "pending", "ex
  * may hold a reference. */
 struct silence {
     atomic_uint refs;
-
-    /* Set by silence_store_begin() if it has started by a peer's clock. It is never cleared. */
-    atomic_bool begun;
     bool inert; /* It matches nothing, because it is uncompiled or unsendable. */
 
     /* A matcher failed to compile. The silence is stored and replicated, but never listed. */
@@ -152,9 +149,9 @@ MUST_CHECK bool silence_store_expire(struct silence_store *st, struct wire_time 
  * must apply or discard a change before it plans another for the same silence. */
 void silence_store_apply(struct silence_store *st, struct silence_changes *changes);
 
-/* Activates the pending silences that start by `until`, which is the time of a peer whose clock is
- * ahead. */
-void silence_store_begin(struct silence_store *st, struct wire_time now, struct wire_time until);
+/* Reports that the wall clock was set back to `now`. Silences that had expired by the earlier time
+ * and have not by this one mute alerts again. */
+void silence_store_clock_set_back(struct silence_store *st, struct wire_time now);
 
 /* Removes silences that are past their retention. It examines at most count_max from *cursor and
  * returns true if more remain. */

@@ -3,7 +3,7 @@
  * - S1: An ID has one live entry. A dead entry is neither in the array nor in the index, and only
  *   the silencer still refers to it.
  * - S2: Live entries that can mute are in the index until a query or garbage collection finds them
- *   expired. A record with a later end indexes them again.
+ *   expired. A record with a later end, or a clock that is set back, indexes them again.
  * - S3: Every change to the set of values increments `version`, which views and readers rely on.
  * - S4: A local change has an updated_at at least one nanosecond after the version that it
  *   replaces, so it wins on every peer despite clock skew.
@@ -579,16 +579,18 @@ void silence_store_apply(struct silence_store *st, struct silence_changes *chang
     end_plan(changes);
 }
 
-void silence_store_begin(struct silence_store *st, struct wire_time now, struct wire_time until)
+void silence_store_clock_set_back(struct silence_store *st, struct wire_time now)
 {
+    st->version++;
+
+    /* An entry that is still indexed is matched again too, because the alerts that were first
+     * queried while it appeared expired have not cached it. */
     for (size_t i = 0; i < st->entries_count; i++) {
-        if (!st->entries[i] || silence_state_at(st->entries[i]->value, now) != SILENCE_PENDING)
+        struct entry *e = st->entries[i];
+        if (!e || silence_state_at(e->value, now) == SILENCE_EXPIRED)
             continue;
-        struct silence *s = (struct silence *)(uintptr_t)st->entries[i]->value;
-        if (wire_time_cmp(s->starts_at, until) > 0)
-            continue;
-        atomic_store_explicit(&s->begun, true, memory_order_relaxed);
-        st->version++;
+        silence_index_add(&st->index, e);
+        enqueue_for_matching(st, e);
     }
 }
 

@@ -1,5 +1,6 @@
 """Tests the documented failure modes that no other test covers."""
 
+import datetime
 import shutil
 
 import pytest
@@ -193,19 +194,29 @@ def test_corrupt_snapshot_byte_is_repaired_by_peers():
     assert "Snapshot checksum does not match" in node.output()
 
 
-def test_replicas_restarted_with_skew_keep_the_cluster_time():
+def test_clock_skew_is_reported_and_not_corrected():
     c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
-    for node in c.nodes[1:]:
-        assert node.stop() == 0
+    node = c.nodes[2]
+    assert node.stop() == 0
     clock.skew(-40)
     node.restart(env=clock.env)
-    wait_for(
-        "it knows the time",
-        lambda: 39 < samples(node.port)["tocsin_clock_offset_seconds"] < 41,
-        20,
-        0.1,
-    )
-    assert samples(c.nodes[0].port)["tocsin_clock_offset_seconds"] == 0
+    for n in c.nodes:
+        wait_for(
+            f"{n.name} reports the skew",
+            lambda n=n: 35 < samples(n.port)["tocsin_peer_clock_skew_seconds"] < 45,
+            40,
+            0.1,
+        )
+
+    def replicas():
+        return get_json(c.nodes[0].port, "/api/v2/tocsin/cluster")["replicas"]
+
+    wait_for("all are active", lambda: [r.get("phase") for r in replicas()] == ["active"] * 3, 40)
+    assert 35 < -min(r["clockOffsetSeconds"] for r in replicas()) < 45
+
+    post_silence(node.port, silence({"tag": "quiet"}))
+    written = get_json(node.port, "/api/v2/silences")[0]["updatedAt"]
+    assert time.time() - datetime.datetime.fromisoformat(written).timestamp() > 35
 
 
 def test_rules_api_on_full_disk_returns_500_and_keeps_rules():
@@ -238,19 +249,3 @@ def test_rules_api_on_full_disk_returns_500_and_keeps_rules():
             "kept"
         ]
         assert server.stop() == 0
-
-
-def test_renamed_replica_does_not_outvote_peer_after_kill():
-    """Messages that the replica sends to its former identity arrive at the replica itself."""
-    c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
-    assert c.nodes[1].stop() == 0
-    node = c.nodes[2]
-    node.kill()
-    clock.skew(-40)
-    node.restart(env=clock.env)
-    c.wait_whole(2)
-    off = [round(samples(n.port)["tocsin_clock_offset_seconds"]) for n in (c.nodes[0], node)]
-    assert off == [0, 40] and "agrees with the majority of replicas again" not in node.output(), (
-        off,
-        node.output(),
-    )

@@ -238,12 +238,12 @@ int main(int argc, char **argv)
     o.stats = &stats;
     o.peer_stats = &peer_stats;
     o.io_stats = &io_stats;
-    o.events = (struct gossip_io_events){ .deliver = on_deliver,
-                                          .need_state = on_need_state,
-                                          .member = on_member,
-                                          .view = on_view,
-                                          .started = on_started,
-                                          .left = on_left };
+    o.events = (struct gossip_node_events){ .deliver = on_deliver,
+                                            .need_state = on_need_state,
+                                            .member = on_member,
+                                            .view = on_view,
+                                            .started = on_started,
+                                            .left = on_left };
     gossip = gossip_io_open(&o, &err);
     if (!gossip)
         fail(&err);

@@ -1,7 +1,7 @@
 /* Fuzzes the status messages and history events that peers send. The resulting state must be
  * listable and stay within its limits, and decoded data must survive a round trip. */
 #include "alert/history/history.h"
-#include "server/alertmanager/peer_status.h"
+#include "cluster/peer_status.h"
 
 #include <stdlib.h>
 
@@ -48,27 +48,26 @@ static void receive_events(struct str bytes)
 static void receive_statuses(struct str bytes)
 {
     struct peer_status_table *c = peer_status_table_new(1000);
-    const struct api_node self = { .name = STR("self"), .self = true };
-    const struct api_cluster none = { 0 };
+    const struct replica_status self = { .name = STR("self"), .self = true };
+    const struct replica_view none = { 0 };
     struct arena a;
     mono_ms now = { 1 };
     arena_init(&a, ARENA_NO_LIMIT);
     while (bytes.n) { /* Each message is preceded by a length byte. */
         size_t n = (uint8_t)bytes.p[0];
         n = n < bytes.n - 1 ? n : bytes.n - 1;
-        peer_status_receive(c, now, 1000000, STR("a"), str_sub(bytes, 1, n));
+        peer_status_receive(c, now, STR("a"), str_sub(bytes, 1, n));
         bytes = str_from(bytes, 1 + n);
         now.ms++;
     }
-    wall_ms at_zero;
-    if (peer_status_cluster_time(c, now, &at_zero) && at_zero + now.ms < 0)
+    if (peer_status_skew_ms(c, now, 1000000) < 0)
         abort();
-    struct api_op q = { 0 };
-    peer_status_list(c, &a, now, &none, &self, &q);
-    if (q.nodes_count == 0 || q.nodes_count > PEER_STATUS_PEERS_MAX + 1)
+    size_t count;
+    const struct replica_status *v = peer_status_list(c, &a, now, 1000000, &none, &self, &count);
+    if (count == 0 || count > PEER_STATUS_PEERS_MAX + 1)
         abort();
-    for (size_t i = 0; i < q.nodes_count; i++)
-        if (q.nodes[i].name.n == 0)
+    for (size_t i = 0; i < count; i++)
+        if (v[i].name.n == 0)
             abort();
     peer_status_table_free(c);
     arena_deinit(&a);

@@ -375,9 +375,6 @@ static void perform(struct alert_fixture *w)
             if (w->on_lease_message)
                 send_lease_message(w, &e->lease, e->to);
             break;
-        case NOTIFY_SYNC:
-            w->sync_id = e->sync_id;
-            break;
         case NOTIFY_NOTICE:
             w->notices[e->notice.kind]++;
             if (e->notice.kind == NOTIFY_NOTICE_FLUSH_FAILED) {
@@ -395,13 +392,6 @@ void alert_fixture_step(struct alert_fixture *w, const struct dispatch_event *ev
     w->steps++;
     dispatch_step(w->d, w->now, alert_fixture_wall(w), ev, &w->out);
     perform(w);
-    uint64_t sync_id = w->sync_id;
-    w->sync_id = 0;
-    if (sync_id && w->on_sync)
-        w->on_sync(w->peer_arg, sync_id);
-    else if (sync_id)
-        alert_fixture_step(w,
-                           &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = sync_id });
 }
 
 static void respond(struct alert_fixture *w, size_t sent)

@@ -80,11 +80,7 @@ struct alert_fixture {
     /* Receives encoded lease messages for the peer `to`, or for all peers if `to` is empty. */
     void (*on_lease_message)(void *arg, struct str to, struct str bytes);
     void (*on_record)(void *arg, struct str bytes);
-
-    /* Receives requests to synchronize with peers. If NULL, they complete immediately. */
-    void (*on_sync)(void *arg, uint64_t id);
     void *peer_arg;
-    uint64_t sync_id;
     size_t steps;
 };
 

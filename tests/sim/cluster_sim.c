@@ -34,6 +34,7 @@
 #include "base/bytes.h"
 #include "base/crypto/aead.h"
 #include "base/mem.h"
+#include "cluster/startup.h"
 #include "lib/alert_fixture.h"
 #include "lib/gossip_fixture.h"
 #include "lib/seeds.h"
@@ -74,6 +75,8 @@ struct replica_node {
     unsigned generation;
     struct buf timers;
     uint64_t sync_id; /* A synchronization request that is sent after the step. */
+    uint64_t last_sync_id;
+    int64_t held_until; /* The end of the synchronization in progress, or 0. */
     struct buf
         said; /* records and claims that go out when the step is over: to, zero, key, zero, le32 length, bytes */
 
@@ -178,10 +181,20 @@ static void set_clock(struct sim *s, size_t i)
     mono_ms now = { ALERT_FIXTURE_START + SKEW_MS + n->skew_ms + now_ms(s) };
     if (mono_before(n->a.now, now))
         n->a.now = now;
-    if (!n->woken || !n->alive)
+    if (!n->alive)
         return;
-    n->woken = false; /* The server reports this through gossip_io_pauses(). */
-    alert_fixture_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
+
+    /* These steps stand in for the startup sequence of the server. */
+    if (n->woken) {
+        n->woken = false;
+        n->sync_id = ++n->last_sync_id;
+        n->held_until = now_ms(s) + STARTUP_SYNC_MS;
+        alert_fixture_step(&n->a,
+                           &(struct dispatch_event){ .kind = DISPATCH_PAUSED, .hold = true });
+    } else if (n->held_until && now_ms(s) >= n->held_until) {
+        n->held_until = 0;
+        alert_fixture_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_HOLD });
+    }
 }
 
 /* Queues a message until the replica's step ends. Sending can fire gossip timers that report
@@ -239,20 +252,14 @@ static void on_lease_message(void *arg, struct str to, struct str bytes)
     say_later(current, (size_t)(uintptr_t)arg, to, STR(LEASE_GOSSIP_KEY), bytes);
 }
 
-static void on_sync(void *arg, uint64_t id)
-{
-    tell(current, "wakes, and hears the others", (size_t)(uintptr_t)arg, STR_EMPTY);
-    current->nodes[(size_t)(uintptr_t)arg].sync_id = id;
-}
-
 static void compared(void *arg, struct gossip_sim *w, size_t i, uint64_t tag)
 {
     struct sim *s = arg;
     (void)w;
+    if (s->nodes[i].held_until && tag == s->nodes[i].last_sync_id)
+        s->nodes[i].held_until = now_ms(s);
     set_clock(s, i);
     tell(s, "has heard the others", i, STR_EMPTY);
-    alert_fixture_step(&s->nodes[i].a,
-                       &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = tag });
 }
 
 static void ignore_record(void *arg, struct str record)
@@ -395,6 +402,7 @@ static void crashed(void *arg, struct gossip_sim *w, size_t i)
     alert_fixture_stop_dispatch(&n->a);
     buf_reset(&n->said);
     n->sync_id = 0;
+    n->held_until = 0;
 }
 
 #define CONFIG(interval)                                                                           \
@@ -1104,7 +1112,6 @@ static void make_world(struct sim *s)
         n->a.respond_arg = n->a.peer_arg = (void *)(uintptr_t)i;
         n->a.on_lease_message = on_lease_message;
         n->a.on_record = on_record;
-        n->a.on_sync = on_sync;
         n->states[0] = silence_store_replica(n->a.silences);
         n->states[1] = nflog_replica(n->a.log);
         n->skew_ms = s->kind == TIMED ? 0 : (int64_t)rng_below(&s->rng, 2 * SKEW_MS + 1) - SKEW_MS;

@@ -138,8 +138,6 @@ enum notify_effect_kind {
     /* Send `lease` under LEASE_GOSSIP_KEY to the member `to`, or to all participants if `to` is
      * empty. */
     NOTIFY_LEASE,
-    /* Fetch missed updates from the peers, then pass sync_id back in a DISPATCH_SYNCED event. */
-    NOTIFY_SYNC,
     NOTIFY_NOTICE, /* Log `notice`. */
 };
 struct notify_effect {
@@ -149,7 +147,6 @@ struct notify_effect {
     struct lease_message lease;
     struct str to;
     struct notify_notice notice;
-    uint64_t sync_id;
 };
 
 /* The effects that steps have appended. Their strings are valid until notify_out_reset(). The

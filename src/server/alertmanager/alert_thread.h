@@ -1,5 +1,5 @@
-/* The alert thread runs the alert engine (cluster/engine.h), which owns the alerts, the silences,
- * the notification log, inhibition and dispatch.
+/* The alert thread runs the alert side of the replica (cluster/replica.h), which owns the alerts, the
+ * silences, the notification log, inhibition and dispatch.
  *
  * Other threads communicate with it through messages: API requests (server/api/backend.h), results
  * from the send thread, finished jobs from the disk thread, peer data from the gossip thread, and
@@ -10,9 +10,7 @@
 #ifndef TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_H
 
-#include "dispatch/dispatch.h"
-#include "dispatch/nflog/lease.h"
-#include "dispatch/notify/pipeline.h"
+#include "cluster/replica.h"
 #include "server/api/backend.h"
 #include "server/lifecycle/process.h"
 
@@ -25,7 +23,7 @@ struct send_thread;
 
 /* Restores the storage directory and starts the thread. Without a gossip thread, the node runs
  * standalone and is settled from the start. The recorder may also be NULL. Returns NULL with err
- * set if alert_engine_open() fails or a thread cannot be started. */
+ * set if replica_open() fails or a thread cannot be started. */
 MUST_CHECK struct alert_thread *alert_thread_start(const struct process *p,
                                                    struct send_thread *send,
                                                    struct gossip_thread *gossip,
@@ -46,16 +44,15 @@ void alert_thread_submit(struct alert_thread *t, struct api_op *q);
 void alert_thread_result(struct alert_thread *t, struct notify_result *r);
 void alert_thread_results_end(struct alert_thread *t);
 
-/* Reports the current cluster members. display_names has one entry for each member, for use in the
- * history. Both lists are copied. */
-void alert_thread_members(struct alert_thread *t, const struct lease_members *members,
-                          const struct str *display_names, bool settled);
+/* Passes a message from the gossip side to the replica, and takes ownership of it. */
+void alert_thread_post(struct alert_thread *t, struct replica_message *message);
 
-/* Delivers a copy of a peer's message. Malformed records are logged and dropped. */
-void alert_thread_deliver(struct alert_thread *t, struct str key, struct str bytes);
+/* Send REPLICA_RULES_DOWN and REPLICA_RULES_UP. */
+void alert_thread_rules_down(struct alert_thread *t);
+void alert_thread_rules_up(struct alert_thread *t);
 
-/* Reports that the state requested by gossip_thread_pull_state() has been delivered. */
-void alert_thread_pull_done(struct alert_thread *t, uint64_t id);
+/* Returns the replica, for the functions of replica.h that may be called on any thread. */
+struct replica *alert_thread_replica(const struct alert_thread *t);
 
 /* Schedules `run` on the alert thread. Returns false if the thread has stopped. */
 MUST_CHECK bool alert_thread_call(struct alert_thread *t,

@@ -9,7 +9,7 @@
 #include "dispatch/notify/render_data.h"
 #include "io/os/clock_io.h"
 #include "io/os/zones.h"
-#include "server/alertmanager/alert_thread_int.h"
+#include "server/alertmanager/alert_thread.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/alertmanager/event_recorder.h"
 #include "server/alertmanager/gossip_thread.h"
@@ -29,7 +29,6 @@ struct alertmanager {
     struct send_thread *send;
     struct gossip_thread *gossip;    /* NULL if clustering is disabled. */
     struct event_recorder *recorder; /* NULL if the feature is disabled. */
-    uint64_t source;                 /* The alert source ID of this node's rules. */
     bool joined;
 
     /* The active configuration, and the one that the alert thread is applying. */
@@ -139,7 +138,6 @@ static bool start(struct alertmanager *am, struct err *err)
     const struct process *p = am->process;
     if (p->options->cluster_listen_address.n && !(am->gossip = gossip_thread_start(p, &am->o, err)))
         return err_wrap(err, "unable to initialize gossip mesh");
-    am->source = alert_source_of_node(am->gossip ? gossip_thread_name(am->gossip) : STR_EMPTY);
     am->send = send_thread_start(p, &am->alerts, err);
     if (!am->send || (feature_on(&p->features, FEATURE_EVENT_RECORDER) &&
                       !(am->recorder = event_recorder_start(p, err))))
@@ -167,7 +165,7 @@ void alertmanager_broadcast(void *alertmanager, struct str key, struct str bytes
 {
     struct alertmanager *am = alertmanager;
     if (am->gossip)
-        gossip_thread_broadcast(am->gossip, key, bytes, false);
+        gossip_thread_send(am->gossip, STR_EMPTY, key, bytes);
 }
 
 void alertmanager_submit(void *alertmanager, struct api_op *q)
@@ -198,47 +196,17 @@ uint64_t alertmanager_alerts_rejected(struct alertmanager *am)
 
 uint64_t alertmanager_source(const struct alertmanager *am)
 {
-    return am->source;
-}
-
-/* The rules of the other replicas are included. This node may know an alert only from them, and
- * their metrics processes may fail for the same reason as its own. */
-static void withhold_resolutions(struct alert_thread *t, void *arg)
-{
-    const struct alertmanager *am = arg;
-    struct api_cluster cluster;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    alert_thread_cluster(t, &a, &cluster);
-
-    uint64_t *sources = arena_alloc_array(&a, cluster.peers_count + 1, sizeof *sources);
-    for (size_t i = 0; i < cluster.peers_count; i++)
-        sources[i] = alert_source_of_node(cluster.peers[i].name);
-    sources[cluster.peers_count] = am->source;
-
-    const struct str url =
-        arena_printf(&a, "%.*s/graph?g0.expr=", STR_ARG(am->process->external_url));
-    alert_store_withhold_resolutions(alert_engine_alerts(t->engine), alert_thread_now(t).wall,
-                                     sources, cluster.peers_count + 1, alert_source_of_url(url));
-    arena_deinit(&a);
-}
-
-static void release_resolutions(struct alert_thread *t, void *arg)
-{
-    (void)arg;
-    alert_store_release_resolutions(alert_engine_alerts(t->engine));
+    return replica_source(alert_thread_replica(am->alerts));
 }
 
 void alertmanager_withhold_rule_resolutions(struct alertmanager *am)
 {
-    if (!alert_thread_call(am->alerts, withhold_resolutions, am))
-        log_debug("Not withholding resolved notifications because the server is shutting down");
+    alert_thread_rules_down(am->alerts);
 }
 
 void alertmanager_release_rule_resolutions(struct alertmanager *am)
 {
-    if (!alert_thread_call(am->alerts, release_resolutions, NULL))
-        log_debug("Not releasing resolved notifications because the server is shutting down");
+    alert_thread_rules_up(am->alerts);
 }
 
 void alertmanager_quiesce(struct alertmanager *am, int64_t drain_ms)

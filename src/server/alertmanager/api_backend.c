@@ -3,7 +3,6 @@
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/mem.h"
-#include "server/alertmanager/gossip_thread.h"
 
 static void respond(struct api_op *q, bool ok)
 {
@@ -48,8 +47,7 @@ static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_r
                                         .id = q->id,
                                         .id_out = q->id_out,
                                         .err = &q->err };
-    alert_engine_submit(t->engine, alert_thread_now(t), request);
-    alert_thread_perform(t);
+    alert_thread_step(t, (struct replica_event){ .kind = REPLICA_REQUEST, .request = request });
 }
 
 void alert_thread_respond_write(struct engine_request *request)
@@ -131,12 +129,44 @@ static void get_silence(struct alert_thread *t, struct api_op *q)
     respond(q, s != NULL);
 }
 
-void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out)
+static void get_cluster(struct alert_thread *t, struct api_op *q)
 {
-    if (t->gossip)
-        gossip_thread_status(t->gossip, a, out);
-    else
-        *out = (struct api_cluster){ .status = STR("disabled") };
+    const struct replica_view *view = replica_view(t->replica);
+    struct api_peer *peers = arena_alloc_array(q->arena, view->members_count, sizeof *peers);
+    for (size_t i = 0; i < view->members_count; i++)
+        peers[i] = (struct api_peer){ .name = arena_str(q->arena, view->members[i].name),
+                                      .address = arena_str(q->arena, view->members[i].address),
+                                      .host = arena_str(q->arena, view->members[i].host) };
+
+    q->cluster = (struct api_cluster){ .name = arena_str(q->arena, view->name),
+                                       .status = !t->gossip    ? STR("disabled")
+                                                 : view->ready ? STR("ready")
+                                                               : STR("settling"),
+                                       .peers = peers,
+                                       .peers_count = view->members_count,
+                                       .failed_count = view->failed_count };
+}
+
+static void get_nodes(struct alert_thread *t, struct engine_time now, struct api_op *q)
+{
+    const struct replica_status *v = replica_statuses(t->replica, now, q->arena, &q->nodes_count);
+    struct api_node *nodes = arena_alloc_array(q->arena, q->nodes_count, sizeof *nodes);
+    for (size_t i = 0; i < q->nodes_count; i++)
+        nodes[i] = (struct api_node){ .name = v[i].name,
+                                      .address = v[i].address,
+                                      .self = v[i].self,
+                                      .up = v[i].up,
+                                      .tocsin = v[i].tocsin,
+                                      .last_seen_age_ms = v[i].last_seen_age_ms,
+                                      .version = v[i].version,
+                                      .config = v[i].config,
+                                      .silences = v[i].silences,
+                                      .silences_count = v[i].silences_count,
+                                      .alerts_count = v[i].alerts_count,
+                                      .clock_ms = v[i].clock_ms,
+                                      .problem = v[i].problem,
+                                      .phase = v[i].phase };
+    q->nodes = nodes;
 }
 
 /* Fills in the next flush of an alert's group and, for each integration, the last notification and
@@ -197,11 +227,12 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         submit_write(t, q, ENGINE_EXPIRE_SILENCE);
         return;
     case API_STATUS:
-        alert_thread_cluster(t, q->arena, &q->cluster);
+        get_cluster(t, q);
         respond(q, true);
         return;
     case API_NODES:
-        periodic_list_nodes(t, q);
+        get_cluster(t, q);
+        get_nodes(t, now, q);
         respond(q, true);
         return;
     case API_HISTORY:

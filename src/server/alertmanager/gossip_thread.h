@@ -1,6 +1,5 @@
-/* The gossip thread runs the gossip protocol on its own loop and connects its keys to the state on
- * the alert thread. Received data is posted to the alert thread, so merging never delays failure
- * detection.
+/* The gossip thread runs the gossip side of the replica (cluster/replica.h) on its own loop.
+ * Received data is posted to the alert thread, so merging never delays failure detection.
  *
  * Silences and notification log entries use Alertmanager's wire format. tocsin's own messages, such
  * as alerts and leases, are exchanged if the cluster has a secret. Without a secret, they are
@@ -10,8 +9,8 @@
 #ifndef TOCSIN_SERVER_ALERTMANAGER_GOSSIP_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_GOSSIP_THREAD_H
 
+#include "cluster/replica.h"
 #include "server/alertmanager/alert_thread.h"
-#include "server/api/backend.h"
 #include "server/lifecycle/process.h"
 
 struct gossip_thread;
@@ -43,30 +42,15 @@ bool gossip_thread_has_joined(struct gossip_thread *m);
 /* Returns this node's name in the cluster. It may be called on any thread. */
 struct str gossip_thread_name(const struct gossip_thread *m);
 
-/* Broadcasts a record. relay is true if it came from a peer and changed the local state. It may be
+/* Returns true if tocsin's own messages may be exchanged. It may be called on any thread. */
+bool gossip_thread_has_extensions(const struct gossip_thread *m);
+
+/* Performs a REPLICA_EFFECT_GOSSIP. */
+void gossip_thread_perform(struct gossip_thread *m, const struct replica_effect *e);
+
+/* Sends another component's message to the named tocsin peer, or to all if `to` is empty. It may be
  * called on any thread. */
-void gossip_thread_broadcast(struct gossip_thread *m, struct str key, struct str record,
-                             bool relay);
-
-/* Sends a message to the named tocsin peer, or to all if `to` is empty. */
 void gossip_thread_send(void *gossip_thread, struct str to, struct str key, struct str bytes);
-
-/* Like gossip_thread_send(), with the key for lease messages. */
-void gossip_thread_send_lease(void *gossip_thread, struct str to, struct str bytes);
-
-/* Requests missed state from the peers. alert_thread_pull_done() is called with id once it has been
- * delivered. */
-void gossip_thread_pull_state(struct gossip_thread *m, uint64_t id);
-
-/* Starts a push/pull exchange because the peer wait of a notification is about to end. */
-void gossip_thread_before_peer_wait_end(struct gossip_thread *m);
-
-/* Returns the number of process suspensions; see gossip_io_pauses(). It may be called on any
- * thread. */
-uint64_t gossip_thread_pauses(const struct gossip_thread *m, mono_ms now);
-
-/* Copies the cluster status into the arena. It may be called on any thread. */
-void gossip_thread_status(struct gossip_thread *m, struct arena *a, struct api_cluster *out);
 
 /* Reloads the key file. On failure, it logs an error and keeps the current keys. */
 void gossip_thread_reload(struct gossip_thread *m);

@@ -116,7 +116,7 @@ static void flush_events(void *arg)
 {
     struct history_log *l = arg;
     broadcast_events(l);
-    history_drop_before(l->history, clock_cluster_ms() - l->retention_ms);
+    history_drop_before(l->history, clock_wall_ms() - l->retention_ms);
     struct history_message *message = MEM_NEW(struct history_message);
     history_drain(l->history, &message->bytes);
     if (message->bytes.n && mailbox_post(l->inbox, &message->envelope))

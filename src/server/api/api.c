@@ -139,7 +139,7 @@ void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct a
     c->op.done = done;
     c->op.user = c;
     c->op.arena = c->req->arena;
-    c->op.now = c->cluster_now;
+    c->op.now = c->now;
     c->api->backend.submit(c->api->backend.arg, &c->op);
 }
 

@@ -31,9 +31,6 @@ struct api_call {
     struct http_route_match route; /* The matched route and its path parameters. */
     struct str base;               /* The path prefix of this API, such as "/prefix/api/v1". */
     struct wire_time now;          /* The wall-clock time, read once per request. */
-
-    /* The same instant in cluster time, which alerts and silences use. */
-    struct wire_time cluster_now;
     struct str user; /* The user that an authenticating proxy reported, or empty if unknown. */
 
     /* Passes the response to the HTTP server and invalidates c. */

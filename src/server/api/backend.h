@@ -64,6 +64,7 @@ struct api_node { /* The status of one replica. */
     uint64_t silences_count, alerts_count;
     int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
     struct str problem; /* The reason why it would reject a new silence, or empty. */
+    struct str phase;   /* "starting", "syncing" or "active", or empty if it is not reported. */
 };
 
 struct api_nflog_entry { /* The notification log entry for one integration of a group. */

@@ -126,7 +126,7 @@ static void post_alerts(struct api_call *c)
     struct decoded_alerts *in = ARENA_NEW(c->req->arena, struct decoded_alerts);
     struct api_rejection rejection = { 0 };
     const struct alerts_decode_options rules = {
-        .now = c->cluster_now,
+        .now = c->now,
         .resolve_timeout_ms = c->config ? c->config->global.resolve_timeout_ms : 5 * 60 * 1000,
         .classic_names = c->api->mode == MATCHER_CLASSIC,
         .bytes_max = c->api->alerts_bytes_max / 3,

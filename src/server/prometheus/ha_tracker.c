@@ -194,12 +194,12 @@ static bool open_gossip(struct ha_service *h, struct err *err)
     struct gossip_io_options io = gossip_io_options_default();
     io.meta.hostname = h->process->hostname;
     io.loop = h->loop;
-    io.events = (struct gossip_io_events){ .deliver = deliver,
-                                           .need_state = need_state,
-                                           .view = view,
-                                           .started = started,
-                                           .left = left,
-                                           .arg = h };
+    io.events = (struct gossip_node_events){ .deliver = deliver,
+                                             .need_state = need_state,
+                                             .view = view,
+                                             .started = started,
+                                             .left = left,
+                                             .arg = h };
 
     if (!gossip_options_fill(h->process->options, h->process->fs, &io, err) ||
         !gossip_service_open(&h->gossip, h->process, &io, err))

@@ -302,9 +302,6 @@ static void receive(void *arg, enum message_type type, struct str payload)
     struct pb_field f[3];
     if (type == MESSAGE_STOP) {
         runtime_quit(l->runtime);
-    } else if (type == MESSAGE_CLOCK) {
-        (void)pb_last_fields(payload, f, ARRAY_LEN(f));
-        clock_cluster_set(pb_i64(&f[1]));
     } else if (type == MESSAGE_GOSSIP) {
         mutex_lock(&l->gossip_lock);
         if (l->receive_gossip && pb_last_fields(payload, f, ARRAY_LEN(f)))

@@ -39,7 +39,6 @@ enum message_type {
     MESSAGE_COMMIT,        /* empty */
     MESSAGE_ABORT,         /* empty */
     MESSAGE_RELOAD_FAILED, /* empty: the last reload failed, for the child's metrics and status */
-    MESSAGE_CLOCK,         /* 1 cluster time at monotonic time 0, in milliseconds */
     MESSAGE_REPLICAS,      /* repeated 1 host of another replica */
     MESSAGE_STOP,          /* empty */
 

@@ -47,7 +47,7 @@ static struct request *request_new(struct supervisor *s, enum api_op_type type,
     r->supervisor = s;
     r->done_call = (struct loop_call){ .run = done, .arg = r };
     r->op = (struct api_op){
-        .type = type, .done = request_done, .user = r, .arena = &r->arena, .now = clock_cluster()
+        .type = type, .done = request_done, .user = r, .arena = &r->arena, .now = clock_wall()
     };
     arena_init(&r->arena, ARENA_NO_LIMIT);
     return r;
@@ -95,12 +95,8 @@ void relay_alerts(struct supervisor *s, struct str message)
         return;
     }
 
-    /* Rules use the local clock, and the alert store uses cluster time. */
-    const int64_t offset_ms = clock_cluster_offset_ms();
     const uint64_t source = alertmanager_source(s->o.alerts);
     for (struct alert_spec *a = g.alerts; a < g.alerts + g.alerts_count; a++) {
-        a->starts_at = wire_time_add_ms(a->starts_at, offset_ms);
-        a->ends_at = wire_time_add_ms(a->ends_at, offset_ms);
         a->updated_at = r->op.now;
         a->source = source;
     }
@@ -201,11 +197,6 @@ void relay_cluster_state(struct supervisor *s)
     const struct options *o = s->o.process->options;
     if (s->stopping || !s->child.channel || o->cluster_listen_address.n == 0)
         return;
-
-    struct buf clock = { 0 };
-    pb_write_i64(&clock, 1, clock_cluster_ms() - clock_mono().ms);
-    supervisor_send(s, MESSAGE_CLOCK, buf_view(&clock));
-    buf_deinit(&clock);
 
     if (o->query_replica_labels.n && !s->replicas_requested) {
         s->replicas_requested = true;

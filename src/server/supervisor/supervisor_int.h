@@ -148,7 +148,7 @@ void relay_init(struct supervisor *s);
 void relay_alerts(struct supervisor *s, struct str message);
 void relay_gossip_from_child(struct supervisor *s, struct str message);
 
-/* Sends the cluster time and the list of replicas to the child. */
+/* Sends the list of replicas to the child. */
 void relay_cluster_state(struct supervisor *s);
 
 /* Asks the other replicas whether they are ready. A reply sets peer_ready_until. */

@@ -260,11 +260,8 @@ static void finish(struct api_call *c)
 void web_access_serve(void *web, struct http_exchange *x)
 {
     struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
-    c->call = (struct api_call){ .req = &x->request,
-                                 .res = &x->response,
-                                 .carrier = x,
-                                 .finish = finish,
-                                 .now = clock_wall(),
-                                 .cluster_now = clock_cluster() };
+    c->call = (struct api_call){
+        .req = &x->request, .res = &x->response, .carrier = x, .finish = finish, .now = clock_wall()
+    };
     web_handle(web, c);
 }

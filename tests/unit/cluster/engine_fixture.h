@@ -31,7 +31,7 @@ struct fixture {
     /* Outstanding jobs, oldest first. run_job() performs them. */
     struct engine_job *jobs[ENGINE_JOB_KINDS];
     size_t jobs_count;
-    uint64_t attempt, pull_id; /* The IDs of the last attempt and of the last state pull. */
+    uint64_t attempt; /* The ID of the last attempt. */
     size_t answers, broadcasts, steps;
     struct buf trace, lines;   /* lines: the texts that were logged */
     struct buf last_broadcast; /* The last message to the peers. */
@@ -166,8 +166,6 @@ static inline void perform(struct fixture *w)
     struct engine_output *out = alert_engine_output(w->k);
     for (const struct notify_effect *e = out->notify.v;
          out->notify.n && e < out->notify.v + out->notify.n; e++) {
-        if (e->kind == NOTIFY_SYNC)
-            w->pull_id = e->sync_id;
         if (e->kind == NOTIFY_LEASE)
             trace(w, "claim");
         if (e->kind != NOTIFY_ATTEMPT)

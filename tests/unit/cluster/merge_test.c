@@ -1,12 +1,7 @@
-/* Tests the merging of peer state in slices and the handling of clock skew. */
+/* Tests the merging of peer state in slices. */
 #include "unit/cluster/engine_fixture.h"
 
 #include "gossip/gossip.h"
-
-#define AHEAD                                                                                      \
-    "WARN A peer's clock is ahead of this one, or this one is behind; run NTP on all replicas "    \
-    "seconds="
-#define AGREE "INFO The clocks of the replicas agree again minutes=10"
 
 static size_t entries(struct fixture *w)
 {
@@ -95,25 +90,18 @@ static void queued_states_are_merged_in_order_one_slice_per_step(void **state)
     end(&w);
 }
 
-static void state_pull_completes_after_queued_merges(void **state)
+static void engine_is_merging_until_the_queue_is_empty(void **state)
 {
     (void)state;
     struct fixture w;
     begin(&w);
     configure(&w, 2);
-    feed(&w, (struct dispatch_event){ .kind = DISPATCH_PAUSED });
     receive_from_peer(&w, "nfl", peer_entries(&w, 0, 1001, 0));
-    alert_engine_pull_done(w.k, now(&w), w.pull_id);
     while (entries(&w) < 1001) {
-        assert_true(dispatch_is_syncing(alert_engine_dispatch(w.k)));
+        assert_true(alert_engine_is_merging(w.k));
         step(&w);
     }
-    run(&w, 1, true);
-    assert_false(dispatch_is_syncing(alert_engine_dispatch(w.k)));
-    feed(&w, (struct dispatch_event){ .kind = DISPATCH_PAUSED });
-    assert_true(dispatch_is_syncing(alert_engine_dispatch(w.k)));
-    alert_engine_pull_done(w.k, now(&w), w.pull_id);
-    assert_false(dispatch_is_syncing(alert_engine_dispatch(w.k)));
+    assert_false(alert_engine_is_merging(w.k));
     end(&w);
 }
 
@@ -141,102 +129,6 @@ static void lease_messages_are_dispatched_until_decode_error(void **state)
     end(&w);
 }
 
-/* ---- Clocks ---- */
-
-static double ahead_seconds(struct fixture *w)
-{
-    alert_engine_update_gauges(w->k, now(w));
-    return gauge_get(&alert_engine_stats(w->k)->clock_ahead_seconds);
-}
-
-static bool is_active(struct fixture *w, struct str id)
-{
-    return silence_state_at(silence_store_get(alert_engine_silences(w->k), id), now(w).wall) ==
-           SILENCE_ACTIVE;
-}
-
-static void each_record_kind_reveals_clock_skew(void **state)
-{
-    (void)state;
-    for (int kind = 0; kind < 3; kind++) {
-        struct fixture w;
-        begin(&w);
-        for (int64_t ahead_ms = ENGINE_SKEW_MS - 1; ahead_ms <= ENGINE_SKEW_MS; ahead_ms++) {
-            struct alert_spec *spec = alert_of(&w, "A", HOUR_MS);
-            spec->updated_at = wall_at(ahead_ms);
-            if (kind == 0)
-                merge_alert(&w, spec);
-            else
-                receive_from_peer(&w, kind == 1 ? "sil" : "nfl",
-                                  kind == 1 ? peer_silences(&w, 1, ahead_ms, 60000, 1)
-                                            : peer_entries(&w, 0, 1, ahead_ms));
-            assert_true(ahead_seconds(&w) == (ahead_ms == ENGINE_SKEW_MS ? 5 : 0));
-            assert_int_equal(str_contains(buf_view(&w.trace), STR(AHEAD "5")),
-                             ahead_ms == ENGINE_SKEW_MS);
-        }
-        end(&w);
-    }
-}
-
-static void clock_skew_is_logged_once_and_expires_after_10_minutes(void **state)
-{
-    (void)state;
-    struct fixture w;
-    prepare(&w);
-    w.options.clustered = false;
-    start(&w);
-    receive_from_peer(&w, "nfl", peer_entries(&w, 0, 1, 7500));
-    run(&w, 2000, true);
-    receive_from_peer(&w, "nfl", peer_entries(&w, 1, 1, 9000));
-    run(&w, 2000, true);
-    receive_from_peer(&w, "nfl", peer_entries(&w, 2, 1, 6000));
-    assert_true(ahead_seconds(&w) == 9);
-    run(&w, 700000, true);
-    EXPECT(
-        &w,
-        "@0 " AHEAD
-        "7.5; write(nflog); @1000 sync; @2000 write(nflog); @3000 sync; @4000 write(nflog); @5000 "
-        "sync; @604000 " AGREE);
-    assert_true(ahead_seconds(&w) == 0);
-    assert_int_equal(deadline(&w), INHIBIT_GC_INTERVAL_MS);
-    end(&w);
-}
-
-static void silence_started_by_peer_clock_is_active_locally(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w);
-    struct str soon = make_silence(&w, 90000), later = make_silence(&w, 91500);
-    receive_from_peer(&w, "nfl", peer_entries(&w, 0, 1, 90000));
-    assert_true(is_active(&w, soon));
-    run(&w, 1999, true); /* The check runs every second. */
-    assert_false(is_active(&w, later));
-    run(&w, 1, true);
-    assert_true(is_active(&w, later));
-    assert_true(is_active(&w, make_silence(&w, 80000)));
-    receive_from_peer(&w, "sil", peer_silences(&w, 1, 0, 80000, 1));
-    alert_engine_update_gauges(w.k, now(&w));
-    assert_true(gauge_get(&silence_store_stats(alert_engine_silences(w.k))->active) == 4);
-    end(&w);
-}
-
-static void clock_over_ten_minutes_ahead_is_ignored(void **state)
-{
-    (void)state;
-    for (int64_t ahead_ms = 600000; ahead_ms <= 600001; ahead_ms++) {
-        struct fixture w;
-        begin(&w);
-        receive_from_peer(&w, "nfl", peer_entries(&w, 0, 1, 5000));
-        struct str id = make_silence(&w, 60000);
-        receive_from_peer(&w, "nfl", peer_entries(&w, 1, 1, ahead_ms));
-        assert_int_equal(is_active(&w, id), ahead_ms == 600000);
-        run(&w, 5000, true);
-        assert_int_equal(deadline(&w), ahead_ms == 600000 ? 6000 : INHIBIT_GC_INTERVAL_MS);
-        end(&w);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -244,12 +136,8 @@ int main(void)
         cmocka_unit_test(only_messages_up_to_half_a_packet_are_relayed),
         cmocka_unit_test(state_over_64_kib_is_queued),
         cmocka_unit_test(queued_states_are_merged_in_order_one_slice_per_step),
-        cmocka_unit_test(state_pull_completes_after_queued_merges),
+        cmocka_unit_test(engine_is_merging_until_the_queue_is_empty),
         cmocka_unit_test(lease_messages_are_dispatched_until_decode_error),
-        cmocka_unit_test(each_record_kind_reveals_clock_skew),
-        cmocka_unit_test(clock_skew_is_logged_once_and_expires_after_10_minutes),
-        cmocka_unit_test(silence_started_by_peer_clock_is_active_locally),
-        cmocka_unit_test(clock_over_ten_minutes_ahead_is_ignored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

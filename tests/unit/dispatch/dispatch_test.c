@@ -635,6 +635,7 @@ static void alert_expiring_during_suspension_is_unconfirmed(void **state)
     alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
     w.now = mono_add(w.now, 90000); /* No resend could be received. */
+    alert_fixture_step(&w, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
     alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), 2);
@@ -1061,100 +1062,48 @@ static void timers_are_written_in_slices(void **state)
 
 /* ---- Suspension ---- */
 
-struct paused {
-    struct alert_fixture w;
-    uint64_t id; /* ID of the last sync request; the test has to complete it. */
-    size_t questions;
-};
-
-static void note_query(void *arg, uint64_t id)
+static void begin_with_peer(struct alert_fixture *w)
 {
-    struct paused *p = arg;
-    p->id = id;
-    p->questions++;
+    begin(w);
+    alert_fixture_peers(w, &(struct lease_members){ PAIR, 2, 0 }, true);
+    alert_fixture_post(w, "alertname=A", HOUR_MS);
 }
 
-/* A group is due at 10 s. */
-static struct alert_fixture *begin_with_peers(struct paused *p, size_t members)
+static void event(struct alert_fixture *w, enum dispatch_event_kind kind, bool hold)
 {
-    *p = (struct paused){ 0 };
-    begin(&p->w);
-    p->w.on_sync = note_query;
-    p->w.peer_arg = p;
-    alert_fixture_peers(&p->w, &(struct lease_members){ PAIR, members, 0 }, true);
-    alert_fixture_post(&p->w, "alertname=A", HOUR_MS);
-    return &p->w;
+    alert_fixture_step(w, &(struct dispatch_event){ .kind = kind, .hold = hold });
 }
 
-static void event(struct alert_fixture *w, enum dispatch_event_kind kind, uint64_t received)
-{
-    alert_fixture_step(w, &(struct dispatch_event){ .kind = kind, .sync_id = received });
-}
-
-static void delayed_flush_waits_up_to_3s_for_peer_sync(void **state)
+static void hold_delays_a_flush_until_it_is_released(void **state)
 {
     (void)state;
-    static const struct {
-        size_t members;
-        int64_t late_ms, sent_ms;
-    } cases[] = { { 2, 1000, 11000 }, { 2, 1001, 14001 }, { 1, 1001, 11001 } };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct paused p;
-        struct alert_fixture *w = begin_with_peers(&p, cases[i].members);
-        w->now = mono_add(w->now, 10000 + cases[i].late_ms);
-        alert_fixture_run(w, 5000);
-        expect_sent(w, 0, cases[i].sent_ms, "A", NOTIFY_REASON_FIRST);
-        alert_fixture_deinit(w);
+    static const enum dispatch_event_kind kinds[] = { DISPATCH_HOLD, DISPATCH_PAUSED };
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
+        struct alert_fixture w;
+        begin_with_peer(&w);
+        w.now = mono_add(w.now, 11000); /* The flush is overdue. */
+        event(&w, kinds[i], true);
+        alert_fixture_run(&w, 3000);
+        assert_int_equal(w.sent_count, 0);
+        event(&w, DISPATCH_HOLD, false);
+        expect_sent(&w, 0, 14000, "A", NOTIFY_REASON_FIRST);
+        alert_fixture_deinit(&w);
     }
-}
-
-static void wall_clock_jump_over_one_second_is_suspension(void **state)
-{
-    (void)state;
-    static const int64_t jumps_ms[] = { -5000, 1000, 1001 };
-    for (size_t i = 0; i < ARRAY_LEN(jumps_ms); i++) {
-        struct paused p;
-        struct alert_fixture *w = begin_with_peers(&p, 2);
-        dispatch_step(w->d, w->now, alert_fixture_at(w, jumps_ms[i]), NULL, &w->out);
-        assert_int_equal(dispatch_is_syncing(w->d), jumps_ms[i] == 1001);
-        alert_fixture_deinit(w);
-    }
-}
-
-static void only_latest_sync_response_ends_sync(void **state)
-{
-    (void)state;
-    struct paused p;
-    struct alert_fixture *w = begin_with_peers(&p, 2);
-    alert_fixture_run(w, 9000);
-    event(w, DISPATCH_PAUSED, 0);
-    event(w, DISPATCH_PAUSED, 0); /* The same suspension is reported again. */
-    assert_int_equal(p.questions, 1);
-    const uint64_t first = p.id;
-    alert_fixture_run(w, 500);
-    event(w, DISPATCH_PAUSED, 0);
-    event(w, DISPATCH_SYNCED, first);
-    alert_fixture_run(w, 2000);
-    event(w, DISPATCH_SYNCED, p.id);
-    expect_sent(w, 0, 11500, "A", NOTIFY_REASON_FIRST);
-    event(w, DISPATCH_STOP, 0);
-    event(w, DISPATCH_PAUSED, 0);
-    assert_int_equal(p.questions, 2);
-    alert_fixture_deinit(w);
 }
 
 static void suspension_delays_retry_and_stall_detection(void **state)
 {
     (void)state;
-    struct paused p;
-    struct alert_fixture *w = begin_with_peers(&p, 2);
+    struct alert_fixture fixture, *w = &fixture;
+    begin_with_peer(w);
     w->respond = never;
     alert_fixture_run(w, 24000); /* Half a second before the attempt would stall. */
-    event(w, DISPATCH_PAUSED, 0);
+    event(w, DISPATCH_PAUSED, true);
     alert_fixture_run(w, 1000);
     assert_int_equal(w->notices[NOTIFY_NOTICE_STALLED], 0);
     w->pending[0].at = w->now;
-    alert_fixture_run(w, 5000);
+    alert_fixture_run(w, 2000);
+    event(w, DISPATCH_HOLD, false);
     expect_sent(w, 1, 27000, "A", NOTIFY_REASON_FIRST);
     alert_fixture_deinit(w);
 }
@@ -1163,8 +1112,8 @@ static void long_suspension_lets_peer_resolve_stale_sources(void **state)
 {
     (void)state;
     for (int64_t ms = 4999; ms <= 5000; ms++) {
-        struct paused p;
-        struct alert_fixture *w = begin_with_peers(&p, 2);
+        struct alert_fixture fixture, *w = &fixture;
+        begin_with_peer(w);
         struct alert_spec spec = { .labels = alert_fixture_labels(w, "alertname=B"),
                                    .starts_at = alert_fixture_wall(w),
                                    .updated_at = alert_fixture_wall(w),
@@ -1174,7 +1123,7 @@ static void long_suspension_lets_peer_resolve_stale_sources(void **state)
         alert_fixture_step(w, &(struct dispatch_event){
                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         w->now = mono_add(w->now, ms);
-        event(w, DISPATCH_PAUSED, 0);
+        event(w, DISPATCH_PAUSED, false);
         spec.ends_at = spec.updated_at = alert_fixture_wall(w);
         alert_fixture_step(w, &(struct dispatch_event){
                                   .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
@@ -1191,8 +1140,9 @@ static void grace_period_restarts_only_if_alerts_expired(void **state)
     alert_fixture_post(&w, "alertname=A", 310000);
     alert_fixture_run(&w, 305000); /* The first grace period is over. */
     w.now = mono_add(w.now, 10000);
+    event(&w, DISPATCH_PAUSED, false);
     alert_fixture_run(&w, 100000);
-    event(&w, DISPATCH_PAUSED, 0);
+    event(&w, DISPATCH_PAUSED, false);
     alert_fixture_run(&w, 199999);
     dispatch_collect(w.d, alert_fixture_wall(&w));
     assert_true(gauge_get(&dispatch_stats(w.d)->unconfirmed) == 1);
@@ -1578,8 +1528,8 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
 {
     (void)state;
     for (enum dispatch_event_kind kind = DISPATCH_TIMER; kind <= DISPATCH_STOP; kind++) {
-        struct paused p;
-        struct alert_fixture *w = begin_with_peers(&p, 2);
+        struct alert_fixture fixture, *w = &fixture;
+        begin_with_peer(w);
         alert_fixture_peers(
             w,
             &(struct lease_members){ (struct lease_member[]){ PAIR[0], { STR("b"), true, false } },
@@ -1598,15 +1548,15 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
             w, &(struct dispatch_event){ kind, &config, &(struct dispatch_alert){ .spec = &spec },
                                          1, &(struct lease_members){ PAIR, 2, 0 }, false,
                                          &(struct notify_result){ 0 }, lease_messages,
-                                         ARRAY_LEN(lease_messages), 1 });
-        assert_int_equal(dispatch_is_syncing(w->d), kind == DISPATCH_PAUSED);
+                                         ARRAY_LEN(lease_messages), true });
         assert_int_equal(alert_store_count(w->alerts),
                          1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
         assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->lease_messages_received),
                          kind == DISPATCH_LEASES ? 2 : 0);
         assert_int_equal(dispatch_loaded(w->d), kind != DISPATCH_CONFIG && kind != DISPATCH_STOP);
         alert_fixture_run(w, 10000);
-        assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP);
+        assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP ||
+                                                 kind == DISPATCH_HOLD || kind == DISPATCH_PAUSED);
         route_tree_release(config.routes);
         notify_receivers_release(config.receivers);
         alert_fixture_deinit(w);
@@ -1757,7 +1707,7 @@ static void alert_expired_before_suspension_is_not_unconfirmed(void **state)
     alert_fixture_run(&w, 20000);
     alert_fixture_step(&w, NULL);
     w.now = mono_add(w.now, 90000);
-    alert_fixture_run(&w, 0);
+    event(&w, DISPATCH_PAUSED, false);
     assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
     alert_fixture_deinit(&w);
 }
@@ -1870,9 +1820,7 @@ int main(void)
         cmocka_unit_test(reload_keeps_wait_of_unflushed_group),
         cmocka_unit_test(notified_resolution_creates_no_group_after_reload),
         cmocka_unit_test(timers_are_written_in_slices),
-        cmocka_unit_test(delayed_flush_waits_up_to_3s_for_peer_sync),
-        cmocka_unit_test(wall_clock_jump_over_one_second_is_suspension),
-        cmocka_unit_test(only_latest_sync_response_ends_sync),
+        cmocka_unit_test(hold_delays_a_flush_until_it_is_released),
         cmocka_unit_test(suspension_delays_retry_and_stall_detection),
         cmocka_unit_test(long_suspension_lets_peer_resolve_stale_sources),
         cmocka_unit_test(grace_period_restarts_only_if_alerts_expired),

@@ -117,6 +117,25 @@ static void pending_silence_takes_effect_by_the_clock_alone(void **state)
     end(&w);
 }
 
+static void silence_mutes_again_after_the_clock_is_set_back(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w);
+    silence(&w, 0, MATCH_RE, "instance", "i.", 0, 500);
+    while (silencer_step(w.sl, 10))
+        continue;
+    struct alert_slot *queried = put(&w, 1, 0, 9000);
+    assert_int_equal(muted(&w, 4000, queried), 0);
+
+    silence_store_clock_set_back(w.silences, at(10));
+    while (silencer_step(w.sl, 10))
+        continue;
+    assert_int_equal(muted(&w, 10, queried), 1);
+    assert_int_equal(muted(&w, 10, put(&w, 2, 10, 9000)), 1);
+    end(&w);
+}
+
 static void expiring_a_silence_unmutes_at_once(void **state)
 {
     (void)state;
@@ -572,6 +591,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(new_silence_mutes_before_background_matching_runs),
         cmocka_unit_test(pending_silence_takes_effect_by_the_clock_alone),
+        cmocka_unit_test(silence_mutes_again_after_the_clock_is_set_back),
         cmocka_unit_test(expiring_a_silence_unmutes_at_once),
         cmocka_unit_test(cached_silence_match_needs_no_search_or_allocation),
         cmocka_unit_test(silence_ids_of_an_alert_are_ordered_and_capped),

@@ -272,10 +272,6 @@ static void silence_written_by_fast_clock_has_its_intended_state(void **state)
     assert_int_equal(silence_state_at(get(&w, id_of(&w)), at(20)), SILENCE_EXPIRED);
     set(&w, 10, "", "planned", 100, 500);
     assert_int_equal(silence_state_at(get(&w, id_of(&w)), at(20)), SILENCE_PENDING);
-    silence_store_begin(w.st, at(20), at(99));
-    assert_int_equal(silence_state_at(get(&w, id_of(&w)), at(20)), SILENCE_PENDING);
-    silence_store_begin(w.st, at(20), at(110));
-    assert_int_equal(silence_state_at(get(&w, id_of(&w)), at(20)), SILENCE_ACTIVE);
     assert_int_equal(silence_state_at(get(&w, id_of(&w)), at(501)), SILENCE_EXPIRED);
     end(&w);
 }
@@ -945,11 +941,9 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
     assert_true(gauge_get(&stats->active) == 1 && gauge_get(&stats->pending) == 2 &&
                 gauge_get(&stats->expired) == 3);
     uint64_t version = silence_store_version(w.st);
-    silence_store_begin(w.st, at(20), at(100));
-    assert_int_equal(silence_store_version(w.st), version);
-    silence_store_begin(w.st, at(20), at(101));
+    silence_store_clock_set_back(w.st, at(20));
     assert_true(silence_store_version(w.st) > version);
-    assert_int_equal(matches(&w, 20, "x"), 2);
+    assert_int_equal(matches(&w, 101, "x"), 2);
     version = silence_store_version(w.st);
     size_t cursor = 0;
     assert_true(silence_store_gc(w.st, at(10 + RETENTION_S), &cursor, 5));
@@ -1161,8 +1155,7 @@ static void iteration_skips_collected_entries(void **state)
     assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(now + 10)),
                                    (struct wire_time){ 253402300799, 0 }),
                      0);
-    silence_store_begin(w.st, at(now), at(now + 5));
-    silence_store_collect(w.st, at(now));
+    silence_store_collect(w.st, at(now + 5));
     assert_true(gauge_get(&silence_store_stats(w.st)->active) == 1 &&
                 gauge_get(&silence_store_stats(w.st)->pending) == 1);
     silence_record_append(&out, after->v[0]);

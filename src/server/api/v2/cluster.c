@@ -99,6 +99,8 @@ static bool write_node(struct json_writer *w, const struct api_op *q, const stru
     jw_kv_bool(w, STR("up"), n->up);
     if (n->tocsin) {
         jw_kv(w, STR("version"), n->version);
+        if (n->phase.n)
+            jw_kv(w, STR("phase"), n->phase);
         jw_kv(w, STR("configuration"),
               arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
         jw_kv_u64(w, STR("silences"), n->silences_count);

@@ -186,7 +186,7 @@ void api_post_silences(struct api_call *c)
         api_respond_rejection(c, &rejection);
         return;
     }
-    if (!silence_check_times(&c->op.silence_spec, c->cluster_now, &err)) {
+    if (!silence_check_times(&c->op.silence_spec, c->now, &err)) {
         api_respond_string(c, 400, err_text(&err));
         return;
     }

@@ -169,8 +169,6 @@ static void take_effects(struct fixture *w)
         case NOTIFY_WITHDRAW:
             w->withdrawals++;
             break;
-        case NOTIFY_SYNC:
-            break;
         case NOTIFY_RECORD:
             w->records++;
             break;
@@ -2748,7 +2746,7 @@ static void reset_frees_effect_strings(void **state)
     notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
     notify_out_reset(&out);
     assert_true(out.n == 0 && out.arena.used_bytes == 0 &&
-                notify_out_add(&out, NOTIFY_SYNC)->bytes.n == 0);
+                notify_out_add(&out, NOTIFY_LEASE)->bytes.n == 0);
     notify_out_deinit(&out);
     notify_out_deinit(&out);
 }

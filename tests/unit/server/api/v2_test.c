@@ -362,7 +362,7 @@ static void counters(void)
     metric_registry_free(r);
 }
 
-/* GET PATH [--user=] [--pieces]. The wall clock deliberately differs from cluster time. */
+/* GET PATH [--user=] [--pieces]. */
 static void request(void)
 {
     struct visit v;
@@ -370,7 +370,7 @@ static void request(void)
     c.api = &w.api;
     c.v1 = w.rules ? &w.v1 : NULL;
     c.user = scenario_option("user");
-    c.cluster_now = alert_fixture_at(&w.fixture, w.ahead_ms);
+    c.now = alert_fixture_at(&w.fixture, w.ahead_ms);
     api_v2_handle(&c, v.req.path);
     assert_null(c.config);
     print_chunk_sizes(&v.res);

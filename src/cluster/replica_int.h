@@ -1,0 +1,209 @@
+/* The private state of a replica, and the functions that its source files share. The fields are
+ * grouped by the file that modifies them. Unless noted, everything runs on the alert thread.
+ *
+ *      replica.c           events, effects, the startup sequence and the lifecycle
+ *      replica_port.c      messages from the gossip side
+ *      replica_members.c   the view of the cluster
+ *      replica_alerts.c    the exchange of alerts with tocsin peers
+ *      replica_exchange.c  push/pulls of silences and the notification log
+ *      replica_status.c    status messages and clock skew */
+#ifndef TOCSIN_CLUSTER_REPLICA_INT_H
+#define TOCSIN_CLUSTER_REPLICA_INT_H
+
+#include "base/map.h"
+#include "cluster/alert_sync.h"
+#include "cluster/lease_outbox.h"
+#include "cluster/peer_status.h"
+#include "cluster/replica.h"
+#include "cluster/startup.h"
+
+#include <stdatomic.h>
+
+enum replica_message_kind {
+    MESSAGE_DATA,       /* A peer sent `bytes` under `key`. */
+    MESSAGE_ALERT_DATA, /* Likewise, for the keys of alert_sync.h. It counts towards queued_bytes. */
+    MESSAGE_MALFORMED,  /* A peer sent invalid records under `key`. `bytes` is the error. */
+    MESSAGE_NEED_STATE, /* The push/pull `tag` needs the local state. */
+    MESSAGE_MEMBER,   /* The peer `name` is now a tocsin member if `up` is set, or no longer one. */
+    MESSAGE_VIEW,     /* The membership is now `view`. */
+    MESSAGE_COMPARED, /* The GOSSIP_COMPARE `tag` has ended. */
+};
+
+struct replica_message {
+    enum replica_message_kind kind;
+    struct arena arena; /* Holds key, name and the contents of view. */
+    struct str key, name;
+    struct buf bytes;
+    uint64_t tag;
+    bool up;
+    struct peer_view view;
+
+    /* A message that takes several slices waits in the replica's task queue. cursor is the offset
+     * in a message of alerts, or the position in part number `part` of a requested state. That part
+     * grows in part_data, and the finished parts are in bytes. */
+    struct replica_message *next;
+    uint64_t cursor;
+    size_t part;
+    struct buf part_data;
+};
+
+struct replica_stats {
+    struct gauge phase[REPLICA_ACTIVE + 1], clock_skew_seconds;
+    struct counter syncs, messages_dropped;
+};
+
+struct replica {
+    /* These fields do not change after replica_new(), so the gossip thread may read them. */
+    struct replica_options o;
+    struct arena strings; /* Holds the strings of o. */
+    struct alert_engine *engine;
+
+    /* Both threads update these. */
+    atomic_size_t queued_bytes;
+    struct replica_stats stats;
+    struct alert_sync_stats sync_stats;
+
+    /* Owned by replica.c. */
+    struct engine_time now; /* The time of the current step. */
+    struct replica_effect *effects;
+    size_t effects_count, effects_capacity;
+    struct arena effects_arena;
+    bool started;
+    struct startup startup;
+    struct replica_message *tasks, **tasks_last;
+    struct lease_outbox leases;
+    mono_ms leases_sent_at;
+
+    /* Owned by replica_members.c. */
+    struct replica_message *view_message; /* Holds the strings of view. */
+    struct replica_view view;
+
+    /* Maps names to struct tocsin_member, for tocsin peers that are members or that failed recently
+     * and still hold a position. */
+    struct map tocsin;
+
+    /* Some members are Alertmanagers. They do not support leases and exchange the notification log
+     * only by random gossip. */
+    bool has_upstream;
+
+    /* Owned by replica_alerts.c. */
+    struct alert_sync *sync; /* NULL without clustering. */
+    struct alert_sync_out sync_out;
+    struct arena record_arena;
+    struct buf scratch;
+    uint64_t process_id; /* Distinguishes this process from earlier ones of its name. Never 0. */
+    mono_ms repeat_ends_at, repeat_all_at;
+
+    /* Owned by replica_exchange.c. */
+    struct buf state;     /* The state that the current step returns. */
+    mono_ms exchanged_at; /* The last push/pull that was started ahead of a peer wait's end. */
+    mono_ms logged_at;    /* The time of this replica's last notification. */
+    mono_ms push_log_at;  /* When to push the notification log to Alertmanagers, or MONO_NEVER. */
+
+    /* Owned by replica_status.c. */
+    struct peer_status_table *peer_status;
+    uint64_t config_hash;
+    mono_ms status_at; /* The next regular broadcast, or MONO_NEVER while there are none. */
+    mono_ms early_status_at;
+    unsigned skewed_rounds; /* The number of consecutive regular rounds that found clock skew. */
+};
+
+/* A tocsin peer. */
+struct tocsin_member {
+    struct buf name;
+    bool up; /* False if the peer failed recently. */
+
+    /* The source ID of the peer's rules when they send alerts over HTTP, or 0 if unknown. */
+    uint64_t link;
+
+    /* The ID of the peer's process, or 0 if it has not sent one since it joined. */
+    uint64_t process_id;
+};
+
+/* Returns true if the deadline has been reached at the time of the current step. */
+static inline bool replica_is_due(const struct replica *r, mono_ms deadline)
+{
+    return !mono_before(r->now.mono, deadline);
+}
+
+/* ---- replica.c ---- */
+
+/* Appends an empty effect and returns it. The pointer is valid until the next effect is added. */
+struct replica_effect *replica_add_effect(struct replica *r, enum replica_effect_kind kind);
+
+/* Passes an event to the gossip side. Its strings must stay valid until the next step. The event is
+ * dropped without clustering, or if it has one of tocsin's keys and extensions are disabled. */
+void replica_to_gossip(struct replica *r, struct gossip_event ev);
+
+/* Sends a copy of bytes to the named tocsin peer, or to all if `to` is empty. key must be static. */
+void replica_send(struct replica *r, struct str to, struct str key, struct str bytes);
+
+/* Applies an event of the startup sequence and performs the resulting action. */
+void replica_advance_startup(struct replica *r, struct startup_event ev);
+
+/* ---- replica_members.c ---- */
+
+/* Processes MESSAGE_MEMBER. */
+void replica_member_changed(struct replica *r, const struct replica_message *m);
+
+/* Processes MESSAGE_VIEW and takes ownership of the message. */
+void replica_view_changed(struct replica *r, struct replica_message *m);
+
+/* Makes a replica without clustering the only member of a settled cluster. */
+void replica_stand_alone(struct replica *r);
+void replica_members_deinit(struct replica *r);
+
+/* ---- replica_alerts.c ---- */
+
+#define REPLICA_LINK_KEY "tocsin.link"
+
+void replica_alerts_init(struct replica *r);
+void replica_alerts_deinit(struct replica *r);
+
+/* Runs a step of anti-entropy and sends its messages. It does nothing without clustering. */
+void replica_alerts_sync(struct replica *r, const struct alert_sync_event *ev);
+
+/* Processes one slice of MESSAGE_ALERT_DATA. Returns true if more remain. */
+bool replica_alerts_receive(struct replica *r, struct replica_message *m);
+
+/* Processes a message with REPLICA_LINK_KEY. */
+void replica_alerts_receive_link(struct replica *r, struct str bytes);
+
+/* Reports that a tocsin peer has joined or left, according to peer->up. */
+void replica_alerts_peer_changed(struct replica *r, struct tocsin_member *peer);
+
+/* Schedules a broadcast of the alerts of this replica's rules, which a new peer lacks. */
+void replica_alerts_repeat_soon(struct replica *r);
+
+/* Processes REPLICA_RULES_DOWN. */
+void replica_alerts_withhold_resolutions(struct replica *r);
+void replica_alerts_step(struct replica *r);
+mono_ms replica_alerts_deadline(const struct replica *r);
+
+/* ---- replica_exchange.c ---- */
+
+/* Encodes one slice of the response to MESSAGE_NEED_STATE. Returns true if more remain. */
+bool replica_exchange_encode(struct replica *r, struct replica_message *m);
+
+/* Reports that this replica has added an entry to the notification log. */
+void replica_exchange_logged(struct replica *r);
+void replica_exchange_step(struct replica *r);
+mono_ms replica_exchange_deadline(const struct replica *r);
+
+/* ---- replica_status.c ---- */
+
+/* Starts the regular broadcasts. */
+void replica_status_start(struct replica *r);
+
+/* Stops the broadcasts and announces that this replica is leaving. */
+void replica_status_stop(struct replica *r);
+
+/* Schedules an early broadcast because this replica's status has changed. */
+void replica_status_changed(struct replica *r);
+
+/* Processes a message with PEER_STATUS_GOSSIP_KEY. */
+void replica_status_receive(struct replica *r, struct str bytes);
+void replica_status_step(struct replica *r);
+mono_ms replica_status_deadline(const struct replica *r);
+
+#endif

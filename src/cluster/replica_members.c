@@ -1,0 +1,144 @@
+/* Maintains the replica's view of the cluster. The gossip side reports each member and then the
+ * complete view. This file remembers which peers run tocsin, and derives the list of members that
+ * the dispatcher uses for its peer wait and its send leases. */
+#include "cluster/replica_int.h"
+
+#include "base/mem.h"
+
+#include <stdlib.h>
+
+void replica_member_changed(struct replica *r, const struct replica_message *m)
+{
+    struct tocsin_member *known = map_get(&r->tocsin, m->name);
+    if ((known && known->up) == m->up)
+        return;
+
+    if (!known) {
+        known = MEM_NEW(struct tocsin_member);
+        buf_str(&known->name, m->name);
+        map_put(&r->tocsin, buf_view(&known->name), known);
+    }
+    known->up = m->up;
+    replica_alerts_peer_changed(r, known);
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return str_cmp(*(const struct str *)a, *(const struct str *)b);
+}
+
+/* Returns the name's entry in the send order, or NULL. */
+static const struct str *find_position(const struct peer_view *v, struct str name)
+{
+    if (v->send_order_count == 0)
+        return NULL;
+    return bsearch(&name, v->send_order, v->send_order_count, sizeof name, compare_names);
+}
+
+static void tocsin_member_free(struct tocsin_member *t)
+{
+    buf_deinit(&t->name);
+    mem_free(t);
+}
+
+/* Removes one peer that is no longer a member and holds no position, and returns true if it found
+ * one. The map cannot be modified during iteration, so the caller repeats the call. */
+static bool forget_one(struct replica *r, const struct peer_view *v)
+{
+    struct tocsin_member *t;
+    for (size_t cursor = 0; (t = map_next(&r->tocsin, &cursor)) != NULL;) {
+        if (!t->up && !find_position(v, buf_view(&t->name))) {
+            map_remove(&r->tocsin, buf_view(&t->name));
+            tocsin_member_free(t);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void store_view(struct replica *r, struct replica_message *m)
+{
+    const struct peer_view *v = &m->view;
+    struct replica_member *members =
+        arena_alloc_array(&m->arena, v->members_count, sizeof *members);
+    for (size_t i = 0; i < v->members_count; i++) {
+        const struct str *position = find_position(v, v->members[i].name);
+        members[i] = (struct replica_member){
+            .name = v->members[i].name,
+            .address = v->members[i].address,
+            .host = position ? v->display_names[position - v->send_order] : v->members[i].name,
+        };
+    }
+
+    replica_message_free(r->view_message);
+    r->view_message = m;
+    r->view = (struct replica_view){ .name = r->o.name,
+                                     .ready = v->ready,
+                                     .members = members,
+                                     .members_count = v->members_count,
+                                     .failed_count = v->failed_count };
+}
+
+/* Passes the members to the startup sequence and then to the dispatcher. In this order, the
+ * dispatcher is already held when it learns that gossip has settled. */
+static void apply_members(struct replica *r, const struct lease_members *members, bool settled)
+{
+    replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_VIEW,
+                                                       .settled = settled,
+                                                       .has_peers = members->n > 1 });
+    alert_engine_dispatch_event(
+        r->engine, r->now,
+        &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = members, .settled = settled });
+}
+
+void replica_view_changed(struct replica *r, struct replica_message *m)
+{
+    const struct peer_view *v = &m->view;
+    store_view(r, m);
+    while (forget_one(r, v))
+        continue;
+    if (v->members_count == 0)
+        return;
+
+    struct lease_member *members =
+        arena_alloc_array(&m->arena, v->send_order_count, sizeof *members);
+    r->has_upstream = false;
+    for (size_t i = 0; i < v->send_order_count; i++) {
+        const struct tocsin_member *t = map_get(&r->tocsin, v->send_order[i]);
+        const bool self = i == v->send_position;
+        members[i] = (struct lease_member){ .name = v->send_order[i],
+                                            .uses_leases = self || (t && t->up),
+                                            .absent = !self && t && !t->up };
+        r->has_upstream = r->has_upstream || (!self && !t);
+    }
+
+    struct lease_members *all = ARENA_NEW(&m->arena, struct lease_members);
+    *all = (struct lease_members){ members, v->send_order_count, v->send_position };
+    struct replica_effect *e = replica_add_effect(r, REPLICA_EFFECT_MEMBERS);
+    e->members = all;
+    e->display_names = v->display_names;
+
+    replica_status_changed(r);
+    replica_alerts_repeat_soon(r);
+    apply_members(r, all, v->ready);
+}
+
+void replica_stand_alone(struct replica *r)
+{
+    const struct lease_member self = { .name = STR("self"), .uses_leases = true };
+    apply_members(r, &(struct lease_members){ &self, 1, 0 }, true);
+}
+
+const struct replica_view *replica_view(const struct replica *r)
+{
+    return &r->view;
+}
+
+void replica_members_deinit(struct replica *r)
+{
+    struct tocsin_member *t;
+    for (size_t cursor = 0; (t = map_next(&r->tocsin, &cursor)) != NULL;)
+        tocsin_member_free(t);
+    map_deinit(&r->tocsin);
+    replica_message_free(r->view_message);
+}
