@@ -6,13 +6,17 @@
  *   group without text is a tombstone.
  * - A listing entry has field 5 set to true, the fields 1 to 3, and 6 (hash of the text). Each
  *   listing starts with an entry that has no names.
- * - A summary has only field 6, the hash of the listing. */
+ * - A summary has only field 6, the hash of the listing.
+ *
+ * The file consists of a header record, whose field 8 is the number of groups, and the groups. Each
+ * of its records ends with field 7, the CRC-32C of the preceding bytes of that record. */
 #include "rules/api_groups.h"
 
 #include "base/crypto/hash.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "base/wire/crc.h"
 #include "base/wire/pb.h"
 
 #define TOMBSTONE_RETENTION_MS (7 * INT64_C(24) * 3600 * 1000)
@@ -155,13 +159,18 @@ static void expire_tombstones(struct api_groups *g, wall_ms now)
 
 /* ---- Encoding ---- */
 
-static void write_group(struct buf *out, const struct api_group *x)
+static void write_group_fields(struct buf *out, const struct api_group *x)
 {
-    size_t mark = pb_begin_delimited(out);
     pb_write_str(out, 1, x->space);
     pb_write_str(out, 2, x->name);
     pb_write_i64(out, 3, x->at);
     pb_write_str(out, 4, x->text);
+}
+
+static void write_group(struct buf *out, const struct api_group *x)
+{
+    size_t mark = pb_begin_delimited(out);
+    write_group_fields(out, x);
     pb_end(out, mark);
 }
 
@@ -193,12 +202,6 @@ static uint64_t hash_of(const struct api_groups *g)
     uint64_t hash = hash_xxh64(buf_view(&listing));
     buf_deinit(&listing);
     return hash;
-}
-
-void api_groups_write(const struct api_groups *g, struct buf *out)
-{
-    for (size_t i = 0; i < g->n; i++)
-        write_group(out, g->v[i]);
 }
 
 void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out)
@@ -305,6 +308,73 @@ bool api_groups_receive(struct api_groups *g, struct str bytes, wall_ms now, str
 }
 
 /* ---- Files ---- */
+
+enum { FIELD_CHECKSUM = 7, FIELD_COUNT = 8 };
+#define CHECKSUM_BYTES 5 /* The tag and the value of FIELD_CHECKSUM. */
+
+/* Appends the fields and their checksum as one record, and empties `fields`. */
+static void write_file_record(struct buf *out, struct buf *fields)
+{
+    pb_write_fixed32(fields, FIELD_CHECKSUM, crc32c(0, fields->p, fields->n));
+    size_t mark = pb_begin_delimited(out);
+    buf_str(out, buf_view(fields));
+    pb_end(out, mark);
+    buf_reset(fields);
+}
+
+void api_groups_write(const struct api_groups *g, struct buf *out)
+{
+    struct buf fields = { 0 };
+    pb_write_u64(&fields, FIELD_COUNT, g->n);
+    write_file_record(out, &fields);
+
+    for (size_t i = 0; i < g->n; i++) {
+        write_group_fields(&fields, g->v[i]);
+        write_file_record(out, &fields);
+    }
+    buf_deinit(&fields);
+}
+
+static bool checksum_matches(struct str record)
+{
+    struct pb_field f[FIELD_CHECKSUM + 1];
+    if (record.n < CHECKSUM_BYTES)
+        return false;
+    const size_t n = record.n - CHECKSUM_BYTES;
+    return pb_last_fields(str_from(record, n), f, ARRAY_LEN(f)) && f[FIELD_CHECKSUM].number &&
+           pb_u64(&f[FIELD_CHECKSUM]) == crc32c(0, record.p, n);
+}
+
+bool api_groups_read(struct api_groups *g, struct str file, wall_ms now, struct err *err)
+{
+    struct pb_field f[FIELD_COUNT + 1];
+    struct str rest = file, one;
+    bool failed = false;
+    if (!pb_delimited(&rest, &one, &failed))
+        return err_set(err, ERR_CORRUPT, "the file is empty or has no complete record");
+
+    /* Earlier builds wrote neither a header nor checksums, so their files begin with a group. */
+    const bool has_header = !pb_last_fields(one, f, ARRAY_LEN(f)) || f[1].bytes.n == 0;
+    const bool is_header_intact = has_header && checksum_matches(one);
+    if (!has_header)
+        rest = file;
+
+    uint64_t intact = 0, corrupt = has_header && !is_header_intact;
+    while (pb_delimited(&rest, &one, &failed)) {
+        struct record r;
+        if ((has_header && !checksum_matches(one)) || !read_record(one, &r) || r.space.n == 0) {
+            corrupt++;
+            continue;
+        }
+        merge(g, &r, now);
+        intact++;
+    }
+
+    if (failed || corrupt || (is_header_intact && intact != pb_u64(&f[FIELD_COUNT])))
+        return err_set(err, ERR_CORRUPT, "the file is corrupt or truncated; %llu groups are intact",
+                       (unsigned long long)intact);
+    return true;
+}
 
 bool api_groups_unsaved(struct api_groups *g, struct str *space)
 {

@@ -47,13 +47,18 @@ const struct api_group *api_groups_get(const struct api_groups *g, struct str sp
 MUST_CHECK bool api_groups_set(struct api_groups *g, struct str space, struct str name,
                                struct str text, wall_ms now, struct buf *updates, struct err *err);
 
-/* Appends all groups and tombstones to `out`, in a format that api_groups_receive() reads. */
+/* Appends all groups and tombstones to `out`, as a file with checksums. */
 void api_groups_write(const struct api_groups *g, struct buf *out);
+
+/* Merges a file that api_groups_write() wrote. Fails with ERR_CORRUPT if the file is empty, truncated
+ * or modified. The groups whose checksums match are merged even then. */
+MUST_CHECK bool api_groups_read(struct api_groups *g, struct str file, wall_ms now,
+                                struct err *err);
 
 /* Removes expired tombstones and appends a short summary message for the peers to `out`. */
 void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out);
 
-/* Processes a message from a peer or the contents of a file, and appends to `response` what must be
+/* Processes a message from a peer, and appends to `response` what must be
  * broadcast. Fails with ERR_CORRUPT, in which case the records before the error are still applied.
  */
 MUST_CHECK bool api_groups_receive(struct api_groups *g, struct str bytes, wall_ms now,

@@ -150,6 +150,21 @@ def test_deletion_is_persisted_by_retry_after_disk_error():
     ]
 
 
+def test_truncated_groups_file_is_reported_and_intact_groups_run():
+    server = start("a", free_port(), free_port())
+    post(server, "/config/v1/rules/space", "g1", "one", 1)
+    post(server, "/config/v1/rules/space", "g2", "two", 2)
+    assert server.stop() == 0
+    path = server.directory + "/ruler/groups"
+    size = os.path.getsize(path) - 1
+    os.truncate(path, size)
+
+    server = start("a", free_port(), free_port(), storage=server.directory)
+    assert groups(server) == [("rules.yml", "of a file"), ("space", "g1")]
+    wait_for("the error", lambda: "Failed to load some rule groups" in server.output())
+    assert os.path.getsize(path + ".damaged") == size
+
+
 def test_failed_rule_file_does_not_block_others_and_is_retried():
     server = start("a", free_port(), free_port())
     blocked = server.directory + "/ruler/blocked.yaml"

@@ -1,4 +1,4 @@
-/* Fuzzes the peer messages that replicate rule groups created through the API. */
+/* Fuzzes the peer messages and the file that hold rule groups created through the API. */
 #include "rules/api_groups.h"
 
 #include <stddef.h>
@@ -13,6 +13,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err = { 0 };
     struct str space;
     (void)!api_groups_receive(&g, str_of((const char *)data, size), 1000000, &out, &err);
+    (void)!api_groups_read(&g, str_of((const char *)data, size), 1000000, &err);
     while (api_groups_unsaved(&g, &space))
         (void)api_groups_write_yaml(&g, space, space, &out);
     api_groups_write(&g, &out);

@@ -112,20 +112,36 @@ static bool save(struct api_rules *r, bool *any, struct err *err)
     return (ok && !r->save_failed) || err_wrap(err, "failed to persist ruler API groups");
 }
 
+/* Reports a corrupt file `groups` and keeps a copy, because the next save replaces it. */
+static void keep_damaged_file(struct api_rules *r, struct str path, struct str bytes,
+                              const struct err *cause)
+{
+    struct buf copy = { 0 };
+    struct err err = { 0 };
+    log_error("Failed to load some rule groups of the ruler API; they are not evaluated until a "
+              "peer or a client sends them again",
+              LOG_STR("file", path), LOG_ERR(cause));
+
+    buf_printf(&copy, "%.*s.damaged", STR_ARG(path));
+    if (!fs_replace_file(r->process->fs, buf_view(&copy), bytes, &err))
+        log_warn("Failed to keep a copy of a corrupt file", LOG_ERR(&err));
+    buf_deinit(&copy);
+}
+
+/* Loads the file `groups`. Corruption does not fail startup, because the remaining rules must run. */
 static bool load(struct api_rules *r, struct err *err)
 {
-    struct buf path = { 0 }, all = { 0 }, nothing = { 0 };
-    struct err missing = { 0 };
+    struct buf path = { 0 }, all = { 0 };
+    struct err cause = { 0 };
     bool any;
     buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
     bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
-    if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) &&
-        missing.code != ERR_NOT_FOUND)
-        ok = err_copy(err, &missing);
+    if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &cause))
+        ok = cause.code == ERR_NOT_FOUND || err_copy(err, &cause);
+    else if (ok && !api_groups_read(&r->groups, buf_view(&all), clock_wall_ms(), &cause))
+        keep_damaged_file(r, buf_view(&path), buf_view(&all), &cause);
 
-    ok = ok && api_groups_receive(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err);
-
-    /* The file `groups` is already complete, so a full disk does not fail startup. */
+    /* The groups were just read from the disk, so a full disk does not fail startup. */
     if (ok && !save(r, &any, err)) {
         ok = err->code == ERR_LIMIT;
         if (ok)
@@ -134,7 +150,6 @@ static bool load(struct api_rules *r, struct err *err)
 
     buf_deinit(&path);
     buf_deinit(&all);
-    buf_deinit(&nothing);
     return ok || err_wrap(err, "--ruler.path");
 }
 

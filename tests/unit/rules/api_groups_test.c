@@ -219,12 +219,11 @@ static void ruler_api_limits_can_be_reached_but_not_exceeded(void **state)
 /* `to` reads the file of `from`. */
 static void restart(const struct api_groups *from, struct api_groups *to, wall_ms at)
 {
-    struct buf file = { 0 }, response = { 0 };
+    struct buf file = { 0 };
     struct err err;
     api_groups_deinit(to);
     api_groups_write(from, &file);
-    assert_true(api_groups_receive(to, buf_view(&file), NOW + at, &response, &err));
-    assert_int_equal(response.n, 0);
+    assert_true(api_groups_read(to, buf_view(&file), NOW + at, &err));
     buf_deinit(&file);
 }
 
@@ -295,7 +294,7 @@ static void repeated_rule_group_update_changes_nothing(void **state)
     set(&x, "s", "first", "1\n", 1 - NOW); /* The earliest valid time. */
     api_groups_write(&x, &file);
     for (int i = 0; i < 2; i++) {
-        assert_true(api_groups_receive(&y, buf_view(&file), NOW, &response, &err));
+        assert_true(api_groups_read(&y, buf_view(&file), NOW, &err));
         assert_int_equal(api_groups_unsaved(&y, &space), i == 0);
     }
     assert_true(api_groups_receive(&y, STR("\11\12\1s\22\1g\42\1t"), NOW, &response,
@@ -326,6 +325,59 @@ static void many_rule_groups_are_sent_to_peer_in_several_rounds(void **state)
     assert_true(y.n == 0 && y.bytes == 0);
 }
 
+/* Reads a corrupt copy of the file of `original`, and returns the number of groups that remain. */
+static size_t read_corrupt(const struct api_groups *original, struct str file)
+{
+    struct api_groups g = { 0 };
+    struct err err = { 0 };
+    assert_false(api_groups_read(&g, file, NOW, &err));
+    assert_int_equal(err.code, ERR_CORRUPT);
+    for (size_t i = 0; i < g.n; i++) {
+        const struct api_group *x = api_groups_get(original, g.v[i]->space, g.v[i]->name);
+        assert_true(x && str_eq(x->text, g.v[i]->text) && x->at == g.v[i]->at);
+    }
+
+    const size_t n = g.n;
+    api_groups_deinit(&g);
+    return n;
+}
+
+static void corrupt_groups_file_is_detected_and_intact_groups_are_kept(void **state)
+{
+    struct api_groups x = { 0 }, y = { 0 };
+    struct buf file = { 0 };
+    (void)state;
+    restart(&x, &y, 0); /* A table without groups is not an empty file. */
+    set(&x, "s", "a", "first\n", 0);
+    set(&x, "s", "b", "second\n", 0);
+    api_groups_write(&x, &file);
+
+    for (size_t n = 0; n < file.n; n++)
+        assert_true(read_corrupt(&x, str_of(file.p, n)) < 2);
+    for (size_t bit = 0; bit < 8 * file.n; bit++) {
+        file.p[bit / 8] ^= (char)(1 << bit % 8);
+        (void)read_corrupt(&x, buf_view(&file));
+        file.p[bit / 8] ^= (char)(1 << bit % 8);
+    }
+
+    *strstr(file.p, "first") = 'w';
+    assert_int_equal(read_corrupt(&x, buf_view(&file)), 1);
+    memset(file.p, 0, file.n);
+    assert_int_equal(read_corrupt(&x, buf_view(&file)), 0);
+    buf_deinit(&file);
+    api_groups_deinit(&x);
+}
+
+static void groups_file_without_checksums_is_read(void **state)
+{
+    struct api_groups g = { 0 };
+    struct err err;
+    (void)state;
+    assert_true(api_groups_read(&g, STR("\13\12\1s\22\1g\30\1\42\1t"), NOW, &err));
+    expect(&g, "s", "g", "t");
+    api_groups_deinit(&g);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -337,6 +389,8 @@ int main(void)
         cmocka_unit_test(ruler_api_limits_can_be_reached_but_not_exceeded),
         cmocka_unit_test(ruler_api_tombstones_are_kept_for_a_week_and_until_saved),
         cmocka_unit_test(peer_receives_only_missing_rule_groups),
+        cmocka_unit_test(corrupt_groups_file_is_detected_and_intact_groups_are_kept),
+        cmocka_unit_test(groups_file_without_checksums_is_read),
         cmocka_unit_test(repeated_rule_group_update_changes_nothing),
         cmocka_unit_test(many_rule_groups_are_sent_to_peer_in_several_rounds),
     };
