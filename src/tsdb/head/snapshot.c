@@ -7,7 +7,9 @@
  * - S2: A loaded open chunk is not appended to. Its planned end is set to its last timestamp, so
  *   the next sample starts a new chunk.
  * - S3: The name of a snapshot contains the WAL position at which it was taken. It is unusable if
- *   the WAL ends before that position. */
+ *   the WAL ends before that position.
+ * - S4: A complete snapshot has a tombstones record after its last series, even if nothing was
+ *   deleted. Without that record, the snapshot was truncated and may lack series. */
 #include "tsdb/head/head_int.h"
 
 #include "base/log.h"
@@ -340,6 +342,7 @@ struct loader {
     struct replay *replay; /* NULL during the validation pass (S1). */
     struct arena arena;
     struct record record;
+    bool has_tombstones; /* See S4. */
 };
 
 static bool load_exemplars(struct loader *l, struct str bytes)
@@ -407,6 +410,7 @@ static bool load_record(struct loader *l, struct str bytes)
     case SNAPSHOT_SERIES:
         return load_series(l, &c);
     case SNAPSHOT_TOMBSTONES:
+        l->has_tombstones = true;
         return load_tombstones(l, &c);
     case SNAPSHOT_EXEMPLARS:
         return load_exemplars(l, bytes);
@@ -429,7 +433,7 @@ static bool load_all(struct loader *l, struct str dir, struct err *err)
         wal_reader_close(&r);
     }
     wal_segments_deinit(&s);
-    return ok;
+    return ok && (l->has_tombstones || err_set(err, ERR_CORRUPT, "the snapshot is incomplete"));
 }
 
 static bool wal_reaches(struct head *h, const struct snapshot_position *p)
