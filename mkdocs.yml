@@ -96,6 +96,7 @@ nav:
   - formats/remote-write.md
   - formats/bucket.md
 - Internals:
+  - internals/replication.md
   - internals/gossip.md
   - internals/testing.md
   - internals/security-tests.md
