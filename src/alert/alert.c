@@ -180,21 +180,18 @@ int alert_compare(const struct alert *a, const struct alert *b)
 
 /* ---- Sources ---- */
 
-static uint64_t source_of(struct str kind, struct str id)
+uint64_t alert_source_of_group(uint64_t replica_id, uint64_t group)
 {
-    const struct label l = { kind, id };
-    return labels_fingerprint((struct labels){ &l, 1 }) | 1;
-}
-
-uint64_t alert_source_of_node(struct str name)
-{
-    return source_of(STR("node"), name);
+    return (replica_id ^ group * UINT64_C(0x9e3779b97f4a7c15)) | 1;
 }
 
 uint64_t alert_source_of_url(struct str generator_url)
 {
     size_t at = str_find(generator_url, STR("/graph?g0.expr="));
-    return at == STR_NPOS || at == 0 ? 0 : source_of(STR("url"), str_sub(generator_url, 0, at));
+    if (at == STR_NPOS || at == 0)
+        return 0;
+    const struct label l = { STR("url"), str_sub(generator_url, 0, at) };
+    return labels_fingerprint((struct labels){ &l, 1 }) | 1;
 }
 
 /* ---- Merging ---- */

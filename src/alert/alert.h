@@ -51,15 +51,19 @@ struct alert_spec {
     int32_t starts_offset_s, ends_offset_s;
     bool timeout; /* The sender gave no end time, so ends_at was derived from resolve_timeout. */
 
-    /* The source's rule is not firing yet. Such an update can extend or resolve an alert, but
-     * cannot start one. */
+    /* The rule is not firing yet. Such an update can extend an alert, but cannot start one. */
     bool pending;
 
-    /* The source is removed from the alert without resolving it. It is set together with `pending`.
-     */
-    bool withdrawn;
-    uint64_t source; /* The ID of the sender (see store.h), or 0 if it is anonymous. */
+    /* The rule is pending or firing. If ends_at has passed, the update was delayed and is ignored. */
+    bool active;
+    uint64_t source; /* The ID of an external sender, or 0 if it is anonymous. */
+
+    /* For an alert of this replica, an odd hash of the rule group's file and name, or
+     * ALERT_GROUP_BUILTIN. The store then derives the source from it. Otherwise it is 0. */
+    uint64_t group;
 };
+#define ALERT_GROUP_BUILTIN 2
+
 struct alert_schema_table;
 
 /* Creates an alert with one reference and copies everything from spec. If the schema table is NULL,
@@ -90,10 +94,10 @@ struct labels alert_annotations(const struct alert *a, struct arena *arena);
  * set. An alert that lacks the job or instance label sorts last. */
 int alert_compare(const struct alert *a, const struct alert *b);
 
-/* Returns a source ID, which is the same on every node. A node's rules are identified by the node
- * name. A Prometheus server is identified by the external URL in its generator URLs; the result is
- * 0 if the URL does not have that form. */
-uint64_t alert_source_of_node(struct str name);
+/* Return a source ID, which is the same on every replica. A rule group is identified together with
+ * the ID of its replica. A Prometheus server is identified by the external URL in its generator
+ * URLs; the result is 0 if the URL does not have that form. */
+uint64_t alert_source_of_group(uint64_t replica_id, uint64_t group);
 uint64_t alert_source_of_url(struct str generator_url);
 
 /* Merges a sender's update into the stored alert. Only the times of `stored` are used, and all

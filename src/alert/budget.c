@@ -200,6 +200,11 @@ void alert_budget_set_overhead(struct alert_budget *b, size_t bytes)
     b->overhead_bytes = bytes;
 }
 
+bool alert_budget_has_room(const struct alert_budget *b, size_t bytes)
+{
+    return bytes <= UINT32_MAX && fits(b, (struct alert_charge){ .bytes = (uint32_t)bytes });
+}
+
 static size_t charged_bytes(const struct alert_budget *b)
 {
     size_t bytes = 0;

@@ -57,6 +57,9 @@ void alert_budget_release(struct alert_budget *b, struct alert_charge *charge);
  * size. */
 void alert_budget_set_overhead(struct alert_budget *b, size_t bytes);
 
+/* Returns true if the common pool has room for this many further bytes of overhead. */
+bool alert_budget_has_room(const struct alert_budget *b, size_t bytes);
+
 /* Returns the sum of all charges and the overhead, in bytes. */
 size_t alert_budget_used_bytes(const struct alert_budget *b);
 

@@ -18,8 +18,9 @@ struct alert_sink {
      * thread. */
     void (*send)(void *arg, const struct alert_spec *alerts, size_t n);
 
-    /* The sink accepts alerts with alert_spec.pending set. Otherwise it gets none. */
-    bool takes_pending;
+    /* If set, this receives all pending and firing alerts of a rule at each successful evaluation,
+     * and its resolved alerts when they are due. `send` still receives what Prometheus would send. */
+    void (*publish)(void *arg, const struct alert_spec *alerts, size_t n);
 };
 static inline void alert_sink_send(const struct alert_sink *s, const struct alert_spec *alerts,
                                    size_t n)

@@ -12,9 +12,11 @@
  * - S1: A listed slot is in the fingerprint index and the label index, and is included in `count`.
  * - S2: An unlisted slot has refs > 0 and is only in the fingerprint index.
  * - S3: An unconfirmed slot is listed.
+ * - S4: A listed slot has at least one record, and each of them has a value. An alert has a
+ *   tombstone only while it is not listed.
  *
  * The hot path is the unchanged re-send, which costs a fingerprint, one lookup, a comparison of the
- * annotations and two assignments. */
+ * annotations and the merge of one record. */
 #include "alert/store.h"
 
 #include "alert/builtin.h"
@@ -23,7 +25,6 @@
 #include "alert/limit_int.h"
 #include "alert/resolved_notified_int.h"
 #include "alert/schema_int.h"
-#include "alert/sources_int.h"
 #include "base/map.h"
 #include "base/mem.h"
 
@@ -31,20 +32,26 @@
 
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
 
-/* The time around the end of a suspension in which requests that were queued in sockets are read.
- */
-enum { BACKLOG_MS = 2000 };
+/* The time after a suspension in which requests that were queued in sockets are read. */
+static const int64_t BACKLOG_MS = 2000;
 
-/* A tombstone records that an alert's end was moved earlier. Until the original end, older records
- * that show it as firing may still arrive from a peer that was down, or in replayed packets. The
- * tombstone outlives garbage collection, so that they do not revive the alert. */
-enum { TOMBSTONES_MAX = 100000 };
-struct tombstone {
-    struct wire_time at, until;
-};
+/* A re-send is saved once it extends the saved end by a third of the alert's lifetime, or by this
+ * much. Half would be too late, because a rule may re-send just before that point and then only at
+ * the end. */
+static const int64_t RENEWAL_LAG_MS_MAX = 120000;
 
-/* The peak cost of a tombstone and of a marker of a resolved notification, with their tables. */
-static const size_t TOMBSTONE_BYTES = 112, MARKER_BYTES = 64;
+/* A resolution is kept this much longer than the records that it is known to supersede, because
+ * another replica may have deferred or lost a renewal. */
+static const int64_t KEEP_MARGIN_MS = 300000;
+
+/* Tombstones take at most an eighth of the budget, and at most this many bytes. */
+static const size_t TOMBSTONE_BYTES_MAX = 32 << 20;
+
+/* The peak cost of a tombstone's table entry, and of a marker of a resolved notification. */
+static const size_t TOMBSTONE_BYTES = 64, MARKER_BYTES = 64;
+
+/* The last second of the year 9999 and the first of the year 0. */
+static const int64_t SECONDS_MAX = 253402300799, SECONDS_MIN = -62167219200;
 
 struct end_hook {
     void (*end)(void *arg, struct alert_slot *s);
@@ -61,17 +68,21 @@ struct alert_store {
     size_t unconfirmed_count;
     struct wire_time alive; /* The last time at which the previous process is known to have run. */
     wall_ms restored_at;    /* The time of the first alert_store_restored() call. */
-    uint64_t version, stamp;
+    struct wire_time stopped_at; /* Restored records are not newer than this. */
+    uint64_t version, stamp, replica_id;
     struct alert_schema_table schemas;
     struct label_index labels;
     struct limit limit;
     struct alert_budget *budget;
     struct notified_set notified;
-    struct map64 tombstones; /* Tombstones by fingerprint. */
-    struct alert_source_updates source_updates;
+    fingerprint *unsaved; /* See alert_store_next_unsaved(). */
+    size_t unsaved_count, unsaved_capacity;
+    struct map64 tombstones; /* Maps fingerprints to struct alert_sources. */
+    size_t tombstone_bytes, tombstone_bytes_max;
+    size_t copies_bytes; /* The sum of copies_cost() over the listed slots. */
 
-    /* The end of the last suspension. Earlier direct reports do not override peers. */
-    wall_ms resumed_at;
+    /* The start and the end of the last suspension. */
+    struct wire_time suspended_at, resumed_at;
     bool names_in_metrics;
     struct end_hook hooks[ALERT_CACHE_OWNERS];
     struct alert_stats stats;
@@ -86,6 +97,10 @@ struct alert_store {
                "Alert updates that were applied without their annotations, because those did not " \
                "fit "                                                                              \
                "into the memory budget."),                                                         \
+        METRIC(COUNTER, struct alert_stats, tombstones_dropped,                                    \
+               "tocsin_alert_tombstones_dropped_total",                                            \
+               "Resolved alerts that were forgotten early for lack of memory. A peer that missed " \
+               "the resolution can make such an alert fire again until it expires."),              \
         METRIC(GAUGE, struct alert_stats, budget_bytes, "tocsin_alerts_memory_budget_bytes",       \
                "Memory budget for alerts, their groups and the notification log."),                \
         METRIC(                                                                                    \
@@ -110,7 +125,82 @@ const struct metric_desc alert_metrics_named[] = {
 };
 const size_t alert_metrics_named_count = ARRAY_LEN(alert_metrics_named);
 
+/* ---- Tombstones ---- */
+
+static size_t tombstone_cost(const struct alert_sources *set)
+{
+    return TOMBSTONE_BYTES + set->n * sizeof *set->v;
+}
+
+/* Removes the tombstone of an alert and returns it, or returns NULL. */
+static struct alert_sources *tombstone_take(struct alert_store *st, fingerprint fp)
+{
+    struct alert_sources *set = map64_remove(&st->tombstones, fp);
+    if (set)
+        st->tombstone_bytes -= tombstone_cost(set);
+    return set;
+}
+
+/* Takes over a set, which may be NULL, and keeps its versions if they are still needed. */
+static void tombstone_put(struct alert_store *st, struct wire_time now, fingerprint fp,
+                          struct alert_sources *set)
+{
+    bool needed = alert_sources_must_keep(set, now);
+    if (!needed || st->tombstone_bytes + tombstone_cost(set) > st->tombstone_bytes_max) {
+        counter_add(&st->stats.tombstones_dropped, needed);
+        alert_sources_free(set);
+        return;
+    }
+
+    for (struct alert_source *r = set->v; r < set->v + set->n; r++) {
+        alert_release(r->value);
+        *r = (struct alert_source){ .version = r->version };
+    }
+    st->tombstone_bytes += tombstone_cost(set);
+    map64_put(&st->tombstones, fp, set);
+}
+
+static void expire_tombstones(struct alert_store *st, struct wire_time now)
+{
+    struct map64 all = st->tombstones;
+    struct alert_sources *set;
+    st->tombstones = (struct map64){ 0 };
+    st->tombstone_bytes = 0;
+    for (size_t cursor = 0; (set = map64_next(&all, &cursor)) != NULL;)
+        tombstone_put(st, now, map64_key_at(&all, cursor), set);
+    map64_deinit(&all);
+}
+
+struct alert_sources *alert_store_tombstone(const struct alert_store *st, fingerprint fp)
+{
+    return map64_get(&st->tombstones, fp);
+}
+
+struct alert_sources *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
+                                                 fingerprint *fp)
+{
+    struct alert_sources *set = map64_next(&st->tombstones, cursor);
+    if (set)
+        *fp = map64_key_at(&st->tombstones, *cursor);
+    return set;
+}
+
 /* ---- Slots ---- */
+
+/* Returns the bytes of an alert's records beyond the one that its charge covers. The text of each
+ * exists in the store and in a snapshot that is being written. */
+static size_t copies_cost(const struct alert_sources *set)
+{
+    size_t bytes = 0, least = SIZE_MAX;
+    if (!set || set->n < 2)
+        return 0;
+    for (size_t i = 0; i < set->n; i++) {
+        size_t one = 2 * (sizeof *set->v + set->v[i].text_bytes);
+        bytes += one;
+        least = one < least ? one : least;
+    }
+    return bytes - least;
+}
 
 static struct alert_slot *slot_at(const struct alert_store *st, uint32_t index)
 {
@@ -206,13 +296,15 @@ static void slot_set_unconfirmed(struct alert_store *st, struct alert_slot *s, b
     ASSERT(st->unconfirmed_count <= st->count);
 }
 
-static void slot_unlist(struct alert_store *st, struct alert_slot *s)
+static void slot_unlist(struct alert_store *st, struct wire_time now, struct alert_slot *s)
 {
     ASSERT(s->listed && st->count > 0); /* S1 */
     slot_set_unconfirmed(st, s, false);
-    mem_free(s->sources);
+    st->copies_bytes -= copies_cost(s->sources);
+    tombstone_put(st, now, s->fp, s->sources);
     s->sources = NULL;
-    s->listed = s->withheld = false;
+    s->held_until = 0;
+    s->listed = false;
     st->count--;
 
     alert_label_index_remove(&st->labels, s->value, s->index, slot_has_label, st);
@@ -226,34 +318,41 @@ static bool slot_resolved(const struct alert_slot *s, struct wire_time now)
     return wire_time_cmp(s->ends_at, now) <= 0 && !wire_time_is_zero(s->ends_at);
 }
 
-/* Returns true if the mark applies, which it does not to an alert that a sender has resolved. */
-static bool slot_withheld(const struct alert_slot *s)
-{
-    return s->withheld && wire_time_cmp(s->ends_at, s->updated_at) > 0;
-}
-
 enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now)
 {
     if (!slot_resolved(s, now))
         return ALERT_FIRING;
-    return s->unconfirmed || slot_withheld(s) ? ALERT_UNCONFIRMED : ALERT_RESOLVED;
+    return s->unconfirmed || (s->held_until && wire_time_to_ms(now) < s->held_until)
+               ? ALERT_UNCONFIRMED
+               : ALERT_RESOLVED;
 }
 
-static void slot_set_times(struct alert_slot *s, const struct alert_spec *spec)
+static void slot_set_value(struct alert_slot *s, const struct alert *value)
 {
-    s->ends_at = spec->ends_at;
-    s->updated_at = spec->updated_at;
-    s->timeout = spec->timeout;
+    if (value == s->value)
+        return;
+    ASSERT(value->fp == s->fp);
+    alert_release(s->value);
+    s->value = alert_retain(value);
 }
 
-static void slot_set_value(struct alert_store *st, struct alert_slot *s,
-                           const struct alert_spec *spec)
+/* Derives the status of a listed slot from its records. Returns true if they are disputed. */
+static bool slot_derive(struct alert_slot *s, struct wire_time now)
 {
-    const struct alert *before = s->value;
-    s->value = alert_new(&st->schemas, spec);
-    ASSERT(s->value->fp == s->fp);
-    slot_set_times(s, spec);
-    alert_release(before);
+    const struct alert_summary sum = alert_sources_summarize(s->sources, now);
+    slot_set_value(s, sum.lead->value);
+    s->ends_at = sum.ends_at;
+    s->updated_at = sum.updated_at;
+    s->inhibits_until = sum.inhibits_until;
+    s->confirmed_until = sum.confirmed_until;
+    s->held_until = sum.held_until;
+    s->timeout = sum.lead->version.timeout;
+
+    /* The end and its UTC offset can come from different records. The year must have four digits. */
+    int64_t local_s = s->ends_at.s + s->value->ends_offset_s;
+    if (UNLIKELY(local_s > SECONDS_MAX || local_s < SECONDS_MIN))
+        s->ends_at.s -= s->value->ends_offset_s;
+    return sum.disputed;
 }
 
 /* ---- Lifecycle ---- */
@@ -267,58 +366,22 @@ struct alert_store *alert_store_new(const struct alert_store_options *options)
     metric_stats_init(alert_metrics_named, alert_metrics_named_count, &st->stats);
     gauge_set(&st->stats.limit, (double)st->limit.max);
     st->budget = alert_budget_new(options->bytes_max);
+    st->tombstone_bytes_max = options->bytes_max && options->bytes_max / 8 < TOMBSTONE_BYTES_MAX
+                                  ? options->bytes_max / 8
+                                  : TOMBSTONE_BYTES_MAX;
+    st->stopped_at = st->resumed_at = WIRE_TIME_ZERO;
     gauge_set(&st->stats.budget_bytes, (double)options->bytes_max);
     return st;
-}
-
-/* Adds a tombstone if the update moves the alert's end earlier, unless the table is full. */
-static void add_tombstone(struct alert_store *st, const struct alert_slot *s,
-                          struct wire_time ends_at, struct wire_time updated_at)
-{
-    if (LIKELY(wire_time_cmp(ends_at, s->ends_at) >= 0))
-        return;
-    struct tombstone *c = map64_get(&st->tombstones, s->fp);
-    if (!c && st->tombstones.count >= TOMBSTONES_MAX)
-        return;
-    if (!c)
-        map64_put(&st->tombstones, s->fp, c = MEM_NEW(struct tombstone));
-
-    ASSERT(st->tombstones.count <= TOMBSTONES_MAX);
-    c->at = updated_at;
-    if (wire_time_cmp(s->ends_at, c->until) > 0)
-        c->until = s->ends_at;
-}
-
-/* Returns true if a tombstone supersedes a record with this update time. */
-static bool has_tombstone(const struct alert_store *st, struct wire_time now, fingerprint fp,
-                          struct wire_time updated_at)
-{
-    const struct tombstone *c = map64_get(&st->tombstones, fp);
-    return c && wire_time_cmp(now, c->until) < 0 && wire_time_cmp(updated_at, c->at) < 0;
-}
-
-/* Removes the expired tombstones, or all of them if now is NULL. */
-static void expire_tombstones(struct alert_store *st, const struct wire_time *now)
-{
-    struct map64 kept = { 0 };
-    struct tombstone *c;
-    for (size_t cursor = 0; (c = map64_next(&st->tombstones, &cursor)) != NULL;) {
-        if (now && wire_time_cmp(*now, c->until) < 0)
-            map64_put(&kept, map64_key_at(&st->tombstones, cursor), c);
-        else
-            mem_free(c);
-    }
-    map64_deinit(&st->tombstones);
-    st->tombstones = kept;
 }
 
 void alert_store_free(struct alert_store *st)
 {
     if (!st)
         return;
+    st->tombstone_bytes_max = 0;
     for (uint32_t i = 0; i < st->used; i++)
         if (slot_at(st, i)->listed)
-            slot_unlist(st, slot_at(st, i));
+            slot_unlist(st, WIRE_TIME_ZERO, slot_at(st, i));
     ASSERT(st->free_count == st->used); /* This fails if a reference was not released. */
     ASSERT(st->count == 0 && st->unconfirmed_count == 0); /* S1, S3 */
 
@@ -332,8 +395,8 @@ void alert_store_free(struct alert_store *st)
     alert_limit_deinit(&st->limit);
     alert_budget_free(st->budget);
     notified_set_deinit(&st->notified);
-    expire_tombstones(st, NULL);
-    mem_free(st->source_updates.v);
+    expire_tombstones(st, WIRE_TIME_ZERO);
+    mem_free(st->unsaved);
     metric_stats_deinit(alert_metrics_named, alert_metrics_named_count, &st->stats);
     mem_free(st);
 }
@@ -341,6 +404,21 @@ void alert_store_free(struct alert_store *st)
 struct alert_stats *alert_store_stats(struct alert_store *st)
 {
     return &st->stats;
+}
+
+void alert_store_set_replica_id(struct alert_store *st, uint64_t id)
+{
+    st->replica_id = id;
+}
+
+uint64_t alert_store_replica_id(const struct alert_store *st)
+{
+    return st->replica_id;
+}
+
+uint64_t alert_store_local_source(const struct alert_store *st, uint64_t group)
+{
+    return alert_source_of_group(st->replica_id, group);
 }
 
 const struct alert_budget *alert_store_budget(const struct alert_store *st)
@@ -351,7 +429,7 @@ const struct alert_budget *alert_store_budget(const struct alert_store *st)
 void alert_store_set_overhead(struct alert_store *st, size_t bytes)
 {
     size_t markers = st->notified.young.count + st->notified.old.count;
-    alert_budget_set_overhead(st->budget, bytes + st->tombstones.count * TOMBSTONE_BYTES +
+    alert_budget_set_overhead(st->budget, bytes + st->tombstone_bytes + st->copies_bytes +
                                               markers * MARKER_BYTES);
     gauge_set(&st->stats.used_bytes, (double)alert_budget_used_bytes(st->budget));
 }
@@ -368,7 +446,7 @@ void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
     st->hooks[which] = (struct end_hook){ end, arg };
 }
 
-/* ---- Changes ---- */
+/* ---- Merging ---- */
 
 /* Returns true if the limits allow a new alert, and otherwise counts the rejection. */
 static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
@@ -385,57 +463,6 @@ static bool admit(struct alert_store *st, struct wire_time now, const struct ale
     return room;
 }
 
-/* Gives an existing slot the content of spec. If the budget has no room for that, the slot gets the
- * times of spec and keeps its annotations and generator URL. */
-static void slot_update_value(struct alert_store *st, struct alert_slot *s,
-                              const struct alert_spec *spec)
-{
-    if (alert_budget_charge(st->budget, spec, &s->charge)) {
-        slot_set_value(st, s, spec);
-        return;
-    }
-
-    struct arena arena;
-    arena_init(&arena, ARENA_NO_LIMIT);
-    struct alert_spec truncated = *spec;
-    truncated.annotations = alert_annotations(s->value, &arena);
-    truncated.generator_url = s->value->schema->generator_url;
-    slot_set_value(st, s, &truncated);
-    arena_deinit(&arena);
-    counter_add(&st->stats.updates_truncated, 1);
-}
-
-/* Stores an alert that is not listed. s is its slot if that is still referenced, or NULL. */
-static enum alert_change put_new(struct alert_store *st, struct wire_time now,
-                                 const struct alert_spec *spec, fingerprint fp,
-                                 struct alert_slot *s, struct alert_slot **out)
-{
-    struct alert_charge charge = { 0 };
-    *out = NULL;
-    if (!s && !alert_budget_charge(st->budget, spec, &charge)) {
-        counter_add(&st->stats.over_budget, 1);
-        return ALERT_OVER_BUDGET;
-    }
-    if (!admit(st, now, spec, fp)) {
-        alert_budget_release(st->budget, &charge);
-        return ALERT_REJECTED;
-    }
-
-    ASSERT(!s || s->refs > 0); /* S2 */
-    if (s) {
-        slot_update_value(st, s, spec);
-    } else {
-        s = slot_new(st, fp);
-        s->charge = charge;
-        slot_set_value(st, s, spec);
-    }
-    slot_list(st, s);
-    ASSERT(!s->unconfirmed && !s->sources); /* A reused slot keeps no earlier state. */
-    st->version++;
-    *out = s;
-    return ALERT_NEW;
-}
-
 static bool same_annotations(const struct alert *a, struct labels ls)
 {
     if (a->schema->annotations_count != ls.n)
@@ -448,261 +475,410 @@ static bool same_annotations(const struct alert *a, struct labels ls)
     return true;
 }
 
-/* Returns true if spec differs at most in ends_at and updated_at, so that the stored value can be
- * kept. */
-static bool same_value(const struct alert_slot *s, const struct alert_spec *spec)
+static bool same_content(const struct alert *v, const struct alert_spec *spec)
 {
-    const struct alert *v = s->value;
-    return s->timeout == spec->timeout && wire_time_cmp(v->starts_at, spec->starts_at) == 0 &&
+    return wire_time_cmp(v->starts_at, spec->starts_at) == 0 &&
            v->starts_offset_s == spec->starts_offset_s && v->ends_offset_s == spec->ends_offset_s &&
            str_eq(v->schema->generator_url, spec->generator_url) &&
            same_annotations(v, spec->annotations);
 }
 
-/* Finishes an update of a listed slot. Returns ALERT_CHANGED if the alert switched between firing
- * and resolved, and `change` otherwise. */
-static enum alert_change slot_changed(struct alert_store *st, struct wire_time now,
-                                      struct alert_slot *s, bool was_resolved,
-                                      enum alert_change change)
+static uint32_t text_bytes_of(const struct alert *v)
 {
-    ASSERT(s->listed); /* S2 */
-    slot_set_unconfirmed(st, s, false);
+    size_t bytes = v->annotations_at + v->schema->generator_url.n;
+    struct label l;
+    for (struct alert_walk w = alert_walk_annotations(v); alert_walk_next(&w, &l);)
+        bytes += l.value.n;
+    return u32_from_size(bytes);
+}
+
+/* Gives a record another value and takes over the caller's reference. */
+static void record_set_value(struct alert_source *r, const struct alert *value)
+{
+    alert_release(r->value);
+    r->value = value;
+    r->text_bytes = text_bytes_of(value);
+}
+
+/* Returns a new value with the content of spec for a record of a slot. If the budget has no room for
+ * that, the value has the times of spec and the text that the record or the slot already has, and
+ * *hash receives its content hash. */
+static struct alert *value_new(struct alert_store *st, struct alert_slot *s,
+                               const struct alert_source *r, const struct alert_spec *spec,
+                               uint64_t *hash)
+{
+    struct alert *value = alert_new(&st->schemas, spec);
+    if (s->sources && s->sources->n > 1) {
+        size_t bytes = text_bytes_of(value), before = r ? r->text_bytes : 0;
+        bool grows = bytes > before + before / 8;
+        if ((!grows || alert_budget_has_room(st->budget, 2 * (bytes - before))) &&
+            alert_budget_charge(st->budget, spec, &s->charge))
+            return value;
+    } else if (alert_budget_charge(st->budget, spec, &s->charge)) {
+        return value;
+    }
+    alert_release(value);
+
+    const struct alert *old = r && r->value ? r->value : s->value;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct alert_spec truncated = *spec;
+    truncated.annotations = alert_annotations(old, &arena);
+    truncated.generator_url = old->schema->generator_url;
+    value = alert_new(&st->schemas, &truncated);
+    *hash = alert_content_hash(&truncated);
+    arena_deinit(&arena);
+    counter_add(&st->stats.updates_truncated, 1);
+    return value;
+}
+
+/* Lists an alert with the content of spec. s is its slot if that is still referenced, or NULL. The
+ * slot gets the records of the tombstone, and the caller must merge at least one more. */
+static enum alert_change list_new(struct alert_store *st, struct wire_time now,
+                                  const struct alert_spec *spec, fingerprint fp,
+                                  struct alert_slot **s)
+{
+    struct alert_charge charge = { 0 };
+    if (!*s && !alert_budget_charge(st->budget, spec, &charge)) {
+        counter_add(&st->stats.over_budget, 1);
+        return ALERT_OVER_BUDGET;
+    }
+    if (!admit(st, now, spec, fp)) {
+        alert_budget_release(st->budget, &charge);
+        return ALERT_REJECTED;
+    }
+
+    ASSERT(!*s || (*s)->refs > 0); /* S2 */
+    if (!*s) {
+        *s = slot_new(st, fp);
+        (*s)->charge = charge;
+        (*s)->value = alert_new(&st->schemas, spec);
+    }
+    slot_list(st, *s);
+
+    struct alert_sources *set = (*s)->sources = tombstone_take(st, fp);
+    for (size_t i = 0; set && i < set->n; i++)
+        record_set_value(&set->v[i], alert_retain((*s)->value));
+    st->copies_bytes += copies_cost(set);
+    return ALERT_NEW;
+}
+
+/* Returns how much of a record must be saved after `old` was replaced by a version with the same
+ * content. A renewal can wait while the saved end is far enough ahead. */
+static enum alert_unsaved unsaved_after(const struct alert_source *r,
+                                        const struct alert_version *old, struct wire_time now)
+{
+    const struct alert_version *v = &r->version;
+    if (v->resolved != old->resolved)
+        return ALERT_UNSAVED_CONTENT;
+
+    int64_t lag_ms = wire_time_to_ms(v->ends_at) - r->saved_end,
+            lifetime_ms = wire_time_to_ms(v->ends_at) - wire_time_to_ms(now);
+    bool can_wait = !v->resolved && v->timeout == old->timeout && lag_ms >= 0 &&
+                    lag_ms <= RENEWAL_LAG_MS_MAX && lag_ms * 3 <= lifetime_ms;
+    return can_wait ? ALERT_UNSAVED_RENEWAL : ALERT_UNSAVED_VERSION;
+}
+
+/* Merges one record into a listed slot. Returns ALERT_OLDER, ALERT_RESENT or ALERT_CHANGED. The
+ * content hash of a sender's report is computed here, and only if the content is new. */
+static enum alert_change merge_record(struct alert_store *st, struct wire_time now,
+                                      struct alert_slot *s, const struct alert_report *report,
+                                      enum alert_origin origin)
+{
+    struct alert_version version = report->version;
+    struct alert_source *r = alert_sources_find(s->sources, version.source);
+    const struct alert_version old = r ? r->version : (struct alert_version){ 0 };
+    const bool is_known = r != NULL, is_firing = wire_time_cmp(version.ends_at, now) > 0;
+
+    const bool same = r && (report->has_content ? same_content(r->value, &report->content)
+                                                : old.content == version.content);
+    if (!same && !report->has_content && is_firing && !version.resolved)
+        return ALERT_OLDER; /* Anti-entropy fetches the record with its content. */
+    if (origin == ALERT_FROM_SENDER)
+        version.content = same && r->saved_end ? old.content : alert_content_hash(&report->content);
+
+    r = alert_sources_merge(&s->sources, &version);
+    if (!r)
+        return ALERT_OLDER;
+
+    uint64_t stored_hash = version.content;
+    if (!same && report->has_content && !same_content(s->value, &report->content))
+        record_set_value(r, value_new(st, s, r, &report->content, &stored_hash));
+    else if (!same && (report->has_content || !is_known))
+        record_set_value(r, alert_retain(s->value));
+
+    /* A peer's record keeps its hash even if its text was truncated, or it would be fetched again. */
+    if (origin == ALERT_FROM_SENDER)
+        r->version.content = stored_hash;
+
+    /* A record without a saved end is new or comes from the tombstone. */
+    const bool is_new = !r->saved_end || r->version.content != old.content;
+    const enum alert_unsaved unsaved = is_new ? ALERT_UNSAVED_CONTENT : unsaved_after(r, &old, now);
+    r->unsaved = origin == ALERT_FROM_DISK ? ALERT_SAVED
+                 : unsaved > r->unsaved    ? (uint8_t)unsaved
+                                           : r->unsaved;
+    if (r->unsaved != ALERT_UNSAVED_RENEWAL)
+        r->saved_end = wire_time_to_ms(version.ends_at);
+
+    if (origin == ALERT_FROM_DISK && wire_time_cmp(version.updated_at, st->stopped_at) > 0 &&
+        wire_time_cmp(version.updated_at, now) <= 0)
+        st->stopped_at = version.updated_at;
+    r->restored =
+        origin == ALERT_FROM_DISK ||
+        (origin == ALERT_FROM_PEER && wire_time_cmp(version.updated_at, st->stopped_at) <= 0);
+    if (is_firing || version.resolved)
+        slot_set_unconfirmed(st, s, false);
+    return is_new || version.timeout != old.timeout ? ALERT_CHANGED : ALERT_RESENT;
+}
+
+/* Merges records into a listed slot and updates everything that depends on them. */
+static enum alert_change merge_records(struct alert_store *st, struct wire_time now,
+                                       struct alert_slot *s, const struct alert_update *update,
+                                       enum alert_origin origin)
+{
+    const bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
+    enum alert_change change = ALERT_OLDER;
+
+    st->copies_bytes -= copies_cost(s->sources);
+    for (size_t i = 0; i < update->reports_count; i++) {
+        enum alert_change one = merge_record(st, now, s, &update->reports[i], origin);
+        change = one == ALERT_OLDER || change == ALERT_CHANGED ? change : one;
+    }
+    st->copies_bytes += copies_cost(s->sources);
+    if (change == ALERT_OLDER)
+        return ALERT_OLDER;
+
+    /* While the sources disagree, the order of their updates decides whether the alert inhibits. */
+    if (slot_derive(s, now) && origin == ALERT_FROM_SENDER) {
+        struct alert_source *r = alert_sources_find(s->sources, update->reports->version.source);
+        if (r->unsaved == ALERT_UNSAVED_RENEWAL)
+            r->unsaved = ALERT_UNSAVED_VERSION;
+    }
+
     st->version++;
     if (st->limit.max)
         alert_limit_moved(&st->limit, slot_name(s), s->ends_at);
-    return was_resolved != slot_resolved(s, now) ? ALERT_CHANGED : change;
+
+    const bool is_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
+    if (was_resolved != is_resolved)
+        return ALERT_CHANGED;
+
+    /* The groups may have notified the resolution already, and must not get the alert again. */
+    return is_resolved && origin == ALERT_FROM_PEER ? ALERT_OLDER : change;
 }
 
-/* Overwrites a listed slot with spec. */
-static enum alert_change put_known(struct alert_store *st, struct wire_time now,
-                                   const struct alert_spec *spec, struct alert_slot *s)
+/* Returns true if a version would win against a set. */
+static bool supersedes(struct alert_sources *set, const struct alert_version *version)
 {
-    bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
-    add_tombstone(st, s, spec->ends_at, spec->updated_at);
-    if (LIKELY(same_value(s, spec))) {
-        slot_set_times(s, spec);
-        return slot_changed(st, now, s, was_resolved, ALERT_RESENT);
+    const struct alert_source *r = alert_sources_find(set, version->source);
+    if (r)
+        return alert_version_compare(version, &r->version) > 0;
+    for (size_t i = 0; set && set->n == ALERT_SOURCES_MAX && i < set->n; i++)
+        if (alert_version_compare(version, &set->v[i].version) > 0)
+            return true;
+    return !set || set->n < ALERT_SOURCES_MAX;
+}
+
+/* Returns the record that causes an unlisted alert to be listed, or NULL. */
+static const struct alert_report *listing_report(const struct alert_store *st, struct wire_time now,
+                                                 const struct alert_update *update,
+                                                 enum alert_origin origin)
+{
+    const struct wire_time recent = wire_time_add_ms(now, -ALERT_RECENT_MS);
+    for (size_t i = 0; i < update->reports_count; i++) {
+        const struct alert_report *report = &update->reports[i];
+        if (report->has_content &&
+            (origin != ALERT_FROM_PEER || wire_time_cmp(report->version.ends_at, recent) > 0) &&
+            (origin == ALERT_FROM_SENDER ||
+             supersedes(alert_store_tombstone(st, update->fp), &report->version)))
+            return report;
     }
-    slot_update_value(st, s, spec);
-    return slot_changed(st, now, s, was_resolved, ALERT_CHANGED);
-}
-
-/* Returns the fields of the stored alert that alert_spec_merge() uses. */
-static struct alert_spec stored_times(const struct alert_slot *s)
-{
-    const struct alert *v = s->value;
-    return (struct alert_spec){
-        .starts_at = v->starts_at,
-        .ends_at = s->ends_at,
-        .updated_at = s->updated_at,
-        .starts_offset_s = v->starts_offset_s,
-        .ends_offset_s = v->ends_offset_s,
-        .timeout = s->timeout,
-    };
-}
-
-/* ---- Sources ---- */
-
-static bool spec_resolved(const struct alert_spec *spec, struct wire_time now)
-{
-    return wire_time_cmp(spec->ends_at, now) <= 0;
-}
-
-static void queue_source_update(struct alert_store *st, struct alert_source_update update)
-{
-    struct alert_source_updates *updates = &st->source_updates;
-    MEM_RESERVE(updates->v, updates->capacity, updates->n + 1);
-    updates->v[updates->n++] = update;
-}
-
-/* Records the state of the sender's source and queues it for peers if necessary. An anonymous
- * resolution clears all sources. */
-static void record_source(struct alert_store *st, struct wire_time now,
-                          const struct alert_spec *spec, struct alert_slot *s)
-{
-    ASSERT(s->listed); /* Unlisted slots have no sources (S2). */
-    wall_ms now_ms = wire_time_to_ms(now);
-    bool resolved = spec_resolved(spec, now);
-    if (spec->source == 0) {
-        mem_free(resolved ? s->sources : NULL);
-        s->sources = resolved ? NULL : s->sources;
-        return;
-    }
-
-    const struct alert_source_report report = {
-        spec->source, resolved ? now_ms : wire_time_to_ms(spec->ends_at) + 1, true
-    };
-    if (alert_sources_update(&s->sources, now_ms, &report))
-        queue_source_update(st,
-                            (struct alert_source_update){ s->fp, report.source, report.ends_at });
-}
-
-/* Handles a resolution while another source is still firing. The alert then lasts until that
- * source's end time. */
-static enum alert_change keep_firing(struct alert_store *st, struct wire_time now,
-                                     struct alert_slot *s, wall_ms until)
-{
-    ASSERT(until > wire_time_to_ms(now));
-    s->ends_at = wire_time_from_ms(until);
-    s->timeout = false;
-    return slot_changed(st, now, s, false, ALERT_RESENT);
-}
-
-struct alert_source_updates *alert_store_source_updates(struct alert_store *st)
-{
-    return &st->source_updates;
-}
-
-bool alert_store_requeue_source(struct alert_store *st, struct wire_time now, uint64_t source,
-                                enum alert_repeat which, uint32_t *cursor, size_t max)
-{
-    const struct alert_slot *s;
-    wall_ms now_ms = wire_time_to_ms(now);
-    while (st->source_updates.n < max && (s = alert_store_next(st, cursor)) != NULL) {
-        wall_ms until =
-            which == ALERT_REPEAT_ALL ? alert_sources_end_of(s->sources, now_ms, source) : 0;
-        if (until || alert_sources_kept_firing(s->sources, now_ms, source))
-            queue_source_update(
-                st, (struct alert_source_update){ s->fp, source, until ? until : now_ms });
-    }
-    return st->source_updates.n >= max;
-}
-
-void alert_store_mark_sources_stale(struct alert_store *st, struct wire_time now)
-{
-    st->resumed_at = wire_time_to_ms(now);
-}
-
-/* Returns true if the alert is still firing although all of its sources have resolved. A resolution
- * received before the alert started belongs to an earlier firing, and so may one from before a
- * suspension or from its backlog. These are ignored. */
-static bool all_sources_resolved(const struct alert_store *st, const struct alert_slot *s,
-                                 struct wire_time now)
-{
-    wall_ms began = wire_time_to_ms(s->value->starts_at), backlog_end = st->resumed_at + BACKLOG_MS;
-    return alert_sources_all_resolved(s->sources, wire_time_to_ms(now),
-                                      began > backlog_end ? began : backlog_end) &&
-           alert_slot_state(s, now) == ALERT_FIRING;
-}
-
-bool alert_store_merge_source(struct alert_store *st, struct wire_time now,
-                              const struct alert_source_update *update)
-{
-    struct alert_slot *s = alert_store_get(st, update->fp);
-    wall_ms now_ms = wire_time_to_ms(now);
-    if (!s || !s->listed || update->source == 0)
-        return false;
-    (void)alert_sources_update(
-        &s->sources, now_ms,
-        &(struct alert_source_report){ update->source, update->ends_at, false });
-    return update->ends_at <= now_ms && all_sources_resolved(st, s, now);
-}
-
-struct alert_slot *alert_store_remove_source(struct alert_store *st, struct wire_time now,
-                                             uint64_t source, uint32_t *cursor)
-{
-    struct alert_slot *s;
-    wall_ms now_ms = wire_time_to_ms(now);
-    while ((s = alert_store_next(st, cursor)) != NULL)
-        if (alert_sources_remove(s->sources, now_ms, source) && all_sources_resolved(st, s, now))
-            return s;
     return NULL;
 }
 
-/* ---- From senders and peers ---- */
-
-/* Returns true while requests that were queued during a suspension may still be arriving. */
-static bool in_backlog(const struct alert_store *st, struct wire_time now)
+/* Merges the records of an unlisted alert that have ended into its tombstone. */
+static void merge_into_tombstone(struct alert_store *st, struct wire_time now,
+                                 const struct alert_update *update)
 {
-    return llabs(wire_time_to_ms(now) - st->resumed_at) < BACKLOG_MS;
+    struct alert_sources *set = tombstone_take(st, update->fp);
+    for (size_t i = 0; i < update->reports_count; i++) {
+        const struct alert_version *version = &update->reports[i].version;
+        if (version->resolved || wire_time_cmp(version->ends_at, now) <= 0)
+            (void)alert_sources_merge(&set, version);
+    }
+    tombstone_put(st, now, update->fp, set);
 }
 
-/* Returns true if t is after `since` and precedes the resumption, so that it cannot be the time at
- * which a queued request was read. */
-static bool before_resume(const struct alert_store *st, struct wire_time since, struct wire_time t)
+/* Implements alert_store_merge() for the slot in *slot, which may be NULL. */
+static enum alert_change merge(struct alert_store *st, struct wire_time now,
+                               const struct alert_update *update, enum alert_origin origin,
+                               struct alert_slot **slot)
 {
-    return wire_time_cmp(t, since) > 0 && wire_time_to_ms(t) < st->resumed_at - BACKLOG_MS / 10;
+    struct alert_slot *s = *slot;
+    if (s && s->listed)
+        return merge_records(st, now, s, update, origin);
+
+    *slot = NULL;
+    const struct alert_report *first = listing_report(st, now, update, origin);
+    if (!first) {
+        merge_into_tombstone(st, now, update);
+        return update->reports[0].has_content ? ALERT_OLDER : ALERT_UNKNOWN;
+    }
+
+    struct alert_spec content = first->content;
+    content.ends_at = first->version.ends_at;
+    const enum alert_change change = list_new(st, now, &content, update->fp, &s);
+    if (change == ALERT_NEW) {
+        (void)merge_records(st, now, s, update, origin);
+        ASSERT(s->sources); /* S4 */
+        *slot = s;
+    }
+    return change;
 }
 
-/* Returns true for a resolution that was queued during a suspension. It may not be a real one,
- * because "firing until T" looks the same once T has passed. It was sent no later than T, so any
- * later update from a peer takes precedence. */
-static bool is_backlog_resolution(const struct alert_store *st, struct wire_time now,
-                                  const struct alert_spec *spec)
+enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
+                                    const struct alert_update *update, enum alert_origin origin,
+                                    struct alert_slot **slot)
 {
-    return spec_resolved(spec, now) && in_backlog(st, now) &&
-           wire_time_to_ms(spec->ends_at) < st->resumed_at;
+    ASSERT(update->reports_count > 0 && origin != ALERT_FROM_SENDER);
+    *slot = alert_store_get(st, update->fp);
+    return merge(st, now, update, origin, slot);
 }
 
-/* Keeps the latest start time while the backlog is read in arbitrary order, so that the resolution
- * of an earlier firing can be recognized. */
-static void keep_later_start(const struct alert_store *st, struct alert_spec *merged,
-                             const struct alert_spec *report)
+/* ---- Updates from senders ---- */
+
+void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now)
 {
-    if (!before_resume(st, merged->starts_at, report->starts_at) ||
-        wire_time_cmp(report->starts_at, merged->ends_at) > 0)
-        return;
-    merged->starts_at = report->starts_at;
-    merged->starts_offset_s = report->starts_offset_s;
+    st->suspended_at = since;
+    st->resumed_at = now;
 }
 
-/* Returns true if a resolution belongs to an earlier firing from the same Prometheus. Prometheus
- * has a queue for each replica, and a lagging one would otherwise resolve the new firing across the
- * cluster. */
-static bool resolves_earlier_firing(const struct alert_slot *s, struct wire_time now,
-                                    const struct alert_spec *spec, uint64_t source)
+/* Returns true if an update may have been queued in a socket during a suspension. Only a Prometheus
+ * server is known to repeat an update that loses for this reason. */
+static bool is_backlog(const struct alert_store *st, struct wire_time now,
+                       const struct alert_spec *spec)
 {
-    return wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 && spec_resolved(spec, now) &&
-           !slot_resolved(s, now) && source &&
-           source == alert_source_of_url(s->value->schema->generator_url);
+    return spec->source &&
+           llabs(wire_time_to_ms(now) - wire_time_to_ms(st->resumed_at)) < BACKLOG_MS;
 }
 
-/* Returns true if a pending update applies, which requires a firing or withheld alert. An unconfirmed alert
- * does not qualify, because peers may have notified its resolution. A withdrawn update only removes
- * its source. */
-static bool pending_counts(struct alert_store *st, struct wire_time now,
-                           const struct alert_spec *spec, struct alert_slot *s)
+/* Returns true if a Prometheus server sent the update before the stored record `own`. It has a
+ * queue for each replica, so a lagging queue can deliver the resolution of an earlier firing. */
+static bool is_delayed(const struct alert_store *st, struct wire_time now,
+                       const struct alert_spec *spec, const struct alert_source *own)
 {
-    if (!s || !s->listed || (slot_resolved(s, now) && (s->unconfirmed || !slot_withheld(s))))
+    if (!spec->source || !own)
         return false;
-    if (spec->withdrawn && alert_sources_remove(s->sources, wire_time_to_ms(now), spec->source))
-        queue_source_update(
-            st, (struct alert_source_update){ s->fp, spec->source, wire_time_to_ms(now) });
-    return !spec->withdrawn;
+    const struct alert_version *v = &own->version;
+    if (is_backlog(st, now, spec) && wire_time_to_ms(spec->starts_at) <= v->episode &&
+        wire_time_cmp(v->updated_at, wire_time_add_ms(st->suspended_at, BACKLOG_MS)) > 0)
+        return true;
+    return wire_time_to_ms(spec->ends_at) < v->episode && wire_time_cmp(spec->ends_at, now) <= 0 &&
+           wire_time_cmp(v->ends_at, now) > 0;
+}
+
+/* Returns true if a pending rule keeps the alert firing. That is the case after a restart, which
+ * resets the rule's `for` period. An alert that expired during downtime does not qualify, because
+ * the peers may have notified its resolution. */
+static bool pending_extends(const struct alert_slot *s, const struct alert_source *own,
+                            struct wire_time now)
+{
+    return s && s->listed && !(own && own->version.resolved) &&
+           alert_slot_state(s, now) != ALERT_RESOLVED && !(s->unconfirmed && slot_resolved(s, now));
+}
+
+/* Applies alert_spec_merge() to a stored time range and an update. */
+static struct alert_spec merge_range(const struct alert *value, struct wire_time ends_at,
+                                     bool timeout, const struct alert_spec *fresh,
+                                     struct wire_time now)
+{
+    const struct alert_spec stored = { .starts_at = value->starts_at,
+                                       .ends_at = ends_at,
+                                       .updated_at = fresh->updated_at,
+                                       .starts_offset_s = value->starts_offset_s,
+                                       .ends_offset_s = value->ends_offset_s,
+                                       .timeout = timeout };
+    return alert_spec_merge(&stored, fresh, now);
+}
+
+/* Returns the content and the times of the record that an update creates. The end is merged with
+ * the source's own record. The start is merged with the whole alert, so that it stays the same
+ * while sources come and go. */
+static struct alert_spec merged_spec(const struct alert_slot *s, const struct alert_source *own,
+                                     const struct alert_spec *spec, struct wire_time now)
+{
+    if (!s || !s->listed)
+        return *spec;
+
+    struct alert_spec merged =
+        own ? merge_range(own->value, own->version.ends_at, own->version.timeout, spec, now)
+            : *spec;
+    if (LIKELY(own && s->sources->n == 1 && !spec->group))
+        return merged;
+
+    const struct alert_spec whole = merge_range(s->value, s->ends_at, s->timeout, spec, now);
+    const bool was_held = spec->group && alert_slot_state(s, now) == ALERT_UNCONFIRMED;
+    if (spec->pending ||
+        wire_time_cmp(was_held ? s->value->starts_at : whole.starts_at, merged.starts_at) < 0) {
+        merged.starts_at = s->value->starts_at;
+        merged.starts_offset_s = s->value->starts_offset_s;
+    }
+    return merged;
+}
+
+/* Returns the version of the record that an update creates. It supersedes the source's own record
+ * even if a peer's clock is ahead, and is not the record that a full set would drop. */
+static struct alert_version next_version(const struct alert_store *st, struct wire_time now,
+                                         const struct alert_sources *set, uint64_t source,
+                                         const struct alert_spec *spec, struct wire_time ends_at)
+{
+    const bool backlog = is_backlog(st, now, spec);
+    struct alert_spec dated = *spec;
+    dated.ends_at = ends_at;
+    struct alert_version v = alert_version_of(&dated, source, now);
+    if (backlog)
+        v.updated_at = st->suspended_at;
+
+    wall_ms superseded_until = wire_time_to_ms(now);
+    for (size_t i = 0; set && i < set->n; i++) {
+        const struct alert_version *other = &set->v[i].version;
+        const bool is_own = other->source == source;
+        if ((is_own || !backlog || set->n == ALERT_SOURCES_MAX) &&
+            wire_time_cmp(other->updated_at, v.updated_at) >= 0)
+            v.updated_at = wire_time_add_ns(other->updated_at, 1);
+        if ((is_own || set->n == ALERT_SOURCES_MAX) && other->episode > v.episode)
+            v.episode = other->episode;
+        if (wire_time_to_ms(other->ends_at) > superseded_until)
+            superseded_until = wire_time_to_ms(other->ends_at);
+    }
+
+    if (v.resolved)
+        v.keep_until = superseded_until + KEEP_MARGIN_MS;
+    return v;
 }
 
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot)
 {
     ASSERT(!wire_time_is_zero(spec->ends_at));
-    fingerprint fp = labels_fingerprint(spec->labels);
-    struct alert_slot *s = alert_store_get(st, fp);
-    struct alert_spec dated;
-    *slot = NULL;
+    ASSERT(!spec->source || !spec->group);
+    const fingerprint fp = labels_fingerprint(spec->labels);
+    const uint64_t source = spec->group ? alert_store_local_source(st, spec->group) : spec->source;
+    const bool resolves = wire_time_cmp(spec->ends_at, now) <= 0;
 
-    if (UNLIKELY(spec->pending) && !pending_counts(st, now, spec, s))
+    struct alert_slot *s = alert_store_get(st, fp);
+    const bool listed = s && s->listed;
+    struct alert_sources *set = listed ? s->sources : alert_store_tombstone(st, fp);
+    const struct alert_source *own = alert_sources_find(set, source);
+
+    /* A rule repeats a resolution, which must not list a collected alert again. */
+    *slot = listed ? s : NULL;
+    if ((spec->pending && !pending_extends(s, own, now)) || (spec->active && resolves) ||
+        (spec->group && resolves && !listed) || is_delayed(st, now, spec, own))
         return ALERT_OLDER;
 
-    if (UNLIKELY(is_backlog_resolution(st, now, spec))) {
-        *slot = s;
-        if (s && s->listed &&
-            (before_resume(st, spec->ends_at, s->updated_at) ||
-             before_resume(st, spec->ends_at, s->value->starts_at)))
-            return ALERT_OLDER;
-        dated = *spec;
-        dated.updated_at = spec->ends_at;
-        spec = &dated;
-    }
-
-    if (!s || !s->listed) {
-        enum alert_change change = put_new(st, now, spec, fp, s, slot);
-        if (*slot)
-            record_source(st, now, spec, *slot);
-        return change;
-    }
-
-    if (UNLIKELY(st->limit.max) && alert_slot_state(s, now) == ALERT_RESOLVED &&
-        !spec_resolved(spec, now)) {
+    if (UNLIKELY(st->limit.max) && listed && !resolves &&
+        alert_slot_state(s, now) == ALERT_RESOLVED) {
         /* The alert may have been replaced in the limit, so it must be admitted like a new one. */
         alert_limit_forget(&st->limit, slot_name(s), fp);
         if (!admit(st, now, spec, fp)) {
@@ -711,91 +887,13 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
         }
     }
 
+    struct alert_report report = { .has_content = true, .content = merged_spec(s, own, spec, now) };
+    report.version = next_version(st, now, set, source, spec, report.content.ends_at);
     *slot = s;
-    if (UNLIKELY(resolves_earlier_firing(s, now, spec, spec->source)))
-        return ALERT_OLDER;
-
-    record_source(st, now, spec, s);
-    wall_ms until =
-        spec_resolved(spec, now)
-            ? alert_sources_latest_end(s->sources, wire_time_to_ms(now), ALERT_SOURCES_ALL)
-            : 0;
-    if (until && alert_slot_state(s, now) != ALERT_RESOLVED)
-        return keep_firing(st, now, s, until);
-
-    struct alert_spec stored = stored_times(s), fresh = *spec;
-
-    /* A direct update is always the newest, even if a peer's clock is ahead. */
-    if (wire_time_cmp(fresh.updated_at, stored.updated_at) <= 0)
-        fresh.updated_at = wire_time_add_ns(stored.updated_at, 1);
-    struct alert_spec merged = alert_spec_merge(&stored, &fresh, now);
-    if (UNLIKELY(in_backlog(st, now))) {
-        keep_later_start(st, &merged, &stored);
-        keep_later_start(st, &merged, &fresh);
-    }
-    return put_known(st, now, &merged, s);
+    return merge(st, now, &(struct alert_update){ fp, &report, 1 }, ALERT_FROM_SENDER, slot);
 }
 
-/* Returns true if an update with these times wins over the slot. */
-static bool is_newer(const struct alert_slot *s, struct wire_time ends_at,
-                     struct wire_time updated_at)
-{
-    int order = wire_time_cmp(updated_at, s->updated_at);
-    return order > 0 || (order == 0 && wire_time_cmp(ends_at, s->ends_at) > 0);
-}
-
-/* Returns true if a peer's resolution must be ignored because a source reports the alert as firing
- * directly to this node, which the peer does not know yet. If the resolution is accepted, all
- * sources are marked as resolved, because the peer would know of any other that is firing. */
-static bool overridden_by_direct_source(const struct alert_store *st, struct alert_slot *s,
-                                        struct wire_time now, struct wire_time ends_at)
-{
-    wall_ms now_ms = wire_time_to_ms(now);
-    if (wire_time_cmp(ends_at, now) > 0)
-        return false;
-    if (alert_sources_latest_end(s->sources, now_ms, st->resumed_at))
-        return true;
-    alert_sources_resolve_all(s->sources, now_ms);
-    return false;
-}
-
-enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
-                                    const struct alert_spec *spec, struct alert_slot **slot)
-{
-    fingerprint fp = labels_fingerprint(spec->labels);
-    struct alert_slot *s = alert_store_get(st, fp);
-    *slot = NULL;
-    if (!s || !s->listed)
-        return has_tombstone(st, now, fp, spec->updated_at) ? ALERT_OLDER
-                                                            : put_new(st, now, spec, fp, s, slot);
-
-    *slot = s;
-    if (!is_newer(s, spec->ends_at, spec->updated_at) ||
-        resolves_earlier_firing(s, now, spec, alert_source_of_url(spec->generator_url)) ||
-        overridden_by_direct_source(st, s, now, spec->ends_at))
-        return ALERT_OLDER;
-    return put_known(st, now, spec, s);
-}
-
-enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now,
-                                          fingerprint fp, struct wire_time ends_at,
-                                          struct wire_time updated_at, struct alert_slot **slot)
-{
-    struct alert_slot *s = alert_store_get(st, fp);
-    *slot = NULL;
-    if (!s || !s->listed)
-        return ALERT_UNKNOWN;
-
-    *slot = s;
-    if (!is_newer(s, ends_at, updated_at) || overridden_by_direct_source(st, s, now, ends_at))
-        return ALERT_OLDER;
-
-    bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
-    add_tombstone(st, s, ends_at, updated_at);
-    s->ends_at = ends_at;
-    s->updated_at = updated_at;
-    return slot_changed(st, now, s, was_resolved, ALERT_RESENT);
-}
+/* ---- Downtime ---- */
 
 /* Returns true if the alert expired during the downtime, or has less time left than a long downtime
  * lasted. Its sender's next re-send may then come too late. */
@@ -815,8 +913,11 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
     /* If alerts are still unconfirmed from earlier downtime, keep that earlier time. */
     if (st->unconfirmed_count == 0)
         st->alive = alive;
-    if (!st->restored_at)
+    if (!st->restored_at) {
         st->restored_at = wire_time_to_ms(now);
+        if (wire_time_cmp(alive, st->stopped_at) > 0 && wire_time_cmp(alive, now) <= 0)
+            st->stopped_at = alive;
+    }
 
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
         bool resolved_by_sender = wire_time_cmp(s->ends_at, s->updated_at) <= 0;
@@ -840,7 +941,7 @@ struct wire_time alert_store_alive(const struct alert_store *st, struct wire_tim
 void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s)
 {
     slot_set_unconfirmed(st, s, false);
-    s->withheld = false;
+    s->held_until = 0;
     st->version++;
 }
 
@@ -856,27 +957,28 @@ size_t alert_store_resolve_unconfirmed(struct alert_store *st)
     return released;
 }
 
-void alert_store_withhold_resolutions(struct alert_store *st, struct wire_time now,
-                                      const uint64_t *sources, size_t sources_count,
-                                      uint64_t url_source)
+bool alert_store_may_inhibit(const struct alert_store *st, struct wire_time now,
+                             const struct alert_slot *source, const struct alert_slot *target)
 {
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        if (s->withheld || alert_slot_state(s, now) == ALERT_RESOLVED)
-            continue;
-        for (size_t k = 0; k < sources_count && !s->withheld; k++)
-            s->withheld = alert_sources_end_of(s->sources, wire_time_to_ms(now), sources[k]) != 0;
-        if (!s->withheld)
-            s->withheld = alert_source_of_url(s->value->schema->generator_url) == url_source;
-    }
+    const struct wire_time started = target->value->starts_at;
+    const bool expired = slot_resolved(source, now);
+    if (expired && (!source->unconfirmed || wire_time_cmp(started, source->ends_at) > 0))
+        return false;
+
+    const wall_ms at = wire_time_to_ms(expired ? source->ends_at : now);
+    return at <= source->confirmed_until ||
+           (at <= source->inhibits_until && wire_time_cmp(started, st->stopped_at) <= 0);
 }
 
-void alert_store_release_resolutions(struct alert_store *st)
+/* ---- Garbage collection ---- */
+
+/* Removes the records of sources that have stopped reporting an alert which is still in use. */
+static void slot_prune(struct alert_store *st, struct wire_time now, struct alert_slot *s)
 {
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;)
-        s->withheld = false;
-    st->version++;
+    st->copies_bytes -= copies_cost(s->sources);
+    if (alert_sources_prune(s->sources, now))
+        (void)slot_derive(s, now);
+    st->copies_bytes += copies_cost(s->sources);
 }
 
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
@@ -885,17 +987,19 @@ bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_tim
     alert_schema_table_sweep(&st->schemas, slots_max);
     for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
         struct alert_slot *s = slot_at(st, (*cursor)++);
+        if (s->listed && which == ALERT_GC_ALL && !slot_resolved(s, now))
+            slot_prune(st, now, s);
         if (!s->listed || s->unconfirmed || alert_slot_state(s, now) != ALERT_RESOLVED ||
             (which == ALERT_GC_UNUSED && s->refs > 0))
             continue;
-        slot_unlist(st, s);
+        slot_unlist(st, now, s);
         st->version++;
     }
 
     if (*cursor < st->used || which == ALERT_GC_UNUSED)
         return *cursor < st->used;
     notified_set_age(&st->notified);
-    expire_tombstones(st, &now);
+    expire_tombstones(st, now);
     return false;
 }
 
@@ -904,6 +1008,24 @@ bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_tim
 void alert_store_mark_notified(struct alert_store *st, const struct alert_slot *s, uint64_t group)
 {
     notified_set_add(&st->notified, notified_set_mark(s, group));
+
+    for (size_t i = 0; s->listed && i < s->sources->n; i++) {
+        if (s->sources->v[i].unsaved != ALERT_UNSAVED_RENEWAL)
+            continue;
+        s->sources->v[i].unsaved = ALERT_UNSAVED_VERSION;
+        MEM_RESERVE(st->unsaved, st->unsaved_capacity, st->unsaved_count + 1);
+        st->unsaved[st->unsaved_count++] = s->fp;
+    }
+}
+
+struct alert_slot *alert_store_next_unsaved(struct alert_store *st)
+{
+    while (st->unsaved_count) {
+        struct alert_slot *s = alert_store_get(st, st->unsaved[--st->unsaved_count]);
+        if (s && s->listed)
+            return s;
+    }
+    return NULL;
 }
 
 bool alert_store_was_notified(const struct alert_store *st, const struct alert_slot *s,

@@ -1,13 +1,18 @@
 /* The alert store holds the known alerts by fingerprint.
  *
- * Each alert has one slot, which points to the immutable value (alert.h) and holds the times that
- * every re-send changes. An unchanged re-send thus costs one hash lookup and two assignments.
- * Groups, the inhibitor and the silencer refer to slots and copy nothing.
+ * Each alert has one slot. It holds the alert's records (sources.h), which are the only state that
+ * is replicated and persisted, and caches the status that they imply. The value (alert.h) is
+ * immutable and excludes the times that every re-send changes, so an unchanged re-send allocates
+ * nothing. Groups, the inhibitor and the silencer refer to slots and copy nothing.
+ *
+ * An update from a sender becomes a record that supersedes the stored one of its source. From then
+ * on it is merged like a record from a peer or from the disk.
  *
  * A slot lives while the store lists it or a reference to it exists. Garbage collection unlists
  * resolved alerts. An unlisted slot that is still referenced can be found by fingerprint, and is
  * reused if the alert returns, so a fingerprint never has two slots. Each module in enum
- * alert_cache_owner may keep one cache entry per slot.
+ * alert_cache_owner may keep one cache entry per slot. The versions of an unlisted alert remain as a
+ * tombstone until the records that they supersede have expired.
  *
  * Times are wall-clock times with nanosecond resolution. The store must be used on the alert
  * thread; other threads get views (dispatch/dispatch.h). It holds at most ALERT_SLOTS_MAX alerts,
@@ -18,6 +23,7 @@
 
 #include "alert/alert.h"
 #include "alert/budget.h"
+#include "alert/sources.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/metric.h"
@@ -37,13 +43,14 @@ enum alert_cache_owner {
 
 enum alert_mark { ALERT_UNPROCESSED, ALERT_ACTIVE, ALERT_SUPPRESSED };
 
-struct alert_sources;
 struct alert_slot {
-    const struct alert *value;
+    struct alert_sources *sources; /* NULL if the slot is not listed. */
 
-    /* The per-source state, or NULL if no identified source has reported the alert. */
-    struct alert_sources *sources;
+    /* These fields are derived from the records. See struct alert_summary. */
+    const struct alert *value;
     struct wire_time ends_at, updated_at;
+    wall_ms inhibits_until, confirmed_until, held_until;
+
     fingerprint fp;
     struct alert_charge charge;
     uint32_t index; /* The dense slot number, which is reused after the slot is freed. */
@@ -54,11 +61,12 @@ struct alert_slot {
     /* The alert's expiry is not trusted, because this process was down. See alert_store_restored().
      */
     bool unconfirmed;
-    bool withheld;        /* See alert_store_withhold_resolutions(). */
     enum alert_mark mark; /* The state that the last flush found, for metrics. */
     void *cache[ALERT_CACHE_OWNERS];
 };
 
+/* An unconfirmed alert has expired, but may still be firing. It causes no notification. This applies
+ * to a held alert (sources.h) and to one that expired during downtime. */
 enum alert_state { ALERT_FIRING, ALERT_UNCONFIRMED, ALERT_RESOLVED };
 enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now);
 
@@ -66,7 +74,7 @@ struct alert_stats {
     struct counter limited;           /* alertmanager_alerts_limited_total */
     struct metric_vec *limited_named; /* The same count by alertname. */
     struct gauge limit;
-    struct counter over_budget, updates_truncated;
+    struct counter over_budget, updates_truncated, tombstones_dropped;
     struct gauge budget_bytes, used_bytes;
 };
 extern const struct metric_desc alert_metrics[];
@@ -87,6 +95,13 @@ struct alert_store *alert_store_new(const struct alert_store_options *options);
 /* Frees the store. All slot references must have been released. */
 void alert_store_free(struct alert_store *st);
 struct alert_stats *alert_store_stats(struct alert_store *st);
+
+/* Set and return the persistent ID of this replica, which is 0 at first. */
+void alert_store_set_replica_id(struct alert_store *st, uint64_t id);
+uint64_t alert_store_replica_id(const struct alert_store *st);
+
+/* Returns the source of this replica's records for a rule group. */
+uint64_t alert_store_local_source(const struct alert_store *st, uint64_t group);
 
 /* Returns the memory budget, which the store owns. */
 const struct alert_budget *alert_store_budget(const struct alert_store *st);
@@ -109,35 +124,40 @@ enum alert_change {
     ALERT_RESENT,      /* The alert was known, and only its times changed. */
     ALERT_CHANGED,     /* The alert was known, and its value or its firing state changed. */
     ALERT_NEW,         /* The alert was not listed before. */
-    ALERT_OLDER,       /* The update was ignored because it is not newer or is only pending. */
+    ALERT_OLDER,       /* The update has no effect on notifications. */
     ALERT_REJECTED,    /* A limit was reached. The caller logs it. */
     ALERT_OVER_BUDGET, /* The alert is new, and the memory budget has no room for it. */
-    ALERT_UNKNOWN,     /* A time update refers to an alert that is not listed. */
+    ALERT_UNKNOWN,     /* The alert is not listed, and the update has no content. */
 };
 
-/* Stores an alert from a sender and merges it with alert_spec_merge(). spec->updated_at must be the
- * time of receipt, and spec->ends_at must be set. *slot receives the slot, without a reference, or
- * NULL. An update of a stored alert never fails for lack of memory: if larger annotations do not
- * fit, the alert gets the new times and keeps its text. */
+/* Stores an alert from a sender, after merging it with the record of its source by
+ * alert_spec_merge(). spec->updated_at must be the time of receipt, and spec->ends_at must be set.
+ * *slot receives the slot, without a reference, or NULL. An update of a stored alert never fails for
+ * lack of memory: if larger annotations do not fit, the alert gets the new times and keeps its text.
+ *
+ * The changed record is marked as unsaved. The caller writes it with alert_record_write(). */
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot);
 
-/* Merges an alert from a peer, the journal or a snapshot. The version with the later updated_at
- * wins as a whole, and the later ends_at breaks a tie. */
+/* Merges records from a peer or from the disk, with the same results as alert_store_put(). A firing
+ * record without content is ignored unless the stored record has that content. Records from a peer
+ * do not list an alert that ended more than ALERT_RECENT_MS ago. */
+enum alert_origin { ALERT_FROM_SENDER, ALERT_FROM_PEER, ALERT_FROM_DISK };
 enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
-                                    const struct alert_spec *spec, struct alert_slot **slot);
+                                    const struct alert_update *update, enum alert_origin origin,
+                                    struct alert_slot **slot);
 
-/* Like alert_store_merge(), but updates only the times of a listed alert. */
-enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now,
-                                          fingerprint fp, struct wire_time ends_at,
-                                          struct wire_time updated_at, struct alert_slot **slot);
+/* Reports that the process was suspended from `since` until `now`. Requests that were queued in
+ * sockets meanwhile are about to be read. Those of a Prometheus server are dated `since`, so that
+ * they do not supersede what it has sent to the peers later. */
+void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now);
 
 /* alert_store_restored() marks alerts as unconfirmed after a restart, and returns their total
  * number. `alive` is the last time at which the previous process is known to have run.
  *
  * An alert is unconfirmed if it expired between `alive` and `now` and no sender resolved it. It is
  * shown as firing, but causes neither a firing nor a resolved notification until a sender or a peer
- * updates it. After downtime of at least ALERT_LONG_GAP_MS, alerts with less time left than the
+ * extends or resolves it. After downtime of at least ALERT_LONG_GAP_MS, alerts with less time left than the
  * downtime also become unconfirmed when they expire. */
 #define ALERT_LONG_GAP_MS 30000
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
@@ -156,18 +176,11 @@ size_t alert_store_resolve_unconfirmed(struct alert_store *st);
 /* Ends the grace period of one alert, because a peer that was running saw it end. */
 void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s);
 
-/* alert_store_withhold_resolutions() reports that the local rule engine is not running. It marks
- * the alerts that have not resolved and that one of `sources` reports, or whose generator URL belongs to
- * url_source. The URL identifies alerts that were restored from disk.
- *
- * When a marked alert expires, it becomes ALERT_UNCONFIRMED instead of ALERT_RESOLVED, so it causes
- * no notification. Unlike an alert that is unconfirmed after a restart, it inhibits nothing and is
- * not shown as firing. A sender can still resolve it. alert_store_release_resolutions() removes all
- * marks. */
-void alert_store_withhold_resolutions(struct alert_store *st, struct wire_time now,
-                                      const uint64_t *sources, size_t sources_count,
-                                      uint64_t url_source);
-void alert_store_release_resolutions(struct alert_store *st);
+/* Returns true if the alert `source` is certain enough at `now` to inhibit `target`. A record that
+ * was restored from disk inhibits only alerts that started before the shutdown. An alert that
+ * expired during downtime inhibits only those that started before it expired. */
+bool alert_store_may_inhibit(const struct alert_store *st, struct wire_time now,
+                             const struct alert_slot *source, const struct alert_slot *target);
 
 /* alert_store_gc() unlists resolved alerts. It examines at most slots_max slots from *cursor, which
  * starts at 0, and returns true if more remain. ALERT_GC_UNUSED removes only unreferenced alerts
@@ -176,57 +189,13 @@ enum alert_gc { ALERT_GC_ALL, ALERT_GC_UNUSED };
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max);
 
-/* ---- Sources ----
- *
- * Several sources may report the same alert, for example an HA pair of Prometheus servers or the
- * rules of several nodes. The latest update does not win in that case: the alert resolves only when
- * no source reports it as firing.
- *
- * A source reports either directly, through alert_store_put() with spec->source, or through a peer.
- * The peer broadcasts when the source starts firing, when it resolves, and periodically in between.
- * A source that stops reporting counts until the end time that it gave, and the sources of a failed
- * node are removed. Anonymous alerts and alerts with a single source behave as in Alertmanager. A
- * pending update (alert_spec.pending) counts as a source only for an alert that has not resolved.
- */
+/* Returns the tombstone of an unlisted alert, or NULL. Its records have no values. */
+struct alert_sources *alert_store_tombstone(const struct alert_store *st, fingerprint fp);
 
-struct alert_source_update {
-    fingerprint fp;
-    uint64_t source;
-    wall_ms ends_at; /* The source has resolved the alert if this is not after now. */
-};
-
-/* Source updates that must be broadcast. The caller encodes them with alert_record_write_sources()
- * and resets n. */
-struct alert_source_updates {
-    struct alert_source_update *v;
-    size_t n, capacity;
-};
-struct alert_source_updates *alert_store_source_updates(struct alert_store *st);
-
-/* alert_store_requeue_source() queues a source's state for broadcast again. ALERT_REPEAT_ENDS
- * covers alerts that this source resolved and others keep firing; those may have resolved too, each
- * waiting for a lost message. ALERT_REPEAT_ALL adds the source's firing alerts, for a peer that is
- * new or that considered this node dead.
- *
- * It scans from *cursor, which starts at 0, until `max` updates are queued, and returns true if
- * more may remain. */
-enum alert_repeat { ALERT_REPEAT_ENDS, ALERT_REPEAT_ALL };
-bool alert_store_requeue_source(struct alert_store *st, struct wire_time now, uint64_t source,
-                                enum alert_repeat which, uint32_t *cursor, size_t max);
-
-/* Merges a source update from a peer. Returns true if it resolved the last source that kept the
- * alert firing. The caller must then resolve the alert. */
-bool alert_store_merge_source(struct alert_store *st, struct wire_time now,
-                              const struct alert_source_update *update);
-
-/* Reports that the process was suspended. Earlier direct reports no longer override a resolution
- * from a peer. */
-void alert_store_mark_sources_stale(struct alert_store *st, struct wire_time now);
-
-/* Removes a failed source from the alerts, scanning from *cursor, which starts at 0. Returns the
- * next alert that the caller must resolve as a result, or NULL at the end. */
-struct alert_slot *alert_store_remove_source(struct alert_store *st, struct wire_time now,
-                                             uint64_t source, uint32_t *cursor);
+/* Returns the next tombstone and sets *fp, or returns NULL at the end. *cursor starts at 0. The
+ * store must not change between calls. */
+struct alert_sources *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
+                                                 fingerprint *fp);
 
 /* ---- Resolved notifications ---- */
 
@@ -240,6 +209,10 @@ bool alert_store_was_notified(const struct alert_store *st, const struct alert_s
 /* Returns the buffer of new markers, 8 bytes each. The caller journals them and resets the buffer.
  */
 struct buf *alert_store_new_notified(struct alert_store *st);
+
+/* Returns the next alert with a new marker and a record that is now marked as unsaved, or NULL. A
+ * marker covers the exact times, so a deferred renewal must be journaled with it. */
+struct alert_slot *alert_store_next_unsaved(struct alert_store *st);
 
 /* Appends all markers to out, in the form that alert_store_restore_notified() reads. */
 void alert_store_write_notified(const struct alert_store *st, struct buf *out);

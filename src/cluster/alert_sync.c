@@ -7,18 +7,18 @@
  *
  * All integers are little-endian. Every message except RECORDS has a header and a body:
  *
- *    header  version:u8 = 1 | name_bytes:u8 | name of the sender | round:u32
+ *    header  version:u8 = 2 | name_bytes:u8 | name of the sender | round:u32
  *    DIGEST  hash:u64 x ALERT_SYNC_BUCKETS | entry x any
  *    LIST    entry x any
  *    FETCH   fp:u64 x any
- *    entry   fp:u64 | ends_at:i64 | updated_at:i64 (ms)
+ *    entry   fp:u64 | ends_at:i64 (ms) | hash:u64
  *
  * The code maintains these invariants:
  *
  * - A1: LIST and RECORDS responses are produced by jobs. A step performs at most one slice of a
  *   job.
  * - A2: A peer has at most one list job, which a newer digest replaces, and FETCHES_MAX fetch jobs.
- * - A3: An alert is fetched at most once per round, however many peers list it. If it does not
+ * - A3: An alert is fetched at most once per round and hash, however many peers list it. If it does not
  *   arrive, the next round fetches it again.
  * - A4: A peer drops a digest if it does not know the sender yet or considers it dead. A node
  *   therefore replies to a differing digest with its own, until that peer has responded once since
@@ -34,7 +34,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 
-#define VERSION        1
+#define VERSION        2
 #define ENTRY_BYTES    24
 #define NAME_BYTES_MAX 255
 #define PEERS_MAX      8192
@@ -114,10 +114,9 @@ const struct metric_desc alert_sync_metrics[] = {
 #undef S
 const size_t alert_sync_metrics_count = ARRAY_LEN(alert_sync_metrics);
 
-uint64_t alert_sync_mix(uint64_t fp, bool resolved)
+uint64_t alert_sync_mix(uint64_t fp, uint64_t hash)
 {
-    uint64_t x =
-        fp + (resolved ? 0x9e3779b97f4a7c15u : 0x3c6ef372fe94f82au); /* splitmix64's finaliser */
+    uint64_t x = (fp ^ hash) + 0x9e3779b97f4a7c15u; /* The finalizer of SplitMix64. */
     x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;
     x = (x ^ (x >> 27)) * 0x94d049bb133111ebu;
     return x ^ (x >> 31);
@@ -182,13 +181,12 @@ static void encode_entry(struct buf *b, struct alert_sync_entry e)
 {
     buf_le64(b, e.fp);
     buf_le64(b, (uint64_t)e.ends_at);
-    buf_le64(b, (uint64_t)e.updated_at);
+    buf_le64(b, e.hash);
 }
 
 static struct alert_sync_entry decode_entry(const char *p)
 {
-    return (struct alert_sync_entry){ get_le64(p), (wall_ms)get_le64(p + 8),
-                                      (wall_ms)get_le64(p + 16) };
+    return (struct alert_sync_entry){ get_le64(p), (wall_ms)get_le64(p + 8), get_le64(p + 16) };
 }
 
 /* ---- Peers ---- */
@@ -381,17 +379,16 @@ static bool handle_digest(struct alert_sync *s, struct sync_peer *p, struct str 
 /* Returns true if the peer's version of an alert should be fetched. */
 static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs)
 {
-    struct alert_sync_entry ours;
-    bool long_over = theirs.ends_at <= s->now_wall - ALERT_SYNC_RECENT_MS;
-    if (!s->config.store.lookup(s->config.store.arg, theirs.fp, &ours))
-        return !long_over;
-    if (theirs.updated_at <= ours.updated_at)
-        return false;
-    bool they_resolved = theirs.ends_at <= s->now_wall, we_resolved = ours.ends_at <= s->now_wall;
-    if (they_resolved != we_resolved)
-        return true;
-    return !long_over && ours.ends_at <= s->now_wall + expiry_horizon_ms(s) &&
-           theirs.ends_at > ours.ends_at;
+    const struct alert_sync_store *st = &s->config.store;
+    struct alert_sync_entry ours = { 0 };
+    (void)st->lookup(st->arg, s->now_wall, theirs.fp, &ours);
+
+    if (ours.hash == 0)
+        return theirs.ends_at > s->now_wall - ALERT_RECENT_MS &&
+               !(st->was_rejected && st->was_rejected(st->arg, theirs.fp));
+    return theirs.hash != ours.hash ||
+           (ours.ends_at <= s->now_wall + expiry_horizon_ms(s) && theirs.ends_at > ours.ends_at &&
+            theirs.ends_at > s->now_wall);
 }
 
 /* Fetches the wanted alerts of a peer's list. Returns false if the message is malformed. */
@@ -407,9 +404,10 @@ static bool handle_list(struct alert_sync *s, struct sync_peer *p, struct str bo
     size_t at = message_begin(s, s->round), count = 0;
     for (size_t i = 0; i < body.n / ENTRY_BYTES; i++) {
         struct alert_sync_entry e = decode_entry(body.p + i * ENTRY_BYTES);
-        if (s->wanted.count >= WANTED_MAX || map64_get(&s->wanted, e.fp) || !is_wanted(s, e))
+        const uint64_t key = alert_sync_mix(e.fp, e.hash); /* A3 */
+        if (s->wanted.count >= WANTED_MAX || map64_get(&s->wanted, key) || !is_wanted(s, e))
             continue;
-        map64_put(&s->wanted, e.fp, &requested);
+        map64_put(&s->wanted, key, &requested);
         buf_le64(&s->out->bytes, e.fp);
         count++;
     }
@@ -475,8 +473,8 @@ static void run_list_job(struct alert_sync *s, struct sync_peer *p)
     size_t examined = entries.count;
     for (; job->expiring_at < job->expiring_count && examined < SLICE_ENTRIES; examined++) {
         struct alert_sync_entry theirs = job->expiring[job->expiring_at++], ours;
-        if (!job->buckets[theirs.fp >> 56] && st->lookup(st->arg, theirs.fp, &ours) &&
-            ours.updated_at > theirs.updated_at && ours.ends_at > theirs.ends_at)
+        if (!job->buckets[theirs.fp >> 56] && st->lookup(st->arg, s->now_wall, theirs.fp, &ours) &&
+            ours.ends_at > theirs.ends_at)
             append_entry(&entries, ours);
     }
 

@@ -3,16 +3,17 @@
  * and returns the messages to send. Alertmanager has no equivalent.
  *
  * The caller broadcasts new, changed and resolved alerts immediately under ALERT_SYNC_RECORDS. This
- * module repairs lost broadcasts and spreads re-sends, which are not broadcast. Each node pulls
+ * module repairs lost broadcasts and spreads the re-sends that were not broadcast. Each node pulls
  * what it needs:
  *
  * 1. Every ALERT_SYNC_INTERVAL_MS, the node sends ALERT_SYNC_DIGEST to its tocsin peers, or to a
  *    sample of them in a large cluster. The digest has one hash per bucket of fingerprints and
  *    lists the alerts that are about to expire.
- * 2. The peer responds with ALERT_SYNC_LIST. It contains fingerprint, endsAt and updatedAt for the
+ * 2. The peer responds with ALERT_SYNC_LIST. It contains fingerprint, endsAt and hash of each alert in the
  *    buckets that differ, and for expiring alerts that last longer on the peer.
- * 3. The node sends ALERT_SYNC_FETCH for the alerts that it lacks or would lose, and receives
- *    ALERT_SYNC_RECORDS.
+ * 3. The node sends ALERT_SYNC_FETCH for the alerts that have another hash or that it would lose.
+ *    It receives all of their records in ALERT_SYNC_RECORDS and merges them. If its own records are
+ *    the greater ones, the peer fetches them in its own round.
  *
  * Messages carry wall-clock times, as the alerts do. Each step does a bounded amount of work, and
  * alert_sync_deadline() is immediate while work remains. A message that would exceed a limit is
@@ -20,6 +21,7 @@
 #ifndef TOCSIN_CLUSTER_ALERT_SYNC_H
 #define TOCSIN_CLUSTER_ALERT_SYNC_H
 
+#include "alert/sources.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/metric.h"
@@ -37,25 +39,22 @@
 
 #define ALERT_SYNC_INTERVAL_MS 15000
 
-/* An alert that resolved longer ago than this is fetched only by a node that still considers it
- * firing. */
-#define ALERT_SYNC_RECENT_MS 60000
-#define ALERT_SYNC_BUCKETS   256 /* The bucket of an alert is the top byte of its fingerprint. */
+#define ALERT_SYNC_BUCKETS 256 /* The bucket of an alert is the top byte of its fingerprint. */
 
 struct alert_sync_entry {
     uint64_t fp;
-    wall_ms ends_at, updated_at;
+    wall_ms ends_at;
+    uint64_t hash; /* See alert_sources_hash(). */
 };
 
 /* Access to the alert store. The callbacks are only invoked from alert_sync_step(). */
 struct alert_sync_store {
     void *arg;
 
-    /* Computes out[fp >> 56] ^= alert_sync_mix(fp, resolved) for each alert that is firing at
-     * now_wall or resolved less than ALERT_SYNC_RECENT_MS ago. */
+    /* Computes out[fp >> 56] ^= alert_sync_mix(fp, hash) for each alert whose hash is not 0. */
     void (*bucket_hashes)(void *arg, wall_ms now_wall, uint64_t out[ALERT_SYNC_BUCKETS]);
 
-    /* Calls visit for every alert in the bucket, even if it resolved long ago, because the peer may
+    /* Calls visit for every alert and tombstone in the bucket, even if it resolved long ago, because the peer may
      * have been down since then. */
     void (*bucket_list)(void *arg, wall_ms now_wall, unsigned bucket,
                         void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg);
@@ -63,16 +62,19 @@ struct alert_sync_store {
     void (*expiring)(void *arg, wall_ms now_wall, wall_ms before, size_t max,
                      void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg);
 
-    /* Fills *e and returns true if the alert is stored. */
-    bool (*lookup)(void *arg, uint64_t fp, struct alert_sync_entry *e);
+    /* Fills *e and returns true if the alert or its tombstone is stored. */
+    bool (*lookup)(void *arg, wall_ms now_wall, uint64_t fp, struct alert_sync_entry *e);
 
-    /* Appends the length-delimited record of the alert. Returns false if it is not stored. */
+    /* Returns true if a limit has rejected the alert recently. May be NULL. */
+    bool (*was_rejected)(void *arg, uint64_t fp);
+
+    /* Appends the length-delimited records of the alert. Returns false if it is not stored. */
     bool (*encode)(void *arg, uint64_t fp, struct buf *out);
 };
 
 /* Returns an alert's contribution to its bucket hash. It is part of the wire format and must not
  * change. */
-uint64_t alert_sync_mix(uint64_t fp, bool resolved);
+uint64_t alert_sync_mix(uint64_t fp, uint64_t hash);
 
 struct alert_sync_stats {
     struct counter digests_sent, digests_received, lists_sent, fetches_sent, alerts_fetched,

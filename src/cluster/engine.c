@@ -8,18 +8,11 @@
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
-#include "base/wire/varint.h"
-#include "cluster/alert_sync.h"
 
-/* A broadcast of alerts is sent once it reaches this size. */
-static const size_t BROADCAST_BYTES_MAX = 256 * 1024;
 static const size_t GC_SLOTS = 2000;
 
 /* The interval of early garbage collection while the memory budget for alerts is tight. */
 static const int64_t TIGHT_GC_INTERVAL_MS = 5000;
-
-/* The most bytes of an alertname that an error message shows. */
-static const size_t NAME_SHOWN_BYTES = 100;
 
 const struct metric_desc alert_engine_metrics[] = {
     METRIC(GAUGE, struct alert_engine_stats, stalled_seconds, "tocsin_journal_stalled_seconds",
@@ -109,6 +102,7 @@ static void journal_dispatch_step(struct alert_engine *engine, size_t from)
     buf_reset(timers);
 
     if (notified->n) {
+        engine_save_notified_alerts(engine);
         buf_reset(&engine->scratch);
         alert_record_write_notified(&engine->scratch, buf_view(notified));
         engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
@@ -126,223 +120,7 @@ void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time
         engine->gc_under_way = engine->gc_early = true;
 }
 
-/* ---- Alerts ---- */
-
-static void broadcast_alerts(struct alert_engine *engine, struct buf *updates)
-{
-    if (updates->n)
-        engine_emit_record(engine, ENGINE_EFFECT_BROADCAST, STR(ALERT_SYNC_RECORDS),
-                           buf_view(updates));
-    buf_reset(updates);
-}
-
-/* Journals changed alerts as full records and unchanged re-sends as 24-byte time entries. If
- * from_sender is set, changed alerts are also broadcast. Pending source updates are always
- * broadcast. */
-static void journal_alerts(struct alert_engine *engine, struct wire_time now,
-                           const struct dispatch_alert *alerts, size_t n, bool from_sender)
-{
-    struct buf *times = &engine->scratch_times, updates = { 0 };
-    buf_reset(times);
-    alert_record_begin_times(times);
-    size_t empty = times->n;
-
-    for (size_t i = 0; i < n; i++) {
-        enum alert_change change = alerts[i].change;
-        struct alert_slot *s = alerts[i].slot;
-        if (change == ALERT_OLDER || !s)
-            continue;
-        ASSERT(s->listed && change != ALERT_REJECTED && change != ALERT_UNKNOWN);
-        if (change == ALERT_RESENT && alert_record_append_times(times, s))
-            continue;
-
-        if (change != ALERT_RESENT) {
-            struct engine_effect *e = engine_add_effect(engine, ENGINE_EFFECT_ALERT);
-            e->alert = alert_retain(s->value);
-            e->fires = wire_time_cmp(s->ends_at, now) > 0;
-            e->ended = wire_time_to_ms(
-                wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at : s->updated_at);
-        }
-
-        buf_reset(&engine->scratch);
-        alert_record_write(&engine->scratch, s);
-        engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
-
-        if (!from_sender || !engine->o.clustered || change == ALERT_RESENT)
-            continue;
-        uvarint_write(&updates, engine->scratch.n);
-        buf_str(&updates, buf_view(&engine->scratch));
-        if (updates.n >= BROADCAST_BYTES_MAX)
-            broadcast_alerts(engine, &updates);
-    }
-
-    if (times->n > empty)
-        engine_journal_append(engine, JOURNAL_ALERT, buf_view(times));
-
-    struct alert_source_updates *sources = alert_store_source_updates(engine->alerts);
-    if (engine->o.clustered && sources->n) {
-        buf_reset(&engine->scratch);
-        alert_record_write_sources(&engine->scratch, sources->v, sources->n);
-        uvarint_write(&updates, engine->scratch.n);
-        buf_str(&updates, buf_view(&engine->scratch));
-    }
-    sources->n = 0;
-    broadcast_alerts(engine, &updates);
-    buf_deinit(&updates);
-}
-
-/* Describes the alerts of a request that did not fit, of which `first` is the first. */
-static void report_over_budget(const struct alert_engine *engine, struct engine_request *request,
-                               const struct alert_spec *first)
-{
-    struct str name = str_sub(labels_get(first->labels, STR("alertname")), 0, NAME_SHOWN_BYTES);
-    err_set(request->err, ERR_LIMIT,
-            "%zu of %zu alerts were rejected, starting with alertname \"%.*s\": the memory budget "
-            "for alerts (%zu MiB) has no room for more like them; send fewer or raise the memory "
-            "limit",
-            request->over_budget, request->specs_count, STR_ARG(name),
-            engine->o.alerts.bytes_max >> 20);
-}
-
-/* Stores posted alerts in slices and responds once their records are written. */
-static void put_alerts(struct alert_engine *engine, struct engine_time now,
-                       struct engine_request *request)
-{
-    struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
-    const struct alert_spec *first_rejected = NULL;
-    request->over_budget = 0;
-    for (size_t at = 0; at < request->specs_count;) {
-        size_t n = request->specs_count - at < ARRAY_LEN(slice) ? request->specs_count - at
-                                                                : ARRAY_LEN(slice);
-        for (size_t i = 0; i < n; i++)
-            slice[i] = (struct dispatch_alert){ .spec = &request->specs[at + i] };
-        alert_engine_dispatch_event(engine, now,
-                                    &(struct dispatch_event){ .kind = DISPATCH_ALERTS,
-                                                              .alerts = slice,
-                                                              .alerts_count = n });
-        journal_alerts(engine, now.wall, slice, n, true);
-        for (size_t i = 0; i < n; i++)
-            if (slice[i].change == ALERT_OVER_BUDGET && request->over_budget++ == 0)
-                first_rejected = slice[i].spec;
-        at += n;
-    }
-    if (first_rejected)
-        report_over_budget(engine, request, first_rejected);
-
-    if (engine->failing || engine->timed_out || engine->lossy)
-        /* The alerts stay in memory until a snapshot persists them. The failure is already logged.
-         */
-        engine_respond(engine, request, true);
-    else if (journal_buffered_bytes(engine->journal) == 0)
-        /* Nothing was buffered, so no batch would complete the request. */
-        engine_respond(engine, request, true);
-    else
-        engine_await_write(engine, request);
-}
-
-/* Merges alerts with the rule for peer updates. If broadcast is set, the changes originate on this
- * node and are sent to the peers. */
-static void merge_alerts(struct alert_engine *engine, struct engine_time now,
-                         struct dispatch_alert *alerts, size_t n, bool broadcast)
-{
-    for (size_t at = 0; at < n; at += DISPATCH_ALERTS_MAX) {
-        size_t count = n - at < DISPATCH_ALERTS_MAX ? n - at : DISPATCH_ALERTS_MAX;
-        alert_engine_dispatch_event(engine, now,
-                                    &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS,
-                                                              .alerts = alerts + at,
-                                                              .alerts_count = count });
-        journal_alerts(engine, now.wall, alerts + at, count, broadcast);
-    }
-}
-
-void alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time now,
-                               struct dispatch_alert *alerts, size_t n)
-{
-    merge_alerts(engine, now, alerts, n, false);
-}
-
-/* Applies and broadcasts a batch of new end times, and empties the batch. Peers that have no local
- * source for an alert learn of its resolution this way. */
-static void apply_end_times(struct alert_engine *engine, struct engine_time now,
-                            struct dispatch_alert *moved, size_t *n)
-{
-    merge_alerts(engine, now, moved, *n, true);
-    *n = 0;
-}
-
-/* Returns an update that resolves the alert now and that wins over the stored version. */
-static struct dispatch_alert resolve_now(struct engine_time now, const struct alert_slot *s)
-{
-    ASSERT(s->listed); /* The store ignores time updates for unlisted alerts. */
-
-    /* A peer whose clock is ahead may have set updated_at. */
-    bool ahead = wire_time_cmp(s->updated_at, now.wall) >= 0;
-    return (struct dispatch_alert){
-        .times = { .fp = s->fp,
-                   .ends_at = now.wall,
-                   .updated_at = ahead ? wire_time_add_ns(s->updated_at, 1) : now.wall }
-    };
-}
-
-/* Returns true if a source update extends an alert that is about to expire. Re-sends normally
- * spread through the periodic alert sync, which is too slow for alerts that last only seconds. */
-static bool extends_expiring_alert(const struct alert_source_update *update,
-                                   const struct alert_slot *s, struct engine_time now)
-{
-    if (!s || !s->listed || !update->source || alert_slot_state(s, now.wall) != ALERT_FIRING)
-        return false;
-    wall_ms ends = wire_time_to_ms(s->ends_at);
-    return ends + 1 < update->ends_at && ends <= wire_time_to_ms(now.wall) + ALERT_SYNC_INTERVAL_MS;
-}
-
-void alert_engine_merge_sources(struct alert_engine *engine, struct engine_time now,
-                                const struct alert_record *record)
-{
-    struct dispatch_alert moved[DISPATCH_ALERTS_MAX];
-    size_t n = 0;
-    ASSERT(record->kind == ALERT_RECORD_SOURCES);
-
-    for (size_t i = 0; i < alert_source_updates_count(record); i++) {
-        struct alert_source_update update = alert_source_update_at(record, i);
-        const struct alert_slot *s = alert_store_get(engine->alerts, update.fp);
-        if (alert_store_merge_source(engine->alerts, now.wall, &update))
-            moved[n++] = resolve_now(now, s);
-        else if (extends_expiring_alert(&update, s, now))
-            moved[n++] = (struct dispatch_alert){ .times = { .fp = s->fp,
-                                                             .ends_at = wire_time_from_ms(
-                                                                 update.ends_at - 1),
-                                                             .updated_at = s->updated_at } };
-        if (n == ARRAY_LEN(moved))
-            apply_end_times(engine, now, moved, &n);
-    }
-    apply_end_times(engine, now, moved, &n);
-}
-
-void alert_engine_remove_source(struct alert_engine *engine, struct engine_time now,
-                                uint64_t source)
-{
-    struct dispatch_alert ended[DISPATCH_ALERTS_MAX];
-    const struct alert_slot *s;
-    size_t n = 0;
-    uint32_t cursor = 0;
-    while ((s = alert_store_remove_source(engine->alerts, now.wall, source, &cursor)) != NULL) {
-        ended[n++] = resolve_now(now, s);
-        if (n == ARRAY_LEN(ended))
-            apply_end_times(engine, now, ended, &n);
-    }
-    apply_end_times(engine, now, ended, &n);
-}
-
-void alert_engine_rebroadcast_source(struct alert_engine *engine, struct engine_time now,
-                                     uint64_t source, enum alert_repeat which)
-{
-    uint32_t cursor = 0;
-    for (bool more = true; more;) {
-        more = alert_store_requeue_source(engine->alerts, now.wall, source, which, &cursor,
-                                          DISPATCH_ALERTS_MAX);
-        journal_alerts(engine, now.wall, NULL, 0, true);
-    }
-}
+/* ---- Requests ---- */
 
 void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
                          struct engine_request *request)
@@ -352,7 +130,7 @@ void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
         err_set(request->err, ERR_UNAVAILABLE, "the server is shutting down");
         engine_respond(engine, request, false);
     } else if (request->kind == ENGINE_PUT_ALERTS) {
-        put_alerts(engine, now, request);
+        engine_put_alerts(engine, now, request);
     } else {
         engine_plan_silence(engine, now, request);
     }
@@ -403,12 +181,14 @@ static void collect_alerts(struct alert_engine *engine, struct engine_time now)
     if (engine->gc_early)
         engine->gc_under_way = dispatch_loaded(engine->dispatch) &&
                                alert_store_gc(engine->alerts, ALERT_GC_UNUSED,
-                                              wire_time_add_ms(now.wall, -ALERT_SYNC_RECENT_MS),
+                                              wire_time_add_ms(now.wall, -ALERT_RECENT_MS),
                                               &engine->gc_cursor, GC_SLOTS);
     else
         engine->gc_under_way =
             alert_store_gc(engine->alerts, ALERT_GC_ALL, now.wall, &engine->gc_cursor, GC_SLOTS);
     engine->gc_cursor = engine->gc_under_way ? engine->gc_cursor : 0;
+    if (!engine->gc_under_way)
+        engine_alerts_collected(engine, now);
 }
 
 void alert_engine_step(struct alert_engine *engine, struct engine_time now)
@@ -419,6 +199,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
     engine_disk_step(engine, now);
     if (is_due(budget_deadline(engine), now))
         relieve_budget(engine, now);
+    if (is_due(engine->removed_groups_at, now))
+        engine_sweep_removed_groups(engine, now);
     collect_alerts(engine, now);
     if (is_due(engine->maintenance_at, now)) {
         engine->maintenance_at = mono_add(now.mono, engine->o.maintenance_ms);
@@ -432,7 +214,7 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
     if (engine->merge_queue || engine->gc_under_way)
         return (mono_ms){ 0 };
     mono_ms own = mono_min(engine->maintenance_at, engine->gc_at);
-    own = mono_min(own, budget_deadline(engine));
+    own = mono_min(own, mono_min(budget_deadline(engine), engine->removed_groups_at));
     return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
@@ -444,6 +226,8 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     struct alert_engine *engine = MEM_NEW(struct alert_engine);
     engine->o = *options;
     engine->alerts = alert_store_new(&options->alerts);
+    engine->rule_groups = rule_groups_new(engine->alerts);
+    engine->removed_groups_at = MONO_NEVER;
     engine->silences = silence_store_new(&options->silences);
     engine->nflog = nflog_new(options->retention_ms);
     engine->dispatch =
@@ -454,6 +238,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     notify_out_init(&engine->out.notify);
     arena_init(&engine->out.arena, ARENA_NO_LIMIT);
     arena_init(&engine->arena, ARENA_NO_LIMIT);
+    arena_init(&engine->record_arena, ARENA_NO_LIMIT);
 
     engine->waiting.last = &engine->waiting.first;
     engine->blocked.last = &engine->blocked.first;
@@ -479,7 +264,9 @@ void alert_engine_free(struct alert_engine *engine)
     dispatch_free(engine->dispatch);
     nflog_free(engine->nflog);
     silence_store_free(engine->silences);
+    rule_groups_free(engine->rule_groups);
     alert_store_free(engine->alerts);
+    mem_free(engine->rejected);
 
     for (size_t i = 0; i < ENGINE_FILES; i++)
         buf_deinit(&engine->jobs[ENGINE_JOB_SNAPSHOT].files[i].bytes);
@@ -489,7 +276,8 @@ void alert_engine_free(struct alert_engine *engine)
     arena_deinit(&engine->out.arena);
     arena_deinit(&engine->arena);
     buf_deinit(&engine->scratch);
-    buf_deinit(&engine->scratch_times);
+    buf_deinit(&engine->scratch_records);
+    arena_deinit(&engine->record_arena);
     buf_deinit(&engine->disk_error);
     mem_free(engine->out.v);
     mem_free(engine);

@@ -6,7 +6,7 @@
  * The creation, update or expiry of a silence is applied, broadcast and acknowledged only after its
  * record has been synced. A rejected change leaves no trace. Alerts and notification log entries
  * apply immediately, are written before the response, and are synced within
- * ENGINE_SYNC_INTERVAL_MS. If the write fails, they stay in memory until the disk recovers. On a
+ * ENGINE_SYNC_INTERVAL_MS. A re-send that extends an alert only a little is not written. If the write fails, they stay in memory until the disk recovers. On a
  * full disk, silences are written to the journal's reserve for as long as that has room.
  *
  * Every request gets a response within ENGINE_REQUEST_TIMEOUT_MS, even if the disk is stalled.
@@ -20,9 +20,11 @@
 #define TOCSIN_CLUSTER_ENGINE_H
 
 #include "alert/record.h"
+#include "alert/rule_groups.h"
 #include "alert/store.h"
 #include "base/fs.h"
 #include "base/log.h"
+#include "cluster/alert_sync.h"
 #include "cluster/journal/journal.h"
 #include "dispatch/dispatch.h"
 #include "dispatch/nflog/nflog.h"
@@ -51,7 +53,7 @@ struct alert_engine_options {
     struct silence_options silences;
     int64_t retention_ms; /* of the notification log */
     struct dispatch_options dispatch;
-    struct rng rng; /* Generates silence IDs. */
+    struct rng rng; /* Generates silence IDs, and the replica ID for an empty directory. */
     int64_t maintenance_ms, alerts_gc_ms;
 
     /* The most bytes to buffer while the disk is failing, or 0 for 8 MiB. Further records are
@@ -74,6 +76,8 @@ struct engine_request {
     void *user;
     const struct alert_spec *specs; /* The input of ENGINE_PUT_ALERTS. */
     size_t specs_count;
+    const struct alert_publication
+        *publication;                   /* Set if the alerts come from a local rule group. */
     const struct silence_spec *silence; /* The input of ENGINE_SET_SILENCE. */
     struct str id;                      /* The input of ENGINE_EXPIRE_SILENCE. */
 
@@ -220,22 +224,11 @@ void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
 void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time now,
                                  const struct dispatch_event *ev);
 
-/* Merges and journals n alerts that were received from a peer. */
-void alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time now,
-                               struct dispatch_alert *alerts, size_t n);
-
-/* Merges a peer's ALERT_RECORD_SOURCES record (see alert/store.h). Alerts whose last firing source
- * has resolved are resolved. */
-void alert_engine_merge_sources(struct alert_engine *engine, struct engine_time now,
-                                const struct alert_record *record);
-
-/* Removes a failed source from all alerts, and resolves those that only it kept firing. */
-void alert_engine_remove_source(struct alert_engine *engine, struct engine_time now,
-                                uint64_t source);
-
-/* Broadcasts the state of a local source again. See alert_store_requeue_source(). */
-void alert_engine_rebroadcast_source(struct alert_engine *engine, struct engine_time now,
-                                     uint64_t source, enum alert_repeat which);
+/* Merges and journals one slice of the length-prefixed alert records that a peer has sent, and
+ * removes them from *records. Fails with ERR_CORRUPT at a malformed record, after merging those
+ * before it. The caller then discards the rest. */
+MUST_CHECK bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time now,
+                                          struct str *records, struct err *err);
 
 /* Processes silences, notification log entries or lease messages from a peer, according to key. The
  * engine takes ownership of bytes. Records must have passed the check function of their replicated
@@ -277,6 +270,9 @@ struct alert_store *alert_engine_alerts(struct alert_engine *engine);
 struct silence_store *alert_engine_silences(struct alert_engine *engine);
 struct nflog *alert_engine_nflog(struct alert_engine *engine);
 struct dispatch *alert_engine_dispatch(struct alert_engine *engine);
+
+/* Returns the callbacks through which anti-entropy reads the alerts. */
+struct alert_sync_store alert_engine_sync_store(struct alert_engine *engine);
 
 /* Returns the replicated state with this gossip key, or NULL. It may be called on any thread. */
 const struct replicated_state *alert_engine_replicated_state(const struct alert_engine *engine,

@@ -2,6 +2,7 @@
  * are grouped by the file that modifies them. Everything runs on the alert thread.
  *
  *      engine.c          events, effects and the dispatcher
+ *      alerts.c          alerts from senders, rule groups and peers
  *      journal_writer.c  journal batches, waiting requests and disk failures
  *      silences.c        planning and committing silence requests
  *      merge.c           state received from peers
@@ -22,6 +23,8 @@ enum journal_type { /* The types of journal records. See docs/formats/journal.md
                     JOURNAL_ALERTS = 4,
                     /* Padding that tests whether a write of this size succeeds. */
                     JOURNAL_TEST_WRITE = 5,
+                    /* Like JOURNAL_ALERTS, for the record kinds that format version 1 does not have. */
+                    JOURNAL_SOURCES = 6,
 };
 
 enum { SLICE_RECORDS = 500 }; /* The most records that one step merges or garbage-collects. */
@@ -63,8 +66,15 @@ struct alert_engine {
     struct replicated_state replicas[2];
     struct engine_output out;
     struct alert_engine_stats stats;
-    struct buf scratch, scratch_times;
+    struct buf scratch;
     bool stopping, done;
+
+    /* Owned by alerts.c. */
+    struct rule_groups *rule_groups;
+    mono_ms removed_groups_at; /* When engine_sweep_removed_groups() is due. */
+    uint8_t *rejected;         /* The filter of rejected alerts, or NULL if it is empty. */
+    struct buf scratch_records;
+    struct arena record_arena;
 
     /* Owned by journal_writer.c. */
     struct journal *journal;
@@ -127,6 +137,21 @@ void engine_respond(struct alert_engine *engine, struct engine_request *request,
                sizeof((const struct log_field[]){ __VA_ARGS__ }) / sizeof(struct log_field))
 void engine_log(struct alert_engine *engine, enum log_level level, const char *text,
                 const struct log_field *fields, size_t n);
+
+/* ---- alerts.c ---- */
+
+/* Stores the alerts of a request and responds once their records are written. */
+void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
+                       struct engine_request *request);
+
+/* Journals the records that alert_store_next_unsaved() names. */
+void engine_save_notified_alerts(struct alert_engine *engine);
+
+/* Resolves the expired alerts of rule groups that are no longer configured. */
+void engine_sweep_removed_groups(struct alert_engine *engine, struct engine_time now);
+
+/* Reports that a garbage collection of alerts has ended. */
+void engine_alerts_collected(struct alert_engine *engine, struct engine_time now);
 
 /* ---- journal_writer.c ---- */
 

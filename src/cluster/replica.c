@@ -195,8 +195,6 @@ static void receive_data(struct replica *r, struct replica_message *m)
 {
     if (str_eq(m->key, STR(PEER_STATUS_GOSSIP_KEY))) {
         replica_status_receive(r, buf_view(&m->bytes));
-    } else if (str_eq(m->key, STR(REPLICA_LINK_KEY))) {
-        replica_alerts_receive_link(r, buf_view(&m->bytes));
     } else if (str_eq(m->key, STR(LEASE_GOSSIP_KEY)) ||
                alert_engine_replicated_state(r->engine, m->key)) {
         if (str_eq(m->key, STR("sil")))
@@ -298,12 +296,6 @@ static void on_event(struct replica *r, const struct replica_event *ev)
     case REPLICA_PROBE_DISK:
         alert_engine_probe_disk(r->engine, r->now);
         break;
-    case REPLICA_RULES_DOWN:
-        replica_alerts_withhold_resolutions(r);
-        break;
-    case REPLICA_RULES_UP:
-        alert_store_release_resolutions(alert_engine_alerts(r->engine));
-        break;
     case REPLICA_QUIESCE:
         replica_status_stop(r);
         dispatch(r, (struct dispatch_event){ .kind = DISPATCH_STOP });
@@ -356,7 +348,6 @@ struct replica *replica_new(const struct replica_options *options, mono_ms now)
     r->o = *options;
     r->o.name = arena_str(&r->strings, options->name);
     r->o.version = arena_str(&r->strings, options->version);
-    r->o.external_url = arena_str(&r->strings, options->external_url);
 
     r->now.mono = now;
     r->engine = alert_engine_new(&options->engine, now);

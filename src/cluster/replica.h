@@ -43,15 +43,14 @@ struct replica_options {
     /* engine.clustered must be set if the replica has a gossip side. engine.dispatch.peer_timeout_ms
      * is --cluster.peer-timeout in that case, and 0 otherwise. */
     struct alert_engine_options engine;
-    struct str name;         /* The name of the gossip node, or empty without clustering. */
-    struct str version;      /* The version that peers show for this replica. */
-    struct str external_url; /* The prefix of the generatorURL of this replica's rules. */
+    struct str name;    /* The name of the gossip node, or empty without clustering. */
+    struct str version; /* The version that peers show for this replica. */
 
     /* Whether tocsin's own messages are sent and accepted. If it is false, the gossip node must
      * have empty metadata, so that peers treat it as an Alertmanager. */
     bool extensions;
 
-    /* Seeds anti-entropy and the ID of this process. It must differ between restarts. */
+    /* Seeds anti-entropy. It must differ between restarts. */
     uint64_t seed;
 
     /* How long a failed peer is reported as missing (--cluster.reconnect-timeout). */
@@ -117,14 +116,9 @@ enum replica_event_kind {
     REPLICA_RESULT,     /* The `result` of a notification attempt. */
     REPLICA_DISK_DONE,  /* engine_job_step() has finished `job`. */
     REPLICA_PROBE_DISK, /* See alert_engine_probe_disk(). */
-
-    /* The process that evaluates this replica's rules has failed, or is working again. In between,
-     * alerts of rules that merely expire are not notified as resolved. */
-    REPLICA_RULES_DOWN,
-    REPLICA_RULES_UP,
-    REPLICA_QUIESCE, /* Announces the departure and stops flushing. Attempts may still finish. */
-    REPLICA_STOP,    /* Rejects further requests and writes the final snapshot. */
-    REPLICA_CLOSE,   /* Completes the pending requests. Must be the last event. */
+    REPLICA_QUIESCE,    /* Announces the departure and stops flushing. Attempts may still finish. */
+    REPLICA_STOP,       /* Rejects further requests and writes the final snapshot. */
+    REPLICA_CLOSE,      /* Completes the pending requests. Must be the last event. */
 };
 
 /* An input to replica_step(). The kind determines which field is used. Unless noted above, the data
@@ -208,10 +202,6 @@ struct str replica_phase_name(enum replica_phase phase);
 /* Returns the engine, for reading its stores and statistics. Changes must go through
  * replica_step(). It may be called on any thread. */
 struct alert_engine *replica_engine(const struct replica *r);
-
-/* Returns the source ID for alerts from this replica's rules. It may be called on any thread after
- * replica_open(). */
-uint64_t replica_source(const struct replica *r);
 
 /* The membership as last reported by the gossip side. It is empty without clustering. */
 struct replica_view {

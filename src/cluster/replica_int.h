@@ -89,10 +89,6 @@ struct replica {
     /* Owned by replica_alerts.c. */
     struct alert_sync *sync; /* NULL without clustering. */
     struct alert_sync_out sync_out;
-    struct arena record_arena;
-    struct buf scratch;
-    uint64_t process_id; /* Distinguishes this process from earlier ones of its name. Never 0. */
-    mono_ms repeat_ends_at, repeat_all_at;
 
     /* Owned by replica_exchange.c. */
     struct buf state;     /* The state that the current step returns. */
@@ -112,12 +108,6 @@ struct replica {
 struct tocsin_member {
     struct buf name;
     bool up; /* False if the peer failed recently. */
-
-    /* The source ID of the peer's rules when they send alerts over HTTP, or 0 if unknown. */
-    uint64_t link;
-
-    /* The ID of the peer's process, or 0 if it has not sent one since it joined. */
-    uint64_t process_id;
 };
 
 /* Returns true if the deadline has been reached at the time of the current step. */
@@ -155,8 +145,6 @@ void replica_members_deinit(struct replica *r);
 
 /* ---- replica_alerts.c ---- */
 
-#define REPLICA_LINK_KEY "tocsin.link"
-
 void replica_alerts_init(struct replica *r);
 void replica_alerts_deinit(struct replica *r);
 
@@ -166,17 +154,9 @@ void replica_alerts_sync(struct replica *r, const struct alert_sync_event *ev);
 /* Processes one slice of MESSAGE_ALERT_DATA. Returns true if more remain. */
 bool replica_alerts_receive(struct replica *r, struct replica_message *m);
 
-/* Processes a message with REPLICA_LINK_KEY. */
-void replica_alerts_receive_link(struct replica *r, struct str bytes);
-
 /* Reports that a tocsin peer has joined or left, according to peer->up. */
 void replica_alerts_peer_changed(struct replica *r, struct tocsin_member *peer);
 
-/* Schedules a broadcast of the alerts of this replica's rules, which a new peer lacks. */
-void replica_alerts_repeat_soon(struct replica *r);
-
-/* Processes REPLICA_RULES_DOWN. */
-void replica_alerts_withhold_resolutions(struct replica *r);
 void replica_alerts_step(struct replica *r);
 mono_ms replica_alerts_deadline(const struct replica *r);
 

@@ -119,7 +119,6 @@ void replica_view_changed(struct replica *r, struct replica_message *m)
     e->display_names = v->display_names;
 
     replica_status_changed(r);
-    replica_alerts_repeat_soon(r);
     apply_members(r, all, v->ready);
 }
 

@@ -12,13 +12,15 @@
  * - R3: Restored alerts pass the same memory budget as new ones, and the files that hold them are
  *   mapped, not copied. The journal also holds alerts that the previous process had freed, so the
  *   replay frees them too when the budget is tight. It judges expiry by the time of the records,
- *   because a later record may extend an alert that looks expired now. */
+ *   because a later record may extend an alert that looks expired now.
+ * - R4: A file of a newer format version is preserved as <name>.newer, because the next snapshot
+ *   would replace or remove it. Silences and the notification log have the same encoding in every
+ *   version, so they are loaded from a newer journal too. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
 #include "base/wire/crc.h"
 #include "base/wire/varint.h"
-#include "cluster/alert_sync.h"
 
 static const size_t SNAPSHOT_BYTES_MAX = (size_t)4 << 30, OWNER_BYTES_MAX = 256;
 
@@ -33,6 +35,7 @@ struct restoring {
     struct wire_time alive, now;
     wall_ms next_gc_at; /* The time of the records from which the replay may collect again. */
     struct arena arena;
+    bool skips_alerts; /* The current journal segment has a newer format version. */
     bool has_sums;
     struct alert_sums sums;
 };
@@ -52,7 +55,7 @@ static void make_room(struct restoring *r, struct wire_time written)
         !alert_budget_is_tight(alert_store_budget(r->k->alerts)))
         return;
     r->next_gc_at = written_ms + REPLAY_GC_INTERVAL_MS;
-    drop_alerts_ended_by(r, wire_time_add_ms(written, -ALERT_SYNC_RECENT_MS));
+    drop_alerts_ended_by(r, wire_time_add_ms(written, -ALERT_RECENT_MS));
 }
 
 /* Frees the alerts for which no resolved notification can be expected any more: those that ended
@@ -64,21 +67,44 @@ static void drop_long_expired(struct restoring *r)
         drop_alerts_ended_by(r, wire_time_add_ms(r->alive, -LONG_EXPIRED_MS));
 }
 
+static void restore_update(struct restoring *r, const struct alert_update *update)
+{
+    struct alert_slot *s;
+    make_room(r, update->reports[0].version.updated_at);
+    dispatch_update_budget(r->k->dispatch);
+    (void)alert_store_merge(r->k->alerts, r->now, update, ALERT_FROM_DISK, &s);
+}
+
+/* Applies a re-send of format version 1, which names no source, to the alert's latest record. */
+static void restore_times(struct restoring *r, struct alert_times times)
+{
+    const struct alert_slot *s = alert_store_get(r->k->alerts, times.fp);
+    if (!s || !s->listed)
+        return;
+
+    const struct alert_source *latest = s->sources->v;
+    while (wire_time_cmp(latest->version.updated_at, s->updated_at) < 0)
+        latest++;
+    struct alert_report report = { .version = latest->version };
+    report.version.updated_at = times.updated_at;
+    report.version.ends_at = times.ends_at;
+    report.version.keep_until = wire_time_to_ms(times.ends_at);
+    report.version.resolved = wire_time_cmp(times.ends_at, times.updated_at) <= 0;
+    (void)alert_store_merge(r->k->alerts, r->now, &(struct alert_update){ times.fp, &report, 1 },
+                            ALERT_FROM_DISK, &(struct alert_slot *){ NULL });
+}
+
 static void restore_alert_record(struct restoring *r, const struct alert_record *rec)
 {
     struct alert_store *alerts = r->k->alerts;
-    struct alert_slot *slot;
     switch (rec->kind) {
+    case ALERT_RECORD_SOURCES:
     case ALERT_RECORD_WHOLE:
-        make_room(r, rec->alert.updated_at);
-        dispatch_update_budget(r->k->dispatch);
-        (void)alert_store_merge(alerts, r->now, &rec->alert, &slot);
+        restore_update(r, &rec->update);
         return;
     case ALERT_RECORD_TIMES:
-        for (size_t i = 0; i < alert_times_count(rec); i++) {
-            struct alert_times at = alert_times_at(rec, i);
-            (void)alert_store_merge_times(alerts, r->now, at.fp, at.ends_at, at.updated_at, &slot);
-        }
+        for (size_t i = 0; i < alert_times_count(rec); i++)
+            restore_times(r, alert_times_at(rec, i));
         return;
     case ALERT_RECORD_TIMER:
         dispatch_restore_timer(r->k->dispatch, &rec->timer);
@@ -94,9 +120,10 @@ static void restore_alert_record(struct restoring *r, const struct alert_record 
         r->has_sums = true;
         r->sums = rec->sums;
         return;
-
-    /* Source updates are exchanged between peers and are not persisted. */
-    case ALERT_RECORD_SOURCES:
+    case ALERT_RECORD_REPLICA:
+        alert_store_set_replica_id(alerts, rec->replica_id);
+        return;
+    case ALERT_RECORD_UNKNOWN:
         return;
     }
 }
@@ -125,6 +152,29 @@ static void bad_silence(void *arg, struct str id, const struct err *why)
                LOG_STR("component", STR("silences")), LOG_STR("silence_id", id), LOG_ERR(why));
 }
 
+/* Copies a file of a newer format version to <path>.newer and reports it (R4). */
+static void preserve_newer(struct alert_engine *engine, struct str path, struct str bytes,
+                           unsigned version)
+{
+    struct str copy = arena_printf(&engine->arena, "%.*s.newer", STR_ARG(path));
+    struct err err = { 0 };
+    if (!fs_replace_file(engine->fs, copy, bytes, &err))
+        copy = arena_printf(&engine->arena, "nowhere: %.*s", STR_ARG(err_text(&err)));
+    ENGINE_LOG(engine, LOG_WARN,
+               "File was written by a newer version of tocsin; its alerts were not loaded, and "
+               "senders will re-send those that are firing",
+               LOG_STR("file", path), LOG_INT("format_version", version),
+               LOG_INT("supported_version", ALERT_FORMAT_VERSION), LOG_STR("kept", copy));
+}
+
+static void begin_segment(void *arg, struct str path, struct str bytes, unsigned version)
+{
+    struct restoring *r = arg;
+    r->skips_alerts = version > ALERT_FORMAT_VERSION;
+    if (r->skips_alerts)
+        preserve_newer(r->k, path, bytes, version);
+}
+
 /* Applies one journal record. Its checksum is valid, so a record that fails to load was probably
  * accepted by an older version. It is skipped and does not prevent the start. */
 static bool replay(void *arg, uint8_t type, struct str payload, struct err *err)
@@ -133,6 +183,9 @@ static bool replay(void *arg, uint8_t type, struct str payload, struct err *err)
     struct str record;
     struct err why = { 0 };
     (void)err;
+    if (r->skips_alerts && type != JOURNAL_SILENCE && type != JOURNAL_NFLOG)
+        return true;
+
     switch (type) {
     case JOURNAL_SILENCE:
         if (!silence_store_load(r->k->silences, payload, bad_silence, r->k, &why))
@@ -146,6 +199,7 @@ static bool replay(void *arg, uint8_t type, struct str payload, struct err *err)
         restore_alert(r, payload);
         return true;
     case JOURNAL_ALERTS:
+    case JOURNAL_SOURCES:
         while (alert_snapshot_next(&payload, &record))
             restore_alert(r, record);
         return true;
@@ -161,10 +215,14 @@ static bool read_optional(struct fs *fs, struct str path, struct buf *out, struc
     return !fs_exists(fs, path) || fs_read_file(fs, path, SNAPSHOT_BYTES_MAX, out, err);
 }
 
-static void restore_alerts_file(struct restoring *r, struct str file)
+static void restore_alerts_file(struct restoring *r, struct str path, struct str file)
 {
     struct str records, record;
     struct err err = { 0 };
+    if (alert_snapshot_version(file) > ALERT_FORMAT_VERSION) {
+        preserve_newer(r->k, path, file, alert_snapshot_version(file));
+        return;
+    }
     if (!alert_snapshot_open(file, &records, &err)) {
         ENGINE_LOG(r->k, LOG_ERROR,
                    "Alert snapshot is corrupt and was skipped; senders will re-send firing alerts",
@@ -192,7 +250,7 @@ static bool read_alerts_file(struct restoring *r, struct err *err)
 
     bool ok = fs->map(fs, file, &map, err);
     if (ok && map.n)
-        restore_alerts_file(r, str_of((const char *)map.p, map.n));
+        restore_alerts_file(r, path, str_of((const char *)map.p, map.n));
     if (ok)
         fs->unmap(fs, &map);
     fs->close(fs, file);
@@ -351,7 +409,24 @@ static bool lock_directory(struct alert_engine *engine, struct str dir, struct s
     return true;
 }
 
-/* Writes the first record. A full disk is tolerated because space may become available. Any other
+/* Journals the replica ID, which is created if the directory had none. It names this replica's rule
+ * groups as sources, so that a restarted process supersedes the records of its predecessor. */
+static void journal_replica_id(struct alert_engine *engine)
+{
+    struct rng rng =
+        engine->o.rng; /* A copy, so that silence IDs do not depend on the directory. */
+    if (alert_store_replica_id(engine->alerts) == 0)
+        alert_store_set_replica_id(engine->alerts, rng_u64(&rng) | 1);
+
+    struct buf framed = { 0 };
+    buf_reset(&engine->scratch);
+    alert_record_write_replica(&engine->scratch, alert_store_replica_id(engine->alerts));
+    alert_snapshot_add(&framed, buf_view(&engine->scratch));
+    engine_journal_append(engine, JOURNAL_SOURCES, buf_view(&framed));
+    buf_deinit(&framed);
+}
+
+/* Writes the first records. A full disk is tolerated because space may become available. Any other
  * error, such as missing permissions, fails the start. */
 static bool begin_journal(struct alert_engine *engine, struct engine_time now, struct str dir,
                           struct err *err)
@@ -359,6 +434,7 @@ static bool begin_journal(struct alert_engine *engine, struct engine_time now, s
     struct journal_batch batch;
     struct err full = { 0 };
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
+    journal_replica_id(engine);
     bool has_batch = journal_next_batch(engine->journal, &batch);
     ASSERT(has_batch); /* No other batch is outstanding, and no failure has occurred yet. */
     bool ok = journal_write(engine->journal, &batch, true, &full);
@@ -393,7 +469,9 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
                                                      [ENGINE_FILE_ALERTS] = "alerts" };
     struct restoring r = { .k = engine, .alive = WIRE_TIME_ZERO, .now = now.wall };
     const struct journal_options options = { .reserve_bytes = engine->o.reserve_bytes,
-                                             .reserve_type = JOURNAL_SILENCE };
+                                             .reserve_type = JOURNAL_SILENCE,
+                                             .version = ALERT_FORMAT_VERSION,
+                                             .begin_segment = begin_segment };
     struct journal_stats stats = { 0 };
     ASSERT(!engine->fs &&
            !engine->failing); /* The engine is opened once, before the first event. */
@@ -411,6 +489,10 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
         return false;
 
     drop_long_expired(&r);
+    const struct alert_slot *s;
+    for (uint32_t cursor = 0; (s = alert_store_next(engine->alerts, &cursor)) != NULL;)
+        rule_groups_track(engine->rule_groups, s);
+
     log_restored(engine, &stats, alert_store_restored(engine->alerts, r.alive, now.wall));
     return begin_journal(engine, now, dir, err);
 }

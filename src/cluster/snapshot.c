@@ -63,15 +63,16 @@ static bool encode_alerts(struct alert_engine *engine, struct engine_time now)
     if (out->n == 0) {
         alert_snapshot_begin(out);
         alert_snapshot_add(out, engine_saved_record(engine, now));
+        buf_reset(&engine->scratch);
+        alert_record_write_replica(&engine->scratch, alert_store_replica_id(engine->alerts));
+        alert_snapshot_add(out, buf_view(&engine->scratch));
     }
 
     for (size_t i = 0; i < SLICE_SLOTS; i++) {
         struct alert_slot *s = alert_store_next(engine->alerts, &engine->alert_cursor);
         if (!s)
             return false;
-        buf_reset(&engine->scratch);
-        alert_record_write(&engine->scratch, s);
-        alert_snapshot_add(out, buf_view(&engine->scratch));
+        alert_record_write(out, s->fp, s->sources, ALERT_WRITE_ALL);
     }
     return true;
 }
@@ -81,11 +82,16 @@ static uint32_t file_checksum(const struct engine_file *f)
     return crc32c(0, f->bytes.p, f->bytes.n);
 }
 
-/* Completes the alerts file with the markers of resolved notifications and the checksums of the
- * other two files. */
+/* Completes the alerts file with the tombstones, the markers of resolved notifications and the
+ * checksums of the other two files. */
 static void end_alerts(struct alert_engine *engine, struct engine_file *files)
 {
     struct buf notified = { 0 }, *out = &files[ENGINE_FILE_ALERTS].bytes;
+    struct alert_sources *set;
+    fingerprint fp;
+    for (size_t cursor = 0; (set = alert_store_next_tombstone(engine->alerts, &cursor, &fp));)
+        alert_record_write(out, fp, set, ALERT_WRITE_ALL);
+
     alert_store_write_notified(engine->alerts, &notified);
     for (struct str rest = buf_view(&notified); rest.n;
          rest = str_from(rest, NOTIFIED_RECORD_BYTES)) {

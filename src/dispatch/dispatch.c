@@ -42,7 +42,7 @@ static const size_t BACKLOG_MAX = 256;
 
 static const size_t LARGE_BLOCK_BYTES = 8192;
 
-/* After a suspension this long, the per-source alert state is marked as stale. */
+/* After a suspension this long, requests that were queued meanwhile may be outdated. */
 static const int64_t STALE_SOURCES_MS = 5000;
 
 #define DISPATCH_METRICS(alerts_labels)                                                            \
@@ -296,15 +296,11 @@ static void activate_config(struct dispatch *d, struct notify_out *out)
 /* Applies an incoming alert to the store and sets a->slot. */
 static enum alert_change store_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
 {
-    if (!from_peer && a->spec->pending && (!d->settled || d->held) &&
-        wire_time_cmp(a->spec->ends_at, d->wall) > 0)
+    if (from_peer)
+        return alert_store_merge(d->alerts, d->wall, a->update, ALERT_FROM_PEER, &a->slot);
+    if (a->spec->pending && (!d->settled || d->held))
         return ALERT_OLDER; /* It could prolong an alert that peers know has resolved. */
-    if (!from_peer)
-        return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
-    if (a->spec)
-        return alert_store_merge(d->alerts, d->wall, a->spec, &a->slot);
-    return alert_store_merge_times(d->alerts, d->wall, a->times.fp, a->times.ends_at,
-                                   a->times.updated_at, &a->slot);
+    return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
 }
 
 /* Passes a stored alert to the inhibitor and adds it to its groups. */
@@ -411,7 +407,7 @@ static void on_suspension(struct dispatch *d)
     notifier_paused(d->notifier, d->now);
     mark_expired_unconfirmed(d);
     if (d->has_peers && !mono_before(d->now, mono_add(d->stepped_at, STALE_SOURCES_MS)))
-        alert_store_mark_sources_stale(d->alerts, d->wall);
+        alert_store_resumed(d->alerts, d->stepped_wall, d->wall);
 }
 
 static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct notify_out *out)

@@ -103,10 +103,9 @@ void dispatch_update_budget(struct dispatch *d);
 
 /* An alert received from a client or a peer, and the result of applying it. */
 struct dispatch_alert {
-    /* May be NULL for a peer's update, which then only changes the `times` of a known alert. */
-    const struct alert_spec *spec;
-    struct alert_times times;
-    enum alert_change change; /* Output. */
+    const struct alert_spec *spec;     /* The input of DISPATCH_ALERTS. */
+    const struct alert_update *update; /* The input of DISPATCH_PEER_ALERTS. */
+    enum alert_change change;          /* Output. */
 
     /* Output, valid until the next step. NULL if the alert was rejected or is unknown. */
     struct alert_slot *slot;

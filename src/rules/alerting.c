@@ -12,20 +12,16 @@
  * FIRING and KEPT also return to PENDING if a reload makes `for` longer than the alert's age.
  * next_phase() decides the transitions and enter_phase() applies them.
  *
- * - A1: Firing and resolved alerts are sent to the sink repeatedly. Pending alerts are not sent,
- *   except under A4. A resolved alert is kept for 15 minutes, so that a receiver that missed the
+ * - A1: Firing and resolved alerts are sent to the sink repeatedly. Pending alerts are not sent.
+ *   A resolved alert is kept for 15 minutes, so that a receiver that missed the
  *   resolution gets it later.
  * - A2: Labels and annotations are expanded before the group is locked, because templates can run
  *   queries.
  * - A3: The series of an alert are not written until its state is restored, because the restore
  *   reads them.
- * - A4: After a restart, a firing alert is pending again, often for longer than the copy sent
- *   earlier is valid. Prometheus lets that copy expire. Here, alerts that appear soon after startup
- *   are sent as pending if the sink supports it, and the sink knows which of them were firing. They
- *   are sent at every evaluation, and their resolution is sent once.
- * - A5: Such an alert can be absent at the second evaluation only because the restart caused a gap
- *   in the samples. It is then withdrawn, so that it does not block a resolution from another
- *   source. Its own resolution is sent at the third evaluation, when two scrapes can have finished.
+ * - A4: A sink that supports it also gets all pending and firing alerts at every evaluation. An
+ *   alert that was firing before a restart is pending again, often for longer than the copy sent
+ *   earlier is valid. Prometheus lets that copy expire, but the sink can keep it firing.
  */
 #include "rules/rules_int.h"
 
@@ -89,7 +85,6 @@ void alerting_inherit(struct rule *to, struct rule *from)
 {
     ASSERT(to->active.n == 0);
     to->restored = from->restored;
-    to->resumes_until = from->resumes_until;
     to->active = from->active;
     from->active = (struct active_alerts){ 0 };
 }
@@ -181,15 +176,13 @@ static enum phase next_phase(const struct rule_spec *spec, const struct rule_ale
 
     switch (phase_of(a)) {
     case PHASE_PENDING:
-        return a->resumes ? PHASE_RESOLVED : PHASE_DELETED; /* A4 */
+        return PHASE_DELETED;
     case PHASE_FIRING:
     case PHASE_KEPT:
         if (tick->at - absent_since(a, tick) >= spec->keep_firing_ms * RULE_NS_PER_MS)
             return PHASE_RESOLVED;
         return for_elapsed ? PHASE_KEPT : PHASE_PENDING;
     case PHASE_RESOLVED:
-        if (a->resumes) /* A4: its end is sent only once */
-            return a->last_sent_at == RULE_NEVER ? PHASE_RESOLVED : PHASE_DELETED;
         return tick->at - a->resolved_at > INACTIVE_KEPT_NS ? PHASE_DELETED : PHASE_RESOLVED;
     case PHASE_DELETED:
         break;
@@ -212,7 +205,6 @@ static void enter_phase(struct rule *r, struct rule_alert *a, enum phase phase,
             a->fired_at = tick->at;
         a->state = RULE_FIRING;
         a->keep_firing_since = RULE_NEVER;
-        a->resumes = false;
         break;
     case PHASE_KEPT:
         a->keep_firing_since = absent_since(a, tick);
@@ -245,10 +237,8 @@ static void mark_found(struct rule *r, const struct candidate *c, rule_time now)
         a->annotations = labels_dup(c->annotations);
     }
 
-    if (starts) {
+    if (starts)
         a->active_at = now;
-        a->resumes = now < r->resumes_until;
-    }
     a->value = c->v;
     a->found = true;
 }
@@ -285,11 +275,11 @@ static int64_t lifetime_ns(const struct rule_eval *e)
     return 4 * (interval_ms > resend_ms ? interval_ms : resend_ms) * RULE_NS_PER_MS;
 }
 
-/* Returns true if the alert has to be sent in this evaluation (A1, A4). */
+/* Returns true if the alert has to be sent in this evaluation (A1). */
 static bool needs_sending(const struct rule_alert *a, rule_time now, int64_t resend_ns)
 {
-    if (a->resumes || a->state == RULE_PENDING)
-        return a->resumes;
+    if (a->state == RULE_PENDING)
+        return false;
     return a->last_sent_at == RULE_NEVER || a->resolved_at > a->last_sent_at ||
            a->last_sent_at + resend_ns < now;
 }
@@ -313,78 +303,47 @@ static void send_due_alerts(struct rule_eval *e)
     const struct rule_env *env = e->env;
     struct rule *r = e->rule;
     rule_time now = e->tick->at;
-    size_t n = 0;
     if (!env->sink || r->active.n == 0)
         return;
 
-    struct alert_spec *specs = arena_alloc_array(&e->arena, r->active.n, sizeof *specs);
+    const bool publishes = env->sink->publish != NULL;
+    struct alert_spec *due = arena_alloc_array(&e->arena, r->active.n, sizeof *due),
+                      *all = arena_alloc_array(&e->arena, publishes ? r->active.n : 0, sizeof *all);
+    size_t due_count = 0, all_count = 0;
     struct str url = STR_EMPTY;
 
     mutex_lock(&e->group->lock);
     for (size_t i = 0; i < r->active.n; i++) {
         struct rule_alert *a = r->active.v[i];
-        if (!needs_sending(a, now, env->resend_ms * RULE_NS_PER_MS))
+        const bool is_due = needs_sending(a, now, env->resend_ms * RULE_NS_PER_MS),
+                   is_active = a->state != RULE_INACTIVE, is_pending = a->state == RULE_PENDING;
+        if (!is_due && !(publishes && is_active))
             continue;
+
         url = url.n ? url : generator_url(e);
-
-        bool resolved = a->state == RULE_INACTIVE,
-             withdrawn = a->resumes && resolved && !r->restored; /* A5 */
-        a->last_sent_at = a->resumes && (!resolved || withdrawn) ? RULE_NEVER : now;
-        a->valid_until = now + lifetime_ns(e);
-
-        specs[n++] = (struct alert_spec){
+        const struct alert_spec spec = {
             .labels = a->labels,
             .annotations = a->annotations,
             .generator_url = url,
-            .pending = a->resumes,
-            .withdrawn = withdrawn,
-            .starts_at = rule_time_to_wire(a->resumes ? a->active_at : a->fired_at),
-            .ends_at =
-                rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at)
+            .pending = is_pending,
+            .active = is_active,
+            .starts_at = rule_time_to_wire(is_pending ? a->active_at : a->fired_at),
+            .ends_at = rule_time_to_wire(is_active ? now + lifetime_ns(e) : a->resolved_at)
         };
+        if (publishes)
+            all[all_count++] = spec; /* A4 */
+        if (is_due) {
+            a->last_sent_at = now;
+            a->valid_until = now + lifetime_ns(e);
+            due[due_count++] = spec;
+        }
     }
     mutex_unlock(&e->group->lock);
 
-    if (n)
-        alert_sink_send(env->sink, specs, n);
-}
-
-/* Returns true if the sink has received the alert but not its resolution. */
-static bool is_active_at_sink(const struct rule_alert *a)
-{
-    return a->valid_until != RULE_NEVER &&
-           (a->state != RULE_INACTIVE || a->last_sent_at < a->resolved_at);
-}
-
-void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink,
-                       rule_time now)
-{
-    struct alert_spec *specs = NULL;
-    size_t n = 0, capacity = 0;
-    struct arena arena;
-    if (!sink || !sink->takes_pending)
-        return;
-
-    arena_init(&arena, ARENA_NO_LIMIT);
-    mutex_lock(&g->lock);
-    for (const struct rule *r = g->rules; r < g->rules + g->spec.rules_count; r++) {
-        for (size_t i = 0; (!only || r == only) && i < r->active.n; i++) {
-            const struct rule_alert *a = r->active.v[i];
-            if (!is_active_at_sink(a))
-                continue;
-            ARENA_RESERVE(&arena, specs, capacity, n + 1);
-            specs[n++] = (struct alert_spec){ .labels = labels_copy(&arena, a->labels),
-                                              .pending = true,
-                                              .withdrawn = true,
-                                              .starts_at = rule_time_to_wire(a->active_at),
-                                              .ends_at = rule_time_to_wire(now) };
-        }
-    }
-    mutex_unlock(&g->lock);
-
-    if (n)
-        alert_sink_send(sink, specs, n);
-    arena_deinit(&arena);
+    if (all_count)
+        env->sink->publish(env->sink->arg, all, all_count);
+    if (due_count)
+        alert_sink_send(env->sink, due, due_count);
 }
 
 /* ---- The ALERTS and ALERTS_FOR_STATE series ---- */
@@ -423,10 +382,8 @@ static bool write_alerts(struct rule_eval *e, struct err *err)
     return writer_end(&w, err);
 }
 
-/* Withdraws and deletes all alerts of the rule. */
 static void delete_all_alerts(struct rule_eval *e)
 {
-    alerting_withdraw(e->group, e->rule, e->env->sink, e->tick->at);
     mutex_lock(&e->group->lock);
     alerting_deinit(e->rule);
     mutex_unlock(&e->group->lock);
@@ -442,9 +399,6 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
     struct candidate *c = arena_alloc_array(&e->arena, found->n, sizeof *c);
     if (!build_candidates(e, found, c, err))
         return false;
-
-    if (!r->restored && e->env->sink && e->env->sink->takes_pending)
-        r->resumes_until = now + lifetime_ns(e);
 
     mutex_lock(&e->group->lock);
     for (size_t i = 0; i < found->n; i++)

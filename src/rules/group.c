@@ -291,8 +291,6 @@ static void evaluate_rule(struct rule_eval *e)
 
     if (r->failed && err.code != ERR_CANCELLED)
         rule_report(e, "Evaluating rule failed", &err, NULL);
-    if (r->failed && err.code != ERR_CANCELLED && r->spec.is_alert && !e->alerts_sent)
-        alerting_withdraw(g, r, e->env->sink, e->tick->at);
     set_health(g, r, ok ? NULL : &err);
 
     double seconds = stopwatch_seconds(watch);
@@ -331,7 +329,8 @@ struct group_eval {
     const struct rule_tick *tick;
     int64_t query_ms;
     size_t first; /* The start of the current batch in group->order. */
-    _Atomic size_t samples;
+    _Atomic size_t samples,
+        published; /* The latter counts the rules that have no alerts left to send. */
 };
 
 static void run_rule(struct group_eval *t, const struct rule_env *env, size_t i)
@@ -345,6 +344,7 @@ static void run_rule(struct group_eval *t, const struct rule_env *env, size_t i)
         return;
     evaluate_rule(&e);
     atomic_fetch_add(&t->samples, e.rule->failed ? 0 : e.samples);
+    atomic_fetch_add(&t->published, e.alerts_sent || !e.rule->spec.is_alert);
 }
 
 static void run_ordered(void *ctx, size_t i)
@@ -387,7 +387,7 @@ static void run_sequentially(struct group_eval *t)
     rule_select_cache_end(&g->reads);
 }
 
-void rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
+bool rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
                          const struct rule_tick *tick)
 {
     struct stopwatch watch = stopwatch_start();
@@ -421,6 +421,7 @@ void rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
         g->evaluations_until_restore--;
     else if (g->evaluations_until_restore && restore_alerts(g, env, tick))
         g->evaluations_until_restore = 0;
+    return t.published == g->spec.rules_count;
 }
 
 /* ---- Reloads ---- */

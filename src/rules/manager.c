@@ -12,9 +12,8 @@
  * - M1: A group and its successor are never evaluated at the same time.
  * - M2: `at` is the timestamp of the last scheduled evaluation, or of the slot before the first
  *   one. The next evaluation is at `at` + interval.
- * - M3: In a cluster, a group that stalls, for example on a hanging disk, withdraws its alerts.
- *   Otherwise its last state would override the replicas that still evaluate until the alerts
- *   expire. Afterwards the group is treated as if the process had been suspended. */
+ * - M3: In a cluster, a group whose evaluation has stalled, for example on a hanging disk, is then
+ *   treated as if the process had been suspended. */
 #include "rules/manager.h"
 
 #include "base/crypto/hash.h"
@@ -47,7 +46,6 @@ struct schedule {
 
 struct rule_manager {
     struct rule_stats *stats;
-    const struct alert_sink *sink;
     bool has_peers;
     struct schedule **v; /* The active groups, sorted by file and name. */
     size_t n;
@@ -55,12 +53,10 @@ struct rule_manager {
     size_t old_count, old_capacity;
 };
 
-struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink,
-                                      bool has_peers)
+struct rule_manager *rule_manager_new(struct rule_stats *stats, bool has_peers)
 {
     struct rule_manager *m = MEM_NEW(struct rule_manager);
     m->stats = stats;
-    m->sink = sink;
     m->has_peers = has_peers;
     return m;
 }
@@ -176,30 +172,14 @@ static bool start_retirement(struct schedule *s, rule_time now, struct rule_work
     return true;
 }
 
-static bool may_stall(const struct rule_manager *m, const struct schedule *s)
-{
-    return m->has_peers && s->working && !s->stuck && !s->retired;
-}
-
-/* Withdraws the alerts of a group once its evaluation has stalled (M3). */
-static void withdraw_if_stalled(const struct rule_manager *m, struct schedule *s, rule_time now)
-{
-    if (may_stall(m, s) && now >= s->stuck_at) {
-        s->stuck = true;
-        alerting_withdraw(s->group, NULL, m->sink, now);
-    }
-}
-
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out)
 {
     for (size_t i = 0; i < m->n; i++) {
-        withdraw_if_stalled(m, m->v[i], now);
         if (start_evaluation(m->v[i], m->has_peers, now, out))
             return true;
     }
 
     for (size_t i = 0; i < m->old_count; i++) {
-        withdraw_if_stalled(m, m->old[i], now);
         if (start_retirement(m->old[i], now, out))
             return true;
     }
@@ -213,16 +193,12 @@ rule_time rule_manager_deadline(const struct rule_manager *m)
         const struct schedule *s = m->v[i];
         if (!s->working && !s->waits && s->at + interval_ns(s) < first)
             first = s->at + interval_ns(s);
-        if (may_stall(m, s) && s->stuck_at < first)
-            first = s->stuck_at;
     }
 
     for (size_t i = 0; i < m->old_count; i++) {
         const struct schedule *s = m->old[i];
         if (!s->working && s->removed_at + 2 * interval_ns(s) < first)
             first = s->removed_at + 2 * interval_ns(s);
-        if (may_stall(m, s) && s->stuck_at < first)
-            first = s->stuck_at;
     }
     return first;
 }
@@ -240,13 +216,11 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-/* Moves the state of `old` to its successor s, and withdraws the alerts that s did not inherit. */
-static void hand_over(const struct rule_manager *m, struct schedule *old, struct schedule *s,
-                      rule_time now)
+/* Moves the state of `old` to its successor s. */
+static void hand_over(struct schedule *old, struct schedule *s, rule_time now)
 {
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
-    alerting_withdraw(old->group, NULL, m->sink, now);
     if (old->stuck)
         s->skip_until = now + RULE_NS_PER_SECOND;
     s->waits = false;
@@ -277,7 +251,7 @@ static struct schedule *replace(struct rule_manager *m, struct schedule *old, st
         s->waits = true;
         keep_old(m, old);
     } else {
-        hand_over(m, old, s, now);
+        hand_over(old, s, now);
         schedule_free(old);
     }
     return s;
@@ -287,8 +261,6 @@ static void remove_group(struct rule_manager *m, struct schedule *s, rule_time n
 {
     s->removed = true;
     s->removed_at = now;
-    if (!s->working)
-        alerting_withdraw(s->group, NULL, m->sink, now);
     keep_old(m, s);
 }
 
@@ -385,6 +357,7 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
         if (m->v[i]->group == g) {
             ASSERT(m->v[i]->working);
             m->v[i]->working = false;
+            m->v[i]->stuck = m->has_peers && now >= m->v[i]->stuck_at;
             m->v[i]->behind = now - m->v[i]->at >= interval_ns(m->v[i]);
             return;
         }
@@ -397,10 +370,10 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
 
         ASSERT(s->working);
         s->working = false;
+        s->stuck = m->has_peers && now >= s->stuck_at;
         if (s->successor) {
-            hand_over(m, s, s->successor, now);
+            hand_over(s, s->successor, now);
         } else if (!s->retired) {
-            alerting_withdraw(s->group, NULL, m->sink, now);
             forget_metrics(m, g);
         }
 

@@ -27,16 +27,14 @@ rule_time rule_tick_before(const struct rule_group_spec *g, rule_time now);
 
 struct rule_manager;
 
-/* Creates a manager. `stats` and `sink` may be NULL and must outlive it. The sink is called on the
- * manager's thread to withdraw the alerts of removed rules and stalled groups.
+/* Creates a manager. `stats` may be NULL and must outlive it.
  *
  * Set has_peers in a cluster. A group that missed an evaluation while the process was suspended
  * then skips the evaluations of the next second too. After startup, groups likewise wait until the
  * first scrapes have probably finished. Otherwise they would see only old samples and fire alerts
  * that the peers have already resolved. For the same reason, the suspended time counts toward
  * keep_firing_for. */
-struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink,
-                                      bool has_peers);
+struct rule_manager *rule_manager_new(struct rule_stats *stats, bool has_peers);
 
 /* Frees the manager. No work may be in progress. Accepts NULL. */
 void rule_manager_free(struct rule_manager *m);

@@ -251,7 +251,6 @@ static void restore_firing(struct rule_eval *e, const struct stored_state *s,
     }
 
     a->state = RULE_FIRING;
-    a->resumes = false;
     a->active_at = s->active_at;
     a->fired_at = s->active_at + for_ns;
     mutex_unlock(&e->group->lock);

@@ -167,8 +167,9 @@ struct rule_group *rule_group_retain(struct rule_group *g);
 void rule_group_release(struct rule_group *g);
 
 /* Evaluates all rules of the group. A rule that fails writes nothing. Its error is passed to the
- * report callback and is available in rule_view. */
-void rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
+ * report callback and is available in rule_view. Returns true if every alerting rule has passed
+ * its alerts to the sink, so that those are the whole active set of the group. */
+bool rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
                          const struct rule_tick *tick);
 
 /* Returns true if the groups have the same file, name, settings and rules, so that a reload can
@@ -210,11 +211,7 @@ struct rule_alert {
     rule_time active_at, fired_at, resolved_at, keep_firing_since;
     rule_time last_sent_at, valid_until;
     uint64_t key; /* The hash of the labels. */
-
-    /* The alert became pending soon after startup, so it may have been firing before the restart.
-     */
-    bool resumes;
-    bool found; /* Private. The running evaluation has returned this label set. */
+    bool found;   /* Private. The running evaluation has returned this label set. */
 };
 struct rule_view {
     bool is_alert;

@@ -86,8 +86,6 @@ struct rule {
         *annotation_texts;
     struct written_series written;
 
-    /* Alerts that were sent before the restart may be valid until this time. */
-    rule_time resumes_until;
     bool restored; /* Alert states were restored, so the ALERTS series may be written. */
     bool failed;   /* The last evaluation failed, so the set of active alerts is unknown. */
 
@@ -206,11 +204,6 @@ MUST_CHECK bool alerting_evaluate(struct rule_eval *e, const struct rule_element
 /* Moves the alerts and the restore state to a rule that has no alerts yet. */
 void alerting_inherit(struct rule *to, struct rule *from);
 
-/* Withdraws the alerts of a removed or stalled group, or only those of the failed rule `only` if it
- * is not NULL. As in Prometheus, this does not resolve them, but they no longer prevent the rules
- * of other replicas from resolving them. May be called on any thread. */
-void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink,
-                       rule_time now);
 void alerting_deinit(struct rule *r);
 
 /* Returns the most advanced state among the alerts, or RULE_UNKNOWN before the first evaluation. */

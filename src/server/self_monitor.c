@@ -87,11 +87,11 @@ static void request_done(struct api_op *op)
     atomic_store(&m->is_sending, false);
 }
 
-/* Submits the first n alerts as the complete result of one evaluation. */
+/* Submits the first n alerts as those of this replica. */
 static void submit(struct self_monitor *m, struct wire_time now, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        m->specs[i].source = alertmanager_source(m->o.alerts);
+        m->specs[i].group = ALERT_GROUP_BUILTIN;
 
     m->request = (struct api_op){ .type = API_PUT_ALERTS,
                                   .done = request_done,

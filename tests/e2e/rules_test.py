@@ -148,7 +148,8 @@ def test_replica_without_data_does_not_resolve_peers_alert():
     wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
-def test_departed_replica_stops_firing_alert_it_posted_by_http():
+def test_departed_replica_delays_resolution_only_until_its_reports_expire():
+    """The replica is the source of two records, because it also posts its alerts over HTTP."""
     sink, gossip = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, gossip)
@@ -158,7 +159,6 @@ def test_departed_replica_stops_firing_alert_it_posted_by_http():
         [*flags, f"--cluster.peer={gossip}"],
         f"127.0.0.1:{free_port()}",
         notifies=stays,
-        resend="1m",
     )
     wait_for(
         "whom to tell",

@@ -1,5 +1,5 @@
-/* Fuzzes alert records and snapshots. A record that parses must encode to the same bytes and be
- * accepted by the store. */
+/* Fuzzes alert records and snapshots. The records of one input are merged into one store. Whatever
+ * the store then writes must parse again, and merging it must change nothing. */
 #include "alert/record.h"
 
 #include <stdlib.h>
@@ -10,43 +10,55 @@ static void require(bool ok)
         abort();
 }
 
-static void check_record(struct str bytes)
+static const struct wire_time now = { 1767225600, 0 };
+
+static void check_written(struct arena *a, struct alert_store *st, struct alert_slot *s)
+{
+    struct buf written = { 0 };
+    struct str record;
+    alert_record_write(&written, s->fp, s->sources, ALERT_WRITE_ALL);
+    for (struct str rest = buf_view(&written); alert_snapshot_next(&rest, &record);) {
+        struct alert_record r;
+        struct err err;
+        require(alert_record_parse(a, record, &r, &err) && r.update.fp == s->fp);
+        require(alert_store_merge(st, now, &r.update, ALERT_FROM_PEER, &s) == ALERT_OLDER);
+    }
+    buf_deinit(&written);
+}
+
+static void check_record(struct alert_store *st, struct str bytes, enum alert_origin origin)
 {
     struct arena a;
     struct alert_record r;
     struct err err;
+    struct alert_slot *s = NULL;
     arena_init(&a, ARENA_NO_LIMIT);
     if (alert_record_parse(&a, bytes, &r, &err)) {
-        struct alert_store_options o = { 0 };
-        struct alert_store *st = alert_store_new(&o);
-        struct alert_slot *s;
-        struct wire_time now = { 1767225600, 0 };
-        if (r.kind == ALERT_RECORD_WHOLE) {
-            require(alert_store_merge(st, now, &r.alert, &s) == ALERT_NEW);
-            struct buf once = { 0 };
-            struct alert_record again;
-            alert_record_write(&once, s);
-            require(alert_record_parse(&a, buf_view(&once), &again, &err));
-            require(labels_eq(again.alert.labels, r.alert.labels));
-            require(wire_time_cmp(again.alert.ends_at, r.alert.ends_at) == 0);
-            buf_deinit(&once);
+        if (r.kind == ALERT_RECORD_WHOLE || r.kind == ALERT_RECORD_SOURCES)
+            (void)alert_store_merge(st, now, &r.update, origin, &s);
+        if (s) {
+            (void)alert_sources_hash(s->sources, now);
+            check_written(&a, st, s);
         }
-        for (size_t i = 0; i < alert_times_count(&r); i++) {
-            struct alert_times t = alert_times_at(&r, i);
-            alert_store_merge_times(st, now, t.fp, t.ends_at, t.updated_at, &s);
-        }
-        alert_store_free(st);
+        for (size_t i = 0; i < alert_times_count(&r); i++)
+            (void)alert_times_at(&r, i);
     }
     arena_deinit(&a);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
     struct str bytes = { (const char *)data, size }, records, record;
     struct err err;
-    check_record(bytes);
-    if (alert_snapshot_open(bytes, &records, &err))
-        while (alert_snapshot_next(&records, &record))
-            check_record(record);
+    check_record(st, bytes, ALERT_FROM_DISK);
+
+    /* The input is a snapshot, or else a message from a peer. */
+    bool is_snapshot = alert_snapshot_open(bytes, &records, &err);
+    for (records = is_snapshot ? records : bytes; alert_snapshot_next(&records, &record);) {
+        check_record(st, record, is_snapshot ? ALERT_FROM_DISK : ALERT_FROM_PEER);
+        (void)alert_store_gc(st, ALERT_GC_ALL, now, &(uint32_t){ 0 }, SIZE_MAX);
+    }
+    alert_store_free(st);
     return 0;
 }

@@ -17,18 +17,19 @@ static void bucket_list(void *arg, wall_ms now, unsigned bucket,
                         void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     (void)arg;
-    visit(visit_arg, (struct alert_sync_entry){ (uint64_t)bucket << 56, now + 1000, now });
+    visit(visit_arg, (struct alert_sync_entry){ (uint64_t)bucket << 56, now + 1000, 1 });
 }
 static void expiring(void *arg, wall_ms now, wall_ms before, size_t max,
                      void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     (void)arg;
     (void)max;
-    visit(visit_arg, (struct alert_sync_entry){ 77, before, now });
+    visit(visit_arg, (struct alert_sync_entry){ 77, before, (uint64_t)now });
 }
-static bool lookup(void *arg, uint64_t fp, struct alert_sync_entry *e)
+static bool lookup(void *arg, wall_ms now, uint64_t fp, struct alert_sync_entry *e)
 {
     (void)arg;
+    (void)now;
     *e = (struct alert_sync_entry){ fp, (wall_ms)(fp >> 8), 5 };
     return fp % 2 == 0;
 }
@@ -48,7 +49,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct alert_sync_config config = { .name = STR("me"),
                                         .seed = 1,
                                         .store = { NULL, bucket_hashes, bucket_list, expiring,
-                                                   lookup, encode } };
+                                                   lookup, NULL, encode } };
     struct alert_sync *s = alert_sync_new(&config, &stats);
     struct alert_sync_event ev = { .kind = ALERT_SYNC_PEER_UP, .name = STR("you") };
     mono_ms now = { 0 };
@@ -58,7 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct buf bytes = { 0 };
         if (n > size - at - 3)
             n = size - at - 3;
-        buf_append(&bytes, "\1\3you\0\0\0\0", 9);
+        buf_append(&bytes, "\2\3you\0\0\0\0", 9);
         buf_append(&bytes, data + at + 3, n);
         ev = (struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE,
                                         .key = str_c(keys[data[at] % 4]),

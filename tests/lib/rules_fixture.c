@@ -26,10 +26,12 @@ struct rule_list *given_rules(void)
     return l;
 }
 
-void given_rules_evaluate(const struct rule_list *l, const struct rule_env *w, int64_t at_ms)
+bool given_rules_evaluate(const struct rule_list *l, const struct rule_env *w, int64_t at_ms)
 {
+    const struct rule_tick tick = { .at = at_ms * RULE_NS_PER_MS,
+                                    .now = (at_ms + 7) * RULE_NS_PER_MS };
+    bool complete = true;
     for (size_t i = 0; i < l->n; i++)
-        rule_group_evaluate(l->v[i], w,
-                            &(struct rule_tick){ .at = at_ms * RULE_NS_PER_MS,
-                                                 .now = (at_ms + 7) * RULE_NS_PER_MS });
+        complete = rule_group_evaluate(l->v[i], w, &tick) && complete;
+    return complete;
 }

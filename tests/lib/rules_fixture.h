@@ -9,7 +9,8 @@
  * list. An invalid file fails the test. */
 struct rule_list *given_rules(void);
 
-/* Evaluates every group for the timestamp at_ms, with a clock that reads 7 ms later. */
-void given_rules_evaluate(const struct rule_list *l, const struct rule_env *w, int64_t at_ms);
+/* Evaluates every group for the timestamp at_ms, with a clock that reads 7 ms later. Returns true
+ * if rule_group_evaluate() did for all of them. */
+bool given_rules_evaluate(const struct rule_list *l, const struct rule_env *w, int64_t at_ms);
 
 #endif

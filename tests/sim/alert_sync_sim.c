@@ -25,6 +25,12 @@
 #define EPOCH     1700000000000
 #define RECORD    24
 
+/* An alert with one record. */
+struct stored {
+    uint64_t fp;
+    wall_ms ends_at, updated_at;
+};
+
 struct side {
     struct alert_sync *sync;
     struct alert_sync_out out;
@@ -48,54 +54,69 @@ static wall_ms wall_now(void)
 {
     return EPOCH + gossip_sim_now(world);
 }
-static bool resolved(const struct alert_sync_entry *e)
+static bool resolved(const struct stored *e)
 {
     return e->ends_at <= wall_now();
 }
 
 /* ---- Alert store ---- */
 
+static struct alert_sync_entry entry_of(const struct stored *e)
+{
+    bool recent = e->ends_at > wall_now() - ALERT_RECENT_MS;
+    return (struct alert_sync_entry){ e->fp, e->ends_at, !recent ? 0 : resolved(e) ? 2 : 1 };
+}
+
 static void bucket_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS])
 {
     struct side *s = arg;
-    struct alert_sync_entry *e;
+    struct stored *e;
     for (size_t at = 0; (e = map64_next(&s->alerts, &at)) != NULL;)
         if (e->ends_at > now - 4 * ALERT_SYNC_INTERVAL_MS)
-            out[e->fp >> 56] ^= alert_sync_mix(e->fp, e->ends_at <= now);
+            out[e->fp >> 56] ^= alert_sync_mix(e->fp, entry_of(e).hash);
 }
 static void bucket_list(void *arg, wall_ms now, unsigned bucket,
                         void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct side *s = arg;
-    struct alert_sync_entry *e;
+    struct stored *e;
     (void)now;
     for (size_t at = 0; (e = map64_next(&s->alerts, &at)) != NULL;)
         if (e->fp >> 56 == bucket)
-            visit(visit_arg, *e);
+            visit(visit_arg, entry_of(e));
 }
 static void expiring(void *arg, wall_ms now, wall_ms before, size_t max,
                      void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct side *s = arg;
-    struct alert_sync_entry *e;
+    struct stored *e;
     size_t n = 0;
     for (size_t at = 0; (e = map64_next(&s->alerts, &at)) != NULL && n < max;)
         if (e->ends_at > now && e->ends_at <= before) {
-            visit(visit_arg, *e);
+            visit(visit_arg, entry_of(e));
             n++;
         }
 }
-static bool lookup(void *arg, uint64_t fp, struct alert_sync_entry *out)
+static bool lookup(void *arg, uint64_t fp, struct stored *out)
 {
     struct side *s = arg;
-    struct alert_sync_entry *e = map64_get(&s->alerts, fp);
+    struct stored *e = map64_get(&s->alerts, fp);
     if (e)
         *out = *e;
     return e != NULL;
 }
+static bool lookup_entry(void *arg, wall_ms t, uint64_t fp, struct alert_sync_entry *out)
+{
+    struct stored e;
+    (void)t;
+    if (!lookup(arg, fp, &e))
+        return false;
+    *out = entry_of(&e);
+    return true;
+}
 static bool encode(void *arg, uint64_t fp, struct buf *out)
 {
-    struct alert_sync_entry e;
+    struct stored e;
     if (!lookup(arg, fp, &e))
         return false;
     buf_le64(out, e.fp);
@@ -106,12 +127,12 @@ static bool encode(void *arg, uint64_t fp, struct buf *out)
 
 /* Merges an entry into replica i. Returns true if the alert is new or changed between firing and
  * resolved. */
-static bool merge(size_t i, struct alert_sync_entry in)
+static bool merge(size_t i, struct stored in)
 {
-    struct alert_sync_entry *e = map64_get(&sides[i].alerts, in.fp);
+    struct stored *e = map64_get(&sides[i].alerts, in.fp);
     bool news = !e || resolved(e) != (in.ends_at <= wall_now());
     if (!e) {
-        e = MEM_NEW(struct alert_sync_entry);
+        e = MEM_NEW(struct stored);
         map64_put(&sides[i].alerts, in.fp, e);
     } else if (e->updated_at >= in.updated_at) {
         return false;
@@ -122,7 +143,7 @@ static bool merge(size_t i, struct alert_sync_entry in)
 
 static void forget_all(size_t i)
 {
-    struct alert_sync_entry *e;
+    struct stored *e;
     for (size_t at = 0; (e = map64_next(&sides[i].alerts, &at)) != NULL;)
         mem_free(e);
     map64_deinit(&sides[i].alerts);
@@ -155,9 +176,9 @@ static void on_deliver(void *arg, struct gossip_sim *w, size_t i, struct str key
         sync_step(i, &ev);
     } else if (str_eq(key, STR(ALERT_SYNC_RECORDS))) {
         for (size_t at = 0; at + RECORD <= bytes.n; at += RECORD)
-            (void)merge(i, (struct alert_sync_entry){ get_le64(bytes.p + at),
-                                                      (wall_ms)get_le64(bytes.p + at + 8),
-                                                      (wall_ms)get_le64(bytes.p + at + 16) });
+            (void)merge(i, (struct stored){ get_le64(bytes.p + at),
+                                            (wall_ms)get_le64(bytes.p + at + 8),
+                                            (wall_ms)get_le64(bytes.p + at + 16) });
     }
 }
 
@@ -179,7 +200,7 @@ static void on_member(void *arg, struct gossip_sim *w, size_t i, const struct go
         struct alert_sync_config config = { .name = gossip_sim_name(world, i),
                                             .seed = rng_u64(gossip_sim_rng(world)),
                                             .store = { &sides[i], bucket_hashes, bucket_list,
-                                                       expiring, lookup, encode } };
+                                                       expiring, lookup_entry, NULL, encode } };
         sides[i].sync = alert_sync_new(&config, &sides[i].stats);
     }
     if (e->is_self || !e->tocsin)
@@ -205,7 +226,7 @@ static void send_alert(struct source *s, bool firing)
 {
     if (!gossip_sim_is_up(world, s->node))
         return;
-    struct alert_sync_entry e = { s->fp, wall_now() + (firing ? LASTS : 0), wall_now() };
+    struct stored e = { s->fp, wall_now() + (firing ? LASTS : 0), wall_now() };
     if (!merge(s->node, e))
         return;
     struct buf record = { 0 };
@@ -268,7 +289,7 @@ static bool agree(void)
     for (size_t k = 0; k < ALERTS; k++) {
         int seen = -1;
         for (size_t i = 0; i < nodes; i++) {
-            struct alert_sync_entry e;
+            struct stored e;
             if (!gossip_sim_is_up(world, i))
                 continue;
             int firing = lookup(&sides[i], sources[k].fp, &e) && !resolved(&e);
@@ -300,7 +321,7 @@ static const char *check(void)
             for (size_t i = 0;
                  sources[k].active && t > RESEND_MS + 2 * ALERT_SYNC_INTERVAL_MS && i < nodes;
                  i++) {
-                struct alert_sync_entry e;
+                struct stored e;
                 if (!lookup(&sides[i], sources[k].fp, &e) || resolved(&e))
                     return "an alert that is still sent has lapsed";
             }

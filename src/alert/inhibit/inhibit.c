@@ -282,15 +282,9 @@ static const struct alert_slot *first_source(struct inhibitor *in, const struct 
     for (struct source_link *link = map64_get(lists, key), *next; link; link = next) {
         next = link->next;
         in->steps += LOOKUP_STEPS;
-        enum alert_state state = alert_slot_state(link->slot, now);
-
-        /* An unconfirmed source may have resolved, so it inhibits only alerts that started before
-         * it expired. If only its resolution is withheld, it inhibits nothing. */
-        if (state == ALERT_RESOLVED)
+        if (alert_slot_state(link->slot, now) == ALERT_RESOLVED)
             link_remove(link); /* I2 */
-        else if (state == ALERT_FIRING ||
-                 (link->slot->unconfirmed &&
-                  wire_time_cmp(target->value->starts_at, link->slot->ends_at) <= 0))
+        else if (alert_store_may_inhibit(in->alerts, now, link->slot, target))
             return link->slot;
     }
     return NULL;

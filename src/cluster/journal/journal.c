@@ -167,13 +167,23 @@ static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
     uint8_t type;
     bool ok = true;
     while (ok && (read_frame(rest, &type, &payload) || skip_frame(&rest, &type, &payload))) {
-        ok = replay(arg, type, payload, err);
-        stats->records += ok;
+        if (type != JOURNAL_VERSION_TYPE) {
+            ok = replay(arg, type, payload, err);
+            stats->records += ok;
+        }
         stats->bytes += FRAME_HEADER_BYTES + payload.n;
         rest = str_from(rest, FRAME_HEADER_BYTES + payload.n);
     }
     *good = bytes.n - rest.n;
     return ok;
+}
+
+static unsigned segment_version(struct str bytes)
+{
+    struct str payload;
+    uint8_t type;
+    bool has_version = read_frame(bytes, &type, &payload) && type == JOURNAL_VERSION_TYPE;
+    return has_version && payload.n ? (uint8_t)payload.p[0] : 1;
 }
 
 static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *replay, void *arg,
@@ -191,7 +201,10 @@ static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *
     bool own = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE, &f, &(struct err){ 0 });
     bool ok = own || fs->open(fs, buf_view(&path), FS_READ, &f, err);
     bool mapped = ok && fs->map(fs, f, &map, err);
-    ok = mapped && replay_bytes(str_of((const char *)map.p, map.n), replay, arg, stats, &good, err);
+    const struct str bytes = str_of((const char *)map.p, map.n);
+    if (mapped && j->options.begin_segment)
+        j->options.begin_segment(arg, buf_view(&path), bytes, segment_version(bytes));
+    ok = mapped && replay_bytes(bytes, replay, arg, stats, &good, err);
 
     ASSERT(stats->bytes - bytes_before <= good && good <= map.n);
     stats->lost_bytes += map.n - (stats->bytes - bytes_before);
@@ -317,6 +330,14 @@ static struct pending *pending_tail(struct journal *j)
     return p;
 }
 
+static void write_frame(struct buf *out, uint8_t type, struct str payload)
+{
+    buf_le32(out, u32_from_size(payload.n));
+    buf_le32(out, crc32c(crc32c(0, &type, 1), payload.p, payload.n));
+    buf_byte(out, (char)type);
+    buf_str(out, payload);
+}
+
 static bool buffer_record(struct journal *j, bool proposed, uint8_t type, struct str payload,
                           uint64_t *ticket, struct err *err)
 {
@@ -333,12 +354,7 @@ static bool buffer_record(struct journal *j, bool proposed, uint8_t type, struct
         journal_rotate(j);
 
     struct pending *p = pending_tail(j);
-    struct buf *out = proposed ? &p->proposed : &p->appended;
-    uint32_t crc = crc32c(crc32c(0, &type, 1), payload.p, payload.n);
-    buf_le32(out, u32_from_size(payload.n));
-    buf_le32(out, crc);
-    buf_byte(out, (char)type);
-    buf_str(out, payload);
+    write_frame(proposed ? &p->proposed : &p->appended, type, payload);
 
     p->last = ++j->ticket;
     j->segment_bytes += frame_bytes;
@@ -595,8 +611,17 @@ static bool write_bytes(struct journal *j, struct journal_batch *batch, bool syn
 
     ASSERT(j->file_segment == batch->segment && !j->torn); /* J3 */
     j->torn = j->unsynced = true; /* The tail counts as torn until the write has succeeded. */
-    bool ok = fs->write(fs, j->file, j->good_bytes, batch->bytes.p, batch->bytes.n, err) &&
+
+    /* The first batch of a segment is written together with the version. */
+    struct buf first = { 0 };
+    if (j->good_bytes == 0 && j->options.version) {
+        write_frame(&first, JOURNAL_VERSION_TYPE, str_of((const char *)&j->options.version, 1));
+        buf_str(&first, buf_view(&batch->bytes));
+    }
+    const struct str bytes = buf_view(first.n ? &first : &batch->bytes);
+    bool ok = fs->write(fs, j->file, j->good_bytes, bytes.p, bytes.n, err) &&
               (!sync || sync_all(j, err)) && mark_written(batch, err);
+    buf_deinit(&first);
     if (!ok) {
         struct err ignored; /* Truncate now if possible, and otherwise before the next write. */
         j->unsynced = true; /* The truncation must be durable too. */
@@ -607,7 +632,7 @@ static bool write_bytes(struct journal *j, struct journal_batch *batch, bool syn
 
     ASSERT(!sync || (!j->unsynced && !j->dir_unsynced)); /* J4 */
     j->torn = false;
-    j->good_bytes += batch->bytes.n;
+    j->good_bytes += bytes.n;
     return true;
 }
 

@@ -4,7 +4,8 @@
  *      frame = u32 length | u32 crc32c | u8 type | payload
  *
  * Integers are little-endian. The length counts the payload, and the checksum covers the type and
- * the payload.
+ * the payload. A segment starts with a frame of type JOURNAL_VERSION_TYPE, whose payload is one byte
+ * for the format version. A segment without that frame has version 1.
  *
  * Two threads share a journal. The owner thread appends records to a buffer and the disk thread
  * writes them, so a slow disk never blocks the owner:
@@ -46,6 +47,7 @@
 #include <stdint.h>
 
 #define JOURNAL_RECORD_BYTES_MAX (64u << 20)
+#define JOURNAL_VERSION_TYPE     255
 
 struct journal;
 
@@ -54,6 +56,11 @@ struct journal_options {
     uint64_t segment_bytes_max; /* The size at which a new segment starts, or 0 for 64 MiB. */
     size_t reserve_bytes;       /* The size of the reserve, or 0 for none. */
     uint8_t reserve_type;       /* The type of the records that may use it. */
+    uint8_t version;            /* The format version of new segments, or 0 to write none. */
+
+    /* Receives each segment before its records are replayed, with the argument of the replay
+     * callback. The strings are valid only during the call. May be NULL. */
+    void (*begin_segment)(void *arg, struct str path, struct str bytes, unsigned version);
 };
 
 struct journal_stats { /* Statistics of the replay. */

@@ -279,9 +279,9 @@ static bool resolution_is_logged(const struct logged_resolutions *logged,
  * resolution.
  *
  * A replica that was away may have received a later resend than its peers, or may have missed the
- * resolution if alerts are not replicated. Rule evaluators resend alerts that still fire, so the
+ * resolution if alerts are not replicated. Senders resend alerts that still fire, so the
  * caller waits for the next resend instead of notifying. This does not apply in three cases:
- * - The sender is not a rule evaluator and may send the alert only once.
+ * - The alert was received since startup from a sender that may send it only once.
  * - The alert was received since startup and is too young to have expired, so it is firing again.
  * - The entry's timestamp is in the future, so no resend could be newer. */
 static bool is_stale_firing(const struct stage_call *c, const struct logged_resolutions *logged,
@@ -292,8 +292,9 @@ static bool is_stale_firing(const struct stage_call *c, const struct logged_reso
 
     int64_t lasts_ms = wire_time_to_ms(s->ends_at) - wire_time_to_ms(s->updated_at);
     bool young = wire_time_to_ms(logged->at) - wire_time_to_ms(s->value->starts_at) < lasts_ms;
-    return (!young || alert_store_predates_restart(c->nt->alerts, s)) &&
-           resolution_is_logged(logged, s) && alert_source_of_url(s->value->schema->generator_url);
+    return resolution_is_logged(logged, s) &&
+           (alert_store_predates_restart(c->nt->alerts, s) ||
+            (!young && alert_source_of_url(s->value->schema->generator_url)));
 }
 
 /* Returns true if alert i was resolved at the flush but has fired again before the first attempt.

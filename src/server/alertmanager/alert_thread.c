@@ -379,16 +379,6 @@ void alert_thread_post(struct alert_thread *t, struct replica_message *message)
     (void)post_event(t, (struct replica_event){ .kind = REPLICA_MESSAGE, .message = message });
 }
 
-void alert_thread_rules_down(struct alert_thread *t)
-{
-    (void)post_event(t, (struct replica_event){ .kind = REPLICA_RULES_DOWN });
-}
-
-void alert_thread_rules_up(struct alert_thread *t)
-{
-    (void)post_event(t, (struct replica_event){ .kind = REPLICA_RULES_UP });
-}
-
 struct replica *alert_thread_replica(const struct alert_thread *t)
 {
     return t->replica;
@@ -469,7 +459,6 @@ static struct replica *create_replica(struct alert_thread *t)
         .engine = k,
         .name = t->gossip ? gossip_thread_name(t->gossip) : STR_EMPTY,
         .version = STR(TOCSIN_VERSION),
-        .external_url = t->process->external_url,
         .extensions = t->gossip && gossip_thread_has_extensions(t->gossip),
         .seed = t->process->seed,
         .missing_ms = flags->cluster_reconnect_timeout_ns / ms,

@@ -47,10 +47,6 @@ void alert_thread_results_end(struct alert_thread *t);
 /* Passes a message from the gossip side to the replica, and takes ownership of it. */
 void alert_thread_post(struct alert_thread *t, struct replica_message *message);
 
-/* Send REPLICA_RULES_DOWN and REPLICA_RULES_UP. */
-void alert_thread_rules_down(struct alert_thread *t);
-void alert_thread_rules_up(struct alert_thread *t);
-
 /* Returns the replica, for the functions of replica.h that may be called on any thread. */
 struct replica *alert_thread_replica(const struct alert_thread *t);
 

@@ -194,21 +194,6 @@ uint64_t alertmanager_alerts_rejected(struct alertmanager *am)
     return alert_thread_alerts_rejected(am->alerts);
 }
 
-uint64_t alertmanager_source(const struct alertmanager *am)
-{
-    return replica_source(alert_thread_replica(am->alerts));
-}
-
-void alertmanager_withhold_rule_resolutions(struct alertmanager *am)
-{
-    alert_thread_rules_down(am->alerts);
-}
-
-void alertmanager_release_rule_resolutions(struct alertmanager *am)
-{
-    alert_thread_rules_up(am->alerts);
-}
-
 void alertmanager_quiesce(struct alertmanager *am, int64_t drain_ms)
 {
     if (!am || !am->alerts)

@@ -34,14 +34,6 @@ uint64_t alertmanager_alerts_rejected(struct alertmanager *am);
  * every few seconds. It never blocks and may be called on any thread. */
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am);
 
-/* Returns the alert source ID of this node's rules (see alert/store.h). It may be called on any thread. */
-uint64_t alertmanager_source(const struct alertmanager *am);
-
-/* Withhold the resolved notifications of the current rule alerts if they expire, because the rules are not
- * being evaluated, and end that again. Both may be called on any thread. */
-void alertmanager_withhold_rule_resolutions(struct alertmanager *am);
-void alertmanager_release_rule_resolutions(struct alertmanager *am);
-
 /* Provides the route labels that the API reports for a group; see api.h. */
 struct labels alertmanager_route_labels(void *arg, struct arena *a, const struct dispatch_view *v,
                                         const struct dispatch_group_row *g);

@@ -43,6 +43,7 @@ static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_r
                                         .user = q,
                                         .specs = q->specs,
                                         .specs_count = q->specs_count,
+                                        .publication = q->publication,
                                         .silence = &q->silence_spec,
                                         .id = q->id,
                                         .id_out = q->id_out,

@@ -96,6 +96,7 @@ struct api_op {
     /* Inputs. */
     const struct alert_spec *specs;
     size_t specs_count;
+    const struct alert_publication *publication; /* Set if specs come from a local rule group. */
     struct str id;
     struct silence_spec silence_spec;
 

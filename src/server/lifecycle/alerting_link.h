@@ -11,13 +11,15 @@
 struct alerting_link {
     void *arg;
 
-    /* Adds alerts to the current evaluation of a rule group. `group` is a hash of the group's file
-     * and name. It is 0 for alerts that are withdrawn outside an evaluation, which are sent at once.
-     */
+    /* Adds alerts to the current evaluation of a rule group. See alert_spec.group. */
     void (*publish)(void *arg, uint64_t group, const struct alert_spec *alerts, size_t n);
 
-    /* Ends the current evaluation of a rule group and sends its alerts. */
-    void (*evaluated)(void *arg, uint64_t group);
+    /* Ends the current evaluation of a rule group and sends its alerts. `complete` means that they are
+     * the whole active set, because no alerting rule has failed. */
+    void (*evaluated)(void *arg, uint64_t group, bool complete);
+
+    /* Reports all rule groups of the configuration. */
+    void (*set_groups)(void *arg, const uint64_t *groups, size_t n);
 
     /* Broadcasts a message to the other replicas by gossip. */
     void (*broadcast)(void *arg, struct str key, struct str bytes);

@@ -115,7 +115,8 @@ static struct labels drop_replica_labels(struct arena *a, struct labels ls, stru
     return (struct labels){ v, n };
 }
 
-/* Relabels a batch of a rule group and passes it to both destinations. */
+/* Relabels a batch and passes it to the Alertmanager component, or to the
+ * configured Alertmanagers if group is 0. */
 static void route_batch(struct alert_delivery *d, uint64_t group, const struct alert_spec *alerts,
                         size_t n)
 {
@@ -129,6 +130,11 @@ static void route_batch(struct alert_delivery *d, uint64_t group, const struct a
         return;
 
     const struct alerting_config *alerting = &c->prometheus.alerting;
+    if (group == 0 && alerting->alertmanagers_count == 0) {
+        config_release(c);
+        return;
+    }
+
     arena_init_recycled(&a, ARENA_NO_LIMIT);
     struct alert_spec *relabeled = arena_alloc_array(&a, n, sizeof *relabeled);
     size_t kept = 0;
@@ -144,23 +150,16 @@ static void route_batch(struct alert_delivery *d, uint64_t group, const struct a
         kept++;
     }
 
-    struct alert_spec *local = relabeled;
-    size_t local_count = kept;
-    if (self) {
-        local = arena_alloc_array(&a, kept, sizeof *local);
-        local_count = notifier_relabel(self->alert_relabel, self->alert_relabel_count,
-                                       (struct labels){ 0 }, &a, relabeled, kept, local);
+    if (group && self) {
+        struct alert_spec *local = arena_alloc_array(&a, kept, sizeof *local);
+        kept = notifier_relabel(self->alert_relabel, self->alert_relabel_count,
+                                (struct labels){ 0 }, &a, relabeled, kept, local);
+        relabeled = local;
     }
-    if (local_count && link)
-        link->publish(link->arg, group, local, local_count);
-
-    /* Pending alerts are for the local dispatcher only. */
-    size_t others = 0;
-    for (size_t i = 0; alerting->alertmanagers_count && i < kept; i++)
-        if (!relabeled[i].pending)
-            relabeled[others++] = relabeled[i];
-    if (others)
-        to_notifier(d, relabeled, others);
+    if (kept && group)
+        link->publish(link->arg, group, relabeled, kept);
+    else if (kept)
+        to_notifier(d, relabeled, kept);
 
     arena_deinit(&a);
     config_release(c);
@@ -176,27 +175,55 @@ const struct alert_sink *alert_delivery_sink(struct alert_delivery *d)
     return &d->sink;
 }
 
-static void receive_of_evaluation(void *arg, const struct alert_spec *alerts, size_t n)
+static void send_of_evaluation(void *arg, const struct alert_spec *alerts, size_t n)
+{
+    const struct alert_evaluation *e = arg;
+    route_batch(e->delivery, 0, alerts, n);
+}
+
+static void publish_of_evaluation(void *arg, const struct alert_spec *alerts, size_t n)
 {
     const struct alert_evaluation *e = arg;
     route_batch(e->delivery, e->group, alerts, n);
 }
 
+/* The ID is persisted and compared between replicas, so the hash function must not change. */
+static uint64_t group_id(struct str file, struct str name)
+{
+    const struct label v[] = { { STR("file"), file }, { STR("name"), name } };
+    return labels_fingerprint((struct labels){ v, ARRAY_LEN(v) }) | 1;
+}
+
 void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
                             struct str group)
 {
-    *e = (struct alert_evaluation){ .sink = d->sink,
-                                    .delivery = d,
-                                    .group = str_hash(group, str_hash(file, 0)) | 1 };
-    e->sink.send = receive_of_evaluation;
-    e->sink.arg = e;
+    *e = (struct alert_evaluation){
+        .sink = { .arg = e,
+                  .send = send_of_evaluation,
+                  .publish = d->process->alerting ? publish_of_evaluation : NULL },
+        .delivery = d,
+        .group = group_id(file, group)
+    };
 }
 
-void alert_evaluation_end(struct alert_evaluation *e)
+void alert_evaluation_end(struct alert_evaluation *e, bool complete)
 {
     const struct alerting_link *link = e->delivery->process->alerting;
     if (link)
-        link->evaluated(link->arg, e->group);
+        link->evaluated(link->arg, e->group, complete);
+}
+
+void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups)
+{
+    const struct alerting_link *link = d->process->alerting;
+    if (!link)
+        return;
+
+    uint64_t *ids = mem_alloc_array(groups->n, sizeof *ids);
+    for (size_t i = 0; i < groups->n; i++)
+        ids[i] = group_id(rule_group_file(groups->v[i]), rule_group_name(groups->v[i]));
+    link->set_groups(link->arg, ids, groups->n);
+    mem_free(ids);
 }
 
 /* ---- discovered Alertmanagers ---- */
@@ -311,8 +338,7 @@ struct alert_delivery *alert_delivery_start(const struct process *p,
     const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
     d->process = p;
-    d->sink =
-        (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerting != NULL };
+    d->sink = (struct alert_sink){ .arg = d, .send = receive };
     mutex_init(&d->lock);
     arena_init(&d->targets_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };

@@ -1,8 +1,8 @@
 /* Delivers the alerts of the local rule engine.
  *
  * If the Alertmanager component runs, alerts go to its dispatcher, which shares them with all
- * tocsin peers. They also go to the Alertmanagers in the configuration. Both receive the same
- * alerts, with external labels added and alerting.alert_relabel_configs applied. The labels that
+ * tocsin peers. They also go to the Alertmanagers in the configuration. The dispatcher gets the
+ * whole active set at each evaluation, and the others get what Prometheus sends. Both get them with external labels added and alerting.alert_relabel_configs applied. The labels that
  * --query.replica-label names are removed after relabeling.
  *
  * The module is started and stopped on the main thread. The sink may be used on any thread. */
@@ -11,6 +11,7 @@
 
 #include "alert/sink.h"
 #include "discovery/stats.h"
+#include "rules/manager.h"
 #include "rules/notifier/notifier.h"
 #include "server/lifecycle/process.h"
 #include "server/lifecycle/reload.h"
@@ -25,7 +26,7 @@ MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p,
                                                        struct discovery_stats *discovery,
                                                        struct err *err);
 
-/* Returns the sink for the rule engine, which is valid until alert_delivery_stop(). */
+/* Returns the sink for the configured Alertmanagers, which is valid until alert_delivery_stop(). */
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
 
 /* The alerts of one evaluation of a rule group. The Alertmanager component receives them together.
@@ -36,10 +37,15 @@ struct alert_evaluation {
     uint64_t group;
 };
 
-/* Begin and end an evaluation, on any thread. *e must not move in between. */
+/* Begin and end an evaluation, on any thread. *e must not move in between. `complete` is the result of
+ * rule_group_evaluate(). */
 void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
                             struct str group);
-void alert_evaluation_end(struct alert_evaluation *e);
+void alert_evaluation_end(struct alert_evaluation *e, bool complete);
+
+/* Reports all rule groups of the configuration, so that the Alertmanager component resolves the
+ * alerts of removed groups. May be called on any thread. */
+void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups);
 
 /* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
  * thread. */

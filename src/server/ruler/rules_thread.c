@@ -49,7 +49,8 @@ struct rules_thread {
 
     /* The groups of a reload, or NULL if only the groups of the ruler API have changed. */
     struct rules_loaded *incoming;
-    bool pending; /* A change is waiting for the manager to settle. */
+    bool has_skipped_files; /* The groups of an invalid file are configured but not loaded. */
+    bool pending;           /* A change is waiting for the manager to settle. */
 };
 
 /* One evaluation or retirement of a group, as a job of the query pool. */
@@ -212,19 +213,17 @@ static void run(struct query_job *job)
 {
     struct evaluation *t = container_of(job, struct evaluation, job);
     struct alert_evaluation alerts;
-    if (t->rules->o.delivery) {
+    if (t->work.retires) {
+        rule_group_retire(t->work.group, &t->env, t->work.tick.at);
+    } else if (t->rules->o.delivery) {
         alert_evaluation_begin(&alerts, t->rules->o.delivery, rule_group_file(t->work.group),
                                rule_group_name(t->work.group));
         t->env.sink = &alerts.sink;
+        alert_evaluation_end(&alerts, rule_group_evaluate(t->work.group, &t->env, &t->work.tick));
+    } else {
+        rule_group_evaluate(t->work.group, &t->env, &t->work.tick);
     }
 
-    if (t->work.retires)
-        rule_group_retire(t->work.group, &t->env, t->work.tick.at);
-    else
-        rule_group_evaluate(t->work.group, &t->env, &t->work.tick);
-
-    if (t->rules->o.delivery)
-        alert_evaluation_end(&alerts);
     query_job_ended(job);
     loop_post(t->rules->loop, &t->done_call);
 }
@@ -374,6 +373,8 @@ static void apply_groups(struct rules_thread *r)
                                                 .seed = r->o.process->seed,
                                                 .restores = !before };
     struct rules_loaded *next = r->incoming ? r->incoming : rules_load_from_active(before, r->list);
+    if (r->incoming)
+        r->has_skipped_files = next->skipped_files > 0;
     r->incoming = NULL;
     r->config = config_retain(next->config);
     if (r->o.api)
@@ -389,6 +390,9 @@ static void apply_groups(struct rules_thread *r)
     mutex_unlock(&r->lock);
     rule_list_release(old);
     config_release(before);
+
+    if (r->o.delivery && !r->has_skipped_files)
+        alert_delivery_set_groups(r->o.delivery, r->list);
 }
 
 /* Applies a pending change if the manager has settled, and continues the schedule. */
@@ -472,7 +476,7 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     r->refresh_call = (struct loop_call){ .run = refresh, .arg = r };
 
     r->stats = rule_stats_new(p->registry);
-    r->manager = rule_manager_new(r->stats, r->o.sink, p->options->cluster_peers.n > 0);
+    r->manager = rule_manager_new(r->stats, p->options->cluster_peers.n > 0);
     reload_add(p->reload, &(struct reload_participant){
                               .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
     if (loop_thread_start(&r->thread, "rules", r->loop, err))

@@ -47,6 +47,7 @@ struct message_queue {
 /* The unsent alerts of a rule group, under the key of the group. */
 struct keyed_list {
     uint64_t key;
+    uint64_t parts; /* The messages that were begun. The parent notices if one is dropped. */
     struct buf encoded;
 };
 
@@ -208,7 +209,7 @@ static void send_held_alerts(void *arg)
     mutex_unlock(&l->lock);
 }
 
-static void end_evaluation(void *arg, uint64_t group)
+static void end_evaluation(void *arg, uint64_t group, bool complete)
 {
     struct parent_link *l = arg;
     struct buf message = { 0 };
@@ -217,8 +218,9 @@ static void end_evaluation(void *arg, uint64_t group)
     if (held)
         message = held->encoded;
     if (message.n == 0)
-        protocol_alerts_begin(&message, group);
-    protocol_alerts_end(&message);
+        protocol_alerts_begin(&message, group, held ? held->parts : 0);
+    if (complete)
+        protocol_alerts_end(&message);
     send_locked(l, MESSAGE_ALERTS, &message);
     mutex_unlock(&l->lock);
     mem_free(held);
@@ -235,9 +237,10 @@ static void publish(void *arg, uint64_t group, const struct alert_spec *alerts, 
             protocol_alerts_write(&part, &alerts[i++]);
 
         mutex_lock(&l->lock);
-        struct buf *held = &list_for(&l->evaluations, group)->encoded;
+        struct keyed_list *list = list_for(&l->evaluations, group);
+        struct buf *held = &list->encoded;
         if (held->n == 0)
-            protocol_alerts_begin(held, group);
+            protocol_alerts_begin(held, group, list->parts++);
         buf_str(held, buf_view(&part));
         if (held->n >= ALERTS_PART_BYTES)
             send_locked(l, MESSAGE_ALERTS, held);
@@ -246,8 +249,14 @@ static void publish(void *arg, uint64_t group, const struct alert_spec *alerts, 
     }
 
     buf_deinit(&part);
-    if (group == 0)
-        end_evaluation(l, group);
+}
+
+static void set_groups(void *arg, const uint64_t *groups, size_t n)
+{
+    struct buf message = { 0 };
+    for (size_t i = 0; i < n; i++)
+        buf_le64(&message, groups[i]);
+    send_message(arg, MESSAGE_GROUPS, &message);
 }
 
 static void broadcast(void *arg, struct str key, struct str bytes)
@@ -442,6 +451,7 @@ bool parent_link_start(struct runtime *runtime, struct process *process, int cha
     l->interface = (struct alerting_link){ .arg = l,
                                            .publish = publish,
                                            .evaluated = end_evaluation,
+                                           .set_groups = set_groups,
                                            .broadcast = broadcast,
                                            .replicas = list_replicas,
                                            .set_conditions = set_conditions };

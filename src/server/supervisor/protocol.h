@@ -50,6 +50,7 @@ enum message_type {
     MESSAGE_RELOADED,      /* 1 the error text, if the configuration was rejected */
     MESSAGE_FAILURE_NOTED, /* empty */
     MESSAGE_ALERTS,        /* See protocol_alerts_begin(). */
+    MESSAGE_GROUPS,        /* The ID of each configured rule group, as 8 little-endian bytes. */
     MESSAGE_STATUS,        /* See protocol_conditions_write(). */
     MESSAGE_DRAINED,       /* empty: the child has sent its last alerts */
 
@@ -60,10 +61,8 @@ enum message_type {
 /* MESSAGE_ALERTS reports that one evaluation of a rule group produced these alerts. */
 struct group_alerts {
     uint64_t group; /* See alerting_link.publish. */
-
-    /* False if more alerts of this evaluation follow. An evaluation is divided only if it is slow or
-     * has very many alerts. */
-    bool complete;
+    uint64_t part;  /* An evaluation is divided if it is slow or has very many alerts. */
+    bool complete;  /* This is the last part, and no alerting rule has failed. */
     struct alert_spec *alerts;
     size_t alerts_count;
     size_t invalid_count; /* The alerts that the decoder left out. */
@@ -71,7 +70,7 @@ struct group_alerts {
 
 /* Encode a MESSAGE_ALERTS: begin once, write each alert, and end if the evaluation is complete.
  * Times are truncated to milliseconds. */
-void protocol_alerts_begin(struct buf *out, uint64_t group);
+void protocol_alerts_begin(struct buf *out, uint64_t group, uint64_t part);
 void protocol_alerts_write(struct buf *out, const struct alert_spec *alert);
 void protocol_alerts_end(struct buf *out);
 

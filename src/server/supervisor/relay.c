@@ -3,6 +3,7 @@
  * of this one, whether it sends too much or reads nothing. */
 #include "server/supervisor/supervisor_int.h"
 
+#include "alert/rule_groups.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/wire/pb.h"
@@ -30,6 +31,7 @@ struct request {
     struct supervisor *supervisor;
     struct api_op op;
     struct arena arena;
+    struct alert_publication publication;
     size_t bytes;
     struct loop_call done_call;
 };
@@ -79,6 +81,16 @@ static void alerts_stored(void *arg)
     request_free(r);
 }
 
+static void submit_publication(struct supervisor *s, struct request *r, size_t message_bytes)
+{
+    r->op.publication = &r->publication;
+    r->bytes = sizeof *r + message_bytes;
+    s->alert_bytes += r->bytes;
+    if (relay_is_paused(s))
+        channel_pause(s->child.channel);
+    alertmanager_submit(s->o.alerts, &r->op);
+}
+
 void relay_alerts(struct supervisor *s, struct str message)
 {
     if (s->detached)
@@ -90,24 +102,39 @@ void relay_alerts(struct supervisor *s, struct str message)
         log_warn("Dropping alerts from rules because they have no labels after relabeling or an "
                  "invalid time",
                  LOG_INT("count", g.invalid_count));
-    if (g.alerts_count == 0) {
-        request_free(r);
-        return;
-    }
 
-    const uint64_t source = alertmanager_source(s->o.alerts);
+    /* Other IDs are reserved for the main process. */
+    r->publication = (struct alert_publication){ .group = g.group | 1,
+                                                 .part = g.part,
+                                                 .complete = g.complete,
+                                                 .run = s->run,
+                                                 .settled = s->child.is_settled };
+
     for (struct alert_spec *a = g.alerts; a < g.alerts + g.alerts_count; a++) {
         a->updated_at = r->op.now;
-        a->source = source;
+        a->group = r->publication.group;
     }
 
     r->op.specs = g.alerts;
     r->op.specs_count = g.alerts_count;
-    r->bytes = message.n;
-    s->alert_bytes += r->bytes;
-    if (relay_is_paused(s))
-        channel_pause(s->child.channel);
-    alertmanager_submit(s->o.alerts, &r->op);
+    submit_publication(s, r, message.n);
+}
+
+void relay_groups(struct supervisor *s)
+{
+    if (s->detached || !s->child.has_groups)
+        return;
+
+    struct request *r = request_new(s, API_PUT_ALERTS, alerts_stored);
+    const size_t n = s->groups.n / sizeof(uint64_t);
+    uint64_t *ids = arena_alloc_array(&r->arena, n, sizeof *ids);
+    for (size_t i = 0; i < n; i++)
+        ids[i] = get_le64(s->groups.p + i * sizeof *ids);
+
+    r->publication = (struct alert_publication){ .settled = s->child.is_settled,
+                                                 .configured = ids,
+                                                 .configured_count = n };
+    submit_publication(s, r, s->groups.n);
 }
 
 /* ---- gossip ---- */

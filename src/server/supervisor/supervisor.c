@@ -120,22 +120,24 @@ static void check_startup(struct supervisor *s)
     loop_post(s->o.process->loop, &s->started_call);
 }
 
-/* ---- resolved notifications ---- */
+/* ---- resolved notifications ----
+ *
+ * The first evaluations after a start or a stall may find nothing only because the samples have a
+ * gap. Each publication therefore says whether the child has settled (alert/rule_groups.h). */
 
-static void withhold_resolutions(void *arg)
+static void distrust_child(void *arg)
 {
     struct supervisor *s = arg;
-    s->child.is_trusted = false;
+    s->child.is_trusted = s->child.is_settled = false;
+    s->run++;
     loop_timer_stop(s->loop, &s->settle_timer);
-    if (!s->stopping)
-        alertmanager_withhold_rule_resolutions(s->o.alerts);
 }
 
-static void release_resolutions(void *arg)
+static void child_settled(void *arg)
 {
     struct supervisor *s = arg;
-    if (!s->stopping)
-        alertmanager_release_rule_resolutions(s->o.alerts);
+    s->child.is_settled = true;
+    relay_groups(s);
 }
 
 /* Records that a ready child is making progress. */
@@ -261,7 +263,7 @@ static void end_child(void *arg)
     if (c->state == CHILD_READY)
         c->ready_ms = loop_now(s->loop).ms - s->status.since.ms;
     set_state(s, CHILD_EXITING);
-    withhold_resolutions(s);
+    distrust_child(s);
 
     http_forwarder_set_socket(s->forwarder, -1);
     mutex_lock(&s->merge_lock);
@@ -326,6 +328,11 @@ static void receive(void *arg, enum message_type type, struct str payload)
             trust_child(s);
     } else if (type == MESSAGE_GOSSIP) {
         relay_gossip_from_child(s, payload);
+    } else if (type == MESSAGE_GROUPS) {
+        buf_reset(&s->groups);
+        buf_str(&s->groups, payload);
+        c->has_groups = true;
+        relay_groups(s);
     } else if (type == MESSAGE_STATUS) {
         mutex_lock(&s->status_lock);
         buf_deinit(&s->conditions);
@@ -355,8 +362,6 @@ static void tick(void *arg)
     struct liveness *liveness = &s->child.liveness;
     check_startup(s);
     relay_cluster_state(s);
-    if (!s->child.is_trusted) /* Peers may have sent further alerts. */
-        withhold_resolutions(s);
 
     liveness->silent += !relay_is_paused(s);
     if (policy_is_hung(liveness))
@@ -482,8 +487,8 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
     s->memory_timer = (struct loop_timer){ .fire = check_memory, .arg = s };
     s->restart_timer = (struct loop_timer){ .fire = spawn, .arg = s };
     s->reap_timer = (struct loop_timer){ .fire = reap, .arg = s };
-    s->settle_timer = (struct loop_timer){ .fire = release_resolutions, .arg = s };
-    s->overdue_timer = (struct loop_timer){ .fire = withhold_resolutions, .arg = s };
+    s->settle_timer = (struct loop_timer){ .fire = child_settled, .arg = s };
+    s->overdue_timer = (struct loop_timer){ .fire = distrust_child, .arg = s };
     s->drain_timer = (struct loop_timer){ .fire = detach, .arg = s };
     s->started_call = (struct loop_call){ .run = report_started, .arg = s };
 
@@ -495,7 +500,6 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
 
     relay_init(s);
     reloads_register(s);
-    alertmanager_withhold_rule_resolutions(options->alerts);
     return loop_thread_start(&s->thread, "supervisor", s->loop, err);
 }
 
@@ -556,7 +560,8 @@ void supervisor_free(struct supervisor *s)
     if (s->own_statm_fd >= 0)
         close(s->own_statm_fd);
 
-    struct buf *buffers[] = { &s->committed, &s->proposed, &s->last_failure, &s->conditions };
+    struct buf *buffers[] = { &s->committed, &s->proposed, &s->last_failure, &s->groups,
+                              &s->conditions };
     for (size_t i = 0; i < ARRAY_LEN(buffers); i++)
         buf_deinit(buffers[i]);
     metrics_merge_deinit(&s->merge);

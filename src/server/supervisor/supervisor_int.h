@@ -40,6 +40,8 @@ struct child {
     struct liveness liveness;
     bool stop_requested;
     bool is_trusted;         /* The process is ready and its heartbeats are on time. */
+    bool is_settled;         /* It has been trusted for settle_ms, so a missing alert has ended. */
+    bool has_groups;         /* It has reported its rule groups, which are in supervisor.groups. */
     int64_t settle_ms;       /* See parent_link_ready(). */
     int64_t ready_ms;        /* For how long the process was ready. It is set when it exits. */
     const char *kill_reason; /* The metric label, or NULL if the supervisor did not kill it. */
@@ -71,6 +73,8 @@ struct supervisor {
     int own_statm_fd;
     struct loop_timer tick_timer, memory_timer, restart_timer, reap_timer;
     struct loop_timer overdue_timer, settle_timer;
+    uint64_t run;      /* See struct alert_publication. */
+    struct buf groups; /* The payload of the last MESSAGE_GROUPS. */
 
     /* The main thread's current request; see supervisor_call(). */
     struct loop_call main_call;
@@ -146,6 +150,9 @@ void relay_init(struct supervisor *s);
 
 /* Handle the child's messages. */
 void relay_alerts(struct supervisor *s, struct str message);
+
+/* Passes the configured rule groups on, if the child has reported them. */
+void relay_groups(struct supervisor *s);
 void relay_gossip_from_child(struct supervisor *s, struct str message);
 
 /* Sends the list of replicas to the child. */

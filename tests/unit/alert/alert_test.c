@@ -184,9 +184,7 @@ static void source_id_derives_from_node_name_or_external_url(void **state)
                                  &(struct label){ STR("url"), STR("http://p") }, 1 }) |
                                  1);
     assert_int_equal(alert_source_of_url(STR("http://p/graph?g0.expr=down")), source);
-    assert_int_equal(
-        alert_source_of_node(STR("b")),
-        labels_fingerprint((struct labels){ &(struct label){ STR("node"), STR("b") }, 1 }) | 1);
+    assert_int_not_equal(alert_source_of_group(3, 5), alert_source_of_group(5, 3));
     assert_int_equal(
         alert_source_of_url(STR("/graph?g0.expr=up")) | alert_source_of_url(STR("http://p/")), 0);
 }

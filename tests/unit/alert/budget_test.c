@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "alert/store.h"
+#include "lib/alert_records.h"
 
 #include <stdio.h>
 
@@ -49,7 +50,7 @@ static enum alert_change put(struct alert_store *st, struct test_alert a, struct
                                      .starts_at = at(1),
                                      .ends_at = at(a.ends_s ? a.ends_s : END_S),
                                      .updated_at = at(NOW_S) };
-    return (a.from_peer ? alert_store_merge : alert_store_put)(st, at(NOW_S), &spec, slot);
+    return (a.from_peer ? merge_spec : alert_store_put)(st, at(NOW_S), &spec, slot);
 }
 
 static bool admits(struct alert_store *st, struct test_alert a)

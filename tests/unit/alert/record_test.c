@@ -7,6 +7,8 @@
 
 #include "alert/record.h"
 #include "base/mem.h"
+#include "base/wire/pb.h"
+#include "lib/alert_records.h"
 
 static struct alert_spec sample(struct label *labels, struct label *annotations)
 {
@@ -26,15 +28,15 @@ static struct alert_spec sample(struct label *labels, struct label *annotations)
     };
 }
 
+/* Appends the record of an alert without its length prefix. */
 static void write_whole(struct buf *b, const struct alert_spec *spec)
 {
-    struct alert *a = alert_new(NULL, spec);
-    struct alert_slot s = { .value = a,
-                            .ends_at = spec->ends_at,
-                            .updated_at = spec->updated_at,
-                            .timeout = spec->timeout };
-    alert_record_write(b, &s);
-    alert_release(a);
+    struct buf framed = { 0 };
+    struct str record;
+    write_spec(&framed, spec);
+    assert_true(alert_snapshot_next(&(struct str){ framed.p, framed.n }, &record));
+    buf_str(b, record);
+    buf_deinit(&framed);
 }
 
 static void whole_alert_survives_the_round_trip(void **state)
@@ -47,21 +49,27 @@ static void whole_alert_survives_the_round_trip(void **state)
     struct alert_record r;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
+    spec.source = 5;
+    spec.group = 7;
     write_whole(&b, &spec);
     assert_true(alert_record_parse(&a, buf_view(&b), &r, &err));
-    assert_int_equal(r.kind, ALERT_RECORD_WHOLE);
-    assert_true(labels_eq(r.alert.labels, spec.labels));
-    assert_true(labels_eq(r.alert.annotations, spec.annotations));
-    assert_true(str_eq(r.alert.generator_url, spec.generator_url));
-    assert_int_equal(wire_time_cmp(r.alert.starts_at, spec.starts_at), 0);
-    assert_int_equal(wire_time_cmp(r.alert.ends_at, spec.ends_at), 0);
-    assert_int_equal(wire_time_cmp(r.alert.updated_at, spec.updated_at), 0);
-    assert_int_equal(r.alert.starts_offset_s, 7200);
-    assert_int_equal(r.alert.ends_offset_s, -3600);
-    assert_true(r.alert.timeout);
+    assert_int_equal(r.kind, ALERT_RECORD_SOURCES);
+    const struct alert_report *got = r.update.reports, want = report_of_spec(&spec);
+    assert_int_equal(alert_version_compare(&got->version, &want.version), 0);
+    assert_int_equal(got->version.keep_until, want.version.keep_until);
+    assert_true(labels_eq(got->content.labels, spec.labels));
+    assert_true(labels_eq(got->content.annotations, spec.annotations));
+    assert_true(str_eq(got->content.generator_url, spec.generator_url));
+    assert_int_equal(wire_time_cmp(got->content.starts_at, spec.starts_at), 0);
+    assert_int_equal(got->content.starts_offset_s, 7200);
+    assert_int_equal(got->content.ends_offset_s, -3600);
     for (size_t n = 0; n < b.n; n++) /* Every truncation must be detected. */
         assert_false(alert_record_parse(&a, str_of(b.p, n), &r, &err));
-    buf_byte(&b, 0);
+
+    /* A later version may add fields. */
+    pb_write_str(&b, 99, STR("unknown"));
+    assert_true(alert_record_parse(&a, buf_view(&b), &r, &err));
+    b.p[2] ^= 1; /* The fingerprint must match the labels. */
     assert_false(alert_record_parse(&a, buf_view(&b), &r, &err));
     buf_deinit(&b);
     arena_deinit(&a);
@@ -115,8 +123,7 @@ static void years_without_four_digits_are_rejected(void **state)
         { STARTS, { 253402300800, 0 }, 0, false },
         { STARTS, { INT64_MIN, 0 }, 0, false },
         { ENDS, { 253402300799, 999999999 }, 0, true },
-        { ENDS, { 253402300799, 0 }, 3600, false },
-        { ENDS, { INT64_MAX, 0 }, -86400, false },
+        { ENDS, { 253402300800, 0 }, -3600, false },
         { UPDATED, { 253370764799, 0 }, 0, true },
         { STARTS, { -62167215600, 0 }, -3600, true },
         { ENDS, { 253402297199, 0 }, 3600, true },
@@ -146,31 +153,25 @@ static void years_without_four_digits_are_rejected(void **state)
     }
 }
 
-static void resent_alerts_cost_24_bytes_each(void **state)
+static void records_of_format_version_1_are_read(void **state)
 {
     (void)state;
-    struct alert_slot s = { .fp = 42,
-                            .ends_at = { 1767229200, 5 },
-                            .updated_at = { -5, 999999999 } };
-    struct buf b = { 0 };
     struct arena a;
     struct alert_record r;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
-    alert_record_begin_times(&b);
-    assert_true(alert_record_append_times(&b, &s));
-    assert_true(alert_record_append_times(&b, &s));
-    assert_int_equal(b.n, 1 + 2 * ALERT_TIMES_BYTES);
-    s.ends_at.s = 253402300799; /* year 9999 */
-    assert_false(alert_record_append_times(&b, &s));
-    assert_true(alert_record_parse(&a, buf_view(&b), &r, &err));
-    assert_int_equal(alert_times_count(&r), 2);
-    struct alert_times t = alert_times_at(&r, 1);
-    assert_int_equal(t.fp, 42);
-    assert_int_equal(t.ends_at.s, 1767229200);
-    assert_int_equal(t.updated_at.s, -5);
-    assert_int_equal(t.updated_at.ns, 999999999);
-    buf_deinit(&b);
+
+    assert_true(
+        alert_record_parse(&a, STR("\1\1\2\0\6\0\4\0\0\0\1\1a\1b\0\20u/graph?g0.expr="), &r, &err));
+    const struct alert_version *v = &r.update.reports->version;
+    assert_int_equal(v->source, alert_source_of_url(STR("u/graph?g0.expr=")));
+    assert_true(v->timeout && !v->resolved && v->ends_at.s == 3 && v->updated_at.s == 2);
+
+    assert_true(alert_record_parse(
+        &a, STR("\2\52\0\0\0\0\0\0\0\5\0\0\0\0\0\0\0\377\377\377\377\377\377\377\377"), &r, &err));
+    const struct alert_times t = alert_times_at(&r, 0);
+    assert_true(alert_times_count(&r) == 1 && t.fp == 42 && t.ends_at.ns == 5);
+    assert_true(t.updated_at.s == -1 && t.updated_at.ns == 999999999);
     arena_deinit(&a);
 }
 
@@ -245,8 +246,10 @@ static void record_fields_are_accepted_up_to_their_limits(void **state)
         { STR_INIT("\4\2\0\0"), false },
         { STR_INIT("\5" FP), true },
         { STR_INIT("\5" FP "\0"), false },
-        { STR_INIT("\6" FP FP FP), true },
-        { STR_INIT("\6" FP), false },
+        { STR_INIT("\10"), false },
+        { STR_INIT("\11" FP), true },
+        { STR_INIT("\11"), false },
+        { STR_INIT("\77a later kind"), true },
         { STR_INIT("\7"), false },
     };
     struct arena a;
@@ -256,7 +259,7 @@ static void record_fields_are_accepted_up_to_their_limits(void **state)
         struct err err;
         if (alert_record_parse(&a, cases[i].bytes, &r, &err) != cases[i].ok)
             fail_msg("case %zu", i);
-        assert_false(r.alert.timeout || r.timer.flushed);
+        assert_false(r.timer.flushed);
     }
     arena_deinit(&a);
 }
@@ -264,42 +267,37 @@ static void record_fields_are_accepted_up_to_their_limits(void **state)
 static void each_record_kind_has_expected_bytes(void **state)
 {
     (void)state;
-    static const struct str want =
-        STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"
-                 "\3\0\1r" FP "\2\0"
-                 "\4\2\0"
-                 "\5" FP "\6" FP FP FP FP "\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0");
+    static const struct str want = STR_INIT("\52\10\11" FP "\32\36\11" FP
+                                            "\30\2\42\4\6\0\4\0\50\5\60\2\71" FP "\3\0\1r" FP "\2\0"
+                                            "\4\2\0"
+                                            "\5" FP "\11" FP);
     struct buf b = { 0 };
-    struct alert_record r;
     struct err err;
-    write_whole(&b, &(struct alert_spec){ .labels = { &(struct label){ STR("a"), STR("b") }, 1 },
-                                          .starts_at = { 1, 0 },
-                                          .ends_at = { 2, 0 },
-                                          .updated_at = { 3, 0 } });
+    struct alert_sources *tombstone = NULL;
+    (void)alert_sources_merge(&tombstone, &(struct alert_version){ .source = 7,
+                                                                   .episode = 1,
+                                                                   .updated_at = { 3, 0 },
+                                                                   .ends_at = { 2, 0 },
+                                                                   .keep_until = 2005,
+                                                                   .content = 7,
+                                                                   .resolved = true });
+    alert_record_write(&b, 7, tombstone, ALERT_WRITE_ALL);
+    alert_sources_free(tombstone);
     alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false, 0 });
     alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
     alert_record_write_notified(&b, STR(FP));
-    const size_t updates = b.n;
-    alert_record_write_sources(&b, (struct alert_source_update[]){ { 7, 7, 7 }, { 7, 1, 2 } }, 2);
+    alert_record_write_replica(&b, 7);
     assert_int_equal(b.n, want.n);
     assert_memory_equal(b.p, want.p, want.n);
-    assert_true(alert_record_parse(NULL, str_from(buf_view(&b), updates), &r, &err));
-    const struct alert_source_update v = alert_source_update_at(&r, 1);
-    assert_true(alert_source_updates_count(&r) == 2 && v.fp == 7 && v.source == 1 &&
-                v.ends_at == 2);
-    buf_truncate(&b, b.n - 8);
-    buf_le64(&b, INT64_MAX);
-    assert_int_equal(alert_source_update_at(&r, 1).ends_at,
-                     253402214399000); /* in every zone of the year 9999 */
     buf_reset(&b);
     alert_snapshot_begin(&b);
     alert_snapshot_end(&b);
     struct str records;
-    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\1")) &&
+    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\2")) &&
                 alert_snapshot_open(buf_view(&b), &records, &err) && records.n == 0);
-    b.p[14] = 2;
+    b.p[14] = 3;
     assert_false(alert_snapshot_open(buf_view(&b), &records, &err));
-    assert_string_equal(err.text, "snapshot of alerts: unknown version 2");
+    assert_string_equal(err.text, "snapshot of alerts: unknown version 3");
     buf_deinit(&b);
 }
 
@@ -319,7 +317,7 @@ static void record_is_limited_to_4_mib_and_4096_labels(void **state)
         write_whole(&b, &(struct alert_spec){ .labels = { l, ALERT_RECORD_LABELS_MAX + more } });
         assert_int_equal(alert_record_parse(&a, buf_view(&b), &r, &err), !more);
     }
-    assert_string_equal(err.text, "record of an alert: damaged, kind 1");
+    assert_string_equal(err.text, "record of an alert: damaged, kind 8");
     char *route = mem_alloc(ALERT_RECORD_BYTES_MAX);
     for (size_t more = 0; more < 2; more++) {
         buf_reset(&b);
@@ -339,38 +337,6 @@ static void record_is_limited_to_4_mib_and_4096_labels(void **state)
     mem_free(route);
     buf_deinit(&b);
     arena_deinit(&a);
-}
-
-static void resend_times_round_trip_exactly_or_are_not_written(void **state)
-{
-    (void)state;
-    static const struct {
-        struct wire_time t;
-        bool fits;
-    } cases[] = { { { 0, 0 }, true },
-                  { { -1, 0 }, true },
-                  { { -1, 1 }, true },
-                  { { 5, 999999999 }, true },
-                  { { 9223372036, 854775807 }, true },
-                  { { 9223372036, 854775808 }, false },
-                  { { -9223372037, 0 }, false } };
-    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
-        struct alert_slot s = { .fp = 42 };
-        struct buf b = { 0 };
-        struct alert_record r;
-        struct err err;
-        *(i % 2 ? &s.ends_at : &s.updated_at) = cases[i / 2].t;
-        alert_record_begin_times(&b);
-        assert_int_equal(alert_record_append_times(&b, &s), cases[i / 2].fits);
-        assert_true(alert_record_parse(NULL, buf_view(&b), &r, &err));
-        assert_int_equal(alert_times_count(&r), cases[i / 2].fits);
-        if (cases[i / 2].fits) {
-            const struct alert_times t = alert_times_at(&r, 0);
-            assert_true(wire_time_cmp(t.ends_at, s.ends_at) == 0 &&
-                        wire_time_cmp(t.updated_at, s.updated_at) == 0);
-        }
-        buf_deinit(&b);
-    }
 }
 
 static void foreign_file_and_corrupt_snapshot_have_distinct_errors(void **state)
@@ -394,12 +360,11 @@ int main(void)
         cmocka_unit_test(whole_alert_survives_the_round_trip),
         cmocka_unit_test(unsorted_or_empty_labels_are_rejected),
         cmocka_unit_test(years_without_four_digits_are_rejected),
-        cmocka_unit_test(resent_alerts_cost_24_bytes_each),
+        cmocka_unit_test(records_of_format_version_1_are_read),
         cmocka_unit_test(snapshot_notices_a_flipped_bit),
         cmocka_unit_test(record_fields_are_accepted_up_to_their_limits),
         cmocka_unit_test(each_record_kind_has_expected_bytes),
         cmocka_unit_test(record_is_limited_to_4_mib_and_4096_labels),
-        cmocka_unit_test(resend_times_round_trip_exactly_or_are_not_written),
         cmocka_unit_test(foreign_file_and_corrupt_snapshot_have_distinct_errors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,454 +1,405 @@
-/* Tests alerts that several sources report, directly or through peers. */
+/* Tests the per-source records of an alert: the algebra of the merge, and the status that the
+ * records imply. The expected values come from docs/formats/alerts.md. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "alert/store.h"
+#include "base/rng.h"
+#include "lib/alert_records.h"
 
-enum { A = 1, B = 2, ANONYMOUS = 0 };
+enum { ANONYMOUS = 0, A = 1, B = 3, GROUP = 5, PEER_GROUP_SOURCE = 77 };
 
 static struct wire_time at(int64_t s)
 {
     return (struct wire_time){ 1000000 + s, 0 };
 }
 
+/* ---- Properties of the merge ---- */
+
+/* The ranges are small, so that ties are frequent in every key of the order. */
+static struct alert_version random_version(struct rng *rng, uint64_t sources)
+{
+    return (struct alert_version){ .source = rng_below(rng, sources),
+                                   .group = rng_below(rng, 2),
+                                   .episode = (wall_ms)rng_below(rng, 2),
+                                   .updated_at = at((int64_t)rng_below(rng, 2)),
+                                   .ends_at = at((int64_t)rng_below(rng, 2)),
+                                   .keep_until = (wall_ms)rng_below(rng, 9),
+                                   .content = rng_below(rng, 2),
+                                   .timeout = rng_below(rng, 2),
+                                   .resolved = rng_below(rng, 2) };
+}
+
+static struct alert_sources *random_set(struct rng *rng, uint64_t sources)
+{
+    struct alert_sources *set = NULL;
+    for (uint64_t n = 1 + rng_below(rng, 2 * sources); n > 0; n--) {
+        const struct alert_version v = random_version(rng, sources);
+        (void)alert_sources_merge(&set, &v);
+    }
+    return set;
+}
+
+static struct alert_sources *join(const struct alert_sources *a, const struct alert_sources *b)
+{
+    struct alert_sources *set = NULL;
+    for (size_t i = 0; i < a->n + b->n; i++)
+        (void)alert_sources_merge(&set, i < a->n ? &a->v[i].version : &b->v[i - a->n].version);
+    return set;
+}
+
+/* A source that a full set has dropped loses its keep_until, so that is compared only below the
+ * limit. The fields are compared one by one, so that a key missing from the order is noticed. */
+static void assert_same(const struct alert_sources *a, const struct alert_sources *b)
+{
+    assert_int_equal(a->n, b->n);
+    assert_true(a->n <= ALERT_SOURCES_MAX);
+    for (size_t i = 0; i < a->n; i++) {
+        const struct alert_version *x = &a->v[i].version, *y = &b->v[i].version;
+        assert_true(x->source == y->source && x->group == y->group && x->episode == y->episode);
+        assert_true(wire_time_cmp(x->updated_at, y->updated_at) == 0 &&
+                    wire_time_cmp(x->ends_at, y->ends_at) == 0);
+        assert_true(x->content == y->content && x->timeout == y->timeout &&
+                    x->resolved == y->resolved);
+        assert_true(a->n == ALERT_SOURCES_MAX || x->keep_until == y->keep_until);
+    }
+}
+
+static void merge_is_commutative_associative_and_idempotent(void **state)
+{
+    (void)state;
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (int round = 0; round < 4000; round++) {
+        const uint64_t sources = round % 20 ? 3 : 2 * ALERT_SOURCES_MAX;
+        struct alert_sources *a = random_set(&rng, sources), *b = random_set(&rng, sources),
+                             *c = random_set(&rng, sources);
+        struct alert_sources *ab = join(a, b), *ba = join(b, a), *bc = join(b, c), *aa = join(a, a);
+        struct alert_sources *ab_c = join(ab, c), *a_bc = join(a, bc);
+
+        assert_same(ab, ba);
+        assert_same(ab_c, a_bc);
+        assert_same(aa, a);
+
+        struct alert_sources *all[] = { a, b, c, ab, ba, bc, aa, ab_c, a_bc };
+        for (size_t i = 0; i < ARRAY_LEN(all); i++)
+            alert_sources_free(all[i]);
+    }
+}
+
+/* ---- Through the store ---- */
+
 static const struct label name = { STR_INIT("alertname"), STR_INIT("X") };
+
+static struct alert_store *new_store(void)
+{
+    return alert_store_new(&(struct alert_store_options){ 0 });
+}
+
+static struct alert_spec spec_of(uint64_t source, int64_t now, int64_t ends)
+{
+    return (struct alert_spec){ .labels = { &name, 1 },
+                                .starts_at = at(0),
+                                .ends_at = at(ends),
+                                .updated_at = at(now),
+                                .source = source };
+}
+
+static struct alert_slot *slot(struct alert_store *st)
+{
+    return alert_store_get(st, labels_fingerprint((struct labels){ &name, 1 }));
+}
+
+static enum alert_state put(struct alert_store *st, struct alert_spec spec)
+{
+    (void)alert_store_put(st, spec.updated_at, &spec, &(struct alert_slot *){ NULL });
+    return slot(st) ? alert_slot_state(slot(st), spec.updated_at) : ALERT_RESOLVED;
+}
 
 /* Reports from the source, at `now`, that the alert lasts until `ends`. */
 static enum alert_state report(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
 {
-    const struct alert_spec spec = { .labels = { &name, 1 },
-                                     .starts_at = at(0),
-                                     .ends_at = at(ends),
-                                     .updated_at = at(now),
-                                     .source = source };
-    struct alert_slot *s;
-    (void)alert_store_put(st, at(now), &spec, &s);
-    return alert_slot_state(s, at(now));
+    return put(st, spec_of(source, now, ends));
 }
 
-static struct alert_store *new_store(void)
+static struct alert_spec rule_spec(int64_t now, int64_t ends)
 {
-    const struct alert_store_options o = { 0 };
-    return alert_store_new(&o);
+    struct alert_spec spec = spec_of(0, now, ends);
+    spec.group = GROUP;
+    return spec;
 }
 
-static void single_source_resolves_its_alert(void **state)
+/* Merges the record of the same rule group on another replica. */
+static void peer_rule(struct alert_store *st, int64_t now, int64_t updated, int64_t ends)
 {
-    struct alert_store *st = new_store();
+    struct alert_spec spec = rule_spec(updated, ends);
+    spec.source = PEER_GROUP_SOURCE;
+    (void)merge_spec(st, at(now), &spec, &(struct alert_slot *){ NULL });
+}
+
+static bool inhibits(struct alert_store *st, int64_t now, int64_t target_started)
+{
+    struct alert_spec spec = spec_of(0, now, now + 1);
+    spec.starts_at = at(target_started);
+    const struct alert_slot target = { .value = alert_new(NULL, &spec) };
+    bool result = alert_store_may_inhibit(st, at(now), slot(st), &target);
+    alert_release(target.value);
+    return result;
+}
+
+static void stores_agree_on_any_order_of_the_same_records(void **state)
+{
     (void)state;
-    assert_int_equal(report(st, A, 1, 240), ALERT_FIRING);
-    assert_int_equal(report(st, A, 10, 9), ALERT_RESOLVED);
-    alert_store_free(st);
+    enum { RECORDS = 6, NOW = 5 };
+    struct rng rng;
+    rng_seed(&rng, 2);
+    for (int round = 0; round < 2000; round++) {
+        struct alert_spec specs[RECORDS];
+        for (size_t i = 0; i < RECORDS; i++) {
+            specs[i] = spec_of(rng_below(&rng, 4), (int64_t)rng_below(&rng, 6),
+                               (int64_t)rng_below(&rng, 10));
+            specs[i].group = specs[i].source == 3 ? GROUP : 0;
+            specs[i].starts_at = at(-(int64_t)rng_below(&rng, 3));
+            specs[i].generator_url = rng_below(&rng, 2) ? STR("u") : STR("v");
+        }
+
+        struct alert_store *one = new_store(), *other = new_store();
+        struct alert_slot *x, *y;
+        for (size_t i = 0; i < RECORDS; i++)
+            (void)merge_spec(one, at(NOW), &specs[i], &x);
+        for (size_t i = 0; i < 2 * RECORDS; i++)
+            (void)merge_spec(other, at(NOW),
+                             &specs[i < RECORDS ? rng_below(&rng, RECORDS) : 2 * RECORDS - 1 - i],
+                             &y);
+
+        assert_same(x->sources, y->sources);
+        assert_int_equal(alert_sources_hash(x->sources, at(NOW)),
+                         alert_sources_hash(y->sources, at(NOW)));
+        assert_true(wire_time_cmp(x->value->starts_at, y->value->starts_at) == 0 &&
+                    str_eq(x->value->schema->generator_url, y->value->schema->generator_url));
+        for (int64_t t = NOW; t < 12; t++) {
+            assert_int_equal(alert_slot_state(x, at(t)), alert_slot_state(y, at(t)));
+            assert_int_equal(inhibits(one, t, 0), inhibits(other, t, 0));
+        }
+        alert_store_free(one);
+        alert_store_free(other);
+    }
 }
 
-static void alert_resolves_when_no_source_is_firing(void **state)
+static void alert_fires_until_every_source_resolves_or_expires(void **state)
 {
-    struct alert_store *st = new_store();
     (void)state;
+    struct alert_store *st = new_store();
     (void)report(st, A, 1, 240);
-    (void)report(st, B, 2, 240);
+    (void)report(st, B, 2, 100);
     assert_int_equal(report(st, A, 10, 9), ALERT_FIRING);
-    assert_int_equal(report(st, A, 70, 9), ALERT_FIRING);
+    assert_int_equal(alert_slot_state(slot(st), at(99)), ALERT_FIRING);
+    assert_int_equal(alert_slot_state(slot(st), at(100)), ALERT_RESOLVED);
     assert_int_equal(report(st, B, 80, 79), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void inactive_source_counts_until_its_end_time(void **state)
+static void anonymous_resolution_ends_earlier_records_only(void **state)
 {
-    struct alert_store *st = new_store();
     (void)state;
-    (void)report(st, A, 1, 240);
-    (void)report(st, B, 2, 100);
-    assert_int_equal(report(st, A, 10, 9), ALERT_FIRING);
-    assert_int_equal(
-        alert_slot_state(alert_store_get(st, labels_fingerprint((struct labels){ &name, 1 })),
-                         at(101)),
-        ALERT_RESOLVED);
-    assert_int_equal(report(st, A, 130, 9), ALERT_RESOLVED);
-    alert_store_free(st);
-}
-
-static void latest_anonymous_update_wins(void **state)
-{
     struct alert_store *st = new_store();
-    (void)state;
     (void)report(st, A, 1, 240);
     (void)report(st, B, 2, 240);
     assert_int_equal(report(st, ANONYMOUS, 10, 9), ALERT_RESOLVED);
+    assert_int_equal(report(st, A, 11, 251), ALERT_FIRING);
     alert_store_free(st);
 }
 
-static void failed_source_is_ignored(void **state)
+static void alert_inhibits_only_while_latest_record_is_firing(void **state)
 {
-    struct alert_store *st = new_store();
-    uint32_t cursor = 0;
     (void)state;
+    struct alert_store *st = new_store();
     (void)report(st, A, 1, 240);
     (void)report(st, B, 2, 240);
+    assert_true(inhibits(st, 3, 3));
     (void)report(st, A, 10, 9);
-    assert_non_null(alert_store_remove_source(st, at(20), B, &cursor));
+    assert_false(inhibits(st, 10, 3));
+    (void)report(st, B, 20, 260);
+    assert_true(inhibits(st, 20, 3));
+    assert_false(inhibits(st, 260, 3));
     alert_store_free(st);
 }
 
-static void outdated_peer_does_not_resolve_alert(void **state)
-{
-    struct alert_store *st = new_store();
-    struct alert_slot *s;
-    const struct alert_spec ended = {
-        .labels = { &name, 1 }, .starts_at = at(0), .ends_at = at(9), .updated_at = at(10)
-    };
-    (void)state;
-    (void)report(st, A, 1, 240);
-    assert_int_equal(alert_store_merge(st, at(10), &ended, &s), ALERT_OLDER);
-    (void)report(st, A, 11, 10);
-    assert_int_equal(alert_slot_state(s, at(12)), ALERT_RESOLVED);
-    alert_store_free(st);
-}
-
-/* Each of two nodes resolves the alert before it receives the other's resolution. */
-static void concurrent_resolutions_resolve_alert(void **state)
-{
-    struct alert_store *st = new_store();
-    (void)state;
-    (void)report(st, A, 1, 240);
-    struct alert_source_update update = { alert_store_source_updates(st)->v[0].fp, B,
-                                          wire_time_to_ms(at(240)) };
-    assert_false(alert_store_merge_source(st, at(2), &update));
-    assert_int_equal(report(st, A, 10, 9), ALERT_FIRING);
-    update.ends_at = wire_time_to_ms(at(10));
-    assert_true(alert_store_merge_source(st, at(11), &update));
-    alert_store_free(st);
-}
-
-static void source_start_end_and_renewal_are_broadcast(void **state)
-{
-    struct alert_store *st = new_store();
-    struct alert_source_updates *updates = alert_store_source_updates(st);
-    (void)state;
-    for (int64_t t = 0; t <= 600; t += 60)
-        (void)report(st, A, t, t + 240);
-    assert_in_range(updates->n, 4, 6);
-    size_t before = updates->n;
-    (void)report(st, A, 610, 609);
-    (void)report(st, A, 670, 609);
-    assert_int_equal(updates->n, before + 1);
-    alert_store_free(st);
-}
-
-/* By default, a rule re-sends slightly later than every two minutes, with a validity of four. */
-static void source_renewal_is_broadcast_well_before_expiry(void **state)
+static void restored_alert_inhibits_only_older_alerts(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    for (int64_t t = 0; t <= 600; t += 120)
-        (void)report(st, A, t + (t == 0), t + 240);
-    assert_int_equal(alert_store_source_updates(st)->n, 6);
+    struct alert_slot *s;
+    const struct alert_spec saved = spec_of(A, 10, 250), also_restored = spec_of(A, 15, 255),
+                            confirmed = spec_of(A, 25, 265);
+    (void)merge_spec_from(st, at(30), &saved, ALERT_FROM_DISK, &s);
+    (void)alert_store_restored(st, at(20), at(30));
+    assert_true(inhibits(st, 31, 20));
+    assert_false(inhibits(st, 31, 21));
+
+    (void)merge_spec(st, at(31), &also_restored, &s);
+    assert_false(inhibits(st, 31, 21));
+    (void)merge_spec(st, at(31), &confirmed, &s);
+    assert_true(inhibits(st, 31, 21));
     alert_store_free(st);
 }
 
-static bool report_via_peer(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
-{
-    return alert_store_merge_source(
-        st, at(now),
-        &(struct alert_source_update){ labels_fingerprint((struct labels){ &name, 1 }), source,
-                                       wire_time_to_ms(at(ends)) });
-}
-
-static void source_is_rebroadcast_after_a_third_of_validity(void **state)
-{
-    (void)state;
-    static const struct {
-        int64_t now, ends;
-        bool broadcast;
-    } words[] = { { 0, 100, true }, { 33, 133, false }, { 34, 134, true },
-                  { 60, 60, true }, { 61, 60, false },  { 62, 70, true } };
-    struct alert_store *st = new_store();
-    struct alert_source_updates *updates = alert_store_source_updates(st);
-    for (size_t i = 0; i < ARRAY_LEN(words); i++, updates->n = 0) {
-        (void)report(st, A, words[i].now, words[i].ends);
-        assert_int_equal(updates->n, words[i].broadcast);
-
-        /* The end is one millisecond later, so that the source does not expire before its alert. */
-        if (updates->n)
-            assert_int_equal(updates->v[0].ends_at,
-                             wire_time_to_ms(at(words[i].ends)) + (words[i].ends > words[i].now));
-    }
-    assert_false(report_via_peer(st, A, 63, 500));
-    (void)report(st, A, 69, 169); /* Peers already know a later end. */
-    assert_int_equal(updates->n, 0);
-    alert_store_free(st);
-}
-
-static void alert_lasts_until_latest_source_end(void **state)
+static void expired_rule_alert_is_held_until_a_later_resolution(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    (void)report(st, A, 1, 900);
-    assert_false(report_via_peer(st, B, 2, 100) || report_via_peer(st, 3, 2, 200) ||
-                 report_via_peer(st, 4, 2, 150) || report_via_peer(st, ANONYMOUS, 2, 999));
+    (void)put(st, rule_spec(1, 100));
+    assert_int_equal(alert_slot_state(slot(st), at(100)), ALERT_UNCONFIRMED);
+    assert_int_equal(alert_slot_state(slot(st), at(100 + ALERT_HOLD_MS / 1000)), ALERT_RESOLVED);
+    assert_false(inhibits(st, 100, 0));
+    (void)alert_store_gc(st, ALERT_GC_ALL, at(5000), &(uint32_t){ 0 }, SIZE_MAX);
 
-    /* An anonymous update removes no source. */
-    assert_int_equal(report(st, ANONYMOUS, 3, 900), ALERT_FIRING);
-    assert_int_equal(report(st, A, 10, 10), ALERT_FIRING);
-    assert_int_equal(wire_time_cmp(alert_store_at(st, 0)->ends_at, at(200)), 0);
-    assert_null(alert_store_remove_source(st, at(20), 3, &(uint32_t){ 0 }));
-    assert_false(report_via_peer(st, 4, 20, 20));
+    /* An update that was delayed past its own end is not a resolution. */
+    struct alert_spec delayed = rule_spec(5000, 200);
+    delayed.active = true;
+    assert_int_equal(put(st, delayed), ALERT_UNCONFIRMED);
 
-    /* The source had already expired. */
-    assert_null(alert_store_remove_source(st, at(100), B, &(uint32_t){ 0 }));
-    assert_true(report_via_peer(st, 4, 101, 101));
-    assert_false(report_via_peer(st, 4, 200, 200)); /* The alert has expired too. */
+    peer_rule(st, 5000, 0, 0);
+    assert_int_equal(alert_slot_state(slot(st), at(5000)), ALERT_UNCONFIRMED);
+    peer_rule(st, 5000, 9000, 9000); /* The clock of the peer is ahead. */
+    assert_int_equal(alert_slot_state(slot(st), at(5000)), ALERT_RESOLVED);
     alert_store_free(st);
-}
-
-/* The last node whose rule reports the alert as firing fails at 50. */
-static void node_failure_resolves_only_after_current_resolution(void **state)
-{
-    (void)state;
-    static const struct {
-        int64_t heard, ends, began, woke;
-        bool is_over;
-    } rows[] = { { 30, 30, 10, 0, true },  { 30, 40, 10, 0, false },  { 30, 30, 35, 0, false },
-                 { 30, 30, 10, 27, true }, { 30, 30, 10, 29, false }, { 30, 30, 10, 45, false } };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct alert_store *st = new_store();
-        struct alert_slot *s;
-        const struct alert_spec theirs = { .labels = { &name, 1 },
-                                           .starts_at = at(rows[i].began),
-                                           .ends_at = at(900),
-                                           .updated_at = at(48) };
-        (void)report(st, A, rows[i].heard, rows[i].ends);
-        if (rows[i].woke)
-            alert_store_mark_sources_stale(st, at(rows[i].woke));
-        assert_int_equal(alert_store_merge(st, at(48), &theirs, &s), ALERT_CHANGED);
-        assert_false(report_via_peer(st, B, 48, 900));
-        assert_int_equal(alert_store_remove_source(st, at(50), B, &(uint32_t){ 0 }) != NULL,
-                         rows[i].is_over);
-        alert_store_free(st);
-    }
-}
-
-static enum alert_change report_pending(struct alert_store *st, int64_t now, int64_t ends)
-{
-    const struct alert_spec spec = { .labels = { &name, 1 },
-                                     .starts_at = at(now),
-                                     .ends_at = at(ends),
-                                     .updated_at = at(now),
-                                     .pending = true,
-                                     .source = A };
-    struct alert_slot *s;
-    return alert_store_put(st, at(now), &spec, &s);
-}
-
-static enum alert_change withdraw(struct alert_store *st, int64_t now)
-{
-    const struct alert_spec spec = { .labels = { &name, 1 },
-                                     .starts_at = at(now),
-                                     .ends_at = at(now),
-                                     .updated_at = at(now),
-                                     .pending = true,
-                                     .withdrawn = true,
-                                     .source = A };
-    struct alert_slot *s;
-    return alert_store_put(st, at(now), &spec, &s);
-}
-
-static void pending_end_resolves_sole_source_and_creates_no_alert(void **state)
-{
-    (void)state;
-    for (int other = 0; other < 2; other++) {
-        struct alert_store *st = new_store();
-        assert_int_equal(report_pending(st, 1, 1), ALERT_OLDER);
-        assert_int_equal(alert_store_count(st), 0);
-        (void)report(st, other ? B : ANONYMOUS, 2, 200);
-        (void)report_pending(st, 50, 290);
-        (void)withdraw(st, 55);
-        assert_int_equal(report_pending(st, 60, 60), other ? ALERT_RESENT : ALERT_CHANGED);
-        assert_int_equal(alert_slot_state(alert_store_at(st, 0), at(60)),
-                         other ? ALERT_FIRING : ALERT_RESOLVED);
-        assert_int_equal(report_via_peer(st, B, 70, 70), other);
-        alert_store_free(st);
-    }
 }
 
 static void pending_extends_but_never_starts_an_alert(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    assert_int_equal(report_pending(st, 1, 240), ALERT_OLDER);
-    assert_int_equal(alert_store_count(st), 0);
-    (void)report(st, ANONYMOUS, 2, 100);
-    const struct alert_slot *s = alert_store_at(st, 0);
-    assert_int_equal(report_pending(st, 50, 290), ALERT_RESENT); /* with the start that it had */
-    assert_int_equal(withdraw(st, 60), ALERT_OLDER);
-    assert_int_equal(wire_time_cmp(s->ends_at, at(290)), 0);
-    const struct alert_source_updates *updates = alert_store_source_updates(st);
-    assert_true(updates->n == 2 && updates->v[1].ends_at == wire_time_to_ms(at(60)));
+    struct alert_spec pending = rule_spec(1, 300);
+    pending.pending = pending.active = true;
+    pending.starts_at = at(-5);
+    assert_int_equal(put(st, pending), ALERT_RESOLVED);
 
-    /* No source has resolved the alert directly on this node. */
-    assert_false(report_via_peer(st, B, 70, 70));
-    assert_int_equal(report_pending(st, 290, 530), ALERT_OLDER);
-    assert_int_equal(alert_slot_state(s, at(290)), ALERT_RESOLVED);
-    assert_int_equal(alert_store_restored(st, at(100), at(300)), 1);
-    assert_int_equal(report_pending(st, 301, 540), ALERT_OLDER);
+    (void)put(st, rule_spec(2, 100));
+    pending.updated_at = at(150);
+    assert_int_equal(put(st, pending), ALERT_FIRING);
+    assert_int_equal(slot(st)->value->starts_at.s, at(0).s);
+
+    /* After its own resolution, the rule must wait for `for` again. */
+    peer_rule(st, 151, 151, 200);
+    (void)put(st, rule_spec(160, 160));
+    pending.updated_at = at(170);
+    (void)put(st, pending);
+    assert_int_equal(alert_slot_state(slot(st), at(200)), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void indirect_resolutions_are_left_to_peers(void **state)
+static void start_time_stays_while_sources_change(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    struct alert_slot *s;
-    (void)report(st, ANONYMOUS, 1, 900);
-    assert_false(report_via_peer(st, A, 2, 900) || report_via_peer(st, A, 3, 3) ||
-                 report_via_peer(st, B, 4, 900));
-    assert_int_equal(
-        alert_store_merge_times(st, at(5), alert_store_at(st, 0)->fp, at(5), at(5), &s),
-        ALERT_CHANGED);
-    (void)report(st, A, 6, 900);
-    assert_int_equal(alert_store_merge_times(st, at(7), s->fp, at(7), at(7), &s), ALERT_OLDER);
-    assert_int_equal(alert_store_merge_times(st, at(7), s->fp, at(800), at(7), &s), ALERT_RESENT);
-    assert_int_equal(report(st, A, 8, 8), ALERT_RESOLVED);
+    struct alert_spec later = spec_of(B, 60, 300);
+    later.starts_at = at(50);
+    (void)report(st, A, 1, 240);
+    (void)put(st, later);
+    assert_int_equal(slot(st)->value->starts_at.s, at(0).s);
     alert_store_free(st);
 }
 
-static void source_65_only_replaces_a_resolved_source(void **state)
+static void sender_is_not_the_source_that_a_full_set_drops(void **state)
 {
     (void)state;
-    for (int64_t now = 99; now <= 100; now++) {
-        struct alert_store *st = new_store();
-        (void)report(st, A, 1, 900);
-        for (uint64_t source = 2; source <= 64; source++)
-            assert_false(report_via_peer(st, source, 2, source == 30 ? 100 : 200));
-        assert_false(report_via_peer(st, 65, now, 500));
-        assert_int_equal(report(st, A, 110, 110), ALERT_FIRING);
-        assert_int_equal(alert_store_at(st, 0)->ends_at.s, at(now == 100 ? 500 : 200).s);
-        alert_store_free(st);
+    struct alert_store *st = new_store();
+    for (uint64_t i = 0; i < 2 * ALERT_SOURCES_MAX; i++) {
+        struct alert_spec ended = spec_of(100 + i, 10, 9);
+        ended.starts_at = at(8);
+        (void)put(st, ended);
     }
-}
-
-static void reports_before_resume_do_not_override_peer(void **state)
-{
-    (void)state;
-    for (int64_t received = 10; received <= 11; received++) {
-        struct alert_store *st = new_store();
-        struct alert_slot *s = NULL;
-        (void)report(st, A, received, 900);
-        alert_store_mark_sources_stale(st, at(10));
-        assert_int_equal(
-            alert_store_merge_times(st, at(20), alert_store_at(st, 0)->fp, at(20), at(20), &s),
-            received == 10 ? ALERT_CHANGED : ALERT_OLDER);
-        alert_store_free(st);
-    }
-}
-
-static void end_from_other_source_is_explicit_and_revives_nothing(void **state)
-{
-    (void)state;
-    struct alert_store *st = new_store();
-    struct alert_slot *s;
-    const struct alert_spec guessed = { .labels = { &name, 1 },
-                                        .ends_at = at(300),
-                                        .updated_at = at(1),
-                                        .timeout = true,
-                                        .source = A };
-    (void)alert_store_put(st, at(1), &guessed, &s);
-    assert_false(report_via_peer(st, B, 2, 100));
-    const struct alert_spec ended = {
-        .labels = { &name, 1 }, .ends_at = at(9), .updated_at = at(10), .source = A
-    };
-    assert_int_equal(alert_store_put(st, at(10), &ended, &s), ALERT_RESENT);
-    assert_false(s->timeout);
-    assert_false(report_via_peer(st, B, 101, 900)); /* The alert has already expired. */
-    assert_int_equal(report(st, A, 102, 9), ALERT_RESOLVED);
+    assert_int_equal(report(st, A, 10, 250), ALERT_FIRING);
+    assert_int_equal(slot(st)->sources->n, ALERT_SOURCES_MAX);
     alert_store_free(st);
 }
 
-static void failed_source_resolves_only_alerts_it_kept_firing(void **state)
+static bool saves(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
 {
-    (void)state;
-    static const struct {
-        int64_t other_ends, dies;
-        uint64_t dead;
-        bool ends;
-    } cases[] = { { 20, 20, B, true },
-                  { 21, 20, B, false },
-                  { 20, 20, 9, false },
-                  { 20, 239, B, true },
-                  { 20, 240, B, false } };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct alert_store *st = new_store();
-        (void)report(st, A, 1, 900);
-        assert_false(report_via_peer(st, B, 2, 240) ||
-                     report_via_peer(st, 3, 2, cases[i].other_ends));
-        (void)report(st, A, 10, 10);
-        (void)report(st, ANONYMOUS, 11, 900);
-        assert_int_equal(alert_store_remove_source(st, at(cases[i].dies), cases[i].dead,
-                                                   &(uint32_t){ 0 }) != NULL,
-                         cases[i].ends);
-        assert_null(alert_store_remove_source(st, at(cases[i].dies), cases[i].dead,
-                                              &(uint32_t){ 0 })); /* The source has been removed. */
-        alert_store_free(st);
-    }
+    struct buf out = { 0 };
+    (void)report(st, source, now, ends);
+    alert_record_write(&out, slot(st)->fp, slot(st)->sources, ALERT_WRITE_UNSAVED);
+    bool saved = out.n > 0;
+    buf_deinit(&out);
+    return saved;
 }
 
-static void untracked_source_is_not_broadcast(void **state)
+static void renewal_is_saved_after_a_third_of_the_lifetime(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    for (uint64_t source = 1; source <= 65; source++)
-        (void)report(st, source, 1, 900);
-    assert_int_equal(alert_store_source_updates(st)->n, 64);
-    (void)report(st, 1, 10, 10);
-    (void)report(st, 65, 10, 900); /* The source replaces a resolved one and is new to the peers. */
-    assert_int_equal(alert_store_source_updates(st)->n, 66);
-    (void)report(st, 65, 11, 900);
-    assert_int_equal(alert_store_source_updates(st)->n, 66);
+    assert_true(saves(st, A, 0, 240));
+    assert_false(saves(st, A, 60, 300));
+    assert_false(saves(st, A, 80, 320));
+    assert_true(saves(st, A, 81, 321));
+    assert_false(saves(st, A, 82, 322));
+
+    /* A long lifetime does not allow a long lag. */
+    assert_true(saves(st, A, 83, 9000));
+    assert_false(saves(st, A, 84, 9120));
+    assert_true(saves(st, A, 85, 9121));
+
+    /* While the sources disagree, the order of their updates matters. */
+    assert_true(saves(st, B, 86, 86));
+    assert_true(saves(st, A, 87, 9121));
     alert_store_free(st);
 }
 
-static void peer_resolution_resolves_first_and_last_source(void **state)
+static void hash_ignores_renewals_but_not_state_or_content(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    struct alert_slot *s;
-    (void)report(st, ANONYMOUS, 1, 900);
-    assert_false(report_via_peer(st, A, 2, 900) || report_via_peer(st, B, 2, 900));
-    assert_int_equal(
-        alert_store_merge_times(st, at(5), alert_store_at(st, 0)->fp, at(5), at(5), &s),
-        ALERT_CHANGED);
-    (void)report(st, 3, 6, 900);
-    assert_int_equal(report(st, 3, 8, 8), ALERT_RESOLVED);
+    (void)report(st, A, 0, 240);
+    const uint64_t hash = alert_sources_hash(slot(st)->sources, at(1));
+    (void)report(st, A, 60, 300);
+    assert_int_equal(alert_sources_hash(slot(st)->sources, at(61)), hash);
+    assert_int_not_equal(alert_sources_hash(slot(st)->sources, at(300)), hash);
+    assert_int_equal(alert_sources_hash(slot(st)->sources, at(360)), 0);
+
+    struct alert_spec changed = spec_of(A, 70, 310);
+    changed.generator_url = STR("other");
+    (void)put(st, changed);
+    assert_int_not_equal(alert_sources_hash(slot(st)->sources, at(71)), hash);
+    alert_store_free(st);
+}
+
+static void gc_keeps_resolution_that_contradicts_a_firing_source(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    (void)report(st, 9, 0, 10);
+    (void)report(st, A, 1, 9000);
+    (void)merge_spec(st, at(2), &(struct alert_spec[]){ spec_of(B, 2, 2) }[0],
+                     &(struct alert_slot *){ NULL });
+    (void)alert_store_gc(st, ALERT_GC_ALL, at(5000), &(uint32_t){ 0 }, SIZE_MAX);
+    assert_int_equal(slot(st)->sources->n, 2);
+    assert_false(inhibits(st, 5000, 0));
+
+    (void)report(st, A, 5001, 9000);
+    (void)alert_store_gc(st, ALERT_GC_ALL, at(5002), &(uint32_t){ 0 }, SIZE_MAX);
+    assert_int_equal(slot(st)->sources->n, 1);
     alert_store_free(st);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(single_source_resolves_its_alert),
-        cmocka_unit_test(alert_resolves_when_no_source_is_firing),
-        cmocka_unit_test(inactive_source_counts_until_its_end_time),
-        cmocka_unit_test(latest_anonymous_update_wins),
-        cmocka_unit_test(failed_source_is_ignored),
-        cmocka_unit_test(outdated_peer_does_not_resolve_alert),
-        cmocka_unit_test(concurrent_resolutions_resolve_alert),
-        cmocka_unit_test(source_start_end_and_renewal_are_broadcast),
-        cmocka_unit_test(source_renewal_is_broadcast_well_before_expiry),
-        cmocka_unit_test(source_is_rebroadcast_after_a_third_of_validity),
-        cmocka_unit_test(alert_lasts_until_latest_source_end),
-        cmocka_unit_test(node_failure_resolves_only_after_current_resolution),
-        cmocka_unit_test(pending_end_resolves_sole_source_and_creates_no_alert),
+        cmocka_unit_test(merge_is_commutative_associative_and_idempotent),
+        cmocka_unit_test(stores_agree_on_any_order_of_the_same_records),
+        cmocka_unit_test(alert_fires_until_every_source_resolves_or_expires),
+        cmocka_unit_test(anonymous_resolution_ends_earlier_records_only),
+        cmocka_unit_test(alert_inhibits_only_while_latest_record_is_firing),
+        cmocka_unit_test(restored_alert_inhibits_only_older_alerts),
+        cmocka_unit_test(expired_rule_alert_is_held_until_a_later_resolution),
         cmocka_unit_test(pending_extends_but_never_starts_an_alert),
-        cmocka_unit_test(indirect_resolutions_are_left_to_peers),
-        cmocka_unit_test(source_65_only_replaces_a_resolved_source),
-        cmocka_unit_test(reports_before_resume_do_not_override_peer),
-        cmocka_unit_test(end_from_other_source_is_explicit_and_revives_nothing),
-        cmocka_unit_test(failed_source_resolves_only_alerts_it_kept_firing),
-        cmocka_unit_test(untracked_source_is_not_broadcast),
-        cmocka_unit_test(peer_resolution_resolves_first_and_last_source),
+        cmocka_unit_test(start_time_stays_while_sources_change),
+        cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
+        cmocka_unit_test(renewal_is_saved_after_a_third_of_the_lifetime),
+        cmocka_unit_test(hash_ignores_renewals_but_not_state_or_content),
+        cmocka_unit_test(gc_keeps_resolution_that_contradicts_a_firing_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,6 +8,7 @@
 #include "alert/store.h"
 #include "base/mem.h"
 #include "base/rng.h"
+#include "lib/alert_records.h"
 #include "lib/alloc_count.h"
 
 #include <stdio.h>
@@ -139,7 +140,7 @@ static void direct_update_wins_despite_clock_skew(void **state)
     struct alert_slot *s;
     struct label l[] = { { STR("alertname"), STR("A") } };
     struct alert_spec ahead = spec_of(l, 1, 0, 400, 100);
-    alert_store_merge(st, at(50), &ahead, &s); /* a peer whose clock is 50 s ahead */
+    merge_spec(st, at(50), &ahead, &s); /* a peer whose clock is 50 s ahead */
     put(st, "A", 0, 60, 60, &s);
     assert_int_equal(alert_slot_state(s, at(60)), ALERT_RESOLVED);
     assert_true(wire_time_cmp(s->updated_at, at(100)) > 0);
@@ -153,16 +154,24 @@ static void peers_copies_win_by_updated_at_then_by_end(void **state)
     struct alert_slot *s;
     struct label l[] = { { STR("alertname"), STR("A") } };
     struct alert_spec a = spec_of(l, 1, 0, 300, 100), older = spec_of(l, 1, 0, 900, 99);
-    assert_int_equal(alert_store_merge(st, at(100), &a, &s), ALERT_NEW);
-    assert_int_equal(alert_store_merge(st, at(100), &a, &s), ALERT_OLDER);
-    assert_int_equal(alert_store_merge(st, at(100), &older, &s), ALERT_OLDER);
+    assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_NEW);
+    assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_OLDER);
+    assert_int_equal(merge_spec(st, at(100), &older, &s), ALERT_OLDER);
     struct alert_spec longer = spec_of(l, 1, 0, 301, 100);
-    assert_int_equal(alert_store_merge(st, at(100), &longer, &s), ALERT_RESENT);
-    assert_int_equal(alert_store_merge_times(st, at(100), s->fp, at(350), at(101), &s),
-                     ALERT_RESENT);
+    assert_int_equal(merge_spec(st, at(100), &longer, &s), ALERT_RESENT);
+
+    /* A record without content renews a record that has the same content, and nothing else. */
+    const struct alert_spec later = spec_of(l, 1, 0, 350, 101);
+    struct alert_report renewal = report_of_spec(&later);
+    struct alert_update update = { s->fp, &renewal, 1 };
+    renewal.has_content = false;
+    renewal.version.content++;
+    assert_int_equal(alert_store_merge(st, at(100), &update, ALERT_FROM_PEER, &s), ALERT_OLDER);
+    renewal.version.content--;
+    assert_int_equal(alert_store_merge(st, at(100), &update, ALERT_FROM_PEER, &s), ALERT_RESENT);
     assert_int_equal(s->ends_at.s, at(350).s);
-    assert_int_equal(alert_store_merge_times(st, at(100), 12345, at(350), at(101), &s),
-                     ALERT_UNKNOWN);
+    update.fp = 12345;
+    assert_int_equal(alert_store_merge(st, at(100), &update, ALERT_FROM_PEER, &s), ALERT_UNKNOWN);
     assert_null(s);
     alert_store_free(st);
 }
@@ -198,35 +207,36 @@ static void old_record_does_not_revive_collected_alert(void **state)
     struct label l = { STR("alertname"), STR("A") };
     const struct alert_spec recorded = spec_of(&l, 1, 0, 3000, 0),
                             again = spec_of(&l, 1, 40, 3000, 40);
-    assert_int_equal(alert_store_merge(st, at(0), &recorded, &s), ALERT_NEW);
+    assert_int_equal(merge_spec(st, at(0), &recorded, &s), ALERT_NEW);
     put(st, "A", 0, 10, 10, &s);
     for (int64_t now = 20; now <= 30; now += 10) {
         alert_store_gc(st, ALERT_GC_ALL, at(now), &(uint32_t){ 0 }, 100);
-        assert_int_equal(alert_store_merge(st, at(now), &recorded, &s), ALERT_OLDER);
+        assert_int_equal(merge_spec(st, at(now), &recorded, &s), ALERT_OLDER);
         assert_int_equal(alert_store_count(st), 0);
     }
-    assert_int_equal(alert_store_merge(st, at(40), &again, &s), ALERT_NEW);
+    assert_int_equal(merge_spec(st, at(40), &again, &s), ALERT_NEW);
     alert_store_free(st);
 }
 
-static void tombstones_cover_100000_alerts(void **state)
+static void tombstones_take_an_eighth_of_the_budget(void **state)
 {
     (void)state;
-    struct alert_store *st = new_store(0);
+    struct alert_store *st = alert_store_new(&(struct alert_store_options){ .bytes_max = 1 << 20 });
     struct alert_slot *s;
     char name[16];
-    for (int i = 0; i <= 100000; i++) {
+    for (int i = 0; i < 2000; i++) {
         snprintf(name, sizeof name, "%d", i);
         put(st, name, 0, 3000, 0, &s);
         put(st, name, 0, 10, 10, &s);
+        alert_store_gc(st, ALERT_GC_UNUSED, at(20), &(uint32_t){ 0 }, SIZE_MAX);
     }
-    alert_store_gc(st, ALERT_GC_ALL, at(20), &(uint32_t){ 0 }, 200000);
-    struct label last = { STR("alertname"), STR("99999") },
-                 beyond = { STR("alertname"), STR("100000") };
-    const struct alert_spec recorded[] = { spec_of(&last, 1, 0, 3000, 0),
-                                           spec_of(&beyond, 1, 0, 3000, 0) };
-    assert_int_equal(alert_store_merge(st, at(20), &recorded[0], &s), ALERT_OLDER);
-    assert_int_equal(alert_store_merge(st, at(20), &recorded[1], &s), ALERT_NEW);
+    alert_store_set_overhead(st, 0);
+    assert_in_range(alert_budget_used_bytes(alert_store_budget(st)), (1 << 17) - 512, 1 << 17);
+    assert_in_range(counter_get(&alert_store_stats(st)->tombstones_dropped), 1, 1500);
+
+    alert_store_gc(st, ALERT_GC_ALL, at(4000), &(uint32_t){ 0 }, SIZE_MAX);
+    alert_store_set_overhead(st, 0);
+    assert_int_equal(alert_budget_used_bytes(alert_store_budget(st)), 0);
     alert_store_free(st);
 }
 
@@ -310,56 +320,6 @@ static void alerts_expired_during_downtime_are_unconfirmed(void **state)
     alert_store_free(st);
 }
 
-static void withheld_alerts_resolve_only_by_sender_or_release(void **state)
-{
-    (void)state;
-    enum { RULES = 7 };
-    static const struct {
-        const char *name, *url;
-        uint64_t source;
-        int64_t ends;
-        enum alert_state expected;
-    } cases[] = {
-        { "of_rules", "", RULES, 300, ALERT_UNCONFIRMED },
-        { "restored", "http://self/graph?g0.expr=up", 0, 300, ALERT_UNCONFIRMED },
-        { "external", "http://other/graph?g0.expr=up", 8, 300, ALERT_RESOLVED },
-        { "expired_before", "http://self/graph?g0.expr=up", RULES, 99, ALERT_RESOLVED },
-    };
-    struct alert_store *st = new_store(0);
-    struct alert_slot *slots[ARRAY_LEN(cases)], *s;
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct label l[] = { { STR("alertname"), str_c(cases[i].name) } };
-        struct alert_spec spec = spec_of(l, 1, 0, cases[i].ends, 95);
-        spec.generator_url = str_c(cases[i].url);
-        spec.source = cases[i].source;
-        alert_store_put(st, at(95), &spec, &slots[i]);
-    }
-
-    alert_store_withhold_resolutions(st, at(100), (const uint64_t[]){ 6, RULES }, 2,
-                                     alert_source_of_url(STR("http://self/graph?g0.expr=")));
-    assert_int_equal(alert_slot_state(slots[0], at(299)), ALERT_FIRING);
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_int_equal(alert_slot_state(slots[i], at(400)), cases[i].expected);
-
-    uint32_t cursor = 0;
-    alert_store_gc(st, ALERT_GC_ALL, at(400), &cursor, 100);
-    assert_int_equal(alert_store_count(st), 2);
-
-    /* A restarted rule with a `for` clause reports its alert as pending. */
-    struct label l[] = { { STR("alertname"), STR("of_rules") } };
-    struct alert_spec pending = spec_of(l, 1, 400, 640, 400);
-    pending.pending = true;
-    pending.source = RULES;
-    alert_store_put(st, at(400), &pending, &s);
-    assert_int_equal(alert_slot_state(slots[0], at(401)), ALERT_FIRING);
-    put(st, "of_rules", 0, 409, 410, &s);
-    assert_int_equal(alert_slot_state(slots[0], at(411)), ALERT_RESOLVED);
-
-    alert_store_release_resolutions(st);
-    assert_int_equal(alert_slot_state(slots[1], at(411)), ALERT_RESOLVED);
-    alert_store_free(st);
-}
-
 static void end_of_grace_period_resolves_unconfirmed_alerts(void **state)
 {
     (void)state;
@@ -434,19 +394,21 @@ static void backlog_resolution_loses_to_later_peer_update(void **state)
     const struct alert_spec waited = { .labels = { &l, 1 },
                                        .starts_at = { 1000000, 0 },
                                        .ends_at = { 1000050, 0 },
-                                       .updated_at = woke };
+                                       .updated_at = woke,
+                                       .source = 1 };
     const struct alert_spec peers = { .labels = { &l, 1 },
                                       .starts_at = { 1000000, 0 },
                                       .ends_at = { 1000130, 0 },
-                                      .updated_at = { 1000090, 0 } };
+                                      .updated_at = { 1000090, 0 },
+                                      .source = 1 };
     for (int peer_first = 0; peer_first < 2; peer_first++) {
         struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
         struct alert_slot *s;
-        alert_store_mark_sources_stale(st, woke);
+        alert_store_resumed(st, at(10), woke);
         if (peer_first)
-            alert_store_merge(st, woke, &peers, &s);
+            merge_spec(st, woke, &peers, &s);
         alert_store_put(st, woke, &waited, &s);
-        alert_store_merge(st, woke, &peers, &s);
+        merge_spec(st, woke, &peers, &s);
         assert_int_equal(alert_slot_state(s, woke), ALERT_FIRING);
 
         /* After the backlog period, the same update is accepted. */
@@ -479,7 +441,7 @@ static struct alert_spec make_spec(int64_t ends_ms, int64_t updated_ms)
 static enum alert_change merge(struct alert_store *st, int64_t now_ms, struct alert_spec spec)
 {
     struct alert_slot *s;
-    return alert_store_merge(st, at_ms(now_ms), &spec, &s);
+    return merge_spec(st, at_ms(now_ms), &spec, &s);
 }
 
 static struct alert_slot *only(const struct alert_store *st)
@@ -519,28 +481,24 @@ static void any_difference_except_times_is_a_change(void **state)
 static void tombstone_blocks_older_records_until_original_end(void **state)
 {
     (void)state;
+    enum { KEPT_MS = 9000 + 300000 }; /* The margin covers renewals that this replica has missed. */
     static const struct {
         int64_t now_ms, updated_ms;
         enum alert_change change;
-    } rows[] = { { 8999, 2, ALERT_OLDER }, { 8999, 3, ALERT_NEW }, { 9000, 2, ALERT_NEW } };
-    for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
+    } rows[] = { { KEPT_MS - 1, 2, ALERT_OLDER },
+                 { KEPT_MS - 1, 5, ALERT_NEW },
+                 { KEPT_MS, 2, ALERT_NEW } };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
+        const struct alert_spec end = make_spec(3, 3);
         merge(st, 1, make_spec(9000, 1));
-        assert_int_equal(
-            alert_store_merge_times(st, at_ms(2), only(st)->fp, at_ms(5000), at_ms(2), &s),
-            ALERT_RESENT);
-        assert_int_equal(
-            alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s),
-            ALERT_CHANGED);
-        assert_int_equal(
-            alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s),
-            ALERT_OLDER);
-        assert_ptr_equal(s, only(st));
-        merge(st, 4, make_spec(3, 4)); /* the same end again */
-        collect(st, i % 2 ? rows[i / 2].now_ms : 5);
-        assert_int_equal(merge(st, rows[i / 2].now_ms, make_spec(20000, rows[i / 2].updated_ms)),
-                         rows[i / 2].change);
+        assert_int_equal(alert_store_put(st, at_ms(3), &end, &s), ALERT_CHANGED);
+        merge(st, 4, make_spec(3, 4)); /* A peer that never saw the alert fire resolves it too. */
+        collect(st, 5);
+        collect(st, rows[i].now_ms);
+        assert_int_equal(merge(st, rows[i].now_ms, make_spec(900000, rows[i].updated_ms)),
+                         rows[i].change);
         alert_store_free(st);
     }
 }
@@ -579,32 +537,6 @@ static void downtime_marks_expired_and_expiring_alerts_unconfirmed(void **state)
     }
 }
 
-static void resolution_counts_as_backlog_for_two_seconds(void **state)
-{
-    (void)state;
-    static const struct {
-        int64_t stored_ms, ends_ms, now_ms; /* the pause ends at 10000 */
-        enum alert_change change;
-        int64_t updated_ms;
-    } rows[] = {
-        { 9000, 5000, 11999, ALERT_OLDER, 9000 },     { 9000, 5000, 12000, ALERT_CHANGED, 12000 },
-        { 9000, 10000, 10001, ALERT_CHANGED, 10001 }, { 9000, 9999, 10001, ALERT_CHANGED, 9999 },
-        { 9000, 9000, 10001, ALERT_CHANGED, 9000 },   { 9799, 5000, 10001, ALERT_OLDER, 9799 },
-        { 9800, 5000, 10001, ALERT_CHANGED, 9800 },   { 9000, 9500, 9400, ALERT_RESENT, 9400 },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct alert_store *st = new_store(0);
-        const struct alert_spec end = make_spec(rows[i].ends_ms, rows[i].now_ms);
-        struct alert_slot *s = NULL;
-        merge(st, 0, make_spec(60000, rows[i].stored_ms));
-        alert_store_mark_sources_stale(st, at_ms(10000));
-        assert_int_equal(alert_store_put(st, at_ms(rows[i].now_ms), &end, &s), rows[i].change);
-        assert_int_equal(wire_time_to_ms(s->updated_at),
-                         wire_time_to_ms(at_ms(rows[i].updated_ms)));
-        alert_store_free(st);
-    }
-}
-
 /* The process was suspended from 1 s to 100 s. A re-send, a resolution at 30 s and a new start at
  * 70 s are queued in separate sockets. */
 static void backlog_resolution_and_restart_apply_in_any_order(void **state)
@@ -614,16 +546,16 @@ static void backlog_resolution_and_restart_apply_in_any_order(void **state)
     struct alert_spec waited[] = { make_spec(260000, 100000), make_spec(30000, 100000),
                                    make_spec(310000, 100000) };
     waited[2].starts_at = at_ms(70000);
+    waited[0].source = waited[1].source = waited[2].source = 1;
     for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
-        merge(st, 0, make_spec(240000, 0));
-        alert_store_mark_sources_stale(st, at_ms(100000));
+        alert_store_resumed(st, at_ms(1000), at_ms(100000));
         for (const char *next = orders[i]; *next; next++)
             alert_store_put(st, at_ms(100000), &waited[*next - '0'], &s);
         assert_int_equal(wire_time_to_ms(s->ends_at), wire_time_to_ms(at_ms(310000)));
-        assert_int_equal(wire_time_to_ms(s->value->starts_at), wire_time_to_ms(at_ms(70000)));
-        const struct alert_spec end = make_spec(90000, 100000);
+        struct alert_spec end = make_spec(90000, 100000);
+        end.source = 1;
         alert_store_put(st, at_ms(100000), &end, &s);
         assert_int_equal(alert_slot_state(s, at_ms(100000)), ALERT_RESOLVED);
         alert_store_free(st);
@@ -641,7 +573,7 @@ static void resolution_of_earlier_firing_is_ignored(void **state)
         enum alert_state state;
     } rows[] = { { one, one, 69999, ALERT_FIRING },
                  { one, one, 70000, ALERT_RESOLVED },
-                 { one, other, 30000, ALERT_RESOLVED },
+                 { one, other, 30000, ALERT_FIRING },
                  { "u", "u", 30000, ALERT_RESOLVED } };
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
@@ -651,9 +583,11 @@ static void resolution_of_earlier_firing_is_ignored(void **state)
         fires.starts_at = at_ms(70000);
         fires.generator_url = str_c(rows[i / 2].fired_by);
         end.generator_url = str_c(rows[i / 2].ended_by);
+        fires.source = alert_source_of_url(fires.generator_url);
         end.source = alert_source_of_url(end.generator_url);
-        alert_store_merge(st, at_ms(70000), &fires, &s);
-        (i % 2 ? alert_store_merge : alert_store_put)(st, at_ms(80000), &end, &s);
+        merge_spec(st, at_ms(70000), &fires, &s);
+        end.starts_at = at_ms(rows[i / 2].ends_ms == 70000 ? 70000 : 0);
+        (i % 2 ? merge_spec : alert_store_put)(st, at_ms(80000), &end, &s);
         assert_int_equal(alert_slot_state(s, at_ms(80000)), rows[i / 2].state);
         alert_store_free(st);
     }
@@ -699,9 +633,6 @@ static void slot_indexes_are_dense_and_find_only_listed_slots(void **state)
                 !alert_store_at(st, 0) && !alert_store_at(st, 2));
     assert_false(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 1));
     assert_null(alert_store_at(st, 1));
-    assert_int_equal(alert_store_merge_times(st, at(10), b->fp, at(99), at(10), &s), ALERT_UNKNOWN);
-    assert_false(
-        alert_store_merge_source(st, at(10), &(struct alert_source_update){ b->fp, 1, 0 }));
     put(st, "C", 0, 99, 10, &s);
     assert_true(s->index == 0 && alert_store_slots(st) == 2);
     const fingerprint fp = b->fp;
@@ -756,9 +687,9 @@ static void rejected_update_has_no_slot_and_older_has_stored_slot(void **state)
     struct alert_slot *s = NULL;
     merge(st, 1, old);
     merge(st, 2, make_spec(2, 2));
-    assert_true(alert_store_merge(st, at_ms(3), &old, &s) == ALERT_OLDER && s == only(st));
+    assert_true(merge_spec(st, at_ms(3), &old, &s) == ALERT_OLDER && s == only(st));
     collect(st, 3);
-    assert_true(alert_store_merge(st, at_ms(3), &old, &s) == ALERT_OLDER && !s);
+    assert_true(merge_spec(st, at_ms(3), &old, &s) == ALERT_OLDER && !s);
     alert_store_free(st);
 }
 
@@ -842,20 +773,18 @@ int main(void)
         cmocka_unit_test(cache_owner_is_called_when_slot_is_freed),
         cmocka_unit_test(limit_rejects_unless_earliest_alert_has_resolved),
         cmocka_unit_test(alerts_expired_during_downtime_are_unconfirmed),
-        cmocka_unit_test(withheld_alerts_resolve_only_by_sender_or_release),
         cmocka_unit_test(end_of_grace_period_resolves_unconfirmed_alerts),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(backlog_resolution_loses_to_later_peer_update),
         cmocka_unit_test(any_difference_except_times_is_a_change),
         cmocka_unit_test(tombstone_blocks_older_records_until_original_end),
         cmocka_unit_test(downtime_marks_expired_and_expiring_alerts_unconfirmed),
-        cmocka_unit_test(resolution_counts_as_backlog_for_two_seconds),
         cmocka_unit_test(backlog_resolution_and_restart_apply_in_any_order),
         cmocka_unit_test(resolution_of_earlier_firing_is_ignored),
         cmocka_unit_test(notified_marker_lasts_until_update_or_second_gc),
         cmocka_unit_test(slot_indexes_are_dense_and_find_only_listed_slots),
         cmocka_unit_test(limit_frees_capacity_on_earlier_end_or_gc),
-        cmocka_unit_test(tombstones_cover_100000_alerts),
+        cmocka_unit_test(tombstones_take_an_eighth_of_the_budget),
         cmocka_unit_test(merge_keeps_time_zones_and_advances_updated_at),
         cmocka_unit_test(rejected_update_has_no_slot_and_older_has_stored_slot),
         cmocka_unit_test(collected_alert_leaves_label_index_while_referenced),

@@ -15,13 +15,20 @@
 #include <string.h>
 
 #define REPLICAS_MAX 5
+#define REJECTED     0xbad /* The fingerprint that a limit has rejected. */
+
+/* An alert with one record. */
+struct stored {
+    uint64_t fp;
+    wall_ms ends_at, updated_at;
+};
 
 struct replica_side {
     char name[32];
     struct alert_sync *sync;
     struct alert_sync_stats stats;
     struct alert_sync_out out;
-    struct map64 alerts; /* fp -> struct alert_sync_entry * */
+    struct map64 alerts; /* fp -> struct stored * */
     bool up;
 };
 
@@ -38,58 +45,78 @@ static struct mailbox_message mails[100000];
 static size_t mails_count;
 static size_t bytes_sent, steps;
 
-static bool resolved(const struct alert_sync_entry *e)
+static bool resolved(const struct stored *e)
 {
     return e->ends_at <= wall;
 }
-static bool counted(const struct alert_sync_entry *e)
+static bool counted(const struct stored *e)
 {
     return !resolved(e) || e->ends_at > wall - 4 * ALERT_SYNC_INTERVAL_MS;
+}
+
+static struct alert_sync_entry entry_of(const struct stored *e)
+{
+    bool recent = e->ends_at > wall - ALERT_RECENT_MS;
+    return (struct alert_sync_entry){ e->fp, e->ends_at, !recent ? 0 : resolved(e) ? 2 : 1 };
 }
 
 static void bucket_hashes(void *arg, wall_ms t, uint64_t out[ALERT_SYNC_BUCKETS])
 {
     struct replica_side *r = arg;
-    struct alert_sync_entry *e;
+    struct stored *e;
     assert_int_equal(t, wall);
     for (size_t at = 0; (e = map64_next(&r->alerts, &at)) != NULL;)
         if (counted(e))
-            out[e->fp >> 56] ^= alert_sync_mix(e->fp, resolved(e));
+            out[e->fp >> 56] ^= alert_sync_mix(e->fp, entry_of(e).hash);
 }
 static void bucket_list(void *arg, wall_ms t, unsigned bucket,
                         void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct replica_side *r = arg;
-    struct alert_sync_entry *e;
+    struct stored *e;
     (void)t;
     for (size_t at = 0; (e = map64_next(&r->alerts, &at)) != NULL;)
         if (e->fp >> 56 == bucket)
-            visit(visit_arg, *e);
+            visit(visit_arg, entry_of(e));
 }
 static void expiring(void *arg, wall_ms t, wall_ms before, size_t max,
                      void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     struct replica_side *r = arg;
-    struct alert_sync_entry *e;
+    struct stored *e;
     size_t n = 0;
     (void)t;
     for (size_t at = 0; (e = map64_next(&r->alerts, &at)) != NULL && n < max;)
         if (!resolved(e) && e->ends_at <= before) {
-            visit(visit_arg, *e);
+            visit(visit_arg, entry_of(e));
             n++;
         }
 }
-static bool lookup(void *arg, uint64_t fp, struct alert_sync_entry *e)
+static bool lookup(void *arg, uint64_t fp, struct stored *e)
 {
     struct replica_side *r = arg;
-    struct alert_sync_entry *have = map64_get(&r->alerts, fp);
+    struct stored *have = map64_get(&r->alerts, fp);
     if (have)
         *e = *have;
     return have != NULL;
 }
+static bool lookup_entry(void *arg, wall_ms t, uint64_t fp, struct alert_sync_entry *out)
+{
+    struct stored e;
+    (void)t;
+    if (!lookup(arg, fp, &e))
+        return false;
+    *out = entry_of(&e);
+    return true;
+}
+static bool was_rejected(void *arg, uint64_t fp)
+{
+    (void)arg;
+    return fp == REJECTED;
+}
 static bool encode(void *arg, uint64_t fp, struct buf *out)
 {
-    struct alert_sync_entry e;
+    struct stored e;
     if (!lookup(arg, fp, &e))
         return false;
     buf_le64(out, e.fp);
@@ -100,19 +127,19 @@ static bool encode(void *arg, uint64_t fp, struct buf *out)
 
 static void put(size_t i, uint64_t fp, wall_ms ends_at, wall_ms updated_at)
 {
-    struct alert_sync_entry *e = map64_get(&sides[i].alerts, fp);
+    struct stored *e = map64_get(&sides[i].alerts, fp);
     if (!e) {
-        e = MEM_NEW(struct alert_sync_entry);
+        e = MEM_NEW(struct stored);
         map64_put(&sides[i].alerts, fp, e);
     } else if (e->updated_at >= updated_at) {
         return;
     }
-    *e = (struct alert_sync_entry){ fp, ends_at, updated_at };
+    *e = (struct stored){ fp, ends_at, updated_at };
 }
 
 static void drop_all(size_t i)
 {
-    struct alert_sync_entry *e;
+    struct stored *e;
     for (size_t at = 0; (e = map64_next(&sides[i].alerts, &at)) != NULL;)
         mem_free(e);
     map64_deinit(&sides[i].alerts);
@@ -205,7 +232,7 @@ static void begin(size_t replicas)
         struct alert_sync_config config = { .name = str_c(r->name),
                                             .seed = i + 1,
                                             .store = { r, bucket_hashes, bucket_list, expiring,
-                                                       lookup, encode } };
+                                                       lookup_entry, was_rejected, encode } };
         r->sync = alert_sync_new(&config, &r->stats);
         r->up = true;
     }
@@ -288,7 +315,7 @@ static void a_missed_resolution_is_fetched(void **state)
     pass(ALERT_SYNC_INTERVAL_MS);
     put(0, fp(1), wall, wall + 5); /* The alert resolves now, and the broadcast is lost. */
     pass(2 * ALERT_SYNC_INTERVAL_MS);
-    struct alert_sync_entry e = { 0 };
+    struct stored e = { 0 };
     assert_true(lookup(&sides[1], fp(1), &e));
     assert_true(resolved(&e));
 }
@@ -304,7 +331,7 @@ static void resend_to_one_replica_prevents_expiry_on_others(void **state)
         pass(60000);
         for (unsigned i = 0; i < 50; i++)
             put(0, fp(i), wall + 240000, wall);
-        struct alert_sync_entry e;
+        struct stored e;
         for (size_t k = 0; k < 3; k++)
             for (unsigned i = 0; i < 50; i++) {
                 assert_true(lookup(&sides[k], fp(i), &e));
@@ -361,7 +388,7 @@ static void dropped_digest_is_resent_once_peer_knows_sender(void **state)
     const uint64_t sent = counter_get(&sides[1].stats.digests_sent);
     meet(0, 1, ALERT_SYNC_PEER_UP);
     pass(2000);
-    struct alert_sync_entry e = { 0 };
+    struct stored e = { 0 };
     assert_true(lookup(&sides[1], fp(1), &e) && resolved(&e));
     put(0, fp(2), wall + 300000, wall);
     step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
@@ -397,10 +424,14 @@ static void unknown_senders_and_malformed_messages_are_rejected(void **state)
 {
     (void)state;
     begin(2);
-    static const char *const bad[] = {
-        "", "\1", "\2\2r0", "\1\2r0", "\1\377r0\0\0\0\0", "\1\2xx\0\0\0\0", "\1\2r1\0\0\0\0abc"
-    };
-    static const size_t n[] = { 0, 1, 4, 4, 8, 8, 11 };
+    static const char *const bad[] = { "",
+                                       "\2",
+                                       "\1\2r1\0\0\0\0",
+                                       "\2\2r0",
+                                       "\2\377r0\0\0\0\0",
+                                       "\2\2xx\0\0\0\0",
+                                       "\2\2r1\0\0\0\0abc" };
+    static const size_t n[] = { 0, 1, 8, 4, 8, 8, 11 };
     static const char *const keys[] = { ALERT_SYNC_DIGEST, ALERT_SYNC_LIST, ALERT_SYNC_FETCH };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         for (size_t k = 0; k < ARRAY_LEN(keys); k++) {
@@ -430,7 +461,7 @@ static void single_node_sends_no_digest(void **state)
 static void deliver_message(const char *key, size_t hashes, const uint64_t *words, size_t n)
 {
     struct buf b = { 0 };
-    buf_str(&b, STR("\1\2r1\x09\0\0\0"));
+    buf_str(&b, STR("\2\2r1\x09\0\0\0"));
     buf_fill(&b, 0, 8 * hashes);
     for (size_t i = 0; i < n; i++)
         buf_le64(&b, words[i]);
@@ -451,46 +482,43 @@ static struct str next_message(enum alert_sync_event_kind kind, const char *key)
 static void the_mix_is_splitmix64(void **state)
 {
     (void)state;
-    assert_int_equal(alert_sync_mix(0, true), 0xe220a8397b1dcdaf);
-    assert_int_equal(alert_sync_mix(0, false), 0x6e789e6aa1b965f4);
+    assert_int_equal(alert_sync_mix(0, 0), 0xe220a8397b1dcdaf);
+    assert_int_equal(alert_sync_mix(1, 0x9e3779b97f4a7c14), 0x6e789e6aa1b965f4);
     assert_false(alert_sync_key(STR(ALERT_SYNC_RECORDS)));
 }
 
 static void unknown_changed_or_expiring_alert_is_fetched(void **state)
 {
     (void)state;
-    enum { UNKNOWN = INT32_MIN, SOON = 2 * ALERT_SYNC_INTERVAL_MS, OLD = -ALERT_SYNC_RECENT_MS };
+    enum { UNKNOWN = INT32_MIN, SOON = 2 * ALERT_SYNC_INTERVAL_MS, OLD = -ALERT_RECENT_MS };
     static const struct {
-        int64_t ours, theirs, newer; /* ends, from now */
+        int64_t ours, theirs; /* ends, from now */
+        uint64_t hash;        /* The local hash is 1 for a firing alert and 2 for a resolved one. */
         bool asked;
-    } cases[] = { { UNKNOWN, OLD + 1, 0, true },
-                  { UNKNOWN, OLD, 0, false },
-                  { 1, 0, 1, true },
-                  { 1, 0, 0, false },
-                  { 99999, OLD, 1, true },
-                  { 0, 1, 1, true },
-                  { SOON, SOON + 1, 1, true },
-                  { SOON + 1, 99999, 1, false },
-                  { SOON, SOON, 1, false },
-                  { OLD - 9, OLD, 1, false },
-                  { OLD, OLD + 1, 1, true } };
+    } cases[] = {
+        { UNKNOWN, OLD + 1, 2, true }, { UNKNOWN, OLD, 0, false },    { 1, 0, 2, true },
+        { 99999, 99999, 7, true },     { 99999, OLD, 0, true },       { 0, 1, 1, true },
+        { SOON, SOON + 1, 1, true },   { SOON + 1, 99999, 1, false }, { SOON, SOON, 1, false },
+        { -2, -1, 2, false },          { OLD - 9, OLD, 0, false },    { OLD, OLD + 1, 2, true }
+    };
     begin(2);
     for (uint64_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const uint64_t fp = i << 8;
         if (cases[i].ours != UNKNOWN)
-            put(0, i, wall + cases[i].ours, 100);
+            put(0, fp, wall + cases[i].ours, 100);
         for (int again = 0; again < 3; again++) { /* once in a round */
             if (again == 2)
                 (void)next_message(ALERT_SYNC_RESUMED, ALERT_SYNC_DIGEST);
             deliver_message(ALERT_SYNC_LIST, 0,
-                            (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs),
-                                          (uint64_t)(100 + cases[i].newer) },
+                            (uint64_t[]){ fp, (uint64_t)(wall + cases[i].theirs), cases[i].hash },
                             3);
             assert_int_equal(sides[0].out.count, cases[i].asked && again != 1);
         }
         assert_true(!cases[i].asked || (sides[0].out.msgs[0].bytes.n == 16 &&
-                                        get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
+                                        get_le64(sides[0].out.msgs[0].bytes.p + 8) == fp));
     }
-    assert_true(counter_get(&sides[0].stats.fetches_sent) == 12 &&
+    deliver_message(ALERT_SYNC_LIST, 0, (uint64_t[]){ REJECTED, (uint64_t)wall + 99999, 1 }, 3);
+    assert_true(counter_get(&sides[0].stats.fetches_sent) == 14 &&
                 counter_get(&sides[0].stats.rejected) == 0);
 }
 
@@ -515,7 +543,7 @@ static void digest_lists_alerts_expiring_within_two_or_six_rounds(void **state)
                         &(struct alert_sync_event){ .kind = ALERT_SYNC_TIMER }, &out);
         assert_int_equal(out.count, peers < 16 ? peers : 16);
         assert_int_equal(out.msgs[0].bytes.n, 8 + 8 * ALERT_SYNC_BUCKETS + (peers <= 16 ? 24 : 72));
-        assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) &&
+        assert_true(str_starts(out.msgs[0].bytes, STR("\2\2r0")) &&
                     get_le32(out.msgs[0].bytes.p + 4) == peers);
         for (size_t i = 1; i < out.count; i++)
             assert_true(str_eq(out.msgs[i].bytes, out.msgs[0].bytes) &&
@@ -525,7 +553,7 @@ static void digest_lists_alerts_expiring_within_two_or_six_rounds(void **state)
     alert_sync_out_deinit(&out);
 }
 
-static void expiring_alert_is_listed_only_if_newer_and_longer(void **state)
+static void expiring_alert_is_listed_only_if_it_lasts_longer(void **state)
 {
     (void)state;
     begin(2);
@@ -533,7 +561,7 @@ static void expiring_alert_is_listed_only_if_newer_and_longer(void **state)
         put(0, i, 50, 50); /* These resolved too long ago to be in any hash. */
     put(0, UINT64_MAX, wall + 1000, 50);
     deliver_message(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS,
-                    (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
+                    (uint64_t[]){ 1, 50, 0, 2, 51, 0, 3, 49, 0, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
     const struct str list = next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST);
     assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 &&
                 get_le64(list.p + 8) == UINT64_MAX && get_le64(list.p + 32) == 3);
@@ -593,7 +621,7 @@ static void message_limits_hold_and_fetches_are_served_in_order(void **state)
 static void peers_are_served_round_robin(void **state)
 {
     (void)state;
-    char fetch[] = "\1\2r?\0\0\0\0\7\0\0\0\0\0\0";
+    char fetch[] = "\2\2r?\0\0\0\0\7\0\0\0\0\0\0";
     struct buf order = { 0 };
     begin(4);
     put(0, 7, wall + 99999, 50);
@@ -652,10 +680,10 @@ static void peers_are_sampled_evenly_and_names_are_limited(void **state)
     alert_sync_out_deinit(&out);
 }
 
-static bool encode_long(void *arg, uint64_t fingerprint, struct buf *out)
+static bool encode_long(void *arg, uint64_t size, struct buf *out)
 {
     (void)arg;
-    buf_fill(out, 'x', (size_t)fingerprint);
+    buf_fill(out, 'x', (size_t)size);
     return true;
 }
 
@@ -667,12 +695,14 @@ static void record_messages_are_split_at_128_kib(void **state)
     struct alert_sync_out out = { 0 };
     struct buf fetch = { 0 };
     char name[] = "r0";
-    struct alert_sync *s = alert_sync_new(
-        &(struct alert_sync_config){
-            str_c(name), 1, { sides, bucket_hashes, bucket_list, expiring, lookup, encode_long } },
-        &stats);
+    struct alert_sync *s =
+        alert_sync_new(&(struct alert_sync_config){ str_c(name),
+                                                    1,
+                                                    { sides, bucket_hashes, bucket_list, expiring,
+                                                      lookup_entry, NULL, encode_long } },
+                       &stats);
     name[0] = '?'; /* it was copied */
-    buf_str(&fetch, STR("\1\2r1\0\0\0\0"));
+    buf_str(&fetch, STR("\2\2r1\0\0\0\0"));
     for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
         buf_le64(&fetch, sizes[i]);
     const struct alert_sync_event events[] = {
@@ -688,7 +718,7 @@ static void record_messages_are_split_at_128_kib(void **state)
         alert_sync_step(s, now, wall, &events[i], &out);
     assert_true(out.count == 3 && out.msgs[1].bytes.n == 128 << 10 &&
                 str_eq(out.msgs[2].bytes, STR("xxxxx")));
-    assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && counter_get(&stats.rejected) == 1);
+    assert_true(str_starts(out.msgs[0].bytes, STR("\2\2r0")) && counter_get(&stats.rejected) == 1);
     alert_sync_free(s);
     alert_sync_free(NULL);
     alert_sync_out_deinit(&out);
@@ -714,7 +744,7 @@ int main(void)
         T(the_mix_is_splitmix64),
         T(unknown_changed_or_expiring_alert_is_fetched),
         T(digest_lists_alerts_expiring_within_two_or_six_rounds),
-        T(expiring_alert_is_listed_only_if_newer_and_longer),
+        T(expiring_alert_is_listed_only_if_it_lasts_longer),
         T(lists_are_sliced_and_huge_buckets_truncated),
         T(message_limits_hold_and_fetches_are_served_in_order),
         T(peers_are_served_round_robin),

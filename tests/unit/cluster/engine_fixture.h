@@ -1,7 +1,7 @@
 /* A fixture that runs one alert engine on an in-memory file system, with a clock that jumps from
  * deadline to deadline. The engine's effects are recorded as a trace:
  *
- *      @0 alert A fires; broadcast tocsin.alert; write(whole); ok; @1000 sync
+ *      @0 alert A fires; broadcast tocsin.alert; write(records); ok; @1000 sync
  *
  * `@` gives the time in milliseconds. A job appears when it is posted. A batch lists the kinds of
  * its records, and is shown as `commit` if it is synced. */
@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "cluster/engine.h"
 #include "dispatch/route_config.h"
+#include "lib/alert_records.h"
 #include "lib/memfs.h"
 
 enum { MAINTENANCE_MS = 1000000, RETENTION_MS = 1000000, HOUR_MS = 3600000, START_MS = 1000 };
@@ -82,9 +83,10 @@ static inline void forget(struct fixture *w)
 /* docs/formats/journal.md */
 static inline void trace_batch(struct fixture *w, const struct engine_job *job)
 {
-    static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial" };
-    static const char *const of_alerts[] = { "",      "whole",    "times",  "timer",
-                                             "saved", "notified", "sources" };
+    static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial", "records" };
+    static const char *const of_alerts[] = {
+        [ALERT_RECORD_SAVED] = "saved", [ALERT_RECORD_NOTIFIED] = "notified"
+    };
     const char *before = NULL;
     size_t same = 0;
     trace(w, "%s(", job->sync ? "commit" : "write");
@@ -455,7 +457,11 @@ static inline void put_alert(struct fixture *w, const char *instance, int64_t en
 
 static inline void merge_alert(struct fixture *w, const struct alert_spec *spec)
 {
-    alert_engine_merge_alerts(w->k, now(w), &(struct dispatch_alert){ .spec = spec }, 1);
+    struct buf bytes = { 0 };
+    write_spec(&bytes, spec);
+    assert_true(alert_engine_merge_alerts(w->k, now(w), &(struct str){ bytes.p, bytes.n },
+                                          &(struct err){ 0 }));
+    buf_deinit(&bytes);
     end_turn(w);
 }
 

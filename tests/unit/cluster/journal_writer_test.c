@@ -37,7 +37,7 @@ static void alert_is_acknowledged_on_write_and_synced_later(void **state)
     struct fixture w;
     begin_alone(&w);
     put_alert(&w, "A", HOUR_MS);
-    EXPECT(&w, "@0 alert A fires; write(whole)");
+    EXPECT(&w, "@0 alert A fires; write(records)");
     run(&w, 31000, true);
     EXPECT(&w,
            "@0 ok; @1000 sync; @15000 write(saved); @16000 sync; @30000 write(saved); @31000 sync");
@@ -88,7 +88,7 @@ static void unawaited_records_are_batched_for_2_ms(void **state)
     run(&w, 2, true);
     EXPECT(&w, "@2 write(nflog*2)");
     put_alert(&w, "A", HOUR_MS); /* This request does wait for its record. */
-    EXPECT(&w, "@3 alert A fires; write(whole)");
+    EXPECT(&w, "@3 alert A fires; write(records)");
     receive_from_peer(&w, "nfl", peer_entries(&w, 2, 1, 0));
     assert_int_equal(deadline(&w), 1002); /* No wakeup is needed while a batch is outstanding. */
     end(&w);
@@ -141,10 +141,10 @@ static void full_disk_is_logged_once_and_retried_each_second(void **state)
     EXPECT(&w, "@2500 alert A fires; ok");
     submit_silence(&w, STR_EMPTY, 0); /* A silence request triggers its own write. */
     run(&w, 0, true);
-    EXPECT(&w, "@2500 commit(whole silence); refused: " FULL);
+    EXPECT(&w, "@2500 commit(records silence); refused: " FULL);
     memfs_set_faults(w.disk, NULL);
     run(&w, 5000, true);
-    EXPECT(&w, "@3000 commit(whole trial); " WELL "0; snapshot");
+    EXPECT(&w, "@3000 commit(records trial); " WELL "0; snapshot");
     expect_disk_error(&w, "");
     assert_int_equal(counter_get(&alert_engine_stats(w.k)->failures), 4);
     end(&w);
@@ -225,7 +225,7 @@ static void requests_time_out_after_4_seconds_on_stalled_disk(void **state)
     put_alert(&w, "B", HOUR_MS);
     EXPECT(&w, "@4500 refused: the disk is unresponsive; alert B fires; ok");
     run(&w, 3000, true); /* A cancelled batch is not logged as a failure. */
-    EXPECT(&w, "@4500 commit(whole*2 trial); " WELL "0; snapshot");
+    EXPECT(&w, "@4500 commit(records*2 trial); " WELL "0; snapshot");
     expect_disk_error(&w, "");
     assert_true(stalled_seconds(&w) == 0);
     make_silence(&w, 0);
@@ -532,7 +532,7 @@ static void timed_out_records_are_not_written_after_recovery(void **state)
     assert_int_equal(submit_expire(&w, STR("any"))->err.code, ERR_IO);
     forget(&w);
     run(&w, 0, true);
-    EXPECT(&w, "@4000 commit(whole trial); " WELL "0; snapshot");
+    EXPECT(&w, "@4000 commit(records trial); " WELL "0; snapshot");
     end(&w);
 }
 

@@ -1,7 +1,10 @@
 /* Tests how the engine locks the storage directory and restores its state at startup. */
 #include "unit/cluster/engine_fixture.h"
 
+#include "alert/record.h"
 #include "base/wire/crc.h"
+#include "base/wire/varint.h"
+#include "cluster/journal/journal.h"
 
 #define LEFT_OUT "WARN Skipping invalid journal record of="
 #define DAMAGED                                                                                    \
@@ -25,7 +28,7 @@ static void frame(struct buf *segment, char type, struct str payload)
     buf_str(segment, payload);
 }
 
-static void alerts_are_restored_with_last_resend_times(void **state)
+static void only_a_snapshot_restores_small_renewals(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
@@ -39,8 +42,8 @@ static void alerts_are_restored_with_last_resend_times(void **state)
         EXPECT(&w, "@300 INFO Restored alerts alerts=2 held=0");
         for (int i = 0; i < 2; i++) {
             const struct alert_slot *s = slot_of(&w, i ? "1" : "0");
-            assert_int_equal(wire_time_cmp(s->ends_at, wall_at(100 + HOUR_MS)), 0);
-            assert_int_equal(wire_time_cmp(s->updated_at, wall_at(100)), 0);
+            assert_int_equal(wire_time_cmp(s->ends_at, wall_at(100 * snapshot + HOUR_MS)), 0);
+            assert_int_equal(wire_time_cmp(s->updated_at, wall_at(100 * snapshot)), 0);
         }
         end(&w);
     }
@@ -82,12 +85,13 @@ static void startup_records_alive_time(void **state)
     EXPECT(&w, "@7000 INFO Restored alerts alerts=1 held=0");
     buf_reset(&old);
     buf_reset(&record);
+    frame(&old, (char)JOURNAL_VERSION_TYPE, STR("\2"));
     alert_record_write_saved(&record, wall_at(7000));
     frame(&old, 3, buf_view(&record));
     memfs_crash(w.disk, NULL);
     buf_reset(&record);
     assert_true(memfs_get(w.disk, STR("data/journal.6"), &record));
-    assert_true(str_eq(buf_view(&record), buf_view(&old)));
+    assert_true(str_eq(str_sub(buf_view(&record), 0, old.n), buf_view(&old)));
     buf_deinit(&old);
     buf_deinit(&record);
     end(&w);
@@ -122,8 +126,11 @@ static void invalid_and_unknown_journal_records_are_skipped(void **state)
     struct fixture w;
     struct buf segment = { 0 };
     prepare(&w);
-    for (char type = 1; type <= 6; type++)
-        frame(&segment, type, type == 4 ? STR("\x01\x7f") : STR("\x7f"));
+    for (char type = 1; type <= 7; type++)
+        frame(&segment, type,
+              type == 4   ? STR("\x01\x08")
+              : type == 6 ? STR("\x01\x7f")
+                          : STR("\x08"));
     frame(&segment, 2, peer_entries(&w, 0, 1, 0));
     buf_c(&segment, "torn");
     memfs_put(w.disk, STR("data/journal.0"), buf_view(&segment));
@@ -131,9 +138,9 @@ static void invalid_and_unknown_journal_records_are_skipped(void **state)
     EXPECT(&w,
            "@0 " LEFT_OUT "silences err=silences: truncated message; " LEFT_OUT
            "the notification log err=notification log: truncated message; " LEFT_OUT
-           "alerts err=record of an alert: damaged, kind 127; " LEFT_OUT
-           "alerts err=record of an alert: damaged, kind 127; "
-           "WARN Journal is truncated or corrupt, some records were lost lost_bytes=4 records=7");
+           "alerts err=record of an alert: damaged, kind 8; " LEFT_OUT
+           "alerts err=record of an alert: damaged, kind 8; "
+           "WARN Journal is truncated or corrupt, some records were lost lost_bytes=4 records=8");
     assert_int_equal(nflog_count(alert_engine_nflog(w.k)), 1);
     buf_deinit(&segment);
     end(&w);
@@ -255,6 +262,72 @@ static void corrupt_alert_snapshot_is_skipped(void **state)
     end(&w);
 }
 
+#define NEWER                                                                                      \
+    "WARN File was written by a newer version of tocsin; its alerts were not loaded, and senders " \
+    "will re-send those that are firing file="
+
+static void assert_file(struct fixture *w, struct str path, struct str expected)
+{
+    struct buf file = { 0 };
+    assert_true(memfs_get(w->disk, path, &file));
+    assert_true(str_eq(buf_view(&file), expected));
+    buf_deinit(&file);
+}
+
+/* An alert without annotations in the encoding of format version 1. */
+static struct str version_1_alert(struct fixture *w, struct str name)
+{
+    struct buf b = { 0 };
+    buf_str(&b, STR("\1\0"));
+    for (int i = 0; i < 3; i++) { /* The start, the end and the update. */
+        varint_write(&b, now(w).wall.s + (i == 1 ? 600 : -1));
+        buf_byte(&b, 0);
+    }
+    buf_str(&b, STR("\0\0\1\1n"));
+    uvarint_write(&b, name.n);
+    buf_str(&b, name);
+    buf_str(&b, STR("\0\0"));
+    const struct str record = arena_str(&w->arena, buf_view(&b));
+    buf_deinit(&b);
+    return record;
+}
+
+static void older_files_are_loaded_and_newer_ones_preserved(void **state)
+{
+    (void)state;
+    for (char version = 1; version <= 3; version += 2) {
+        struct fixture w;
+        struct buf snapshot = { 0 }, segment = { 0 };
+        prepare(&w);
+        buf_c(&snapshot, "tocsin-alerts\n");
+        buf_byte(&snapshot, version);
+        alert_snapshot_add(&snapshot, version_1_alert(&w, STR("a")));
+        alert_snapshot_end(&snapshot);
+        if (version > 1)
+            frame(&segment, (char)JOURNAL_VERSION_TYPE, str_of(&version, 1));
+        frame(&segment, 3, version_1_alert(&w, STR("b")));
+        frame(&segment, 1, peer_silences(&w, 1, 0, 0, 1));
+        memfs_put(w.disk, STR("data/alerts"), buf_view(&snapshot));
+        memfs_put(w.disk, STR("data/journal.0"), buf_view(&segment));
+
+        start(&w);
+        assert_int_equal(count(&w), 1);
+        assert_int_equal(alert_store_count(alert_engine_alerts(w.k)), version == 1 ? 2 : 0);
+        if (version > 1) {
+            EXPECT(&w, "@0 " NEWER "data//alerts format_version=3 supported_version=2 "
+                       "kept=data//alerts.newer; " NEWER "data//journal.0 format_version=3 "
+                       "supported_version=2 kept=data//journal.0.newer");
+            restart_from(&w, true, 1000);
+            assert_file(&w, STR("data/alerts.newer"), buf_view(&snapshot));
+            assert_file(&w, STR("data/journal.0.newer"), buf_view(&segment));
+            assert_int_equal(count(&w), 1);
+        }
+        buf_deinit(&snapshot);
+        buf_deinit(&segment);
+        end(&w);
+    }
+}
+
 static void uncompilable_silence_is_logged(void **state)
 {
     (void)state;
@@ -333,9 +406,8 @@ static void full_disk_does_not_fail_startup(void **state)
     memfs_set_faults(w.disk, NULL);
     forget(&w);
     run(&w, 2500, true);
-    EXPECT(
-        &w,
-        "@1000 commit(saved trial); INFO Journal writes have recovered waiting_bytes=0; snapshot");
+    EXPECT(&w, "@1000 commit(saved records trial); INFO Journal writes have recovered "
+               "waiting_bytes=0; snapshot");
     end(&w);
 }
 
@@ -477,7 +549,7 @@ static void notified_markers_spanning_records_are_restored(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(alerts_are_restored_with_last_resend_times),
+        cmocka_unit_test(only_a_snapshot_restores_small_renewals),
         cmocka_unit_test(unconfirmed_alerts_stay_unconfirmed_after_second_restart),
         cmocka_unit_test(startup_records_alive_time),
         cmocka_unit_test(timers_are_restored_and_notified_alerts_make_no_group),
@@ -486,6 +558,7 @@ int main(void)
         cmocka_unit_test(modified_snapshot_records_yield_to_peer_copies),
         cmocka_unit_test(corrupt_snapshot_on_full_disk_does_not_fail_startup),
         cmocka_unit_test(corrupt_alert_snapshot_is_skipped),
+        cmocka_unit_test(older_files_are_loaded_and_newer_ones_preserved),
         cmocka_unit_test(uncompilable_silence_is_logged),
         cmocka_unit_test(unreadable_file_fails_startup),
         cmocka_unit_test(directory_has_one_owner),

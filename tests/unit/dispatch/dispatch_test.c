@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "dispatch/dispatch_int.h"
 #include "lib/alert_fixture.h"
+#include "lib/alert_records.h"
 #include "lib/alloc_count.h"
 #include "lib/metrics_seen.h"
 #include "lib/silence_match.h"
@@ -292,30 +293,6 @@ static void pending_alert_does_not_extend_firing_until_settled(void **state)
                                    .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, settled ? ALERT_RESENT : ALERT_OLDER);
     }
-    alert_fixture_deinit(&w);
-}
-
-/* A resolution is sent only once, and during a rolling restart no replica is settled for a while.
- */
-static void pending_alert_resolution_applies_before_settling(void **state)
-{
-    (void)state;
-    struct alert_fixture w;
-    alert_fixture_init(&w, 1);
-    alert_fixture_configure(&w, BASIC);
-    alert_fixture_post(&w, "alertname=A,n=a", 60000);
-    alert_fixture_peers(&w, NULL, false);
-    alert_fixture_run(&w, 1000);
-    const struct alert_spec spec = { .labels = alert_fixture_labels(&w, "alertname=A,n=a"),
-                                     .starts_at = alert_fixture_at(&w, 0),
-                                     .ends_at = alert_fixture_wall(&w),
-                                     .updated_at = alert_fixture_wall(&w),
-                                     .pending = true };
-    struct dispatch_alert a = { .spec = &spec };
-    alert_fixture_step(
-        &w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
-    assert_int_equal(a.change, ALERT_CHANGED);
-    assert_int_equal(alert_slot_state(a.slot, alert_fixture_wall(&w)), ALERT_RESOLVED);
     alert_fixture_deinit(&w);
 }
 
@@ -1108,7 +1085,7 @@ static void suspension_delays_retry_and_stall_detection(void **state)
     alert_fixture_deinit(w);
 }
 
-static void long_suspension_lets_peer_resolve_stale_sources(void **state)
+static void request_read_after_long_suspension_is_backdated(void **state)
 {
     (void)state;
     for (int64_t ms = 4999; ms <= 5000; ms++) {
@@ -1124,10 +1101,11 @@ static void long_suspension_lets_peer_resolve_stale_sources(void **state)
                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         w->now = mono_add(w->now, ms);
         event(w, DISPATCH_PAUSED, false);
-        spec.ends_at = spec.updated_at = alert_fixture_wall(w);
+        spec.updated_at = alert_fixture_wall(w);
         alert_fixture_step(w, &(struct dispatch_event){
-                                  .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
-        assert_int_equal(a.change, ms < 5000 ? ALERT_OLDER : ALERT_CHANGED);
+                                  .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+        assert_int_equal(wire_time_to_ms(spec.updated_at) - wire_time_to_ms(a.slot->updated_at),
+                         ms < 5000 ? 0 : ms);
         alert_fixture_deinit(w);
     }
 }
@@ -1545,10 +1523,12 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
             { .kind = LEASE_RELEASE, .holder = STR("b") }
         };
         alert_fixture_step(
-            w, &(struct dispatch_event){ kind, &config, &(struct dispatch_alert){ .spec = &spec },
-                                         1, &(struct lease_members){ PAIR, 2, 0 }, false,
-                                         &(struct notify_result){ 0 }, lease_messages,
-                                         ARRAY_LEN(lease_messages), true });
+            w, &(struct dispatch_event){
+                   kind, &config,
+                   &(struct dispatch_alert){ .spec = &spec,
+                                             .update = update_of_spec(&w->arena, &spec) },
+                   1, &(struct lease_members){ PAIR, 2, 0 }, false, &(struct notify_result){ 0 },
+                   lease_messages, ARRAY_LEN(lease_messages), true });
         assert_int_equal(alert_store_count(w->alerts),
                          1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
         assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->lease_messages_received),
@@ -1580,10 +1560,13 @@ static void peer_times_apply_and_older_update_creates_no_group(void **state)
                      { fp, -30000, ALERT_OLDER },
                      { fp, 0, ALERT_CHANGED } };
     for (size_t i = 0; i < ARRAY_LEN(reported); i++) {
-        struct dispatch_alert a = { .times = { .fp = reported[i].fp,
-                                               .ends_at = alert_fixture_at(&w, HOUR_MS),
-                                               .updated_at =
-                                                   alert_fixture_at(&w, reported[i].updated_ms) } };
+        struct alert_report renewal = report_of_spec(
+            &(struct alert_spec){ .ends_at = alert_fixture_at(&w, HOUR_MS),
+                                  .updated_at = alert_fixture_at(&w, reported[i].updated_ms) });
+        renewal.has_content = false;
+        renewal.version.content = alert_store_get(w.alerts, fp)->sources->v[0].version.content;
+        struct dispatch_alert a = { .update =
+                                        &(struct alert_update){ reported[i].fp, &renewal, 1 } };
         alert_fixture_step(&w, &(struct dispatch_event){
                                    .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, reported[i].change);
@@ -1790,7 +1773,6 @@ int main(void)
         cmocka_unit_test(unchanged_resends_allocate_nothing),
         cmocka_unit_test(nothing_is_flushed_before_the_cluster_has_settled),
         cmocka_unit_test(pending_alert_does_not_extend_firing_until_settled),
-        cmocka_unit_test(pending_alert_resolution_applies_before_settling),
         cmocka_unit_test(start_delay_postpones_first_flush),
         cmocka_unit_test(reload_rebuilds_groups_without_duplicates),
         cmocka_unit_test(reload_with_lower_group_wait_counts_elapsed_time),
@@ -1822,7 +1804,7 @@ int main(void)
         cmocka_unit_test(timers_are_written_in_slices),
         cmocka_unit_test(hold_delays_a_flush_until_it_is_released),
         cmocka_unit_test(suspension_delays_retry_and_stall_detection),
-        cmocka_unit_test(long_suspension_lets_peer_resolve_stale_sources),
+        cmocka_unit_test(request_read_after_long_suspension_is_backdated),
         cmocka_unit_test(grace_period_restarts_only_if_alerts_expired),
         cmocka_unit_test(loading_routes_200_alerts_per_step_before_flushing),
         cmocka_unit_test(state_of_repeated_reloads_is_freed_in_slices),

@@ -21,19 +21,27 @@ static const char *show_time(rule_time t)
     return t == RULE_NEVER ? "never" : arena_printf(scenario_arena(), "%.15gs", (double)t / 1e9).p;
 }
 
-static void trace(void *arg, const struct alert_spec *v, size_t n)
+static void print_alerts(const char *verb, const struct alert_spec *v, size_t n)
 {
-    (void)arg;
     for (const struct alert_spec *a = v; a < v + n; a++)
-        scenario_print("send %s%s %s from %s until %s%s%.*s",
-                       a->withdrawn ? "withdrawn "
-                       : a->pending ? "pending "
-                                    : "",
+        scenario_print("%s %s%s %s from %s until %s%s%.*s", verb, a->pending ? "pending " : "",
                        scenario_show(a->labels), scenario_show(a->annotations),
                        show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
                        show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS),
                        scenario_has("url") ? " " : "",
                        STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
+}
+
+static void trace(void *arg, const struct alert_spec *v, size_t n)
+{
+    (void)arg;
+    print_alerts("send", v, n);
+}
+
+static void trace_publication(void *arg, const struct alert_spec *v, size_t n)
+{
+    (void)arg;
+    print_alerts("publish", v, n);
 }
 
 static size_t query_begins(void *arg, struct str query)
@@ -107,10 +115,10 @@ static void rules(void)
     count();
 }
 
-/* environment [--offset=] [--resend=] [--grace=] [--own-graph-url] [--concurrent] [--remote] [--cancelled] [--takes-pending] */
+/* environment [--offset=] [--resend=] [--grace=] [--own-graph-url] [--concurrent] [--remote] [--cancelled] [--publishes] */
 static void set_environment(void)
 {
-    w.sink.takes_pending = scenario_has("takes-pending");
+    w.sink.publish = scenario_has("publishes") ? trace_publication : NULL;
     w.env.query_offset_ms = scenario_span("offset", 0);
     w.env.resend_ms = scenario_span("resend", 60000);
     w.env.grace_ms = scenario_span("grace", 0);
@@ -124,7 +132,9 @@ static void set_environment(void)
 static void evaluate(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++)
-        given_rules_evaluate(w.groups, &w.env, scenario_ms(scenario_word(i)));
+        if (!given_rules_evaluate(w.groups, &w.env, scenario_ms(scenario_word(i))) &&
+            w.sink.publish)
+            scenario_print("the publication is incomplete");
 }
 
 static void retire(void)

@@ -40,8 +40,7 @@ static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 
 static void begin(struct fixture *w)
 {
-    *w =
-        (struct fixture){ .m = rule_manager_new(NULL, NULL, false), .store = memory_storage_new() };
+    *w = (struct fixture){ .m = rule_manager_new(NULL, false), .store = memory_storage_new() };
     w->sink = (struct alert_sink){ .arg = w, .send = on_alerts };
     w->rules = (struct rule_env){ .storage = w->store,
                                   .sink = &w->sink,
@@ -55,7 +54,7 @@ static void begin_counting(struct fixture *w)
     w->registry = metric_registry_new();
     w->stats = rule_stats_new(w->registry);
     rule_manager_free(w->m);
-    w->m = rule_manager_new(w->stats, NULL, false);
+    w->m = rule_manager_new(w->stats, false);
 }
 static void end(struct fixture *w)
 {
@@ -266,7 +265,7 @@ static void alert_in_keep_firing_for_survives_restart(void **state)
     struct wire_time since = w.starts_at;
 
     rule_manager_free(w.m);
-    w.m = rule_manager_new(NULL, NULL, false);
+    w.m = rule_manager_new(NULL, false);
     w.sent = 0;
     apply(&w, START + 80 * SECOND, &rule, 1);
     run_until(&w, START + 130 * SECOND);
@@ -428,7 +427,7 @@ static void rule_group_in_cluster_waits_once_after_process_suspension(void **sta
     struct rule_work work;
     begin_counting(&w);
     rule_manager_free(w.m);
-    w.m = rule_manager_new(w.stats, NULL, true);
+    w.m = rule_manager_new(w.stats, true);
     apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     const rule_time first = rule_manager_deadline(w.m);
 
@@ -469,7 +468,7 @@ static void cluster_startup_delays_rules_but_reload_does_not(void **state)
         struct fixture w;
         begin_counting(&w);
         rule_manager_free(w.m);
-        w.m = rule_manager_new(w.stats, NULL, rows[i].has_peers);
+        w.m = rule_manager_new(w.stats, rows[i].has_peers);
         apply(
             &w, rows[i].start,
             &(struct shape){ .group = "g", .name = "r", .expr = "1", .restores = rows[i].restores },
@@ -615,92 +614,43 @@ static void removed_rule_group_is_cleaned_up_once_after_two_intervals(void **sta
     end(&w);
 }
 
-static void alerts_of_rule_removed_by_reload_are_withdrawn_once(void **state)
-{
-    static const struct {
-        const char *group, *name;
-        bool takes_pending;
-        size_t withdrawn;
-    } rows[] = {
-        { "g", "A", true, 0 }, { "g", "B", true, 1 }, { "h", "A", true, 1 }, { "h", "A", false, 0 }
-    };
-    (void)state;
-    for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
-        struct fixture w;
-        struct rule_work work;
-        bool working = i % 2;
-        begin(&w);
-        w.sink.takes_pending = rows[i / 2].takes_pending;
-        rule_manager_free(w.m);
-        w.m = rule_manager_new(NULL, &w.sink, true);
-        apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
-        rule_time t = rule_manager_deadline(w.m);
-        assert_true(rule_manager_next(w.m, t, &work));
-        do_work(&w, &work);
-        if (!working)
-            rule_manager_done(w.m, t, work.group);
-        apply(&w, t + SECOND,
-              &(struct shape){ rows[i / 2].group, rows[i / 2].name, "vector(2)", .is_alert = true },
-              1);
-        if (working) {
-            assert_int_equal(w.sent, 1);
-            rule_manager_done(w.m, t + SECOND, work.group);
-        }
-        assert_int_equal(w.sent, 1 + rows[i / 2].withdrawn);
-        assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire(t + SECOND)) == 0,
-                         rows[i / 2].withdrawn);
-        end(&w);
-    }
-}
-
-static void stalled_rule_group_withdraws_alerts_and_waits_for_samples(void **state)
+static void stalled_rule_group_waits_for_samples(void **state)
 {
     (void)state;
     for (int has_peers = 0; has_peers < 2; has_peers++) {
         struct fixture w;
         struct rule_work work, none;
         begin(&w);
-        w.sink.takes_pending = true;
         rule_manager_free(w.m);
-        w.m = rule_manager_new(NULL, &w.sink, has_peers);
+        w.m = rule_manager_new(NULL, has_peers);
         apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
         const rule_time t = rule_manager_deadline(w.m);
         assert_true(rule_manager_next(w.m, t, &work));
         do_work(&w, &work);
-        assert_int_equal(rule_manager_deadline(w.m), has_peers ? t + 15 * SECOND : INT64_MAX);
-        for (int64_t s = 14; s <= 16; s++) {
-            assert_false(rule_manager_next(w.m, t + s * SECOND, &none));
-            assert_int_equal(w.sent, 1 + (has_peers && s >= 15));
-        }
+        assert_false(rule_manager_next(w.m, t + 16 * SECOND, &none));
         assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
         rule_manager_done(w.m, t + 25 * SECOND, work.group);
         assert_int_equal(rule_manager_next(w.m, t + 25 * SECOND, &work), !has_peers);
-        if (has_peers) {
+        if (has_peers)
             assert_true(rule_manager_next(w.m, t + 30 * SECOND, &work));
-            assert_int_equal(rule_manager_deadline(w.m), t + 45 * SECOND);
-        }
         rule_manager_done(w.m, t + 30 * SECOND, work.group);
         end(&w);
     }
 }
 
-static void stalled_replaced_rule_group_withdraws_its_alerts(void **state)
+static void successor_of_stalled_rule_group_waits_for_samples(void **state)
 {
     struct fixture w;
     struct rule_work work, none;
     (void)state;
     begin(&w);
-    w.sink.takes_pending = true;
     rule_manager_free(w.m);
-    w.m = rule_manager_new(NULL, &w.sink, true);
+    w.m = rule_manager_new(NULL, true);
     apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
     const rule_time t = rule_manager_deadline(w.m), free_at = t + 30 * SECOND - 1;
     assert_true(rule_manager_next(w.m, t, &work));
     do_work(&w, &work);
     apply(&w, t + SECOND, &(struct shape){ "g", "A", "vector(2)", .is_alert = true }, 1);
-    assert_int_equal(rule_manager_deadline(w.m), t + 15 * SECOND);
-    assert_false(rule_manager_next(w.m, t + 15 * SECOND, &none));
-    assert_int_equal(w.sent, 2);
     rule_manager_done(w.m, free_at, work.group);
     assert_int_equal(rule_manager_deadline(w.m), free_at + 1);
     assert_false(rule_manager_next(w.m, free_at + 1, &none));
@@ -715,7 +665,7 @@ static void process_suspension_counts_toward_keep_firing_for(void **state)
         struct rule_work work;
         begin(&w);
         rule_manager_free(w.m);
-        w.m = rule_manager_new(NULL, NULL, has_peers);
+        w.m = rule_manager_new(NULL, has_peers);
         apply(&w, START,
               &(struct shape){ "g", "A", "vector(time()) < 1000015", .keep_ms = 100000,
                                .is_alert = true },
@@ -755,9 +705,8 @@ int main(void)
         cmocka_unit_test(unchanged_rule_group_keeps_its_schedule),
         cmocka_unit_test(reloaded_rule_group_starts_at_next_slot_after_old_version),
         cmocka_unit_test(removed_rule_group_is_cleaned_up_once_after_two_intervals),
-        cmocka_unit_test(alerts_of_rule_removed_by_reload_are_withdrawn_once),
-        cmocka_unit_test(stalled_rule_group_withdraws_alerts_and_waits_for_samples),
-        cmocka_unit_test(stalled_replaced_rule_group_withdraws_its_alerts),
+        cmocka_unit_test(stalled_rule_group_waits_for_samples),
+        cmocka_unit_test(successor_of_stalled_rule_group_waits_for_samples),
         cmocka_unit_test(process_suspension_counts_toward_keep_firing_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

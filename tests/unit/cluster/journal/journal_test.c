@@ -97,12 +97,12 @@ static void records_are_replayed_in_order(void **state)
     append(j, 1, "one");
     append(j, 2, "");
     flush_ok(j, true);
-    append(j, 255, "three");
+    append(j, 254, "three");
     flush_ok(j, false);
     assert_int_equal(journal_buffered_bytes(j), 0);
     journal_close(j);
-    check_replay(m, "1:one,2:,255:three,");
-    check_replay(m, "1:one,2:,255:three,");
+    check_replay(m, "1:one,2:,254:three,");
+    check_replay(m, "1:one,2:,254:three,");
     buf_deinit(&seen);
 }
 
@@ -582,8 +582,8 @@ static void owner_and_disk_thread_share_only_the_batch(void **state)
     memfs_set_faults(m, &faults);
     assert_int_equal(pthread_create(&disk, NULL, disk_thread, &d), 0);
     for (unsigned i = 0; i < 600; i++) {
-        append(d.j, (uint8_t)i, "payload");
-        buf_printf(&want, "%u:payload,", i % 256);
+        append(d.j, (uint8_t)(i % JOURNAL_VERSION_TYPE), "payload");
+        buf_printf(&want, "%u:payload,", i % JOURNAL_VERSION_TYPE);
         if (i % 100 == 99)
             journal_rotate(d.j);
         pthread_mutex_lock(&d.lock);

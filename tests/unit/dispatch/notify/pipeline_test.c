@@ -1443,7 +1443,8 @@ static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
         { rule, -600000, 20000, false, false, 0 },
         { rule, -600000, 20001, false, true, 0 }, /* The entry's clock is ahead. */
         { rule, -600000, 10000, true, true, 0 },
-        { "http://script", -600000, 10000, false, true, 1 }, /* This sender may never resend. */
+        { "http://script", -600000, 10000, false, true, 0 },  /* This sender may never resend. */
+        { "http://script", -600000, 10000, false, false, 1 }, /* It resolved during the downtime. */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture w;

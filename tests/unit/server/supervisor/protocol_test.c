@@ -25,7 +25,7 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
     struct buf message = { 0 };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    protocol_alerts_begin(&message, 42);
+    protocol_alerts_begin(&message, 42, 3);
     protocol_alerts_write(&message, &unlabeled);
     protocol_alerts_write(&message, &good);
     protocol_alerts_write(&message, &timeless);
@@ -42,7 +42,7 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
     assert_true(str_eq(g.alerts[0].generator_url, good.generator_url));
     assert_int_equal(wire_time_to_ms(g.alerts[0].starts_at), 1000);
     assert_int_equal(wire_time_to_ms(g.alerts[0].ends_at), 2500);
-    assert_true(g.alerts[0].pending && !g.alerts[0].withdrawn);
+    assert_true(g.alerts[0].pending && g.alerts[0].active && g.part == 3);
     buf_deinit(&message);
     arena_deinit(&a);
 }

@@ -1,0 +1,212 @@
+/* Tests how the engine treats publications of rule groups, tombstones and alerts that a limit has
+ * rejected. The expected behaviour is that of docs/formats/alerts.md. */
+#include "unit/cluster/engine_fixture.h"
+
+enum { GROUP = 5, OTHER_GROUP = 7, PEER_SOURCE = 99, LIFETIME_MS = 4000 };
+
+/* The state of the rule engine. */
+static uint64_t engine_run;
+static bool is_settled = true;
+
+static void submit_publication(struct fixture *w, struct alert_publication p,
+                               const struct alert_spec *specs, size_t n)
+{
+    p.run = engine_run;
+    p.settled = is_settled;
+    struct test_request *q = arena_alloc(&w->arena, sizeof *q);
+    *q = (struct test_request){ .request = { .kind = ENGINE_PUT_ALERTS,
+                                             .specs = specs,
+                                             .specs_count = n,
+                                             .publication = &p } };
+    ask(w, q);
+    run(w, 10, true);
+}
+
+/* Publishes the alerts of instances 0 to n - 1 as one part of an evaluation. */
+static void publish(struct fixture *w, uint64_t group, size_t n, uint64_t part, bool complete)
+{
+    struct alert_spec *specs = alerts_of(w, n, LIFETIME_MS);
+    for (size_t i = 0; i < n; i++) {
+        specs[i].group = group;
+        specs[i].active = true;
+    }
+    submit_publication(
+        w, (struct alert_publication){ .group = group, .part = part, .complete = complete }, specs,
+        n);
+}
+
+static void configure_only(struct fixture *w, uint64_t group)
+{
+    submit_publication(w, (struct alert_publication){ .configured = &group, .configured_count = 1 },
+                       NULL, 0);
+}
+
+static enum alert_state state_of(struct fixture *w, const char *instance)
+{
+    return alert_slot_state(slot_of(w, instance), now(w).wall);
+}
+
+static void absence_resolves_only_in_a_complete_publication(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w);
+    publish(&w, GROUP, 2, 0, true);
+    publish(&w, OTHER_GROUP, 0, 0, true);
+    publish(&w, GROUP, 1, 0, false); /* A rule has failed. */
+    publish(&w, GROUP, 0, 2, true);  /* Part 1 was lost. */
+    publish(&w, GROUP, 0, 1, true);  /* Part 0 was lost. */
+    assert_int_equal(state_of(&w, "1"), ALERT_FIRING);
+
+    publish(&w, GROUP, 1, 0, false);
+    publish(&w, GROUP, 0, 1, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
+    assert_int_equal(state_of(&w, "1"), ALERT_RESOLVED);
+    end(&w);
+}
+
+static void absence_needs_further_evidence_until_rules_have_settled(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w);
+    publish(&w, GROUP, 3, 0, true);
+    struct alert_spec *theirs = alert_of(&w, "1", 0);
+    theirs->group = GROUP;
+    theirs->source = PEER_SOURCE;
+    merge_alert(&w, theirs);
+
+    engine_run++;
+    is_settled = false;
+    publish(&w, GROUP, 1, 0, true);
+    publish(&w, GROUP, 0, 0, true);
+    assert_true(state_of(&w, "0") == ALERT_FIRING && state_of(&w, "1") == ALERT_FIRING);
+    publish(&w, GROUP, 0, 0, true);
+    assert_true(state_of(&w, "0") == ALERT_RESOLVED && state_of(&w, "1") == ALERT_RESOLVED);
+    assert_int_equal(state_of(&w, "2"), ALERT_FIRING);
+
+    is_settled = true;
+    publish(&w, GROUP, 0, 0, true);
+    assert_int_equal(state_of(&w, "2"), ALERT_RESOLVED);
+    end(&w);
+}
+
+static void restarted_replica_resolves_records_of_its_predecessor(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        struct fixture w;
+        begin(&w);
+        publish(&w, GROUP, 1, 0, true);
+        if (snapshot)
+            alert_engine_stop(w.k, now(&w));
+        run(&w, 10, true);
+        rng_seed(&w.options.rng, 12345);
+        restart(&w, 100);
+
+        assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
+        publish(&w, GROUP, 0, 0, true);
+        assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
+        end(&w);
+    }
+}
+
+static void record_of_another_replica_is_resolved_once_it_expires(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w);
+    struct alert_spec *theirs = alert_of(&w, "0", LIFETIME_MS);
+    theirs->group = GROUP;
+    theirs->source = PEER_SOURCE;
+    merge_alert(&w, theirs);
+    publish(&w, GROUP, 0, 0, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
+
+    run(&w, LIFETIME_MS, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_UNCONFIRMED);
+    publish(&w, GROUP, 0, 0, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
+    end(&w);
+}
+
+static void alerts_of_removed_group_resolve_when_they_expire(void **state)
+{
+    (void)state;
+    for (int removed = 0; removed < 2; removed++) {
+        struct fixture w;
+        begin(&w);
+        publish(&w, GROUP, 1, 0, true);
+        configure_only(&w, removed ? OTHER_GROUP : GROUP);
+        run(&w, LIFETIME_MS / 2, true);
+        assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
+        run(&w, LIFETIME_MS, true);
+        assert_int_equal(state_of(&w, "0"), removed ? ALERT_RESOLVED : ALERT_UNCONFIRMED);
+        end(&w);
+    }
+}
+
+static void tombstone_survives_restart_and_resolves_alert_of_peer(void **state)
+{
+    (void)state;
+    struct fixture w, peer;
+    prepare(&w);
+    w.options.alerts_gc_ms = 1000;
+    start(&w);
+    const struct alert_spec *firing = alert_of(&w, "A", HOUR_MS);
+    merge_alert(&w, firing);
+    run(&w, 10, true);
+    put_alert(&w, "A", 0);
+    run(&w, 2000, true);
+    alert_engine_stop(w.k, now(&w));
+    run(&w, 10, true);
+    restart(&w, 100);
+    merge_alert(&w, firing);
+    assert_int_equal(alerts_count(&w), 0);
+
+    begin(&peer);
+    merge_alert(&peer, firing);
+    run(&peer, 3000, true);
+    struct buf records = { 0 };
+    assert_true(alert_engine_sync_store(w.k).encode(w.k, slot_of(&peer, "A")->fp, &records));
+    assert_true(alert_engine_merge_alerts(peer.k, now(&peer), &(struct str){ records.p, records.n },
+                                          &(struct err){ 0 }));
+    assert_int_equal(state_of(&peer, "A"), ALERT_RESOLVED);
+    buf_deinit(&records);
+    end(&peer);
+    end(&w);
+}
+
+static void rejected_alert_is_not_fetched_until_the_next_gc(void **state)
+{
+    (void)state;
+    struct fixture w;
+    prepare(&w);
+    w.options.alerts.per_alertname_limit = 1;
+    w.options.alerts_gc_ms = 1000;
+    start(&w);
+    const struct alert_spec *specs = alerts_of(&w, 2, HOUR_MS);
+    const struct alert_sync_store store = alert_engine_sync_store(w.k);
+    merge_alert(&w, &specs[0]);
+    merge_alert(&w, &specs[1]);
+    assert_false(store.was_rejected(store.arg, labels_fingerprint(specs[0].labels)));
+    assert_true(store.was_rejected(store.arg, labels_fingerprint(specs[1].labels)));
+
+    run(&w, 1100, true);
+    assert_false(store.was_rejected(store.arg, labels_fingerprint(specs[1].labels)));
+    end(&w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(absence_resolves_only_in_a_complete_publication),
+        cmocka_unit_test(absence_needs_further_evidence_until_rules_have_settled),
+        cmocka_unit_test(restarted_replica_resolves_records_of_its_predecessor),
+        cmocka_unit_test(record_of_another_replica_is_resolved_once_it_expires),
+        cmocka_unit_test(alerts_of_removed_group_resolve_when_they_expire),
+        cmocka_unit_test(tombstone_survives_restart_and_resolves_alert_of_peer),
+        cmocka_unit_test(rejected_alert_is_not_fetched_until_the_next_gc),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
