@@ -262,7 +262,7 @@ def gossip_bytes(cluster):
 FIRED = time.time() - 60
 
 
-def post_alerts(node, names, minutes=10):
+def post_alerts(node, names, minutes=10, generator_url=""):
     now = time.time()
     for at in range(0, len(names), 200):
         node.call(
@@ -275,6 +275,7 @@ def post_alerts(node, names, minutes=10):
                         "annotations": {"summary": n},
                         "startsAt": stamp(FIRED),
                         "endsAt": stamp(now + minutes * 60),
+                        "generatorURL": generator_url,
                     }
                     for n in names[at : at + 200]
                 ]
@@ -352,6 +353,31 @@ def resends(binary, kind, seconds):
     return rate
 
 
+def resend_cpu(binary, kind, minutes=4):
+    """Returns the CPU seconds that three nodes use in 45 s, while a Prometheus server re-sends
+    5,000 alerts to each of them every 5 s. The alerts are valid for `minutes`.
+    """
+    sink = Sink()
+    cluster = Cluster(binary, kind, 3, peer_timeout=5, sink=sink)
+    names = [f"again{i}" for i in range(5000)]
+
+    def resend(rounds):
+        for _ in range(rounds):
+            started = time.monotonic()
+            for node in cluster.nodes:
+                post_alerts(node, names, minutes, "http://prometheus/graph?g0.expr=up")
+            time.sleep(max(0.0, started + 5 - time.monotonic()))
+
+    resend(3)
+    until(lambda: len(sink.seen) == len(names), 90, 0.1)
+    resend(1)
+    before = sum(node.cpu() for node in cluster.nodes)
+    resend(9)
+    seconds = sum(node.cpu() for node in cluster.nodes) - before
+    cluster.stop()
+    return seconds
+
+
 def run(opt):
     if not own_network():
         print(
@@ -422,4 +448,9 @@ def run(opt):
     show(
         "10,000 alerts re-sent each minute to all three",
         [("gossip bytes per second and node", x, y, "B", False, "<= 20,000")],
+    )
+    x, y = (resend_cpu(binary, kind) for binary, kind in both)
+    show(
+        "5,000 alerts re-sent every 5 s to all three",
+        [("total CPU time in 45 s", x, y, "s", False, "")],
     )
