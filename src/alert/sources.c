@@ -2,6 +2,7 @@
  * array, and most alerts have between one and three records. */
 #include "alert/sources.h"
 
+#include "base/crypto/hash.h"
 #include "base/mem.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
@@ -20,9 +21,11 @@ uint64_t alert_content_hash(const struct alert_spec *spec)
 {
     uint64_t hash = mix((uint64_t)spec->starts_at.s, (uint64_t)spec->starts_at.ns << 34);
     hash = mix(mix(hash, (uint64_t)spec->starts_offset_s), (uint64_t)spec->ends_offset_s);
-    hash = str_hash(spec->generator_url, hash);
-    for (size_t i = 0; i < spec->annotations.n; i++)
-        hash = str_hash(spec->annotations.v[i].value, str_hash(spec->annotations.v[i].name, hash));
+    hash = mix(hash, hash_xxh64(spec->generator_url));
+    for (size_t i = 0; i < spec->annotations.n; i++) {
+        hash = mix(hash, hash_xxh64(spec->annotations.v[i].name));
+        hash = mix(hash, hash_xxh64(spec->annotations.v[i].value));
+    }
     return hash;
 }
 

@@ -384,6 +384,29 @@ static void gc_keeps_resolution_that_contradicts_a_firing_source(void **state)
     alert_store_free(st);
 }
 
+/* The expected values were calculated from docs/internals/replication.md, with libxxhash. */
+static void identifiers_and_hashes_match_the_specification(void **state)
+{
+    const struct label summary = { STR("summary"), STR("down") };
+    const struct alert_spec spec = { .annotations = { &summary, 1 },
+                                     .generator_url = STR("http://p/graph?g0.expr=up"),
+                                     .starts_at = { 1700000000, 5 },
+                                     .starts_offset_s = 3600,
+                                     .ends_offset_s = -3600 };
+    const struct alert_version version = { .source = alert_source_of_url(spec.generator_url),
+                                           .content = alert_content_hash(&spec),
+                                           .ends_at = at(100) };
+    struct alert_sources *set = NULL;
+    (void)state;
+    assert_int_equal(alert_source_of_group(7, 9), UINT64_C(0x8ff34785799e5cbb));
+    assert_int_equal(version.source, UINT64_C(0x743e755b3f6f2ded));
+    assert_int_equal(version.content, UINT64_C(0xe63fd1b63b291396));
+
+    assert_non_null(alert_sources_merge(&set, &version));
+    assert_int_equal(alert_sources_hash(set, at(0)), UINT64_C(0xfc96b381ee5ddf5e));
+    alert_sources_free(set);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -400,6 +423,7 @@ int main(void)
         cmocka_unit_test(renewal_is_saved_after_a_third_of_the_lifetime),
         cmocka_unit_test(hash_ignores_renewals_but_not_state_or_content),
         cmocka_unit_test(gc_keeps_resolution_that_contradicts_a_firing_source),
+        cmocka_unit_test(identifiers_and_hashes_match_the_specification),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
