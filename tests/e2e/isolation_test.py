@@ -36,10 +36,11 @@ class Replica(Server):
     sent, and every notification except those of built-in alerts is repeated after a second.
     """
 
-    def __init__(self, sink, *flags, directory=None, **how):
+    def __init__(self, sink, *flags, directory=None, keep_rules=False, **how):
         self.sink, self.port, directory = sink, free_port(), directory or scratch()
         self.rules = Path(directory, "rules.yml")
-        self.write_rules(RULES)
+        if not keep_rules:
+            self.write_rules(RULES)
         flags = [
             f"--storage.tsdb.path={directory}/tsdb",
             "--rules.alert.resend-delay=950ms",
@@ -266,6 +267,39 @@ def test_metrics_outage_resolves_nothing_but_stops_repeats_and_inhibition(hold_w
         0.2,
     )
     assert s.stop(PATIENCE) == 0
+
+
+@pytest.mark.parametrize("fault", ["failing_rule", "skipped_file"])
+def test_alert_of_unevaluated_rule_is_resolved_only_by_an_evaluation(fault):
+    sink, name = Sink(), "TocsinTest"  # The route of this name does not repeat notifications.
+    s = Replica(sink, "--alerts.builtin=off")
+    s.write_rules([{"alert": name, "expr": "vector(1)"}])
+    assert s.reload()[0] == 200
+    wait_for("the notification", lambda: notifications(sink, name), PATIENCE)
+
+    def restart(server):
+        assert server.stop(PATIENCE) == 0
+        return Replica(sink, "--alerts.builtin=off", directory=server.directory, keep_rules=True)
+
+    def expect_no_resolution():
+        post_alerts(s.port, alert("Clock"))
+        wait_for_more(sink, "Clock", 8)  # This outlasts a rule's alert and a group interval.
+        assert not notifications(sink, name, "resolved")
+
+    if fault == "failing_rule":  # The two series have the same labels once the rule's are applied.
+        twins = 'vector(1) or label_replace(vector(1), "a", "x", "", "")'
+        s.write_rules([{"alert": name, "expr": twins, "labels": {"a": "y"}}])
+        assert s.reload()[0] == 200
+    else:
+        s.rules.write_text("groups: [")
+        s = restart(s)
+    expect_no_resolution()
+    s = restart(s)
+    expect_no_resolution()
+
+    s.write_rules([{"alert": name, "expr": "vector(1) > 1"}])
+    assert s.reload()[0] == 200
+    wait_for("the resolution", lambda: notifications(sink, name, "resolved"), PATIENCE)
 
 
 def test_restarted_metrics_process_runs_the_last_accepted_config():
