@@ -14,7 +14,9 @@
  * - L4: `lingering` holds no name of a member. Failed peers beyond LINGERING_MAX lose their
  *   position immediately.
  * - L5: At most FAILED_MAX failed peers are kept, and the oldest is evicted first. This prevents a
- *   forged node list from causing six hours of connection attempts to arbitrary addresses. */
+ *   large DNS answer from causing six hours of connection attempts.
+ * - L6: Every failed address is in the last answer for a target. Any other address may have passed to
+ *   another cluster, which a reconnection would merge with this one. */
 #include "gossip/peer.h"
 
 #include "base/crypto/ids.h"
@@ -40,11 +42,11 @@ enum join_kind { JOIN_FIRST, JOIN_RECONNECT, JOIN_REFRESH };
 struct target { /* One --cluster.peer value. */
     struct str text, host;
     uint16_t port;
-    uint64_t tag;      /* Identifies the lookup in progress, or is 0. */
-    bool lookup_done;  /* The initial lookup has finished. */
-    bool empty;        /* The lookup returned no address and will be retried. */
-    bool join_by_name; /* The lookup failed, so the peer is joined by name. */
-    struct gossip_addr *addrs;
+    uint64_t tag;              /* Identifies the lookup in progress, or is 0. */
+    bool lookup_done;          /* The initial lookup has finished. */
+    bool empty;                /* The lookup returned no address and will be retried. */
+    bool join_by_name;         /* The lookup failed, so the peer is joined by name. */
+    struct gossip_addr *addrs; /* The last answer, which is kept while lookups fail. Owned. */
     size_t addrs_count;
 };
 
@@ -210,6 +212,9 @@ void peer_free(struct peer *p)
     for (size_t i = 0; i < p->lingering_count; i++)
         mem_free(p->lingering[i].member);
 
+    for (size_t i = 0; i < p->targets_count; i++)
+        mem_free(p->targets[i].addrs);
+
     arena_deinit(&p->arena);
     mem_free(p->members);
     mem_free(p->failed);
@@ -244,6 +249,15 @@ static bool has_member_at(const struct peer *p, struct gossip_addr addr)
     return false;
 }
 
+static bool is_configured(const struct peer *p, struct gossip_addr addr)
+{
+    for (size_t i = 0; i < p->targets_count; i++)
+        for (size_t k = 0; k < p->targets[i].addrs_count; k++)
+            if (gossip_addr_eq(p->targets[i].addrs[k], addr))
+                return true;
+    return false;
+}
+
 static void failed_remove_at(struct peer *p, size_t i)
 {
     ASSERT(i < p->failed_count);
@@ -269,6 +283,8 @@ static void failed_add(struct peer *p, struct gossip_addr addr, const struct mem
 {
     if (gossip_addr_eq(addr, p->config.advertise) || has_member_at(p, addr))
         return; /* L2 */
+    if (!is_configured(p, addr))
+        return; /* L6 */
     (void)failed_remove(p, addr);
     if (p->failed_count == FAILED_MAX)
         failed_remove_at(p, 0); /* L5 */
@@ -580,22 +596,42 @@ static void resolve_timeout(struct peer *p)
     first_joins(p);
 }
 
+/* Replaces the target's addresses with those of a successful lookup. */
+static void store_answer(struct peer *p, struct target *t, const struct peer_event *ev)
+{
+    const size_t count = ev->addrs_count < PEER_ADDRS_MAX ? ev->addrs_count : PEER_ADDRS_MAX;
+    mem_free(t->addrs);
+    t->addrs = mem_alloc_array(count, sizeof *t->addrs);
+    t->addrs_count = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        struct gossip_addr a = ev->addrs[i];
+        a.port = t->port;
+
+        /* Like Alertmanager, skip the local address only after an empty result at startup. */
+        if (!t->empty || !gossip_addr_eq(a, p->config.advertise))
+            t->addrs[t->addrs_count++] = a;
+    }
+}
+
+/* Removes the failed peers whose address no target resolves to any more (L6). */
+static void forget_unconfigured(struct peer *p)
+{
+    const size_t before = p->failed_count;
+    for (size_t i = p->failed_count; i-- > 0;)
+        if (!is_configured(p, p->failed[i].addr))
+            failed_remove_at(p, i);
+    if (p->failed_count < before)
+        view_changed(p);
+}
+
 static void resolved_at_start(struct peer *p, struct target *t, const struct peer_event *ev)
 {
     ASSERT(t->addrs_count == 0); /* Only a target without addresses is resolved again. */
-    size_t count = ev->addrs_count < PEER_ADDRS_MAX ? ev->addrs_count : PEER_ADDRS_MAX;
     if (!ev->ok) {
         t->join_by_name = t->lookup_done = true;
     } else {
-        t->addrs = arena_alloc_array(&p->arena, count, sizeof *t->addrs);
-        for (size_t i = 0; i < count; i++) {
-            struct gossip_addr a = ev->addrs[i];
-            a.port = t->port;
-            if (t->empty && gossip_addr_eq(a, p->config.advertise))
-                /* Like Alertmanager, skip the local address only after an empty result. */
-                continue;
-            t->addrs[t->addrs_count++] = a;
-        }
+        store_answer(p, t, ev);
         t->lookup_done = t->addrs_count > 0;
         t->empty = !t->lookup_done;
     }
@@ -631,12 +667,12 @@ static void resolved(struct peer *p, const struct peer_event *ev)
         join_name(p, JOIN_REFRESH, t);
         return;
     }
-    for (size_t i = 0; i < ev->addrs_count && i < PEER_ADDRS_MAX; i++) {
-        struct gossip_addr a = ev->addrs[i];
-        a.port = t->port;
-        if (!has_member_at(p, a))
-            join_addr(p, JOIN_REFRESH, a);
-    }
+
+    store_answer(p, t, ev);
+    forget_unconfigured(p);
+    for (size_t i = 0; i < t->addrs_count; i++)
+        if (!has_member_at(p, t->addrs[i]))
+            join_addr(p, JOIN_REFRESH, t->addrs[i]);
 }
 
 /* ---- tasks --------------------------------------------------------------------------------------------------------------------- */

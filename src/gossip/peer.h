@@ -9,7 +9,8 @@
  *
  * Unlike Alertmanager, this layer identifies a failed peer by its address, and forgets it as soon
  * as any member has that address. A peer that restarts under a new name therefore does not cause
- * six hours of reconnection attempts. */
+ * six hours of reconnection attempts. The layer also reconnects only to addresses that the configured
+ * peers currently resolve to. */
 #ifndef TOCSIN_GOSSIP_PEER_H
 #define TOCSIN_GOSSIP_PEER_H
 

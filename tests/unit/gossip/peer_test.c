@@ -130,6 +130,29 @@ static void started_with(const char *peer)
     assert_int_equal(count(PEER_STARTED), 1);
 }
 
+/* Starts with names that resolve to `total` addresses from addr(from) on. No join succeeds. */
+static void started_with_range(unsigned from, unsigned total)
+{
+    const unsigned names = (total + PEER_ADDRS_MAX - 1) / PEER_ADDRS_MAX;
+    begin((const char *[]){ "a:9094", "b:9094", "c:9094", "d:9094", "e:9094" }, names);
+    const uint64_t tag = first(PEER_RESOLVE)->tag;
+    for (unsigned name = 0, done = 0; name < names; name++) {
+        struct gossip_addr addrs[PEER_ADDRS_MAX];
+        size_t n = 0;
+        while (n < PEER_ADDRS_MAX && done < total)
+            addrs[n++] = addr(from + done++);
+        step(&(struct peer_event){ .kind = PEER_RESOLVED,
+                                   .tag = tag + name,
+                                   .ok = true,
+                                   .addrs = addrs,
+                                   .addrs_count = n });
+    }
+
+    for (size_t joins = count(PEER_JOIN), i = 0; i < joins; i++)
+        join_result(tag + names + i, false);
+    assert_int_equal(count(PEER_STARTED), 1);
+}
+
 static void node_without_peers_starts_and_settles_after_10s(void **state)
 {
     (void)state;
@@ -196,7 +219,7 @@ static void settling_begins_with_the_first_join_and_ends_after_the_last(void **s
 static void peer_failure_and_recovery_are_logged_once(void **state)
 {
     (void)state;
-    begin(NULL, 0);
+    started_with("10.0.0.2:9094");
     member(PEER_MEMBER_JOINED, "b", 2);
     assert_true(str_eq(first(PEER_LOG)->bytes, STR("Peer b has joined the cluster")));
     step(&(struct peer_event){
@@ -297,10 +320,10 @@ static void empty_lookup_is_retried_every_2s_then_fatal(void **state)
 static void failed_peers_are_retried_every_10s_until_expiry(void **state)
 {
     (void)state;
-    started_with("10.0.0.2:9094");
+    started_with_range(2, 2);
     member(PEER_MEMBER_JOINED, "a", 2);
-    assert_int_equal(gauge_get(&stats.failed_peers), 0);
     member(PEER_MEMBER_JOINED, "b", 3);
+    assert_int_equal(gauge_get(&stats.failed_peers), 0);
     member(PEER_MEMBER_LEFT, "b", 3);
     assert_int_equal(gauge_get(&stats.failed_peers), 1);
     size_t joins = 0;
@@ -313,8 +336,6 @@ static void failed_peers_are_retried_every_10s_until_expiry(void **state)
             if (out.effects[i].kind == PEER_JOIN)
                 assert_true(gossip_addr_eq(out.effects[i].addr, addr(3)));
         joins += count(PEER_JOIN);
-        if (count(PEER_RESOLVE))
-            resolved(first(PEER_RESOLVE)->tag, true, 1, 2u);
         if (tag)
             join_result(tag, joins == 10);
     }
@@ -328,6 +349,32 @@ static void failed_peers_are_retried_every_10s_until_expiry(void **state)
     assert_int_equal(gauge_get(&stats.failed_peers), 0);
     assert_int_equal(counter_get(&stats.joined), 3);
     assert_int_equal(counter_get(&stats.left), 1);
+}
+
+static void only_currently_configured_addresses_are_retried(void **state)
+{
+    (void)state;
+    for (int dead = 0; dead < 2; dead++) {
+        started_with_range(2, 1);
+        for (unsigned n = 2; n <= 3; n++) {
+            member(PEER_MEMBER_JOINED, "b", n);
+            step(&(struct peer_event){ .kind = PEER_MEMBER_LEFT, .name = STR("b"), .dead = dead });
+        }
+        assert_int_equal(gauge_get(&stats.failed_peers), 1);
+
+        /* The last answer stays in force while lookups fail. */
+        for (int ok = 0; ok < 2; ok++) {
+            now.ms += 15000;
+            step(&(struct peer_event){ .kind = PEER_TIMER });
+            const uint64_t lookup = first(PEER_RESOLVE)->tag;
+            assert_true(count(PEER_JOIN) == 1 && gossip_addr_eq(first(PEER_JOIN)->addr, addr(2)));
+            join_result(first(PEER_JOIN)->tag, false);
+            resolved(lookup, ok, 0);
+            assert_int_equal(gauge_get(&stats.failed_peers), !ok);
+        }
+        assert_int_equal(pass(60000, PEER_JOIN), 0);
+        stop(NULL);
+    }
 }
 
 static void new_name_at_failed_address_clears_failed_peer(void **state)
@@ -385,7 +432,7 @@ static void position_is_index_among_sorted_names(void **state)
 static void failed_peer_list_is_bounded(void **state)
 {
     (void)state;
-    started_with("10.0.0.2:9094");
+    started_with_range(100, 5 * PEER_ADDRS_MAX);
     char name[32];
     for (unsigned i = 0; i < 5000; i++) {
         snprintf(name, sizeof name, "f%u", i);
@@ -515,7 +562,7 @@ static void generated_name_is_shown_as_host(void **state)
     struct peer_event joined = {
         .kind = PEER_MEMBER_JOINED, .name = str_c(name), .addr = addr(2), .hostname = STR("web-2")
     };
-    begin(NULL, 0);
+    started_with("10.0.0.2:9094");
     step(&joined);
     expect_log(LOG_INFO, "Peer web-2 (10.0.0.2:9094) has joined the cluster");
     leave(name, false);
@@ -609,14 +656,14 @@ static void resolved_addresses_get_port_and_are_bounded(void **state)
     resolved(first(PEER_RESOLVE)->tag, true, 1, 7u);
     assert_int_equal(first(PEER_JOIN)->addr.port, 65535);
 
-    /* The next addresses are joined, up to the limit. */
-    assert_int_equal(pass(5000, PEER_JOIN), 127);
+    /* The addresses of the previous answer are gone, and that of the other name remains. */
+    assert_int_equal(gauge_get(&stats.failed_peers), 1);
 }
 
 static void failed_address_expires_6h_after_last_failure(void **state)
 {
     (void)state;
-    begin(NULL, 0);
+    started_with_range(2, 2);
     for (unsigned i = 0; i < 2; i++) {
         member(PEER_MEMBER_JOINED, i ? "b" : "a", 2 + i);
         leave(i ? "b" : "a", false);
@@ -712,11 +759,9 @@ static void empty_names_retry_after_2s_without_overlap(void **state)
 static void failed_list_evicts_oldest_and_retries_round_robin(void **state)
 {
     (void)state;
-    begin(NULL, 0);
-    for (unsigned i = 0; i <= 1024; i++) {
-        member(PEER_MEMBER_JOINED, "a", 100 + i);
-        leave("a", true);
-    }
+    started_with_range(100, 1025);
+    member(PEER_MEMBER_JOINED, "a", 1124);
+    leave("a", true);
 
     /* Without a linger time, failed peers keep no position. */
     assert_int_equal(expect_send_order(1, 0).failed_count, 1024);
@@ -809,6 +854,7 @@ int main(void)
         T(refresh_uses_256_addresses_per_name),
         T(resolve_timeout_joins_only_pending_peers_by_name),
         T(ended_event_for_member_is_ignored),
+        T(only_currently_configured_addresses_are_retried),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
