@@ -8,7 +8,10 @@
  *   stream starts with a separate write.
  * - T3: A packet never waits for a connection to another peer. Each address has its own connection,
  *   which buffers at most POOL_WRITE_BYTES. Further packets are lost, as datagrams would be.
- * - T4: The pool holds at most POOL_MAX connections and evicts the least recently used one. */
+ * - T4: The pool holds at most POOL_MAX connections and evicts the least recently used one.
+ * - T5: An outgoing connection fails when its data stays unacknowledged for the TCP timeout. Nothing
+ *   is ever read from a pooled connection, so one that a firewall has forgotten would otherwise
+ *   swallow packets for many minutes. The next packet opens a new one. */
 #include "gossip/transport_int.h"
 
 #include "base/map.h"
@@ -134,6 +137,8 @@ static void conn_dial(struct conn *c, size_t write_bytes_max)
         .arg = c,
         .deadline = mono_add(loop_now(t->options.loop), t->options.timeout_ms),
         .write_bytes_max = write_bytes_max,
+        .unacknowledged_ms_max = t->options.timeout_ms < INT32_MAX ? (unsigned)t->options.timeout_ms
+                                                                   : INT32_MAX, /* T5 */
         .tls = t->options.tls_client,
         .server_name = buf_view(&host),
     };

@@ -574,6 +574,9 @@ struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_
     }
 
     set_socket_options(c->fd);
+    if (o->unacknowledged_ms_max)
+        setsockopt(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &o->unacknowledged_ms_max,
+                   sizeof o->unacknowledged_ms_max);
     tcp_set_deadline(c, o->deadline);
     if (connect(c->fd, (struct sockaddr *)&sa, n) != 0 && errno != EINPROGRESS) {
         dial_error(c, errno, &c->why);

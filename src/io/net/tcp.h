@@ -40,6 +40,10 @@ struct tcp_options {
     void *arg;
     mono_ms deadline;       /* MONO_NEVER: none */
     size_t write_bytes_max; /* 0: 64 MiB */
+
+    /* The connection fails if the peer has not acknowledged written data for this long. With 0, the
+     * kernel retransmits for about 15 minutes. */
+    unsigned unacknowledged_ms_max;
     struct tls_client *tls; /* retained; NULL: plain */
     struct str
         server_name; /* for SNI and verification, unless the TLS configuration names another */
