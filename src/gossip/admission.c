@@ -12,7 +12,10 @@
  *   pinged first, so that an earlier flood does not delay a real node.
  * - W4: A node that has no peers yet trusts the node list of the member that it joins.
  * - W5: Any host can also report that a member has left and then claim its name at another address.
- *   The old address is therefore pinged first. If it responds, the change is ignored. */
+ *   The old address is therefore pinged first. If it responds, the change is ignored.
+ * - W6: A node that crashes and restarts at another address announces itself while its old record is
+ *   still a member. That announcement is kept until the record fails, and is then verified as in W5.
+ *   A successful probe of the old address discards it. This applies to every cluster. */
 #include "gossip/gossip_int.h"
 
 #define UNVERIFIED_INTERVAL_MS 10000
@@ -159,20 +162,32 @@ static void ping_old_address(struct gossip *g, struct gtimer *t)
     buf_deinit(&alive);
 }
 
+void admission_defer_move(struct gossip *g, struct node *n, const struct msg_alive *m)
+{
+    admission_cancel_move(g, n);
+    struct move *move = node_extra(n)->move = MEM_NEW(struct move);
+    move->node = n;
+    move->timer.fire = ping_old_address;
+    msg_alive_encode(&move->alive, m);
+}
+
+void admission_resume_move(struct gossip *g, struct node *n)
+{
+    if (n->extra && n->extra->move)
+        gtimer_in(&g->timers, &n->extra->move->timer, g->now, 0);
+}
+
 bool admission_allow_move(struct gossip *g, struct node *n, const struct msg_alive *m)
 {
-    ASSERT(n->state == GOSSIP_GONE); /* W5 */
+    ASSERT(!node_is_member(n)); /* W5 */
     struct node_extra *extra = node_extra(n);
     if (!needs_verification(g))
         return true;
     if (extra->move)
         return false;
 
-    struct move *move = extra->move = MEM_NEW(struct move);
-    move->node = n;
-    move->timer.fire = ping_old_address;
-    msg_alive_encode(&move->alive, m);
-    ping_old_address(g, &move->timer);
+    admission_defer_move(g, n, m);
+    ping_old_address(g, &extra->move->timer);
     return false;
 }
 

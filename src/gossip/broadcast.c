@@ -12,6 +12,11 @@
  *   does not relay Parts of that size, so a burst is not multiplied by the number of members.
  * - Messages under tocsin's keys go only to tocsin members, in packets or batched under BATCH_KEY
  *   over TCP.
+ * - Messages that carry alerts go only to members in the local node's sharing group (meta.h). The
+ *   sender's view of a member can be out of date, so the key on the wire ends in the group, and the
+ *   receiver ignores any other group than its own.
+ * - A member that does not respond to UDP (probe.c) gets a copy of each packet's messages over TCP.
+ *   The packet is still sent, because TCP may be the protocol that is blocked.
  *
  * A relayed update is normally only queued. In a small cluster with Alertmanager members it is
  * flushed like a local update, because Alertmanager's gossip is slow and can miss peers.
@@ -24,11 +29,62 @@
 #define USER_OVERHEAD 3 /* The length field and the type byte of a user message. */
 #define PACKET_HEADER 2 /* The type byte and the part count of a compound. */
 
+/* ---- audiences ---- */
+
+#define GROUP_SUFFIX_BYTES 17 /* An at sign and 16 hexadecimal digits. */
+#define WIRE_KEY_BYTES_MAX (GOSSIP_NAME_BYTES_MAX + GROUP_SUFFIX_BYTES)
+
+/* The nodes that are sent a key. */
+enum audience { AUDIENCE_ALL, AUDIENCE_TOCSIN, AUDIENCE_SHARING };
+
+static enum audience audience_of(struct str key)
+{
+    if (str_starts(key, STR(GOSSIP_ALERT_PREFIX)))
+        return AUDIENCE_SHARING;
+    return gossip_key_is_own(key) ? AUDIENCE_TOCSIN : AUDIENCE_ALL;
+}
+
+static bool in_audience(const struct gossip *g, const struct node *n, enum audience audience)
+{
+    if (audience == AUDIENCE_SHARING)
+        return n->sharing_group != 0 && n->sharing_group == g->self->sharing_group;
+    return audience == AUDIENCE_ALL || n->tocsin;
+}
+
+/* Returns the form of a key on the wire, which may be stored in `text`. */
+static struct str wire_key(const struct gossip *g, struct str key,
+                           char text[WIRE_KEY_BYTES_MAX + 1])
+{
+    if (audience_of(key) != AUDIENCE_SHARING)
+        return key;
+    snprintf(text, WIRE_KEY_BYTES_MAX + 1, "%.*s@%016llx",
+             STR_ARG(str_sub(key, 0, GOSSIP_NAME_BYTES_MAX)),
+             (unsigned long long)g->self->sharing_group);
+    return str_c(text);
+}
+
+/* Reverses wire_key(). Returns false if the message is meant for another sharing group. */
+static bool accept_key(const struct gossip *g, struct str *key)
+{
+    char text[WIRE_KEY_BYTES_MAX + 1];
+    const struct str received = *key;
+    if (audience_of(received) != AUDIENCE_SHARING)
+        return true;
+
+    *key = str_sub(received, 0, str_find_byte(received, '@'));
+    return g->self->sharing_group != 0 && str_eq(received, wire_key(g, *key, text));
+}
+
 /* ---- receiving ---------------------------------------------------------------------------------------------------------- */
 
 static void deliver(struct gossip *g, struct gossip_addr from, struct str key, struct str data,
                     bool full)
 {
+    if (!accept_key(g, &key)) {
+        counter_add(&g->stats->alerts_ignored, 1);
+        return;
+    }
+
     struct gossip_effect *e = effect_add(g, GOSSIP_DELIVER);
     e->addr = from;
     e->full = full;
@@ -118,6 +174,10 @@ void broadcast_receive_packet(struct gossip *g, struct gossip_addr from, struct 
                     : opened == UNSEAL_CRYPT ? &g->stats->packets_dropped_crypt
                                              : &g->stats->packets_dropped_bad,
                     1);
+        if (opened == UNSEAL_LABEL)
+            problem_wrong_label(g, from);
+        else if (opened == UNSEAL_CRYPT)
+            problem_wrong_key(g, from);
         return;
     }
 
@@ -213,6 +273,20 @@ void broadcast_send_packet(struct gossip *g, struct gossip_addr to, struct str m
     broadcast_send_parts(g, to, false);
 }
 
+void broadcast_send_padded(struct gossip *g, struct gossip_addr to, uint64_t seed)
+{
+    /* Random bytes keep their size when the packet is compressed. */
+    char padding[GOSSIP_PACKET_BUDGET];
+    struct rng rng;
+    rng_seed(&rng, seed);
+    rng_bytes(&rng, padding, sizeof padding);
+
+    const size_t size = packet_budget(g) + PACKET_HEADER;
+    if (g->message.n < size)
+        buf_str(&g->message, str_of(padding, size - g->message.n));
+    broadcast_send_packet(g, to, buf_view(&g->message), false);
+}
+
 /* Accepts other members, and recently dead nodes so that they can refute their failure. */
 static bool gossip_target(const struct gossip *g, const struct node *n, const void *arg)
 {
@@ -294,10 +368,11 @@ static void flush_packets(struct gossip *g, const struct pending_message_list *l
     size_t used = 0, room = packet_budget(g);
     packet_parts_reset(&g->parts);
     for (size_t i = 0; i < l->count; i++) {
-        const struct pending_message *f = l->items[i];
+        struct pending_message *f = l->items[i];
         if (f->bulk)
             continue;
 
+        f->in_packet = true;
         gossip_part_encode(new_message(g), f->key, f->data);
         size_t need = USER_OVERHEAD + g->message.n;
         if (g->parts.count == GOSSIP_PARTS_MAX || (g->parts.count > 0 && used + need > room)) {
@@ -317,17 +392,27 @@ static void flush_packets(struct gossip *g, const struct pending_message_list *l
         send_to_all(g, targets, count);
 }
 
-/* Queues a TCP message for every member that understands its key. */
-static void send_blob(struct gossip *g, struct str key, struct str data)
+/* The members that are sent a TCP message. */
+struct recipients {
+    enum audience audience;
+    bool fallback_only; /* Only those that do not respond to UDP. */
+};
+
+static bool is_recipient(const struct gossip *g, const struct node *n, struct recipients to)
 {
-    bool tocsin_only = gossip_key_is_own(key);
+    return any_member(g, n, NULL) && in_audience(g, n, to.audience) &&
+           (!to.fallback_only || node_needs_tcp(n));
+}
+
+static void send_blob(struct gossip *g, struct recipients to, struct str key, struct str data)
+{
     struct blob *b = blob_new(g, key, data);
     if (!b)
         return;
 
     for (size_t i = 0; i < g->nodes_count; i++) {
         struct node *n = g->nodes[i];
-        if (any_member(g, n, NULL) && (n->tocsin || !tocsin_only))
+        if (is_recipient(g, n, to))
             outbox_put(g, n, b);
     }
     blob_release(g, b);
@@ -355,7 +440,8 @@ static void mark_bulk(struct gossip *g, struct pending_message_list *l, size_t s
 
 /* Sends the bulk items under Alertmanager's keys. The records of each key are concatenated into
  * Parts of about GOSSIP_BULK_BYTES. */
-static void flush_bulk_records(struct gossip *g, struct pending_message_list *l)
+static void flush_bulk_records(struct gossip *g, struct pending_message_list *l,
+                               struct recipients to)
 {
     for (size_t first = 0; first < l->count; first++) {
         if (!l->items[first]->bulk)
@@ -380,7 +466,7 @@ static void flush_bulk_records(struct gossip *g, struct pending_message_list *l)
 
             /* Do not split off a remainder that is small enough for Alertmanager to relay. */
             if (left == 0 || (g->body.n >= GOSSIP_BULK_BYTES && left > GOSSIP_OVERSIZE_BYTES)) {
-                send_blob(g, key, buf_view(&g->body));
+                send_blob(g, to, key, buf_view(&g->body));
                 buf_reset(&g->body);
             }
         }
@@ -388,7 +474,7 @@ static void flush_bulk_records(struct gossip *g, struct pending_message_list *l)
 }
 
 /* Sends the bulk items under tocsin's keys, combined into FullStates under BATCH_KEY. */
-static void flush_bulk_own(struct gossip *g, struct pending_message_list *l)
+static void flush_bulk_own(struct gossip *g, struct pending_message_list *l, struct recipients to)
 {
     buf_reset(&g->body);
     for (size_t i = 0; i < l->count; i++) {
@@ -397,37 +483,57 @@ static void flush_bulk_own(struct gossip *g, struct pending_message_list *l)
             continue;
         gossip_full_state_add(&g->body, f->key, f->data);
         if (g->body.n >= GOSSIP_BULK_BYTES) {
-            send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
+            send_blob(g, to, STR(BATCH_KEY), buf_view(&g->body));
             buf_reset(&g->body);
         }
     }
     if (g->body.n > 0)
-        send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
+        send_blob(g, to, STR(BATCH_KEY), buf_view(&g->body));
+}
+
+/* Sends the bulk items over TCP, and the items that went into packets to the members that need a
+ * copy. */
+static void flush_streams(struct gossip *g, struct pending_message_list *l, enum audience audience)
+{
+    void (*const send)(struct gossip *, struct pending_message_list *, struct recipients) =
+        audience == AUDIENCE_ALL ? flush_bulk_records : flush_bulk_own;
+    send(g, l, (struct recipients){ .audience = audience });
+
+    const struct recipients fallback = { .audience = audience, .fallback_only = true };
+    bool needed = false;
+    for (size_t i = 0; i < g->nodes_count && !needed; i++)
+        needed = is_recipient(g, g->nodes[i], fallback);
+    if (!needed)
+        return;
+
+    for (size_t i = 0; i < l->count; i++)
+        l->items[i]->bulk = l->items[i]->in_packet;
+    send(g, l, fallback);
 }
 
 /* Returns whether the node is sent packets under tocsin's keys. That includes recently dead nodes,
  * which may only be suspended or unreachable in one direction. */
-static bool receives_own_keys(const struct gossip *g, const struct node *n)
+static bool receives_own_keys(const struct gossip *g, const struct node *n, enum audience audience)
 {
-    return n->tocsin && gossip_target(g, n, NULL);
+    return in_audience(g, n, audience) && gossip_target(g, n, NULL);
 }
 
-static void flush_own(struct gossip *g)
+static void flush_own(struct gossip *g, struct pending_message_list *l, enum audience audience)
 {
     size_t count = 0;
     struct node **targets = mem_alloc_array(g->nodes_count, sizeof(struct node *));
     for (size_t i = 0; i < g->nodes_count; i++)
-        if (receives_own_keys(g, g->nodes[i]))
+        if (receives_own_keys(g, g->nodes[i], audience))
             targets[count++] = g->nodes[i];
 
     if (count > 0) {
-        mark_bulk(g, &g->pending_own, packet_budget(g) - USER_OVERHEAD);
-        flush_packets(g, &g->pending_own, targets, count);
-        flush_bulk_own(g, &g->pending_own);
+        mark_bulk(g, l, packet_budget(g) - USER_OVERHEAD);
+        flush_packets(g, l, targets, count);
+        flush_streams(g, l, audience);
     }
 
     mem_free(targets);
-    pending_clear(&g->pending_own);
+    pending_clear(l);
 }
 
 /* Sends the pending records under Alertmanager's keys and queues the small ones for retransmission.
@@ -450,7 +556,7 @@ static void flush_records(struct gossip *g)
             queue_sent(&g->user, item, user_limit(g));
     }
 
-    flush_bulk_records(g, l);
+    flush_streams(g, l, AUDIENCE_ALL);
     pending_clear(l);
 }
 
@@ -458,11 +564,13 @@ static void flush(struct gossip *g, struct gtimer *t)
 {
     (void)t;
     g->flushed_at = g->now;
+    if (g->pending_alerts.count > 0)
+        flush_own(g, &g->pending_alerts, AUDIENCE_SHARING);
     if (g->pending_own.count > 0)
-        flush_own(g);
+        flush_own(g, &g->pending_own, AUDIENCE_TOCSIN);
     if (g->pending.count > 0)
         flush_records(g);
-    ASSERT(g->pending_own.count == 0 && g->pending.count == 0);
+    ASSERT(g->pending_alerts.count == 0 && g->pending_own.count == 0 && g->pending.count == 0);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
@@ -508,13 +616,17 @@ void broadcast_submit(struct gossip *g, struct str key, struct str data, bool re
                 counter_add(&g->stats->messages_pruned, queue_prune(&g->user, GOSSIP_QUEUE_PRUNE));
             gauge_set(&g->stats->messages_queued, (double)g->user.count);
         } else {
-            send_blob(g, key, data);
+            send_blob(g, (struct recipients){ .audience = AUDIENCE_ALL }, key, data);
         }
         return;
     }
 
-    struct pending_message_list *l = gossip_key_is_own(key) ? &g->pending_own : &g->pending;
-    pending_add(l, key, data);
+    char text[WIRE_KEY_BYTES_MAX + 1];
+    struct pending_message_list *const lists[] = { [AUDIENCE_ALL] = &g->pending,
+                                                   [AUDIENCE_TOCSIN] = &g->pending_own,
+                                                   [AUDIENCE_SHARING] = &g->pending_alerts };
+    struct pending_message_list *l = lists[audience_of(key)];
+    pending_add(l, wire_key(g, key, text), data);
     if (l->count >= GOSSIP_QUEUE_MAX || l->bytes >= GOSSIP_QUEUE_BYTES_MAX) {
         timer_disarm(&g->timers, &g->flush_timer.entry);
         flush(g, &g->flush_timer);
@@ -525,22 +637,24 @@ void broadcast_submit(struct gossip *g, struct str key, struct str data, bool re
 
 void broadcast_send_direct(struct gossip *g, const struct gossip_event *ev)
 {
-    const struct str key = ev->key, data = ev->bytes;
     struct node *n = node_find(g, ev->name);
-    if (!n || !receives_own_keys(g, n) || !gossip_key_is_own(key))
+    if (!n || !gossip_key_is_own(ev->key) || !receives_own_keys(g, n, audience_of(ev->key)))
         return;
 
-    gossip_part_encode(new_message(g), key, data);
-    if (ev->reliable || g->message.n + 1 > packet_budget(g)) {
-        if (!node_is_member(n))
-            return;
-        struct blob *b = blob_new(g, key, data);
+    char text[WIRE_KEY_BYTES_MAX + 1];
+    const struct str key = wire_key(g, ev->key, text);
+    gossip_part_encode(new_message(g), key, ev->bytes);
+    const bool in_packet = !ev->reliable && g->message.n + 1 <= packet_budget(g);
+
+    if (node_is_member(n) && (!in_packet || node_needs_tcp(n))) {
+        struct blob *b = blob_new(g, key, ev->bytes);
         if (b) {
             outbox_put(g, n, b);
             blob_release(g, b);
         }
-        return;
     }
+    if (!in_packet)
+        return;
 
     packet_parts_reset(&g->parts);
     packet_parts_add(&g->parts, MSG_USER, buf_view(&g->message));
@@ -586,8 +700,10 @@ void broadcast_start(struct gossip *g)
 void broadcast_deinit(struct gossip *g)
 {
     pending_clear(&g->pending);
+    pending_clear(&g->pending_alerts);
     pending_clear(&g->pending_own);
     mem_free(g->pending.items);
+    mem_free(g->pending_alerts.items);
     mem_free(g->pending_own.items);
     queue_deinit(&g->membership);
     queue_deinit(&g->user);

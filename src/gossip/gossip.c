@@ -6,7 +6,7 @@
  *
  * - G1: Time never goes backwards. A step runs all due timers before it returns, so a deadline is
  *   in the past only until the next step.
- * - G2: Before GOSSIP_START, all events except GOSSIP_KEYRING are ignored, and there are no
+ * - G2: Before GOSSIP_START, all events except GOSSIP_KEYRING and GOSSIP_SET_META are ignored, and there are no
  *   effects.
  * - G3: g->out is NULL between steps, so effects can be added only during a step. */
 #include "gossip/gossip_int.h"
@@ -210,7 +210,7 @@ void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
 
     if (ev->kind == GOSSIP_START)
         start(g);
-    if (g->started || ev->kind == GOSSIP_KEYRING)
+    if (g->started || ev->kind == GOSSIP_KEYRING || ev->kind == GOSSIP_SET_META)
         handle_event(g, ev); /* G2 */
 
     struct timer_entry *t;
@@ -245,6 +245,19 @@ size_t gossip_members_count(const struct gossip *g)
     return g->members_count;
 }
 
+uint64_t gossip_status_version(const struct gossip *g)
+{
+    return g->status_version;
+}
+
+bool gossip_node_find(const struct gossip *g, struct str name, struct gossip_member *m)
+{
+    const struct node *n = node_find(g, name);
+    if (n)
+        gossip_node_at(g, n->at, m);
+    return n != NULL;
+}
+
 void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m)
 {
     ASSERT(i < g->nodes_count);
@@ -257,5 +270,6 @@ void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m)
         .incarnation = n->incarnation,
         .tocsin = n->tocsin,
         .is_self = n == g->self,
+        .tcp_fallback = node_needs_tcp(n),
     };
 }

@@ -9,7 +9,8 @@
  *
  * Alertmanager's keys "sil" and "nfl" go to every member. A key that starts with GOSSIP_OWN_PREFIX
  * is a tocsin extension. Its messages go directly to members whose metadata identifies them as
- * tocsin, and it is part of a push/pull only between such members.
+ * tocsin, and it is part of a push/pull only between such members. A key that starts with
+ * GOSSIP_ALERT_PREFIX is exchanged only between nodes that share alerts (gossip_meta_sharing()).
  *
  * limits.h bounds nodes, streams, stream bytes, queues, decompressed sizes and nesting. Input that
  * exceeds a limit is dropped and counted. External input never reaches an assertion.
@@ -35,6 +36,8 @@
 #include <stdint.h>
 
 #define GOSSIP_OWN_PREFIX "tocsin." /* The prefix of keys that only tocsin nodes understand. */
+
+#define GOSSIP_ALERT_PREFIX GOSSIP_OWN_PREFIX "alert" /* The prefix of keys that carry alerts. */
 
 /* A received update that changed the local state is relayed once, unmodified, if it is no longer
  * than this. The sender has already sent longer updates to every member over TCP. */
@@ -138,7 +141,7 @@ struct gossip_stats {
         packets_dropped_bad;
     struct counter streams_dropped_label, streams_dropped_crypt, streams_dropped_bad,
         streams_rejected;
-    struct counter nodes_rejected, merges_rejected, outbox_dropped;
+    struct counter nodes_rejected, merges_rejected, outbox_dropped, alerts_ignored;
 };
 extern const struct metric_desc gossip_metrics[];
 extern const size_t gossip_metrics_count;
@@ -273,6 +276,7 @@ struct gossip_member {
     enum gossip_state state;
     uint32_t incarnation;
     bool tocsin, is_self;
+    bool tcp_fallback; /* Probes by UDP fail, so messages to the node are also sent over TCP. */
 };
 
 /* Returns the number of known nodes, including dead and departed ones that have not expired. */
@@ -283,6 +287,23 @@ size_t gossip_members_count(const struct gossip *g);
 
 /* Describes node i, where i < gossip_nodes_count(). The order is arbitrary. */
 void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m);
+
+/* Describes the node with this name. Returns false if there is none. */
+MUST_CHECK bool gossip_node_find(const struct gossip *g, struct str name, struct gossip_member *m);
+
+enum gossip_problem {
+    GOSSIP_PROBLEM_LABEL,   /* A node with another label sends to the local one. */
+    GOSSIP_PROBLEM_KEY,     /* A node with other encryption keys sends to the local one. */
+    GOSSIP_PROBLEM_ADDRESS, /* A running node advertises the local node's address. */
+    GOSSIP_PROBLEMS
+};
+
+/* Returns the description of a misconfiguration that was observed within the last minute, or an
+ * empty string. It is valid until the next step. */
+struct str gossip_problem(const struct gossip *g, enum gossip_problem kind);
+
+/* Returns a number that grows whenever a problem or a node's tcp_fallback changes. */
+uint64_t gossip_status_version(const struct gossip *g);
 
 /* ---- user state framing ---------------------------------------------------------------------------------------------- */
 

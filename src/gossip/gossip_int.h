@@ -5,6 +5,7 @@
  *   ping.c       ping responses and relays     broadcast.c  packets and dissemination
  *   stream.c     TCP streams and push/pull     outbox.c     per-member TCP send queues
  *   admission.c  verification of new nodes     effects.c    the list of effects
+ *   problems.c   misconfigured peers
  *
  * Only one step runs at a time, on the gossip thread. g->now and g->out belong to that step. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_INT_H
@@ -70,8 +71,8 @@ struct suspicion {
     uint64_t reporters[1 + SUSPICION_CONFIRMATIONS]; /* hashes of their names */
 };
 
-/* A pending address change of a node that was reported to have left. It takes effect only if the
- * old address does not respond to pings (admission.c). */
+/* A pending address change. It takes effect only after the node has failed or left, and if the old
+ * address does not respond to pings (admission.c). */
 struct move {
     struct gtimer timer;
     struct node *node;
@@ -106,11 +107,15 @@ struct node {
     /* A connection was refused since the node was last seen alive, so its process has exited. A
      * suspended process would not refuse connections. */
     bool ended;
+
+    /* The number of probes that must still succeed by UDP before the fallback to TCP ends. */
+    uint8_t udp_probes_missing;
     uint16_t meta_bytes;
     uint32_t incarnation;
-    uint32_t at;     /* The index in g->nodes. */
-    char *meta;      /* Owned, unless it is shared with g->self. */
-    mono_ms changed; /* The time of the last state change. */
+    uint32_t at;            /* The index in g->nodes. */
+    char *meta;             /* Owned, unless it is shared with g->self. */
+    mono_ms changed;        /* The time of the last state change. */
+    uint64_t sharing_group; /* See gossip_meta_sharing_group(). */
     struct node_extra *extra;
     char name[];
 };
@@ -129,6 +134,11 @@ static inline struct str node_ip(const struct node *n)
 static inline bool node_is_member(const struct node *n)
 {
     return n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT;
+}
+
+static inline bool node_needs_tcp(const struct node *n)
+{
+    return n->udp_probes_missing > 0;
 }
 
 /* The versions of the membership protocol that introduced optional features. */
@@ -223,10 +233,19 @@ struct blob {
 struct pending_message {
     struct str key, data; /* Both are stored after the struct. */
     bool bulk;            /* The message goes over TCP. The flush decides this. */
+    bool in_packet;       /* The flush has sent the message by UDP. */
 };
 struct pending_message_list {
     struct pending_message **items;
     size_t count, capacity, bytes;
+};
+
+/* ---- problems ---- */
+
+struct problem {
+    struct gtimer timer; /* Clears the text. */
+    mono_ms logged_at;
+    char text[512]; /* It is empty while the problem is absent. */
 };
 
 /* ---- the instance ---- */
@@ -253,8 +272,8 @@ struct gossip {
 
     struct queue membership, user;
 
-    /* Unflushed messages under Alertmanager's keys and under tocsin's keys. */
-    struct pending_message_list pending, pending_own;
+    /* Unflushed messages under Alertmanager's keys, the keys of alerts, and tocsin's other keys. */
+    struct pending_message_list pending, pending_alerts, pending_own;
     struct gtimer flush_timer;
     mono_ms flushed_at;
 
@@ -273,6 +292,9 @@ struct gossip {
     uint64_t next_stream;
     size_t streams_accepted, push_pulls, user_streams, stream_bytes;
     size_t blob_bytes;
+
+    struct problem problems[GOSSIP_PROBLEMS];
+    uint64_t status_version;
 
     bool started;
     bool state_warned;
@@ -324,7 +346,7 @@ struct node *node_by_addr(const struct gossip *g, struct gossip_addr addr);
 struct node_extra *node_extra(struct node *n);
 /* Adds a record for a new name at a random position. It is GOSSIP_GONE until its first transition. */
 struct node *node_add(struct gossip *g, struct str name);
-/* Stores a copy of the node's metadata and derives n->tocsin from it. */
+/* Stores a copy of the node's metadata and derives n->tocsin and n->sharing_group from it. */
 void node_set_meta(struct gossip *g, struct node *n, struct str meta);
 /* Stores up to k distinct random nodes that pass the filter in `picked`, and returns their number. */
 typedef bool node_filter(const struct gossip *g, const struct node *n, const void *arg);
@@ -396,9 +418,15 @@ void admission_start(struct gossip *g);
  * responds to a ping. */
 bool admission_allow_node(struct gossip *g, const struct msg_alive *m);
 
-/* Returns whether a node that has left may change its address now. Otherwise the change is applied
+/* Returns whether a node that has failed or left may change its address now. Otherwise the change is applied
  * later, if the old address does not respond to pings. */
 bool admission_allow_move(struct gossip *g, struct node *n, const struct msg_alive *m);
+
+/* Keeps the new address of a member until admission_resume_move(). It replaces an earlier one. */
+void admission_defer_move(struct gossip *g, struct node *n, const struct msg_alive *m);
+
+/* Starts to verify the deferred address change, if any, of a node that is no longer a member. */
+void admission_resume_move(struct gossip *g, struct node *n);
 
 /* Discards the node's pending address change, if it has one. */
 void admission_cancel_move(struct gossip *g, struct node *n);
@@ -418,6 +446,10 @@ void broadcast_receive_packet(struct gossip *g, struct gossip_addr from, struct 
 /* Sends a message in a packet. If piggyback is set, queued messages fill the remaining space. */
 void broadcast_send_packet(struct gossip *g, struct gossip_addr to, struct str message,
                            bool piggyback);
+
+/* Sends the MessagePack message in g->message in a packet of the largest size. Decoders ignore the
+ * padding that follows it, which is derived from seed. */
+void broadcast_send_padded(struct gossip *g, struct gossip_addr to, uint64_t seed);
 
 /* Sends g->parts as one packet, without queued messages. */
 void broadcast_send_parts(struct gossip *g, struct gossip_addr to, bool crc);
@@ -446,7 +478,7 @@ void streams_start(struct gossip *g);
 /* Handles GOSSIP_JOIN. */
 void stream_join(struct gossip *g, struct gossip_addr to, uint64_t tag);
 
-/* Starts a rate-limited push/pull with a node that has recovered from being suspect or dead. */
+/* Starts a rate-limited push/pull with an alive node that may have missed updates. */
 void stream_resync_node(struct gossip *g, const struct node *n);
 
 /* Handle the corresponding events of gossip.h. Events for a stream that has ended are ignored. */
@@ -497,6 +529,15 @@ void outbox_drop(struct gossip *g, struct node *n);
  * that has the same records in `theirs`. Nodes nearly always agree, so usually only one of the two
  * states is transferred. */
 void full_state_response_encode(struct buf *out, struct str own, struct str theirs, uint64_t seed);
+
+/* problems.c */
+/* Report a packet or stream that was rejected because of its label or its encryption. */
+void problem_wrong_label(struct gossip *g, struct gossip_addr from);
+void problem_wrong_key(struct gossip *g, struct gossip_addr from);
+
+/* Reports a problem if `addr` is the local address and `name` is another node. The caller must know
+ * that this node is running, because an earlier process at the local address is normal. */
+void problem_check_address(struct gossip *g, struct str name, struct gossip_addr addr);
 
 /* stats.c
  *

@@ -237,7 +237,15 @@ static bool post(struct gossip_io *io, struct io_command *m)
 bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *ev)
 {
     ASSERT(!ev->keyring);
-    return post(io, command_new(*ev));
+    struct io_command *m = command_new(*ev);
+    if (ev->kind != GOSSIP_SET_META)
+        return post(io, m);
+
+    /* I2: nothing would repair the loss of new metadata. */
+    const bool posted = mailbox_post_response(io->mailbox, &m->envelope);
+    if (!posted)
+        command_free(m);
+    return posted;
 }
 
 bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes, bool relay)
@@ -250,28 +258,6 @@ bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struc
 {
     return post(io, command_new((struct gossip_event){
                         .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
-}
-
-bool gossip_io_send_reliable(struct gossip_io *io, struct str name, struct str key,
-                             struct str bytes)
-{
-    return post(
-        io, command_new((struct gossip_event){
-                .kind = GOSSIP_SEND, .reliable = true, .name = name, .key = key, .bytes = bytes }));
-}
-
-bool gossip_io_set_meta(struct gossip_io *io, const struct gossip_meta *meta)
-{
-    struct buf bytes = { 0 };
-    gossip_meta_encode(&bytes, meta);
-    struct io_command *m =
-        command_new((struct gossip_event){ .kind = GOSSIP_SET_META, .bytes = buf_view(&bytes) });
-    buf_deinit(&bytes);
-
-    if (mailbox_post_response(io->mailbox, &m->envelope))
-        return true;
-    command_free(m);
-    return false;
 }
 
 void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *state)

@@ -95,15 +95,6 @@ bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes,
 /* Sends bytes to the tocsin member `name` only. */
 bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struct str bytes);
 
-/* Like gossip_io_send(), but always over TCP, so that the message arrives where UDP is blocked or
- * large packets are lost. It is still dropped if the connection fails or the member's queue is full.
- * Messages may arrive out of order. */
-bool gossip_io_send_reliable(struct gossip_io *io, struct str name, struct str key,
-                             struct str bytes);
-
-/* Replaces the local node's metadata and announces it. The mailbox limit does not apply. */
-bool gossip_io_set_meta(struct gossip_io *io, const struct gossip_meta *meta);
-
 /* Responds to need_state. Takes over the memory of *state and leaves it empty. The mailbox limit
  * does not apply. */
 void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *state);

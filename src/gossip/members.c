@@ -167,6 +167,7 @@ static void transition(struct gossip *g, struct node *n, const struct report *r)
 {
     const enum gossip_state from = (enum gossip_state)n->state, to = r->state;
     const bool was_member = node_is_member(n);
+    const bool moved = to == GOSSIP_ALIVE && !gossip_addr_eq(r->addr, n->addr);
     const bool meta_differs = to == GOSSIP_ALIVE && !str_eq(r->meta, node_meta(n));
 
     n->state = (uint8_t)to;
@@ -194,6 +195,7 @@ static void transition(struct gossip *g, struct node *n, const struct report *r)
     } else if (was_member && !node_is_member(n)) {
         g->members_count--;
         outbox_drop(g, n);
+        admission_resume_move(g, n);
         notify_owner(g, GOSSIP_MEMBER_LEFT, n)->dead = to == GOSSIP_DEAD && !n->ended;
     } else if (meta_differs) {
         notify_owner(g, GOSSIP_MEMBER_UPDATED, n);
@@ -201,8 +203,11 @@ static void transition(struct gossip *g, struct node *n, const struct report *r)
     gauge_set(&g->stats->members, (double)g->members_count);
 
     /* Either side may have missed updates while the node was unreachable. */
-    if (to == GOSSIP_ALIVE && (from == GOSSIP_SUSPECT || from == GOSSIP_DEAD))
+    if (to == GOSSIP_ALIVE && (from == GOSSIP_SUSPECT || from == GOSSIP_DEAD)) {
         stream_resync_node(g, n);
+        if (!moved) /* Only a running node refutes its failure. */
+            problem_check_address(g, r->name, r->addr);
+    }
 }
 
 /* Adds a node that has no record, unless the table is full or the node must be verified first. */
@@ -216,7 +221,7 @@ static void admit(struct gossip *g, struct node *none, const struct report *r)
         transition(g, node_add(g, r->name), r);
 }
 
-/* Gives the name of a node that has left to a new address, unless that must be verified first. */
+/* Gives the name of a node that has failed or left to a new address, unless that must be verified first. */
 static void relocate(struct gossip *g, struct node *n, const struct report *r)
 {
     const struct msg_alive m = alive_message(r);
@@ -238,6 +243,15 @@ static void conflict(struct gossip *g, struct node *n, const struct report *r)
     counter_add(&g->stats->name_conflicts, 1);
     effect_log(g, LOG_WARN, "Peer name %.*s is in use at %.*s, ignoring the node at %.*s",
                STR_ARG(r->name), STR_ARG(known_text), STR_ARG(reported_text));
+}
+
+/* Handles a member's name at another address. Either two nodes have that name, or the member has
+ * restarted there and its failure will be detected shortly. */
+static void contest(struct gossip *g, struct node *n, const struct report *r)
+{
+    const struct msg_alive m = alive_message(r);
+    conflict(g, n, r);
+    admission_defer_move(g, n, &m);
 }
 
 /* Announces the local node with an incarnation above `previous`. The number saturates, because peers
@@ -298,17 +312,17 @@ static const struct rule {
     [RECORD_NONE][REPORT_ALIVE] = { NEWER, admit },
 
     [RECORD_ALIVE][REPORT_ALIVE] = { NEWER, transition },
-    [RECORD_ALIVE][REPORT_ELSEWHERE] = { ANY, conflict },
+    [RECORD_ALIVE][REPORT_ELSEWHERE] = { ANY, contest },
     [RECORD_ALIVE][REPORT_SUSPECT] = { SAME_OR_NEWER, transition },
     [RECORD_ALIVE][REPORT_DOWN] = { SAME_OR_NEWER, transition },
 
     [RECORD_SUSPECT][REPORT_ALIVE] = { NEWER, transition },
-    [RECORD_SUSPECT][REPORT_ELSEWHERE] = { ANY, conflict },
+    [RECORD_SUSPECT][REPORT_ELSEWHERE] = { ANY, contest },
     [RECORD_SUSPECT][REPORT_SUSPECT] = { SAME_OR_NEWER, confirm },
     [RECORD_SUSPECT][REPORT_DOWN] = { SAME_OR_NEWER, transition },
 
     [RECORD_DEAD][REPORT_ALIVE] = { NEWER, transition },
-    [RECORD_DEAD][REPORT_ELSEWHERE] = { ANY, conflict },
+    [RECORD_DEAD][REPORT_ELSEWHERE] = { ANY, relocate },
 
     [RECORD_GONE][REPORT_ALIVE] = { NEWER, transition },
     [RECORD_GONE][REPORT_ELSEWHERE] = { ANY, relocate },
@@ -543,8 +557,19 @@ void members_start(struct gossip *g)
 void members_set_meta(struct gossip *g, struct str meta)
 {
     ASSERT(meta.n <= GOSSIP_META_BYTES_MAX);
-    if (g->self->state != GOSSIP_GONE && !str_eq(meta, node_meta(g->self)))
-        announce_self(g, g->self->incarnation, meta);
+    if (!g->started) {
+        g->config.meta = arena_str(&g->texts, meta);
+        return;
+    }
+
+    if (g->self->state == GOSSIP_GONE || str_eq(meta, node_meta(g->self)))
+        return;
+    announce_self(g, g->self->incarnation, meta);
+
+    /* The announcement travels by UDP. */
+    for (size_t i = 0; i < g->nodes_count; i++)
+        if (g->nodes[i]->state == GOSSIP_ALIVE && node_needs_tcp(g->nodes[i]))
+            stream_resync_node(g, g->nodes[i]);
 }
 
 static void finish_leave(struct gossip *g, struct gtimer *t)

@@ -11,6 +11,17 @@ const char *gossip_capability_name(uint64_t bit)
     return bit == GOSSIP_CAPABILITY_ALERT_RECORDS ? "alert-records" : NULL;
 }
 
+const char *gossip_sharing_name(enum gossip_sharing sharing)
+{
+    static const char *const names[] = {
+        [GOSSIP_SHARING_UNSUPPORTED] = "unsupported",
+        [GOSSIP_SHARING_DISABLED] = "disabled",
+        [GOSSIP_SHARING_CONFIG_DIFFERS] = "different-configuration",
+        [GOSSIP_SHARING_ACTIVE] = "active",
+    };
+    return names[sharing];
+}
+
 void gossip_meta_encode(struct buf *out, const struct gossip_meta *m)
 {
     if (!m->tocsin)
@@ -62,6 +73,11 @@ enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struc
     if (a->delivery_hash == 0 || a->delivery_hash != b->delivery_hash)
         return GOSSIP_SHARING_CONFIG_DIFFERS;
     return GOSSIP_SHARING_ACTIVE;
+}
+
+uint64_t gossip_meta_sharing_group(const struct gossip_meta *m)
+{
+    return gossip_meta_sharing(m, m) == GOSSIP_SHARING_ACTIVE ? m->delivery_hash : 0;
 }
 
 bool gossip_meta_shares_leases(const struct gossip_meta *a, const struct gossip_meta *b)

@@ -61,9 +61,15 @@ enum gossip_sharing {
     GOSSIP_SHARING_ACTIVE,
 };
 
+/* Returns the name of a value in the API. */
+const char *gossip_sharing_name(enum gossip_sharing sharing);
+
 /* Decides whether two nodes exchange alerts. The relation is symmetric and transitive, so it
  * divides a cluster into groups whose members all deliver an alert to the same receivers. */
 enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struct gossip_meta *b);
+
+/* Returns a value that is equal for nodes that share alerts, or 0 for a node that shares none. */
+uint64_t gossip_meta_sharing_group(const struct gossip_meta *m);
 
 /* Returns whether two nodes coordinate their notifications with send leases. They do if both run
  * tocsin, unless they are known to deliver differently: waiting for a peer that notifies another

@@ -45,6 +45,22 @@ struct gossip_node {
 static void run_gossip_step(struct gossip_node *node, const struct gossip_event *ev);
 static void run_peer_step(struct gossip_node *node, const struct peer_event *ev);
 
+/* Adds what only the protocol layer knows to a view. */
+static void complete_view(const struct gossip_node *node, struct peer_view *view)
+{
+    for (size_t i = 0; i < view->members_count; i++) {
+        struct peer_member *member = &view->members[i];
+        struct gossip_member record;
+        if (!gossip_node_find(node->gossip, member->name, &record))
+            continue;
+        member->meta = gossip_meta_decode(record.meta);
+        member->meta.hostname = STR_EMPTY;
+        member->tcp_fallback = record.tcp_fallback;
+    }
+    for (int kind = 0; kind < GOSSIP_PROBLEMS; kind++)
+        view->problems[kind] = gossip_problem(node->gossip, (enum gossip_problem)kind);
+}
+
 /* Leaves one nesting level, and reports a changed view at the outermost one (N2). */
 static void end_event(struct gossip_node *node)
 {
@@ -54,6 +70,7 @@ static void end_event(struct gossip_node *node)
         return;
     node->view_due = false;
     peer_view_get(node->peer, &view);
+    complete_view(node, &view);
     node->events.view(node->events.arg, &view);
 }
 
@@ -151,7 +168,10 @@ static void run_gossip_step(struct gossip_node *node, const struct gossip_event 
     node->out = (struct gossip_out){ 0 };
     gossip_out_reset(&out);
 
+    const uint64_t status_version = gossip_status_version(node->gossip);
     gossip_step(node->gossip, node->now, ev, &out);
+    if (gossip_status_version(node->gossip) != status_version)
+        node->view_due = true;
     for (size_t i = 0; i < out.count; i++)
         perform(node, &out.effects[i]);
 

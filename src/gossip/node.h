@@ -28,7 +28,7 @@ struct gossip_node_events {
     void (*member)(void *arg, struct str name, bool joined, const struct gossip_meta *meta,
                    bool is_self);
 
-    /* Reports a change of the members, the position or readiness. */
+    /* Reports a change of the members, the position, readiness or the problems. */
     void (*view)(void *arg, const struct peer_view *view);
 
     /* Reports PEER_STARTED with ERR_NONE, or an error that must fail startup. May be NULL. */

@@ -119,7 +119,10 @@ void node_set_meta(struct gossip *g, struct node *n, struct str meta)
     else
         n->meta = mem_dup(meta.p, meta.n);
     n->meta_bytes = u16_from_size(meta.n);
-    n->tocsin = gossip_meta_decode(meta).tocsin;
+
+    const struct gossip_meta decoded = gossip_meta_decode(meta);
+    n->tocsin = decoded.tocsin;
+    n->sharing_group = gossip_meta_sharing_group(&decoded);
 }
 
 static void node_free(struct gossip *g, struct node *n)

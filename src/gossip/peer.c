@@ -865,7 +865,8 @@ void peer_view_get(struct peer *p, struct peer_view *view)
 {
     MEM_RESERVE(p->view, p->view_capacity, p->members_count);
     for (size_t i = 0; i < p->members_count; i++)
-        p->view[i] = (struct peer_member){ p->members[i]->name, str_c(p->members[i]->address) };
+        p->view[i] = (struct peer_member){ .name = p->members[i]->name,
+                                           .address = str_c(p->members[i]->address) };
 
     *view = (struct peer_view){
         .name = p->name,

@@ -119,12 +119,16 @@ mono_ms peer_deadline(const struct peer *p);
 
 struct peer_member {
     struct str name, address; /* "ip:port" */
+
+    /* gossip_node_step() fills in these fields and the view's problems. meta has no host name. */
+    struct gossip_meta meta;
+    bool tcp_fallback;
 };
 struct peer_view {
     struct str name; /* The local node's name. */
     bool ready;
-    size_t position;                   /* The zero-based index of the local node in `members`. */
-    const struct peer_member *members; /* Sorted by name, including the local node. */
+    size_t position;             /* The zero-based index of the local node in `members`. */
+    struct peer_member *members; /* Sorted by name, including the local node. */
     size_t members_count;
 
     /* The sorted names of the members and of peers that failed less than linger_ms ago.
@@ -138,6 +142,7 @@ struct peer_view {
      * configured, and otherwise by host name and address, as in "web-1 (10.0.0.1:9094)". */
     const struct str *display_names;
     size_t failed_count;
+    struct str problems[GOSSIP_PROBLEMS]; /* See gossip_problem(). */
 };
 
 /* Fills in the current view, which is valid until the next step. */

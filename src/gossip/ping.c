@@ -79,6 +79,10 @@ static void send_message(struct gossip *g, const struct destination *to)
 
 void ping_received(struct gossip *g, const struct msg_ping *m)
 {
+    struct gossip_addr source;
+    if (msg_addr(m->source_addr, m->source_port, g->config.advertise.port, &source))
+        problem_check_address(g, m->source_node, source);
+
     /* A ping for another name is meant for an earlier process at this address. Ignoring it lets the
      * sender detect that this process is gone. */
     if (m->node.n > 0 && !str_eq(m->node, g->config.name))

@@ -6,12 +6,20 @@
  *     IDLE --tick--> DIRECT --timeout, send error--> INDIRECT --TCP ack--> TCP_ONLY
  *                      |                              |    |                 |   |
  *                     ack                            ack  timeout           ack timeout
- *                      |                              |    | (suspect)       |   | (warning)
+ *                      |                              |    | (suspect)       |   | (fallback)
  *     IDLE <-----------+------------------------------+----+-----------------+---+
  *
  * DIRECT waits for the ack of a UDP ping. INDIRECT has also asked other members to ping the target,
  * and has opened a TCP connection for a ping. TCP_ONLY knows that the target is running, and waits
  * until the deadline to find out whether UDP works as well.
+ *
+ * A probe is a round trip, so it notices the loss of UDP in either direction. If the target is running
+ * but its own ack is missing, messages to it are also sent over TCP (broadcast.c), until
+ * UDP_RECOVERY_PROBES probes in a row get that ack.
+ *
+ * A path with a small MTU can pass pings and lose the larger packets that carry state. Some pings to
+ * tocsin members are therefore padded to the largest packet size. During the fallback all of them
+ * are, so that small pings cannot end it.
  *
  * The health score (0 is best) estimates whether the local node is the cause of failed probes. It
  * rises when helpers do not respond either, and it extends the deadline of later probes, so that an
@@ -19,8 +27,10 @@
 #include "gossip/gossip_int.h"
 
 /* The number of members that are asked to ping a target that does not respond. */
-#define HELPERS_MAX 3
-#define HEALTH_MAX  7
+#define HELPERS_MAX         3
+#define HEALTH_MAX          7
+#define UDP_RECOVERY_PROBES 3
+#define PADDED_ONE_IN       4
 
 void health_add(struct gossip *g, int delta)
 {
@@ -69,7 +79,10 @@ static void send_direct_ping(struct gossip *g)
     const struct node *target = g->probe.node;
     const struct str ping = ping_encode(g, node_name(target), g->probe.seq);
     if (target->state != GOSSIP_SUSPECT) {
-        broadcast_send_packet(g, target->addr, ping, true);
+        if (target->tocsin && (node_needs_tcp(target) || g->probe.seq % PADDED_ONE_IN == 0))
+            broadcast_send_padded(g, target->addr, g->probe.seq);
+        else
+            broadcast_send_packet(g, target->addr, ping, true);
         return;
     }
 
@@ -106,6 +119,32 @@ static void send_indirect_pings(struct gossip *g)
         msg_indirect_ping_encode(new_message(g), &request);
         broadcast_send_packet(g, helpers[i]->addr, buf_view(&g->message), true);
     }
+}
+
+/* ---- fallback to TCP ---- */
+
+static void udp_failed(struct gossip *g, struct node *n)
+{
+    const bool begins = !node_needs_tcp(n);
+    n->udp_probes_missing = UDP_RECOVERY_PROBES;
+    if (!begins)
+        return;
+
+    g->status_version++;
+    effect_log(g, LOG_WARN,
+               "Peer %.*s does not respond to UDP, falling back to TCP. Check that UDP packets of "
+               "1400 bytes pass in both directions",
+               STR_ARG(node_name(n)));
+    if (n->state == GOSSIP_ALIVE)
+        stream_resync_node(g, n);
+}
+
+static void udp_worked(struct gossip *g, struct node *n)
+{
+    if (!node_needs_tcp(n) || --n->udp_probes_missing > 0)
+        return;
+    g->status_version++;
+    effect_log(g, LOG_INFO, "Peer %.*s responds to UDP again", STR_ARG(node_name(n)));
 }
 
 /* ---- transitions: each returns the next phase ---- */
@@ -169,6 +208,7 @@ static enum probe_phase await_udp(struct gossip *g)
 static enum probe_phase succeed(struct gossip *g)
 {
     g->probe.node->ended = false;
+    admission_cancel_move(g, g->probe.node);
     if (!g->probe.send_failed)
         health_add(g, -1);
     return PROBE_IDLE;
@@ -180,13 +220,24 @@ static enum probe_phase succeed_directly(struct gossip *g)
     if (g->stats->pings_seconds)
         histogram_observe(metric_vec_histogram(g->stats->pings_seconds, &name),
                           (double)(g->now.ms - g->probe.started.ms) / 1000);
+    udp_worked(g, g->probe.node);
+    return succeed(g);
+}
+
+/* Handles an ack after the direct timeout, which is either late or was relayed by a helper. */
+static enum probe_phase succeed_late(struct gossip *g)
+{
+    struct node *n = g->probe.node;
+    if (gossip_addr_eq(g->packet_from, n->addr))
+        udp_worked(g, n);
+    else
+        udp_failed(g, n);
     return succeed(g);
 }
 
 static enum probe_phase succeed_by_tcp(struct gossip *g)
 {
-    effect_log(g, LOG_WARN, "Peer %.*s responds over TCP only, check that UDP traffic is allowed",
-               STR_ARG(node_name(g->probe.node)));
+    udp_failed(g, g->probe.node);
     return succeed(g);
 }
 
@@ -216,13 +267,13 @@ static enum probe_phase (*const transitions[PROBE_PHASES][PROBE_EVENTS])(struct 
     [PROBE_DIRECT][ON_SEND_ERROR] = escalate_unsent,
 
     [PROBE_INDIRECT][ON_TICK] = defer_tick,
-    [PROBE_INDIRECT][ON_ACK] = succeed,
+    [PROBE_INDIRECT][ON_ACK] = succeed_late,
     [PROBE_INDIRECT][ON_NACK] = count_nack,
     [PROBE_INDIRECT][ON_TCP_ACK] = await_udp,
     [PROBE_INDIRECT][ON_TIMEOUT] = fail,
 
     [PROBE_TCP_ONLY][ON_TICK] = defer_tick,
-    [PROBE_TCP_ONLY][ON_ACK] = succeed,
+    [PROBE_TCP_ONLY][ON_ACK] = succeed_late,
     [PROBE_TCP_ONLY][ON_TIMEOUT] = succeed_by_tcp,
 };
 

@@ -81,6 +81,9 @@ const struct metric_desc gossip_metrics[] = {
            "State exchanges rejected because the peer's protocol versions are incompatible."),
     METRIC(COUNTER, G, outbox_dropped, "tocsin_cluster_messages_dropped_total",
            "Messages between tocsin replicas discarded because their queue was full."),
+    METRIC(
+        COUNTER, G, alerts_ignored, "tocsin_cluster_alert_messages_ignored_total",
+        "Messages about alerts that were ignored because alerts are not shared with their sender."),
 };
 const size_t gossip_metrics_count = ARRAY_LEN(gossip_metrics);
 

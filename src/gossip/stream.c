@@ -571,6 +571,10 @@ static void read_failed(struct gossip *g, struct stream *s, enum stream_result r
                 : crypt                ? &g->stats->streams_dropped_crypt
                                        : &g->stats->streams_dropped_bad,
                 1);
+    if (result == STREAM_LABEL)
+        problem_wrong_label(g, s->addr);
+    else if (crypt)
+        problem_wrong_key(g, s->addr);
 
     if (s->role != STREAM_ACCEPTED) {
         fail_stream(g, s, str_c(s->reader.why));

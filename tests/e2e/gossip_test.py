@@ -416,11 +416,11 @@ def test_tocsin_only_gossip_messages_skip_alertmanager_peers():
     )
     a.command("broadcast", "tocsin.claim", "c0ffee")
     wait_for("the claim", lambda: b.delivered("tocsin.claim") == [bytes.fromhex("c0ffee")], 3)
-    a.command("send", b.node, "tocsin.alert", "00" * 30000)
-    wait_for("the long one", lambda: any(len(d) == 30000 for d in b.delivered("tocsin.alert")), 3)
+    a.command("send", b.node, "tocsin.burst", "00" * 30000)
+    wait_for("the long one", lambda: any(len(d) == 30000 for d in b.delivered("tocsin.burst")), 3)
     for i in range(500):
-        a.command("broadcast", "tocsin.alert", f"{i:04x}" * 20)
-    wait_for("the burst", lambda: len(b.delivered("tocsin.alert")) == 501, 5)
+        a.command("broadcast", "tocsin.burst", f"{i:04x}" * 20)
+    wait_for("the burst", lambda: len(b.delivered("tocsin.burst")) == 501, 5)
 
 
 def test_peer_with_wrong_cluster_label_or_key_cannot_join():

@@ -17,6 +17,9 @@
 
 #include <stdio.h>
 
+/* All tocsin nodes have the capability alert-records and the delivery hash 1. */
+#define TOCSIN_META GOSSIP_META "\n\x08\1\x11\1\0\0\0\0\0\0\0"
+
 enum event_kind {
     EV_WAKE,
     EV_PACKET,
@@ -552,8 +555,7 @@ void gossip_sim_start(struct gossip_sim *w, size_t i, unsigned generation)
     config.advertise = addr_of(i);
     config.seed = rng_u64(&w->rng);
     config.peers_configured = w->config.peers ? w->config.nodes : 0;
-    if (gossip_sim_is_upstream(w, i))
-        config.meta = STR_EMPTY;
+    config.meta = gossip_sim_is_upstream(w, i) ? STR_EMPTY : STR(TOCSIN_META);
     if (w->config.probe_interval_ms)
         config.probe_interval_ms = w->config.probe_interval_ms;
     if (w->config.pushpull_interval_ms)
@@ -856,7 +858,7 @@ void gossip_sim_prefill(struct gossip_sim *w)
                                    .addr = str_of((const char *)a.ip, 4),
                                    .port = a.port,
                                    .meta =
-                                       gossip_sim_is_upstream(w, k) ? STR_EMPTY : STR(GOSSIP_META),
+                                       gossip_sim_is_upstream(w, k) ? STR_EMPTY : STR(TOCSIN_META),
                                    .incarnation = 1,
                                    .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
             if (k == i || !w->nodes[k].up)

@@ -297,7 +297,7 @@ static void tocsin_keys_go_to_tocsin_members_only(void **state)
     assert_int_equal(one_sent(&o, MSG_USER), 1);
     one_pass(&o, 2000);
     assert_int_equal(one_sent(&o, MSG_USER), 1);
-    broadcast(STR("tocsin.alert"), record('a', 100000));
+    broadcast(STR("tocsin.burst"), record('a', 100000));
     one_pass(&o, GOSSIP_FLUSH_GAP_MS);
     struct stream *s;
     size_t count = 0;
@@ -333,7 +333,7 @@ static void burst_of_own_messages_is_batched_and_unpacked(void **state)
     (void)state;
     three_members();
     for (unsigned i = 0; i < 500; i++)
-        broadcast(STR("tocsin.alert"), record((char)('a' + i % 20), 100));
+        broadcast(STR("tocsin.burst"), record((char)('a' + i % 20), 100));
     one_pass(&o, GOSSIP_FLUSH_GAP_MS);
     assert_int_equal(o.g->streams.count, 1);
     struct stream *s;
@@ -348,7 +348,7 @@ static void burst_of_own_messages_is_batched_and_unpacked(void **state)
     uint64_t accepted = one_accept(&o, 4);
     one_stream(&o, GOSSIP_STREAM_BYTES, accepted, buf_view(&written));
     assert_int_equal(one_effects(&o, GOSSIP_DELIVER), 499); /* the first went by packet */
-    assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->key, STR("tocsin.alert")));
+    assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->key, STR("tocsin.burst")));
     buf_deinit(&written);
 }
 

@@ -62,7 +62,7 @@ static void older_or_equal_alive_is_ignored(void **state)
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
 }
 
-static void another_address_is_a_conflict_unless_the_node_has_left(void **state)
+static void another_address_is_a_conflict_while_the_node_is_a_member(void **state)
 {
     (void)state;
     struct gossip_member m;
@@ -72,10 +72,11 @@ static void another_address_is_a_conflict_unless_the_node_has_left(void **state)
     assert_true(gossip_addr_eq(m.addr, one_addr(2)));
     assert_int_equal(counter_get(&o.stats.name_conflicts), 1);
 
-    one_failure(&o, MSG_DEAD, "a", "b", 1); /* dead: still a conflict */
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     one_alive(&o, "a", 3, 9);
-    assert_int_equal(counter_get(&o.stats.name_conflicts), 2);
-    assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
+    assert_int_equal(counter_get(&o.stats.name_conflicts), 1);
+    assert_true(one_node(&o, "a", &m) && m.state == GOSSIP_ALIVE);
+    assert_true(gossip_addr_eq(m.addr, one_addr(3)));
 
     one_alive(&o, "c", 4, 3);
 
@@ -85,6 +86,33 @@ static void another_address_is_a_conflict_unless_the_node_has_left(void **state)
     assert_true(one_node(&o, "c", &m));
     assert_int_equal(m.state, GOSSIP_ALIVE);
     assert_true(gossip_addr_eq(m.addr, one_addr(5)));
+}
+
+static void restarted_node_moves_once_its_old_address_has_failed(void **state)
+{
+    (void)state;
+    for (int old_responds = 0; old_responds < 2; old_responds++) {
+        struct gossip_member m;
+        one_free(&o);
+        one_new(&o);
+        one_alive(&o, "a", 2, 5);
+        one_alive(&o, "a", 3, 1); /* The new process announces itself only once. */
+
+        one_pass(&o, 1000);
+        if (old_responds) {
+            struct buf ack = { 0 };
+            msg_ack_encode(&ack, &(struct msg_ack){ .seq = o.g->probe.seq, .payload_nil = true });
+            one_packet(&o, one_addr(2), buf_view(&ack));
+            buf_deinit(&ack);
+        }
+
+        one_pass(&o, 8000);
+        assert_true(one_node(&o, "a", &m));
+        assert_true(gossip_addr_eq(m.addr, one_addr(old_responds ? 2 : 3)));
+        one_pass(&o, 8000);
+        assert_true(one_node(&o, "a", &m));
+        assert_true(gossip_addr_eq(m.addr, one_addr(old_responds ? 2 : 3)));
+    }
 }
 
 static void own_name_at_other_address_is_conflict_not_refuted(void **state)
@@ -627,7 +655,8 @@ int main(void)
         T(alive_of_unknown_node_joins_and_is_gossiped),
         T(alive_with_incarnation_zero_is_ignored),
         T(older_or_equal_alive_is_ignored),
-        T(another_address_is_a_conflict_unless_the_node_has_left),
+        T(another_address_is_a_conflict_while_the_node_is_a_member),
+        T(restarted_node_moves_once_its_old_address_has_failed),
         T(own_name_at_other_address_is_conflict_not_refuted),
         T(ipv4_mapped_address_differs_from_plain_ipv4),
         T(meta_change_is_an_update),

@@ -94,6 +94,61 @@ static void changed_metadata_is_announced_with_a_new_incarnation(void **state)
     one_free(&o);
 }
 
+#define OTHER_BYTES "tc\1web-2\n\x08\x01\x11\7\7\7\7\7\7\7\7"
+
+/* Broadcasts and sends an alert message of this size, and checks that only the node `to` gets both. */
+static void expect_alerts_go_to(unsigned to, size_t size)
+{
+    static const char *const names[] = { "same", "other", "old", "alertmanager" };
+    static const char bytes[2000];
+    struct gossip_event ev = { .key = STR("tocsin.alert"), .bytes = str_of(bytes, size) };
+    size_t count = 0;
+    one_pass(&o, 15000);
+
+    for (size_t i = 0; i <= ARRAY_LEN(names); i++) {
+        ev.kind = i < ARRAY_LEN(names) ? GOSSIP_SEND : GOSSIP_BROADCAST;
+        ev.name = i < ARRAY_LEN(names) ? str_c(names[i]) : STR_EMPTY;
+        one_step(&o, &ev);
+        for (size_t k = 0; k < o.out.count; k++, count++)
+            assert_true(gossip_addr_eq(o.out.effects[k].addr, one_addr(to)));
+    }
+    assert_int_equal(count, 2);
+}
+
+static void alerts_are_sent_only_within_the_sharing_group(void **state)
+{
+    (void)state;
+    one_new(&o);
+    one_no_probes(&o);
+    one_command(&o, GOSSIP_SET_META, STR_EMPTY, STR(REPLICA_BYTES));
+    one_alive_full(&o, STR("same"), one_addr(2), 1, STR(REPLICA_BYTES), (struct str){ NULL, 0 });
+    one_alive_full(&o, STR("other"), one_addr(3), 1, STR(OTHER_BYTES), (struct str){ NULL, 0 });
+    one_tocsin(&o, "old", 4);
+    one_alive(&o, "alertmanager", 5, 1);
+    expect_alerts_go_to(2, 10);
+    expect_alerts_go_to(2, 2000);
+
+    one_command(&o, GOSSIP_SET_META, STR_EMPTY, STR(OTHER_BYTES));
+    expect_alerts_go_to(3, 10);
+    one_free(&o);
+}
+
+static void alerts_of_another_sharing_group_are_ignored(void **state)
+{
+    (void)state;
+    one_new(&o);
+    one_user(&o, STR("tocsin.alert@0000000000000000"), STR("x"));
+    one_command(&o, GOSSIP_SET_META, STR_EMPTY, STR(REPLICA_BYTES));
+    one_user(&o, STR("tocsin.alert"), STR("x"));
+    one_user(&o, STR("tocsin.alert.digest@0707070707070707"), STR("x"));
+    assert_int_equal(counter_get(&o.stats.alerts_ignored), 3);
+    assert_null(one_effect(&o, GOSSIP_DELIVER));
+
+    one_user(&o, STR("tocsin.alert.digest@0807060504030201"), STR("x"));
+    assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->key, STR("tocsin.alert.digest")));
+    one_free(&o);
+}
+
 static void reliable_message_uses_a_stream(void **state)
 {
     (void)state;
@@ -116,6 +171,8 @@ int main(void)
         cmocka_unit_test(older_and_newer_metadata_is_decoded),
         cmocka_unit_test(sharing_needs_the_capability_and_equal_hashes),
         cmocka_unit_test(changed_metadata_is_announced_with_a_new_incarnation),
+        cmocka_unit_test(alerts_are_sent_only_within_the_sharing_group),
+        cmocka_unit_test(alerts_of_another_sharing_group_are_ignored),
         cmocka_unit_test(reliable_message_uses_a_stream),
     };
     crypto_init();

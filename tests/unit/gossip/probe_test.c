@@ -458,7 +458,8 @@ static void only_matching_tcp_ack_counts_and_only_once(void **state)
         one_pass(&o, 500);
         one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN,
                        wrong ? "Probe of peer a failed"
-                             : "Peer a responds over TCP only, check that UDP traffic is allowed");
+                             : "Peer a does not respond to UDP, falling back to TCP. Check that "
+                               "UDP packets of 1400 bytes pass in both directions");
         stream_reader_deinit(&r);
         buf_deinit(&b);
     }

@@ -825,7 +825,8 @@ static void decode_errors_are_counted_and_reported_by_layer(void **state)
         one_stream(&o, GOSSIP_STREAM_BYTES, id, cases[i].bytes);
         if (o.out.count == 0)
             one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
-        assert_int_equal(o.out.count, cases[i].response ? 2 : 1);
+        assert_int_equal(one_effects(&o, GOSSIP_LOG), cases[i].counted != BAD);
+        assert_int_equal(o.out.count - one_effects(&o, GOSSIP_LOG), cases[i].response ? 2 : 1);
         assert_int_equal(o.out.effects[o.out.count - 1].kind, GOSSIP_CLOSE);
         assert_true(!cases[i].response ||
                     (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK &&
