@@ -11,14 +11,23 @@
 
 #define LEASE_BATCH_GAP_MS 10 /* The minimum interval between batches of lease messages. */
 
-#define PHASE_HELP "1 for the phase of the startup sequence that this replica is in, otherwise 0."
+#define PHASE_METRIC(value, name)                                                                  \
+    METRIC(GAUGE, struct replica_stats, phase[value], "tocsin_replica_phase",                      \
+           "1 for the phase of the startup sequence that this replica is in, otherwise 0.",        \
+           "phase=" name)
+#define PEERS_METRIC(sharing, name)                                                                \
+    METRIC(GAUGE, struct replica_stats, peers[sharing], "tocsin_cluster_peers",                    \
+           "Other members of the cluster, by whether this replica exchanges alerts with them.",    \
+           "alert_sharing=" name)
+#define PROBLEM_METRIC(problem, name)                                                              \
+    METRIC(GAUGE, struct replica_stats, problems[problem], "tocsin_cluster_misconfigured",         \
+           "1 if gossip of the last minute showed a wrong label or key or a duplicate address, "   \
+           "otherwise 0.",                                                                         \
+           "setting=" name)
 static const struct metric_desc replica_metrics[] = {
-    METRIC(GAUGE, struct replica_stats, phase[REPLICA_STARTING], "tocsin_replica_phase", PHASE_HELP,
-           "phase=starting"),
-    METRIC(GAUGE, struct replica_stats, phase[REPLICA_SYNCING], "tocsin_replica_phase", PHASE_HELP,
-           "phase=syncing"),
-    METRIC(GAUGE, struct replica_stats, phase[REPLICA_ACTIVE], "tocsin_replica_phase", PHASE_HELP,
-           "phase=active"),
+    PHASE_METRIC(REPLICA_STARTING, "starting"),
+    PHASE_METRIC(REPLICA_SYNCING, "syncing"),
+    PHASE_METRIC(REPLICA_ACTIVE, "active"),
     METRIC(COUNTER, struct replica_stats, syncs, "tocsin_replica_syncs_total",
            "Times that this replica held its notifications to fetch the state of its peers, after "
            "a start, a suspension or isolation."),
@@ -27,6 +36,15 @@ static const struct metric_desc replica_metrics[] = {
            "tocsin peer."),
     METRIC(COUNTER, struct replica_stats, messages_dropped, "tocsin_alert_sync_dropped_total",
            "Alert messages from peers that were dropped because too many were waiting."),
+    PEERS_METRIC(GOSSIP_SHARING_ACTIVE, "active"),
+    PEERS_METRIC(GOSSIP_SHARING_CONFIG_DIFFERS, "different-configuration"),
+    PEERS_METRIC(GOSSIP_SHARING_DISABLED, "disabled"),
+    PEERS_METRIC(GOSSIP_SHARING_UNSUPPORTED, "unsupported"),
+    METRIC(GAUGE, struct replica_stats, tcp_fallback_peers, "tocsin_cluster_tcp_fallback_peers",
+           "Members that do not respond to UDP, so that messages to them are sent over TCP."),
+    PROBLEM_METRIC(GOSSIP_PROBLEM_ADDRESS, "address"),
+    PROBLEM_METRIC(GOSSIP_PROBLEM_KEY, "key"),
+    PROBLEM_METRIC(GOSSIP_PROBLEM_LABEL, "label"),
 };
 
 /* ---- Effects ---- */
@@ -281,6 +299,7 @@ static void on_event(struct replica *r, const struct replica_event *ev)
         break;
     case REPLICA_CONFIG:
         r->config_hash = ev->config->hash;
+        replica_announce(r, ev->config->delivery_hash);
         replica_status_changed(r);
         dispatch(r, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = ev->config });
         break;
@@ -347,6 +366,7 @@ struct replica *replica_new(const struct replica_options *options, mono_ms now)
     arena_init(&r->effects_arena, ARENA_NO_LIMIT);
     r->o = *options;
     r->o.name = arena_str(&r->strings, options->name);
+    r->o.hostname = arena_str(&r->strings, options->hostname);
     r->o.version = arena_str(&r->strings, options->version);
 
     r->now.mono = now;

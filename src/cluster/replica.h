@@ -50,6 +50,9 @@ struct replica_options {
      * have empty metadata, so that peers treat it as an Alertmanager. */
     bool extensions;
 
+    struct str hostname;   /* The host name in the node metadata. */
+    bool sharing_disabled; /* --no-cluster.share-alerts */
+
     /* Seeds anti-entropy. It must differ between restarts. */
     uint64_t seed;
 
@@ -137,7 +140,10 @@ struct replica_event {
 /* A member of the cluster. */
 struct replica_member {
     struct str name, address;
-    struct str host; /* A readable name: the configured one, or the host name and address. */
+    struct str host;       /* A readable name: the configured one, or the host name and address. */
+    uint64_t capabilities; /* The bits of enum gossip_capability that it announces. */
+    enum gossip_sharing sharing; /* Whether this replica exchanges alerts with it. */
+    bool tcp_fallback;           /* It does not respond to UDP. */
 };
 
 enum replica_effect_kind {
@@ -209,7 +215,8 @@ struct replica_view {
     bool ready;                           /* Gossip has settled. */
     const struct replica_member *members; /* Sorted by name, including this replica. */
     size_t members_count;
-    size_t failed_count; /* The number of addresses that are being retried. */
+    size_t failed_count;                  /* The number of addresses that are being retried. */
+    struct str problems[GOSSIP_PROBLEMS]; /* See gossip_problem(). */
 };
 
 /* Returns the current view, which is valid until the next step. */

@@ -48,13 +48,6 @@ bool replica_alerts_receive(struct replica *r, struct replica_message *m)
     return false;
 }
 
-void replica_alerts_peer_changed(struct replica *r, struct tocsin_member *peer)
-{
-    replica_alerts_sync(
-        r, &(struct alert_sync_event){ .kind = peer->up ? ALERT_SYNC_PEER_UP : ALERT_SYNC_PEER_DOWN,
-                                       .name = buf_view(&peer->name) });
-}
-
 mono_ms replica_alerts_deadline(const struct replica *r)
 {
     return r->sync ? alert_sync_deadline(r->sync) : MONO_NEVER;

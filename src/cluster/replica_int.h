@@ -50,6 +50,7 @@ struct replica_message {
 struct replica_stats {
     struct gauge phase[REPLICA_ACTIVE + 1], clock_skew_seconds;
     struct counter syncs, messages_dropped;
+    struct gauge peers[GOSSIP_SHARING_ACTIVE + 1], tcp_fallback_peers, problems[GOSSIP_PROBLEMS];
 };
 
 struct replica {
@@ -77,6 +78,9 @@ struct replica {
     /* Owned by replica_members.c. */
     struct replica_message *view_message; /* Holds the strings of view. */
     struct replica_view view;
+
+    /* What this replica announces. It is zero before the first configuration. */
+    struct gossip_meta meta;
 
     /* Maps names to struct tocsin_member, for tocsin peers that are members or that failed recently
      * and still hold a position. */
@@ -107,7 +111,10 @@ struct replica {
 /* A tocsin peer. */
 struct tocsin_member {
     struct buf name;
-    bool up; /* False if the peer failed recently. */
+    bool up;                 /* False if the peer failed recently. */
+    struct gossip_meta meta; /* As of the last view in which the peer was a member. */
+    bool shares_alerts;      /* Anti-entropy runs with the peer. */
+    bool differs;            /* The log has reported that the peer's delivery hash differs. */
 };
 
 /* Returns true if the deadline has been reached at the time of the current step. */
@@ -133,6 +140,9 @@ void replica_advance_startup(struct replica *r, struct startup_event ev);
 
 /* ---- replica_members.c ---- */
 
+/* Announces the delivery hash of a new configuration to the peers. */
+void replica_announce(struct replica *r, uint64_t delivery_hash);
+
 /* Processes MESSAGE_MEMBER. */
 void replica_member_changed(struct replica *r, const struct replica_message *m);
 
@@ -153,9 +163,6 @@ void replica_alerts_sync(struct replica *r, const struct alert_sync_event *ev);
 
 /* Processes one slice of MESSAGE_ALERT_DATA. Returns true if more remain. */
 bool replica_alerts_receive(struct replica *r, struct replica_message *m);
-
-/* Reports that a tocsin peer has joined or left, according to peer->up. */
-void replica_alerts_peer_changed(struct replica *r, struct tocsin_member *peer);
 
 void replica_alerts_step(struct replica *r);
 mono_ms replica_alerts_deadline(const struct replica *r);

@@ -1,11 +1,75 @@
 /* Maintains the replica's view of the cluster. The gossip side reports each member and then the
  * complete view. This file remembers which peers run tocsin, and derives the list of members that
- * the dispatcher uses for its peer wait and its send leases. */
+ * the dispatcher uses for its peer wait and its send leases.
+ *
+ * It also decides what the replica shares with each peer, from the metadata of both (gossip/meta.h).
+ * A peer that delivers differently gets no alerts and takes no part in this replica's leases, so the
+ * two behave towards each other as Alertmanagers do. The gossip side applies the same rule to each
+ * message that carries alerts. */
 #include "cluster/replica_int.h"
 
 #include "base/mem.h"
+#include "cluster/engine_int.h"
 
 #include <stdlib.h>
+
+/* ---- Sharing ---- */
+
+void replica_announce(struct replica *r, uint64_t delivery_hash)
+{
+    if (!r->o.extensions)
+        return;
+    r->meta = (struct gossip_meta){ .tocsin = true,
+                                    .hostname = r->o.hostname,
+                                    .capabilities = GOSSIP_CAPABILITIES,
+                                    .delivery_hash =
+                                        delivery_hash ? delivery_hash : 1, /* 0 means none. */
+                                    .sharing_disabled = r->o.sharing_disabled };
+
+    /* If the metadata has changed, the gossip side responds with a new view. */
+    struct buf bytes = { 0 };
+    gossip_meta_encode(&bytes, &r->meta);
+    replica_to_gossip(
+        r, (struct gossip_event){ .kind = GOSSIP_SET_META,
+                                  .bytes = arena_str(&r->effects_arena, buf_view(&bytes)) });
+    buf_deinit(&bytes);
+}
+
+static void set_sharing(struct replica *r, struct tocsin_member *t, bool shares_alerts)
+{
+    if (t->shares_alerts == shares_alerts)
+        return;
+    t->shares_alerts = shares_alerts;
+    replica_alerts_sync(r, &(struct alert_sync_event){ .kind = shares_alerts ? ALERT_SYNC_PEER_UP
+                                                                             : ALERT_SYNC_PEER_DOWN,
+                                                       .name = buf_view(&t->name) });
+}
+
+/* Starts or ends the exchange of alerts with a member of a new view. */
+static void update_sharing(struct replica *r, const struct replica_member *member,
+                           const struct gossip_meta *meta)
+{
+    struct tocsin_member *t = map_get(&r->tocsin, member->name);
+    if (!t || !t->up)
+        return;
+    t->meta = *meta;
+    set_sharing(r, t, member->sharing == GOSSIP_SHARING_ACTIVE);
+
+    /* A peer has no hash for a moment while it starts. */
+    const bool differs = member->sharing == GOSSIP_SHARING_CONFIG_DIFFERS && meta->delivery_hash;
+    if (differs && !t->differs)
+        ENGINE_LOG(r->engine, LOG_WARN,
+                   "Not sharing alerts with a peer because its routes, receivers, inhibition "
+                   "rules, time intervals or templates differ",
+                   LOG_STR("peer", member->host));
+    else if (t->differs && t->shares_alerts)
+        ENGINE_LOG(r->engine, LOG_INFO,
+                   "Sharing alerts with a peer whose configuration now matches",
+                   LOG_STR("peer", member->host));
+    t->differs = differs;
+}
+
+/* ---- Members ---- */
 
 void replica_member_changed(struct replica *r, const struct replica_message *m)
 {
@@ -19,7 +83,7 @@ void replica_member_changed(struct replica *r, const struct replica_message *m)
         map_put(&r->tocsin, buf_view(&known->name), known);
     }
     known->up = m->up;
-    replica_alerts_peer_changed(r, known);
+    set_sharing(r, known, false); /* The view that follows decides for a new member. */
 }
 
 static int compare_names(const void *a, const void *b)
@@ -67,6 +131,9 @@ static void store_view(struct replica *r, struct replica_message *m)
             .name = v->members[i].name,
             .address = v->members[i].address,
             .host = position ? v->display_names[position - v->send_order] : v->members[i].name,
+            .capabilities = v->members[i].meta.capabilities,
+            .sharing = gossip_meta_sharing(&r->meta, &v->members[i].meta),
+            .tcp_fallback = v->members[i].tcp_fallback,
         };
     }
 
@@ -77,6 +144,23 @@ static void store_view(struct replica *r, struct replica_message *m)
                                      .members = members,
                                      .members_count = v->members_count,
                                      .failed_count = v->failed_count };
+    memcpy(r->view.problems, v->problems, sizeof v->problems);
+}
+
+static void update_gauges(struct replica *r)
+{
+    size_t peers[ARRAY_LEN(r->stats.peers)] = { 0 }, tcp_fallback_peers = 0;
+    for (size_t i = 0; i < r->view.members_count; i++) {
+        const struct replica_member *member = &r->view.members[i];
+        peers[member->sharing] += !str_eq(member->name, r->o.name);
+        tcp_fallback_peers += member->tcp_fallback;
+    }
+
+    for (size_t i = 0; i < ARRAY_LEN(peers); i++)
+        gauge_set(&r->stats.peers[i], (double)peers[i]);
+    gauge_set(&r->stats.tcp_fallback_peers, (double)tcp_fallback_peers);
+    for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
+        gauge_set(&r->stats.problems[i], r->view.problems[i].n > 0);
 }
 
 /* Passes the members to the startup sequence and then to the dispatcher. In this order, the
@@ -95,10 +179,14 @@ void replica_view_changed(struct replica *r, struct replica_message *m)
 {
     const struct peer_view *v = &m->view;
     store_view(r, m);
+    update_gauges(r);
     while (forget_one(r, v))
         continue;
     if (v->members_count == 0)
         return;
+
+    for (size_t i = 0; i < v->members_count; i++)
+        update_sharing(r, &r->view.members[i], &v->members[i].meta);
 
     struct lease_member *members =
         arena_alloc_array(&m->arena, v->send_order_count, sizeof *members);
@@ -106,9 +194,10 @@ void replica_view_changed(struct replica *r, struct replica_message *m)
     for (size_t i = 0; i < v->send_order_count; i++) {
         const struct tocsin_member *t = map_get(&r->tocsin, v->send_order[i]);
         const bool self = i == v->send_position;
+        const bool participates = !self && t && gossip_meta_shares_leases(&r->meta, &t->meta);
         members[i] = (struct lease_member){ .name = v->send_order[i],
-                                            .uses_leases = self || (t && t->up),
-                                            .absent = !self && t && !t->up };
+                                            .uses_leases = self || (participates && t->up),
+                                            .absent = participates && !t->up };
         r->has_upstream = r->has_upstream || (!self && !t);
     }
 

@@ -61,6 +61,9 @@ struct dispatch_config {
 
     /* Hash of the configuration text. A restart with a different hash counts as a reload. */
     uint64_t hash;
+
+    /* Replicas share alerts only while this hash is equal. The dispatcher does not use it. */
+    uint64_t delivery_hash;
 };
 
 struct dispatch_stats {

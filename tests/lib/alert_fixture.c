@@ -140,9 +140,11 @@ struct dispatch_config alert_fixture_read(const char *yaml)
     struct route_tree *tree = route_tree_new(c->route, &env, &err);
     if (!tree)
         die("routes", &err);
-    return (struct dispatch_config){ tree,          &m->receivers,
-                                     rules,         c->inhibit_rules_count,
-                                     5 * 60 * 1000, 0 };
+    return (struct dispatch_config){ .routes = tree,
+                                     .receivers = &m->receivers,
+                                     .rules = rules,
+                                     .rules_count = c->inhibit_rules_count,
+                                     .resolve_timeout_ms = 5 * 60 * 1000 };
 }
 
 void alert_fixture_configure(struct alert_fixture *w, const char *yaml)

@@ -45,6 +45,17 @@ void hash_sha256(struct str in, uint8_t out[SHA256_BYTES])
     digest(GNUTLS_DIG_SHA256, in, out);
 }
 
+void pbkdf2_sha256(struct str password, struct str salt, unsigned iterations,
+                   uint8_t out[SHA256_BYTES])
+{
+    const gnutls_datum_t key = { (unsigned char *)(uintptr_t)bytes_of(password),
+                                 (unsigned)password.n },
+                         salt_datum = { (unsigned char *)(uintptr_t)bytes_of(salt),
+                                        (unsigned)salt.n };
+    int rc = gnutls_pbkdf2(GNUTLS_MAC_SHA256, &key, &salt_datum, iterations, out, SHA256_BYTES);
+    ASSERT(rc == 0);
+}
+
 static struct hash_stream *start(gnutls_digest_algorithm_t algorithm)
 {
     gnutls_hash_hd_t h;

@@ -25,6 +25,10 @@ void hmac_md5(struct str key, struct str in, uint8_t out[MD5_BYTES]);
 
 void hmac_sha256(struct str key, struct str in, uint8_t out[SHA256_BYTES]);
 
+/* Derives a key with PBKDF2-HMAC-SHA256 (RFC 8018). FIPS mode requires a salt of 16 bytes and 1,000 iterations. */
+void pbkdf2_sha256(struct str password, struct str salt, unsigned iterations,
+                   uint8_t out[SHA256_BYTES]);
+
 /* Appends the SHA-256 digest as 64 lower-case hexadecimal digits. */
 void hash_sha256_hex(struct str in, struct buf *out);
 

@@ -460,6 +460,8 @@ static struct replica *create_replica(struct alert_thread *t)
         .name = t->gossip ? gossip_thread_name(t->gossip) : STR_EMPTY,
         .version = STR(TOCSIN_VERSION),
         .extensions = t->gossip && gossip_thread_has_extensions(t->gossip),
+        .hostname = t->process->hostname,
+        .sharing_disabled = !flags->cluster_share_alerts,
         .seed = t->process->seed,
         .missing_ms = flags->cluster_reconnect_timeout_ns / ms,
         .queue_bytes_max = alert_queue_bytes_max(t->process),

@@ -97,13 +97,14 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
         event_recorder_configure(am->recorder, am->next->config);
     if (am->gossip && am->joined)
         gossip_thread_reload(am->gossip);
+
+    /* In this order, the first state exchange with a peer already announces the delivery hash. */
+    alert_thread_configure(am->alerts, &am->next->dispatch, config_applied, am);
     if (am->gossip && !am->joined && !gossip_thread_join(am->gossip, am->alerts, &err)) {
         log_error("Failed to join the cluster", LOG_ERR(&err));
         am->o.fatal(am->o.arg);
     }
     am->joined = true;
-
-    alert_thread_configure(am->alerts, &am->next->dispatch, config_applied, am);
 }
 
 static void reload_ended(void *arg, bool ok, wall_ms at)

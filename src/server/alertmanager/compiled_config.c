@@ -11,6 +11,7 @@
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
+#include "server/config/delivery_hash.h"
 #include "server/config/template_files.h"
 
 #define SECRET_FILE_BYTES_MAX (1024 * 1024)
@@ -30,12 +31,18 @@ static bool read_secret(struct str path, struct buf *out, struct err *err)
     return fs_read_file(fs_posix(), path, SECRET_FILE_BYTES_MAX, out, err);
 }
 
+/* Also computes the delivery hash, which must cover exactly the texts that were parsed. */
 static bool parse_templates(struct compiled_config *g, struct fs *fs, struct err *err)
 {
     bool ok = true;
+    struct hash_stream *hash = hash_sha256_start();
+    delivery_hash_add_config(hash, g->config->root);
+
     g->templates = default_templates_new();
     for (size_t i = 0; ok && i < g->config->templates.n; i++)
-        ok = template_files_parse(g->templates, fs, g->config->templates.v[i], err);
+        ok = template_files_parse_hashed(g->templates, fs, g->config->templates.v[i], hash, err);
+
+    g->dispatch.delivery_hash = delivery_hash_end(hash);
     return ok || err_wrap(err, "failed to parse templates");
 }
 

@@ -459,6 +459,7 @@ static bool load(struct config *c, const struct config_options *options,
         !bind_sections(cursor->binding, root, &sections, err))
         return false;
     adopt_sections(c, &sections);
+    c->root = root;
     c->hash = hash_inputs(cursor);
 
     /* A component runs if any of the files would start it. */

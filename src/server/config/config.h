@@ -84,6 +84,7 @@ struct config {
     /* The files, in the order given. Strings and trees are borrowed from their documents. */
     struct config_source *sources;
     size_t sources_count;
+    const struct yaml_node *root; /* The tree that combines them. NULL if they are empty. */
 
     bool has_alertmanager; /* Whether the Alertmanager component runs. */
     struct global_config global;

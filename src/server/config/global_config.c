@@ -76,6 +76,14 @@ static size_t count_prometheus_keys(const struct yaml_node *global)
     return count;
 }
 
+bool global_config_is_prometheus_key(struct str key)
+{
+    for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
+        if (str_eq(key, str_c(prometheus_fields[i].key)))
+            return true;
+    return false;
+}
+
 bool global_config_names_prometheus(const struct yaml_node *global)
 {
     return count_prometheus_keys(global) > 0;

@@ -44,6 +44,8 @@ void global_config_fill(struct global_config *g);
 bool global_config_names_prometheus(const struct yaml_node *global);
 /* Returns true if the mapping has a key that does not belong to the Prometheus component. `global` may be NULL. */
 bool global_config_names_alertmanager(const struct yaml_node *global);
+/* Returns true if this key of the mapping belongs to the Prometheus component. */
+bool global_config_is_prometheus_key(struct str key);
 /* Replaces variables in external labels (server/config/environment.h). */
 void prometheus_global_expand(struct prometheus_global_config *g,
                               struct str (*environment)(const char *name), struct arena *a,

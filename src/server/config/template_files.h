@@ -15,4 +15,10 @@
 MUST_CHECK bool template_files_parse(struct template_set *set, struct fs *fs, struct str glob,
                                      struct err *err);
 
+/* Like template_files_parse(), and also adds each file to a delivery hash unless that is NULL. */
+struct hash_stream;
+MUST_CHECK bool template_files_parse_hashed(struct template_set *set, struct fs *fs,
+                                            struct str glob, struct hash_stream *delivery_hash,
+                                            struct err *err);
+
 #endif

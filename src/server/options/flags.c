@@ -152,6 +152,10 @@ static const struct flag flags[] = {
     F(BOOL, cluster_require_secret, "cluster.require-secret", "false",
       "Share alerts with peers only if gossip is protected by keys or mutual TLS. This is implied "
       "when --web.config.file requires passwords or client certificates."),
+    F(BOOL, cluster_share_alerts, "cluster.share-alerts", "true",
+      "Exchange alerts with tocsin replicas that have the same routes, receivers, inhibition "
+      "rules, time intervals and templates. With --no-cluster.share-alerts, this replica notifies "
+      "only for the alerts that it was sent."),
 
     FLAGS_HEADING("Cluster timing"),
     F(GO_DURATION, cluster_peer_timeout_ns, "cluster.peer-timeout", "15s",
@@ -173,7 +177,8 @@ static const struct flag flags[] = {
     F(GO_DURATION, cluster_peers_resolve_timeout_ns, "cluster.peers-resolve-timeout", "15s",
       "Deadline for the DNS lookups of the --cluster.peer names."),
     F(GO_DURATION, cluster_reconnect_interval_ns, "cluster.reconnect-interval", "10s",
-      "How often this replica tries to rejoin a failed peer."),
+      "How often this replica tries to rejoin a failed peer whose address --cluster.peer still "
+      "resolves to."),
     F(GO_DURATION, cluster_reconnect_timeout_ns, "cluster.reconnect-timeout", "6h0m0s",
       "Forget a failed peer after it has been unreachable for this long."),
 

@@ -67,8 +67,9 @@ struct options {
     struct str cluster_tls_config;
     bool cluster_allow_insecure_public;
     struct str cluster_label;
-    struct str cluster_secret_key_file; /* This flag and the next exist only in tocsin. */
+    struct str cluster_secret_key_file; /* This flag and the next two exist only in tocsin. */
     bool cluster_require_secret;
+    bool cluster_share_alerts;
 
     /* The Prometheus component. */
     bool config_auto_reload;
