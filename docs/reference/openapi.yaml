@@ -398,7 +398,7 @@ components:
 
     Replica:
       type: object
-      description: An Alertmanager peer has only the required properties.
+      description: An Alertmanager peer has only the required properties, alertSharing and tcpFallback.
       required: [name, address, self, up, problems]
       properties:
         name: {type: string}
@@ -406,6 +406,12 @@ components:
         host: {type: string, description: The host name and address of a member whose name is a generated one.}
         self: {type: boolean}
         up: {type: boolean}
+        alertSharing:
+          type: string
+          enum: [active, different-configuration, disabled, unsupported]
+          description: Whether this replica exchanges alerts with another member, and if not, why.
+        tcpFallback: {type: boolean, description: "True if another member does not respond to UDP, so that messages to it are sent over TCP."}
+        capabilities: {$ref: "#/components/schemas/Strings"}
         version: {type: string}
         phase: {type: string, enum: [starting, syncing, active], description: Only an active replica sends notifications.}
         configuration: {type: string, description: The hash of the alerting configuration.}

@@ -70,6 +70,32 @@ def test_one_way_packet_loss_causes_no_duplicate_notifications():
         c.end()
 
 
+@pytest.mark.parametrize("packets", ["", "ip length > 1000"], ids=["blocked", "small_mtu"])
+def test_lost_udp_packets_start_a_fallback_to_tcp(packets):
+    c = NetCluster(2)
+    sender, receiver = c.nodes
+
+    def falls_back():
+        replicas = sender.send_request("GET", "/api/v2/tocsin/cluster")["replicas"]
+        return any(r.get("tcpFallback") for r in replicas)
+
+    try:
+        c.net.rules(1, f"udp dport {PORT} {packets}")
+        wait_for("the fallback starts", falls_back, 40, 0.1)
+
+        # Without the fallback, these would wait for the push/pull that runs once a minute.
+        for i in range(5):
+            sid = sender.make_silence(f"s{i}")
+            wait_for("the silence replicates", lambda s=sid: s in receiver.silences(), 10)
+        c.fire(["once"], to=[sender])
+        c.expect_once(["once"])
+
+        c.net.heal()
+        wait_for("the fallback ends", lambda: not falls_back(), 40, 0.1)
+    finally:
+        c.end()
+
+
 def test_thirty_percent_packet_loss_causes_no_duplicate_notifications():
     c = NetCluster(3)
     try:

@@ -130,14 +130,39 @@ static void get_silence(struct alert_thread *t, struct api_op *q)
     respond(q, s != NULL);
 }
 
+static struct api_peer peer_of(struct arena *a, const struct replica_member *m)
+{
+    /* A newer peer can announce capabilities that have no name in this build. */
+    struct str *capabilities = NULL;
+    size_t count = 0, capacity = 0;
+    for (uint64_t bit = 1; bit != 0; bit <<= 1) {
+        if (m->capabilities & GOSSIP_CAPABILITIES & bit) {
+            ARENA_RESERVE(a, capabilities, capacity, count + 1);
+            capabilities[count++] = str_c(gossip_capability_name(bit));
+        }
+    }
+
+    return (struct api_peer){ .name = arena_str(a, m->name),
+                              .address = arena_str(a, m->address),
+                              .host = arena_str(a, m->host),
+                              .capabilities = capabilities,
+                              .capabilities_count = count,
+                              .alert_sharing = str_c(gossip_sharing_name(m->sharing)),
+                              .tcp_fallback = m->tcp_fallback };
+}
+
 static void get_cluster(struct alert_thread *t, struct api_op *q)
 {
     const struct replica_view *view = replica_view(t->replica);
     struct api_peer *peers = arena_alloc_array(q->arena, view->members_count, sizeof *peers);
     for (size_t i = 0; i < view->members_count; i++)
-        peers[i] = (struct api_peer){ .name = arena_str(q->arena, view->members[i].name),
-                                      .address = arena_str(q->arena, view->members[i].address),
-                                      .host = arena_str(q->arena, view->members[i].host) };
+        peers[i] = peer_of(q->arena, &view->members[i]);
+
+    struct str *problems = arena_alloc_array(q->arena, GOSSIP_PROBLEMS, sizeof *problems);
+    size_t problems_count = 0;
+    for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
+        if (view->problems[i].n)
+            problems[problems_count++] = arena_str(q->arena, view->problems[i]);
 
     q->cluster = (struct api_cluster){ .name = arena_str(q->arena, view->name),
                                        .status = !t->gossip    ? STR("disabled")
@@ -145,7 +170,9 @@ static void get_cluster(struct alert_thread *t, struct api_op *q)
                                                                : STR("settling"),
                                        .peers = peers,
                                        .peers_count = view->members_count,
-                                       .failed_count = view->failed_count };
+                                       .failed_count = view->failed_count,
+                                       .misconfigurations = problems,
+                                       .misconfigurations_count = problems_count };
 }
 
 static void get_nodes(struct alert_thread *t, struct engine_time now, struct api_op *q)

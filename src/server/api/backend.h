@@ -40,6 +40,13 @@ enum api_op_type {
 struct api_peer {
     struct str name, address;
     struct str host; /* A readable name: the configured one, or the host name and address. */
+    const struct str *capabilities;
+    size_t capabilities_count;
+
+    /* "active" if this replica exchanges alerts with the peer, and otherwise "unsupported",
+     * "disabled" or "different-configuration". */
+    struct str alert_sharing;
+    bool tcp_fallback; /* The peer does not respond to UDP. */
 };
 struct api_cluster {              /* The cluster status, allocated in the request's arena. */
     struct str name, status;      /* "ready", "settling", "disabled" */
@@ -49,6 +56,9 @@ struct api_cluster {              /* The cluster status, allocated in the reques
     /* The number of addresses that are being retried: failed members and peers that were never
      * reached. */
     size_t failed_count;
+
+    const struct str *misconfigurations; /* Descriptions of those that this replica has observed. */
+    size_t misconfigurations_count;
 };
 
 struct api_node { /* The status of one replica. */

@@ -55,11 +55,38 @@ static struct str unreached_peers_problem(const struct api_op *q)
                   : STR_EMPTY;
 }
 
+/* Returns the membership entry of a replica, or NULL if it is not a member. */
+static const struct api_peer *find_peer(const struct api_op *q, const struct api_node *n)
+{
+    for (size_t i = 0; i < q->cluster.peers_count; i++)
+        if (str_eq(q->cluster.peers[i].name, n->name))
+            return &q->cluster.peers[i];
+    return NULL;
+}
+
+/* Reports a tocsin peer that gets no alerts although sharing is on. A different configuration file
+ * is already reported, and only for the outlier, so the template files remain as the cause. */
+static struct str sharing_problem(const struct api_op *q, const struct api_node *n)
+{
+    const struct api_peer *peer = find_peer(q, n);
+    if (!peer || n->self)
+        return STR_EMPTY;
+    if (str_eq(peer->alert_sharing, STR("unsupported")))
+        return STR("runs a version that cannot share alerts with this replica");
+
+    for (size_t i = 0; i < q->nodes_count; i++)
+        if (q->nodes[i].self && q->nodes[i].config == n->config &&
+            str_eq(peer->alert_sharing, STR("different-configuration")))
+            return STR("has other template files than this replica, so they share no alerts");
+    return STR_EMPTY;
+}
+
 /* Writes the problems of a replica. Returns true if there is at least one. */
 static bool write_problems(struct json_writer *w, const struct api_op *q, const struct api_node *n,
                            uint64_t config, uint64_t silences)
 {
     struct arena *a = q->arena;
+    const struct api_peer *peer = find_peer(q, n);
     bool has_status = n->up && n->tocsin, any = false;
     const struct str problems[] = {
         n->up ? STR_EMPTY : STR("is unreachable"),
@@ -69,6 +96,9 @@ static bool write_problems(struct json_writer *w, const struct api_op *q, const 
             : STR_EMPTY,
         has_status && n->config != config ? STR("has a different configuration") : STR_EMPTY,
         has_status && n->silences != silences ? STR("has different silences") : STR_EMPTY,
+        has_status ? sharing_problem(q, n) : STR_EMPTY,
+        peer && peer->tcp_fallback ? STR("does not respond to UDP, so messages are sent over TCP")
+                                   : STR_EMPTY,
         has_status ? clock_problem(a, n->clock_ms) : STR_EMPTY,
         has_status ? n->problem : STR_EMPTY,
         n->self ? unreached_peers_problem(q) : STR_EMPTY,
@@ -80,6 +110,10 @@ static bool write_problems(struct json_writer *w, const struct api_op *q, const 
             jw_str(w, problems[i]);
         any = any || problems[i].n;
     }
+    for (size_t i = 0; n->self && i < q->cluster.misconfigurations_count; i++) {
+        jw_str(w, arena_printf(a, "reports: %.*s", STR_ARG(q->cluster.misconfigurations[i])));
+        any = true;
+    }
     jw_array_end(w);
     return any;
 }
@@ -87,16 +121,25 @@ static bool write_problems(struct json_writer *w, const struct api_op *q, const 
 static bool write_node(struct json_writer *w, const struct api_op *q, const struct api_node *n,
                        uint64_t config, uint64_t silences)
 {
+    const struct api_peer *peer = find_peer(q, n);
     jw_object(w);
     jw_kv(w, STR("name"), n->name);
     jw_kv(w, STR("address"), n->address);
-    for (size_t i = 0; i < q->cluster.peers_count; i++) {
-        const struct api_peer *peer = &q->cluster.peers[i];
-        if (str_eq(peer->name, n->name) && peer->host.n && !str_eq(peer->host, n->name))
-            jw_kv(w, STR("host"), peer->host);
-    }
+    if (peer && peer->host.n && !str_eq(peer->host, n->name))
+        jw_kv(w, STR("host"), peer->host);
     jw_kv_bool(w, STR("self"), n->self);
     jw_kv_bool(w, STR("up"), n->up);
+    if (peer && !n->self) {
+        jw_kv(w, STR("alertSharing"), peer->alert_sharing);
+        jw_kv_bool(w, STR("tcpFallback"), peer->tcp_fallback);
+    }
+    if (peer && peer->capabilities_count) {
+        jw_key_array(w, STR("capabilities"));
+        for (size_t i = 0; i < peer->capabilities_count; i++)
+            jw_str(w, peer->capabilities[i]);
+        jw_array_end(w);
+    }
+
     if (n->tocsin) {
         jw_kv(w, STR("version"), n->version);
         if (n->phase.n)

@@ -326,13 +326,32 @@ static void node(void)
                            .problem = scenario_option("problem") };
 }
 
-/* cluster [--failed=N] */
+/* cluster [--failed=N] [--misconfiguration=TEXT] [--sharing=STATE] [--tcp]: the members are a and b. The last two options apply to b. */
 static void cluster(void)
 {
-    static const struct api_peer peers[] = { { STR_INIT("a"), STR_INIT("a:9094"), STR_INIT("a") },
-                                             { STR_INIT("b"), STR_INIT("b:9094"), STR_INIT("b") } };
-    w.cluster = (struct api_cluster){ STR("a"), STR("ready"), peers, ARRAY_LEN(peers),
-                                      (size_t)scenario_number("failed", 0) };
+    static const struct str capabilities[] = { STR_INIT("alert-records") };
+    static struct api_peer peers[2];
+    static struct str misconfiguration;
+    peers[0] = (struct api_peer){
+        .name = STR("a"), .address = STR("a:9094"), .host = STR("a"), .alert_sharing = STR("active")
+    };
+    peers[1] =
+        (struct api_peer){ .name = STR("b"),
+                           .address = STR("b:9094"),
+                           .host = STR("b"),
+                           .capabilities = capabilities,
+                           .capabilities_count = 1,
+                           .alert_sharing =
+                               scenario_has("sharing") ? scenario_option("sharing") : STR("active"),
+                           .tcp_fallback = scenario_has("tcp") };
+    misconfiguration = scenario_option("misconfiguration");
+    w.cluster = (struct api_cluster){ .name = STR("a"),
+                                      .status = STR("ready"),
+                                      .peers = peers,
+                                      .peers_count = ARRAY_LEN(peers),
+                                      .failed_count = (size_t)scenario_number("failed", 0),
+                                      .misconfigurations = &misconfiguration,
+                                      .misconfigurations_count = misconfiguration.n > 0 };
 }
 
 /* set [--classic] [--route-labels] */

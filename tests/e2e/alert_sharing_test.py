@@ -1,0 +1,107 @@
+"""Tests with which peers a replica shares alerts, and how it reports misconfigured peers."""
+
+import pytest
+
+from cluster_lib import *
+
+pytestmark = pytest.mark.release
+
+
+def replicas(node):
+    return get_json(node.port, "/api/v2/tocsin/cluster")["replicas"]
+
+
+def alert_names(node):
+    return {a["labels"]["alertname"] for a in get_json(node.port, "/api/v2/alerts")}
+
+
+def wait_sharing(c, state):
+    for node in c.nodes:
+        wait_for(
+            f"{node.name} reports sharing as {state}",
+            lambda n=node: [r["alertSharing"] for r in replicas(n) if not r["self"]] == [state],
+            40,
+            0.1,
+        )
+        assert samples(node.port)[f'tocsin_cluster_peers{{alert_sharing="{state}"}}'] == 1
+
+
+def reload(node, config):
+    with open(node.config_path, "w", encoding="utf-8") as f:
+        f.write(config)
+    assert call(node.port, "POST", "/-/reload")[0] == 200
+
+
+def expect_only_silences_replicate(c):
+    """Sends each of two replicas an alert, and waits until both alerts have been notified."""
+    first, second = c.nodes
+    c.fire(["first"], to=[first])
+    c.fire(["second"], to=[second])
+    silence_id = post_silence(first.port, silence({"tag": "x"}))
+    wait_for("the silence replicates", lambda: silence_id in second.silences(), 30)
+    c.expect_once(["first"])
+    assert (alert_names(first), alert_names(second)) == ({"first"}, {"second"})
+
+
+def test_alerts_are_shared_only_while_receivers_match():
+    c, other = Cluster("tocsin", "tocsin"), Sink()
+    first, second = c.nodes
+    wait_sharing(c, "active")
+
+    reload(second, c.config.replace(c.sink.url, other.url))
+    wait_sharing(c, "different-configuration")
+    assert "Not sharing alerts with a peer" in first.output()
+    expect_only_silences_replicate(c)
+    wait_for("the other receiver is notified", other.bodies, 30)
+    assert [b["groupLabels"]["alertname"] for b in other.bodies()] == ["second"]
+    assert set(c.received()) == {"first"}
+
+    reload(second, "# Only this comment differs.\n" + c.config)
+    wait_sharing(c, "active")
+    wait_for(
+        "both have both alerts",
+        lambda: alert_names(first) == alert_names(second) == {"first", "second"},
+        40,
+        0.1,
+    )
+
+
+def test_different_template_files_stop_sharing():
+    c = Cluster("tocsin", "tocsin")
+    for node in c.nodes:
+        with open(f"{node.directory}/a.tmpl", "w", encoding="utf-8") as f:
+            f.write(node.name)
+        reload(node, c.config + "templates: [a.tmpl]\n")
+    wait_sharing(c, "different-configuration")
+    wait_for(
+        "the cause is reported",
+        lambda: any("template files" in p for r in replicas(c.nodes[0]) for p in r["problems"]),
+        40,
+        0.1,
+    )
+
+
+def test_flag_on_one_replica_stops_sharing_in_both_directions():
+    c = Cluster("tocsin", "tocsin")
+    assert c.nodes[1].stop() == 0
+    c.nodes[1].more = ["--no-cluster.share-alerts"]
+    c.nodes[1].restart()
+    c.wait_whole()
+    wait_sharing(c, "disabled")
+    expect_only_silences_replicate(c)
+    c.expect_once(["second"], quiet=0)
+
+
+def test_wrong_label_is_named_in_the_log_the_metrics_and_tocsinctl():
+    c = Cluster("tocsin", "tocsin", extra=["--cluster.label=blue"])
+    first, second = c.nodes
+    assert second.stop() == 0
+    second.more = ["--cluster.label=green"]
+    second.restart(wait=False)
+
+    metric = 'tocsin_cluster_misconfigured{setting="label"}'
+    wait_for("the metric is set", lambda: samples(first.port)[metric] == 1, 40, 0.1)
+    assert "cluster label differs" in first.output()
+    url = f"--alertmanager.url=http://127.0.0.1:{first.port}"
+    code, _, err = run([TOCSINCTL, url, "--verbose", "cluster", "show"])
+    assert code == 0 and "cluster label differs" in err, err
