@@ -72,11 +72,13 @@ static void on_need_state(void *arg, uint64_t tag, bool own)
     gossip_io_provide_state(gossip, tag, &state);
 }
 
-static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)
+static void on_member(void *arg, struct str name, bool joined, const struct gossip_meta *meta,
+                      bool is_self)
 {
     (void)arg;
     if (!is_self)
-        printf("member %s %.*s tocsin=%d\n", joined ? "joined" : "left", STR_ARG(name), tocsin);
+        printf("member %s %.*s tocsin=%d\n", joined ? "joined" : "left", STR_ARG(name),
+               meta->tocsin);
     fflush(stdout);
 }
 
@@ -236,12 +238,12 @@ int main(int argc, char **argv)
     o.stats = &stats;
     o.peer_stats = &peer_stats;
     o.io_stats = &io_stats;
-    o.events = (struct gossip_io_events){ .deliver = on_deliver,
-                                          .need_state = on_need_state,
-                                          .member = on_member,
-                                          .view = on_view,
-                                          .started = on_started,
-                                          .left = on_left };
+    o.events = (struct gossip_node_events){ .deliver = on_deliver,
+                                            .need_state = on_need_state,
+                                            .member = on_member,
+                                            .view = on_view,
+                                            .started = on_started,
+                                            .left = on_left };
     gossip = gossip_io_open(&o, &err);
     if (!gossip)
         fail(&err);

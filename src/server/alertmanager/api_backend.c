@@ -3,7 +3,6 @@
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/mem.h"
-#include "server/alertmanager/gossip_thread.h"
 
 static void respond(struct api_op *q, bool ok)
 {
@@ -44,12 +43,12 @@ static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_r
                                         .user = q,
                                         .specs = q->specs,
                                         .specs_count = q->specs_count,
+                                        .publication = q->publication,
                                         .silence = &q->silence_spec,
                                         .id = q->id,
                                         .id_out = q->id_out,
                                         .err = &q->err };
-    alert_engine_submit(t->engine, alert_thread_now(t), request);
-    alert_thread_perform(t);
+    alert_thread_step(t, (struct replica_event){ .kind = REPLICA_REQUEST, .request = request });
 }
 
 void alert_thread_respond_write(struct engine_request *request)
@@ -131,12 +130,71 @@ static void get_silence(struct alert_thread *t, struct api_op *q)
     respond(q, s != NULL);
 }
 
-void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out)
+static struct api_peer peer_of(struct arena *a, const struct replica_member *m)
 {
-    if (t->gossip)
-        gossip_thread_status(t->gossip, a, out);
-    else
-        *out = (struct api_cluster){ .status = STR("disabled") };
+    /* A newer peer can announce capabilities that have no name in this build. */
+    struct str *capabilities = NULL;
+    size_t count = 0, capacity = 0;
+    for (uint64_t bit = 1; bit != 0; bit <<= 1) {
+        if (m->capabilities & GOSSIP_CAPABILITIES & bit) {
+            ARENA_RESERVE(a, capabilities, capacity, count + 1);
+            capabilities[count++] = str_c(gossip_capability_name(bit));
+        }
+    }
+
+    return (struct api_peer){ .name = arena_str(a, m->name),
+                              .address = arena_str(a, m->address),
+                              .host = arena_str(a, m->host),
+                              .capabilities = capabilities,
+                              .capabilities_count = count,
+                              .alert_sharing = str_c(gossip_sharing_name(m->sharing)),
+                              .tcp_fallback = m->tcp_fallback };
+}
+
+static void get_cluster(struct alert_thread *t, struct api_op *q)
+{
+    const struct replica_view *view = replica_view(t->replica);
+    struct api_peer *peers = arena_alloc_array(q->arena, view->members_count, sizeof *peers);
+    for (size_t i = 0; i < view->members_count; i++)
+        peers[i] = peer_of(q->arena, &view->members[i]);
+
+    struct str *problems = arena_alloc_array(q->arena, GOSSIP_PROBLEMS, sizeof *problems);
+    size_t problems_count = 0;
+    for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
+        if (view->problems[i].n)
+            problems[problems_count++] = arena_str(q->arena, view->problems[i]);
+
+    q->cluster = (struct api_cluster){ .name = arena_str(q->arena, view->name),
+                                       .status = !t->gossip    ? STR("disabled")
+                                                 : view->ready ? STR("ready")
+                                                               : STR("settling"),
+                                       .peers = peers,
+                                       .peers_count = view->members_count,
+                                       .failed_count = view->failed_count,
+                                       .misconfigurations = problems,
+                                       .misconfigurations_count = problems_count };
+}
+
+static void get_nodes(struct alert_thread *t, struct engine_time now, struct api_op *q)
+{
+    const struct replica_status *v = replica_statuses(t->replica, now, q->arena, &q->nodes_count);
+    struct api_node *nodes = arena_alloc_array(q->arena, q->nodes_count, sizeof *nodes);
+    for (size_t i = 0; i < q->nodes_count; i++)
+        nodes[i] = (struct api_node){ .name = v[i].name,
+                                      .address = v[i].address,
+                                      .self = v[i].self,
+                                      .up = v[i].up,
+                                      .tocsin = v[i].tocsin,
+                                      .last_seen_age_ms = v[i].last_seen_age_ms,
+                                      .version = v[i].version,
+                                      .config = v[i].config,
+                                      .silences = v[i].silences,
+                                      .silences_count = v[i].silences_count,
+                                      .alerts_count = v[i].alerts_count,
+                                      .clock_ms = v[i].clock_ms,
+                                      .problem = v[i].problem,
+                                      .phase = v[i].phase };
+    q->nodes = nodes;
 }
 
 /* Fills in the next flush of an alert's group and, for each integration, the last notification and
@@ -197,11 +255,12 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         submit_write(t, q, ENGINE_EXPIRE_SILENCE);
         return;
     case API_STATUS:
-        alert_thread_cluster(t, q->arena, &q->cluster);
+        get_cluster(t, q);
         respond(q, true);
         return;
     case API_NODES:
-        periodic_list_nodes(t, q);
+        get_cluster(t, q);
+        get_nodes(t, now, q);
         respond(q, true);
         return;
     case API_HISTORY:

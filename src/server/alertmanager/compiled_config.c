@@ -11,6 +11,7 @@
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
+#include "server/config/delivery_hash.h"
 #include "server/config/template_files.h"
 
 #define SECRET_FILE_BYTES_MAX (1024 * 1024)
@@ -30,12 +31,18 @@ static bool read_secret(struct str path, struct buf *out, struct err *err)
     return fs_read_file(fs_posix(), path, SECRET_FILE_BYTES_MAX, out, err);
 }
 
+/* Also computes the delivery hash, which must cover exactly the texts that were parsed. */
 static bool parse_templates(struct compiled_config *g, struct fs *fs, struct err *err)
 {
     bool ok = true;
+    struct hash_stream *hash = hash_sha256_start();
+    delivery_hash_add_config(hash, g->config->root);
+
     g->templates = default_templates_new();
     for (size_t i = 0; ok && i < g->config->templates.n; i++)
-        ok = template_files_parse(g->templates, fs, g->config->templates.v[i], err);
+        ok = template_files_parse_hashed(g->templates, fs, g->config->templates.v[i], hash, err);
+
+    g->dispatch.delivery_hash = delivery_hash_end(hash);
     return ok || err_wrap(err, "failed to parse templates");
 }
 
@@ -183,7 +190,7 @@ struct compiled_config *compiled_config_of(struct notify_receivers *r)
     return r->context;
 }
 
-void compiled_config_log_warnings(const struct compiled_config *g, int64_t retention_ms)
+void compiled_config_log_warnings(const struct compiled_config *g)
 {
     for (size_t i = 0; i < g->config->receivers_count; i++)
         if (!g->config->receivers[i].used)
@@ -193,13 +200,6 @@ void compiled_config_log_warnings(const struct compiled_config *g, int64_t reten
 
     for (size_t i = 0; i < route_tree_count(g->routes); i++) {
         const struct route *r = route_tree_at(g->routes, i);
-        if (r->repeat_interval_ms > retention_ms)
-            log_warn("This route may repeat notifications early, because its notification log "
-                     "entries expire before "
-                     "repeat_interval has passed. Raise --data.retention.",
-                     LOG_STR("component", STR("configuration")),
-                     LOG_DUR("repeat_interval", r->repeat_interval_ms),
-                     LOG_DUR("retention", retention_ms), LOG_STR("route", r->key));
         if (r->repeat_interval_ms < r->group_interval_ms)
             log_warn("This route repeats notifications later than repeat_interval, because its "
                      "groups are flushed only "

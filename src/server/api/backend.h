@@ -40,6 +40,13 @@ enum api_op_type {
 struct api_peer {
     struct str name, address;
     struct str host; /* A readable name: the configured one, or the host name and address. */
+    const struct str *capabilities;
+    size_t capabilities_count;
+
+    /* "active" if this replica exchanges alerts with the peer, and otherwise "unsupported",
+     * "disabled" or "different-configuration". */
+    struct str alert_sharing;
+    bool tcp_fallback; /* The peer does not respond to UDP. */
 };
 struct api_cluster {              /* The cluster status, allocated in the request's arena. */
     struct str name, status;      /* "ready", "settling", "disabled" */
@@ -49,6 +56,9 @@ struct api_cluster {              /* The cluster status, allocated in the reques
     /* The number of addresses that are being retried: failed members and peers that were never
      * reached. */
     size_t failed_count;
+
+    const struct str *misconfigurations; /* Descriptions of those that this replica has observed. */
+    size_t misconfigurations_count;
 };
 
 struct api_node { /* The status of one replica. */
@@ -64,6 +74,7 @@ struct api_node { /* The status of one replica. */
     uint64_t silences_count, alerts_count;
     int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
     struct str problem; /* The reason why it would reject a new silence, or empty. */
+    struct str phase;   /* "starting", "syncing" or "active", or empty if it is not reported. */
 };
 
 struct api_nflog_entry { /* The notification log entry for one integration of a group. */
@@ -95,6 +106,7 @@ struct api_op {
     /* Inputs. */
     const struct alert_spec *specs;
     size_t specs_count;
+    const struct alert_publication *publication; /* Set if specs come from a local rule group. */
     struct str id;
     struct silence_spec silence_spec;
 

@@ -3,6 +3,7 @@
  * of this one, whether it sends too much or reads nothing. */
 #include "server/supervisor/supervisor_int.h"
 
+#include "alert/rule_groups.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/wire/pb.h"
@@ -30,6 +31,7 @@ struct request {
     struct supervisor *supervisor;
     struct api_op op;
     struct arena arena;
+    struct alert_publication publication;
     size_t bytes;
     struct loop_call done_call;
 };
@@ -47,7 +49,7 @@ static struct request *request_new(struct supervisor *s, enum api_op_type type,
     r->supervisor = s;
     r->done_call = (struct loop_call){ .run = done, .arg = r };
     r->op = (struct api_op){
-        .type = type, .done = request_done, .user = r, .arena = &r->arena, .now = clock_cluster()
+        .type = type, .done = request_done, .user = r, .arena = &r->arena, .now = clock_wall()
     };
     arena_init(&r->arena, ARENA_NO_LIMIT);
     return r;
@@ -79,6 +81,16 @@ static void alerts_stored(void *arg)
     request_free(r);
 }
 
+static void submit_publication(struct supervisor *s, struct request *r, size_t message_bytes)
+{
+    r->op.publication = &r->publication;
+    r->bytes = sizeof *r + message_bytes;
+    s->alert_bytes += r->bytes;
+    if (relay_is_paused(s))
+        channel_pause(s->child.channel);
+    alertmanager_submit(s->o.alerts, &r->op);
+}
+
 void relay_alerts(struct supervisor *s, struct str message)
 {
     if (s->detached)
@@ -90,28 +102,39 @@ void relay_alerts(struct supervisor *s, struct str message)
         log_warn("Dropping alerts from rules because they have no labels after relabeling or an "
                  "invalid time",
                  LOG_INT("count", g.invalid_count));
-    if (g.alerts_count == 0) {
-        request_free(r);
-        return;
-    }
 
-    /* Rules use the local clock, and the alert store uses cluster time. */
-    const int64_t offset_ms = clock_cluster_offset_ms();
-    const uint64_t source = alertmanager_source(s->o.alerts);
+    /* Other IDs are reserved for the main process. */
+    r->publication = (struct alert_publication){ .group = g.group | 1,
+                                                 .part = g.part,
+                                                 .complete = g.complete,
+                                                 .run = s->run,
+                                                 .settled = s->child.is_settled };
+
     for (struct alert_spec *a = g.alerts; a < g.alerts + g.alerts_count; a++) {
-        a->starts_at = wire_time_add_ms(a->starts_at, offset_ms);
-        a->ends_at = wire_time_add_ms(a->ends_at, offset_ms);
         a->updated_at = r->op.now;
-        a->source = source;
+        a->group = r->publication.group;
     }
 
     r->op.specs = g.alerts;
     r->op.specs_count = g.alerts_count;
-    r->bytes = message.n;
-    s->alert_bytes += r->bytes;
-    if (relay_is_paused(s))
-        channel_pause(s->child.channel);
-    alertmanager_submit(s->o.alerts, &r->op);
+    submit_publication(s, r, message.n);
+}
+
+void relay_groups(struct supervisor *s)
+{
+    if (s->detached || !s->child.has_groups)
+        return;
+
+    struct request *r = request_new(s, API_PUT_ALERTS, alerts_stored);
+    const size_t n = s->groups.n / sizeof(uint64_t);
+    uint64_t *ids = arena_alloc_array(&r->arena, n, sizeof *ids);
+    for (size_t i = 0; i < n; i++)
+        ids[i] = get_le64(s->groups.p + i * sizeof *ids);
+
+    r->publication = (struct alert_publication){ .settled = s->child.is_settled,
+                                                 .configured = ids,
+                                                 .configured_count = n };
+    submit_publication(s, r, s->groups.n);
 }
 
 /* ---- gossip ---- */
@@ -201,11 +224,6 @@ void relay_cluster_state(struct supervisor *s)
     const struct options *o = s->o.process->options;
     if (s->stopping || !s->child.channel || o->cluster_listen_address.n == 0)
         return;
-
-    struct buf clock = { 0 };
-    pb_write_i64(&clock, 1, clock_cluster_ms() - clock_mono().ms);
-    supervisor_send(s, MESSAGE_CLOCK, buf_view(&clock));
-    buf_deinit(&clock);
 
     if (o->query_replica_labels.n && !s->replicas_requested) {
         s->replicas_requested = true;

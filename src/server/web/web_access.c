@@ -315,8 +315,7 @@ void web_access_serve(void *web, struct http_exchange *x)
                                  .access = x->access,
                                  .carrier = x,
                                  .finish = finish,
-                                 .now = clock_wall(),
-                                 .cluster_now = clock_cluster() };
+                                 .now = clock_wall() };
     web_handle(web, c);
 }
 

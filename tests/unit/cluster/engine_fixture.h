@@ -1,7 +1,7 @@
 /* A fixture that runs one alert engine on an in-memory file system, with a clock that jumps from
  * deadline to deadline. The engine's effects are recorded as a trace:
  *
- *      @0 alert A fires; broadcast tocsin.alert; write(whole); ok; @1000 sync
+ *      @0 alert A fires; broadcast tocsin.alert; write(records); ok; @1000 sync
  *
  * `@` gives the time in milliseconds. A job appears when it is posted. A batch lists the kinds of
  * its records, and is shown as `commit` if it is synced. */
@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "cluster/engine.h"
 #include "dispatch/route_config.h"
+#include "lib/alert_records.h"
 #include "lib/memfs.h"
 
 enum { MAINTENANCE_MS = 1000000, RETENTION_MS = 1000000, HOUR_MS = 3600000, START_MS = 1000 };
@@ -31,7 +32,7 @@ struct fixture {
     /* Outstanding jobs, oldest first. run_job() performs them. */
     struct engine_job *jobs[ENGINE_JOB_KINDS];
     size_t jobs_count;
-    uint64_t attempt, pull_id; /* The IDs of the last attempt and of the last state pull. */
+    uint64_t attempt; /* The ID of the last attempt. */
     size_t answers, broadcasts, steps;
     struct buf trace, lines;   /* lines: the texts that were logged */
     struct buf last_broadcast; /* The last message to the peers. */
@@ -82,9 +83,10 @@ static inline void forget(struct fixture *w)
 /* docs/formats/journal.md */
 static inline void trace_batch(struct fixture *w, const struct engine_job *job)
 {
-    static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial" };
-    static const char *const of_alerts[] = { "",      "whole",    "times",  "timer",
-                                             "saved", "notified", "sources" };
+    static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial", "records" };
+    static const char *const of_alerts[] = {
+        [ALERT_RECORD_SAVED] = "saved", [ALERT_RECORD_NOTIFIED] = "notified"
+    };
     const char *before = NULL;
     size_t same = 0;
     trace(w, "%s(", job->sync ? "commit" : "write");
@@ -166,8 +168,6 @@ static inline void perform(struct fixture *w)
     struct engine_output *out = alert_engine_output(w->k);
     for (const struct notify_effect *e = out->notify.v;
          out->notify.n && e < out->notify.v + out->notify.n; e++) {
-        if (e->kind == NOTIFY_SYNC)
-            w->pull_id = e->sync_id;
         if (e->kind == NOTIFY_LEASE)
             trace(w, "claim");
         if (e->kind != NOTIFY_ATTEMPT)
@@ -457,7 +457,11 @@ static inline void put_alert(struct fixture *w, const char *instance, int64_t en
 
 static inline void merge_alert(struct fixture *w, const struct alert_spec *spec)
 {
-    alert_engine_merge_alerts(w->k, now(w), &(struct dispatch_alert){ .spec = spec }, 1);
+    struct buf bytes = { 0 };
+    write_spec(&bytes, spec);
+    assert_true(alert_engine_merge_alerts(w->k, now(w), &(struct str){ bytes.p, bytes.n },
+                                          &(struct err){ 0 }));
+    buf_deinit(&bytes);
     end_turn(w);
 }
 

@@ -215,8 +215,8 @@ void api_post_silences(struct api_call *c)
     const struct access_policy *policy = c->access.policy;
     if (c->audited_route.n)
         audit_silence(c, spec);
-    if (!silence_check_times(spec, c->cluster_now, &err) ||
-        (policy && !silence_policy_check(&policy->silences, spec, c->cluster_now, &err))) {
+    if (!silence_check_times(spec, c->now, &err) ||
+        (policy && !silence_policy_check(&policy->silences, spec, c->now, &err))) {
         api_respond_string(c, 400, err_text(&err));
         return;
     }

@@ -58,7 +58,8 @@ static void peers(struct fixture *w, size_t n, size_t self, bool settled)
     w->now = mono_add(w->now, 500); /* Skip the probe period that follows a membership change. */
 }
 
-static void begin_with(struct fixture *w, size_t integrations, struct notify_options no)
+static void begin_retaining(struct fixture *w, size_t integrations, struct notify_options no,
+                            int64_t retention_ms)
 {
     *w = (struct fixture){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
     struct alert_store_options ao = { 0 };
@@ -67,7 +68,7 @@ static void begin_with(struct fixture *w, size_t integrations, struct notify_opt
     w->silences = silence_store_new(&so);
     w->silencer = silencer_new(w->silences, w->alerts);
     w->inhibitor = inhibitor_new(NULL, 0, w->alerts);
-    w->log = nflog_new(120 * 3600 * 1000LL);
+    w->log = nflog_new(retention_ms);
     rng_seed(&w->rng, 1);
     w->nt = notifier_new(&no, w->alerts, w->silencer, w->log, &w->rng);
     notify_out_init(&w->out);
@@ -82,6 +83,11 @@ static void begin_with(struct fixture *w, size_t integrations, struct notify_opt
         (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     atomic_init(&w->receivers.refs, 1);
     peers(w, 1, 0, true);
+}
+
+static void begin_with(struct fixture *w, size_t integrations, struct notify_options no)
+{
+    begin_retaining(w, integrations, no, 120 * 3600 * 1000LL);
 }
 
 static void begin(struct fixture *w, size_t integrations)
@@ -162,8 +168,6 @@ static void take_effects(struct fixture *w)
             break;
         case NOTIFY_WITHDRAW:
             w->withdrawals++;
-            break;
-        case NOTIFY_SYNC:
             break;
         case NOTIFY_RECORD:
             w->records++;
@@ -556,6 +560,24 @@ static enum notify_reason flush_after(struct fixture *w, int64_t ms, struct aler
     assert_int_equal(outcome(w), 1);
     drop_attempts(w);
     return reason;
+}
+
+static void short_retention_does_not_shorten_repeat_interval(void **state)
+{
+    (void)state;
+    enum { MINUTE_MS = 60000 }; /* The group interval. */
+    const int64_t retentions_ms[] = { 1000, 10 * MINUTE_MS, HOUR_MS };
+    for (size_t i = 0; i < ARRAY_LEN(retentions_ms); i++) {
+        struct fixture w;
+        begin_retaining(&w, 1, (struct notify_options){ .peer_timeout_ms = 15000 },
+                        retentions_ms[i]);
+        struct alert_slot *s = put(&w, "A", 100 * HOUR_MS);
+        assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
+        for (int minute = 1; minute <= 60; minute++)
+            assert_int_equal(flush_after(&w, MINUTE_MS, &s, 1), NOTIFY_REASON_NONE);
+        assert_int_equal(flush_after(&w, MINUTE_MS, &s, 1), NOTIFY_REASON_REPEAT);
+        end(&w);
+    }
 }
 
 static void ack_stops_repeats_until_it_expires(void **state)
@@ -1421,7 +1443,8 @@ static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
         { rule, -600000, 20000, false, false, 0 },
         { rule, -600000, 20001, false, true, 0 }, /* The entry's clock is ahead. */
         { rule, -600000, 10000, true, true, 0 },
-        { "http://script", -600000, 10000, false, true, 1 }, /* This sender may never resend. */
+        { "http://script", -600000, 10000, false, true, 0 },  /* This sender may never resend. */
+        { "http://script", -600000, 10000, false, false, 1 }, /* It resolved during the downtime. */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture w;
@@ -2724,7 +2747,7 @@ static void reset_frees_effect_strings(void **state)
     notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
     notify_out_reset(&out);
     assert_true(out.n == 0 && out.arena.used_bytes == 0 &&
-                notify_out_add(&out, NOTIFY_SYNC)->bytes.n == 0);
+                notify_out_add(&out, NOTIFY_LEASE)->bytes.n == 0);
     notify_out_deinit(&out);
     notify_out_deinit(&out);
 }
@@ -3327,6 +3350,7 @@ int main(void)
         cmocka_unit_test(without_send_resolved_the_log_is_written_and_nothing_sent),
         cmocka_unit_test(receiver_data_carries_over_until_first_notification),
         cmocka_unit_test(silenced_alerts_are_omitted_and_flush_succeeds),
+        cmocka_unit_test(short_retention_does_not_shorten_repeat_interval),
         cmocka_unit_test(ack_stops_repeats_until_it_expires),
         cmocka_unit_test(ack_keeps_the_resolved_notification),
         cmocka_unit_test(ack_does_not_hold_back_other_alerts_of_the_group),
