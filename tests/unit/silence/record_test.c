@@ -173,9 +173,9 @@ static void silence_expiry_preserves_all_fields(void **state)
     expect_bytes(c.v[0].silence->record,
                  pb_literal(&w.arena,
                             "1{1'i' 2" A "3{1=10} 4{1=20} 5{1=20} 8'me' 9'why' 10{1'k' 2'v'} 11{1" A
-                            "} %s} 2{1=120} 3=4",
+                            "} %s} 2{1=500} 3=4",
                             UNKNOWN));
-    assert_int_equal(c.v[0].expires_at.s, 120);
+    assert_int_equal(c.v[0].expires_at.s, 500); /* The record is kept until the original end. */
     silence_changes_deinit(&c);
     end(&w);
 }
