@@ -66,6 +66,7 @@ nav:
   - concepts/guarantees.md
   - concepts/isolation.md
   - concepts/overload.md
+  - concepts/queries.md
   - concepts/security.md
 - Reference:
   - reference/configuration.md

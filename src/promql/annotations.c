@@ -55,32 +55,60 @@ void annotate_info(struct eval *ev, uint32_t at, const char *fmt, ...)
     va_end(ap);
 }
 
-void annotate_forced_monotonicity(struct eval *ev, uint32_t at, struct str metric, double lo,
-                                  double hi, double diff, int64_t t)
+/* Combines the summary of monotonicity repairs in `from` with that of n. */
+static void add_repairs(struct eval *ev, struct query_annotation *n,
+                        const struct query_annotation *from)
 {
-    struct buf b = { 0 };
-    buf_printf(&b, "forced monotonicity %.*s", STR_ARG(metric));
-    struct query_annotation *n = find_or_add_annotation(ev, buf_view(&b));
-    buf_deinit(&b);
+    if (!n->forced) {
+        const struct str key = n->key;
+        *n = *from;
+        n->key = key;
+        n->metric = arena_str(ev->a, from->metric);
+        return;
+    }
+
+    n->count += from->count;
+    n->bucket_min = from->bucket_min < n->bucket_min ? from->bucket_min : n->bucket_min;
+    n->bucket_max = from->bucket_max > n->bucket_max ? from->bucket_max : n->bucket_max;
+    n->diff_max = from->diff_max > n->diff_max ? from->diff_max : n->diff_max;
+    n->t_first = from->t_first < n->t_first ? from->t_first : n->t_first;
+    n->t_last = from->t_last > n->t_last ? from->t_last : n->t_last;
+}
+
+static void merge_annotation(struct eval *ev, const struct query_annotation *from)
+{
+    struct query_annotation *n = find_or_add_annotation(ev, from->key);
     if (!n)
         return;
 
-    n->at = at;
-    if (!n->forced) {
-        n->forced = true;
-        n->metric = arena_str(ev->a, metric);
-        n->bucket_min = lo;
-        n->bucket_max = hi;
-        n->diff_max = diff;
-        n->t_first = n->t_last = t;
-    }
+    n->is_warning = from->is_warning;
+    n->at = from->at;
+    if (from->forced)
+        add_repairs(ev, n, from);
+}
 
-    n->count++;
-    n->bucket_min = lo < n->bucket_min ? lo : n->bucket_min;
-    n->bucket_max = hi > n->bucket_max ? hi : n->bucket_max;
-    n->diff_max = diff > n->diff_max ? diff : n->diff_max;
-    n->t_first = t < n->t_first ? t : n->t_first;
-    n->t_last = t > n->t_last ? t : n->t_last;
+void annotations_merge(struct eval *ev, const struct query_annotations *from)
+{
+    for (size_t i = 0; i < from->n; i++)
+        merge_annotation(ev, &from->v[i]);
+}
+
+void annotate_forced_monotonicity(struct eval *ev, uint32_t at, struct str metric, double lo,
+                                  double hi, double diff, int64_t t)
+{
+    struct buf key = { 0 };
+    buf_printf(&key, "forced monotonicity %.*s", STR_ARG(metric));
+    merge_annotation(ev, &(struct query_annotation){ .at = at,
+                                                     .key = buf_view(&key),
+                                                     .forced = true,
+                                                     .bucket_min = lo,
+                                                     .bucket_max = hi,
+                                                     .diff_max = diff,
+                                                     .count = 1,
+                                                     .t_first = t,
+                                                     .t_last = t,
+                                                     .metric = metric });
+    buf_deinit(&key);
 }
 
 struct str metric_name(struct labels ls)

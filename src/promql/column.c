@@ -4,10 +4,12 @@
 
 struct column *column_new(struct eval *ev, size_t n)
 {
-    struct column *c = ARENA_NEW(ev->a, struct column);
-    c->kind = eval_alloc(ev, n, sizeof *c->kind);
-    c->v = c->kind ? eval_alloc(ev, n, sizeof *c->v) : NULL;
-    return c->v ? c : NULL;
+    struct column *c = eval_alloc(ev, sizeof *c + n * (sizeof *c->v + sizeof *c->kind), 1);
+    if (!c)
+        return NULL;
+    c->v = (double *)(c + 1);
+    c->kind = (uint8_t *)(c->v + n);
+    return c;
 }
 
 void column_clear(struct column *c, size_t n)
@@ -28,6 +30,17 @@ size_t column_cells(const struct column *c, size_t n)
     for (size_t i = 0; i < n; i++)
         cells += c->kind[i] != CELL_NONE;
     return cells;
+}
+
+void column_extent(const struct column *c, size_t n, size_t *begin, size_t *end)
+{
+    size_t first = 0;
+    while (first < n && c->kind[first] == CELL_NONE)
+        first++;
+    while (n > first && c->kind[n - 1] == CELL_NONE)
+        n--;
+    *begin = first;
+    *end = n;
 }
 
 size_t column_cost(const struct column *c, size_t n)
@@ -131,7 +144,7 @@ struct str labels_bytes(struct eval *ev, struct labels ls)
     return str_of(p, n);
 }
 
-static bool is_name_label(struct str name)
+bool label_is_metric_identity(struct str name)
 {
     return name.n > 4 && name.p[0] == '_' && name.p[1] == '_' &&
            (str_eq(name, STR("__name__")) || str_eq(name, STR("__type__")) ||
@@ -145,7 +158,7 @@ struct labels labels_without_name(struct eval *ev, struct labels ls)
     /* Labels are sorted, so the search can stop after the names that begin with an underscore. */
     for (size_t i = 0; i < ls.n && (ls.v[i].name.n == 0 || (uint8_t)ls.v[i].name.p[0] <= '_');
          i++) {
-        if (is_name_label(ls.v[i].name)) {
+        if (label_is_metric_identity(ls.v[i].name)) {
             found++;
             at = i;
         }
@@ -159,7 +172,7 @@ struct labels labels_without_name(struct eval *ev, struct labels ls)
     struct label *v = arena_alloc_array(ev->a, ls.n - found + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
-        if (!is_name_label(ls.v[i].name))
+        if (!label_is_metric_identity(ls.v[i].name))
             v[n++] = ls.v[i];
     return (struct labels){ v, n };
 }
@@ -229,6 +242,29 @@ void column_drop_name(struct eval *ev, struct column *c)
 }
 
 /* ---- Columns with equal labels ---- */
+
+struct label_entry *label_index_get(struct eval *ev, struct label_index *index, struct labels ls,
+                                    const void *scope)
+{
+    uint64_t hash = (uintptr_t)scope;
+    for (size_t i = 0; i < ls.n; i++)
+        hash = str_hash(ls.v[i].value, str_hash(ls.v[i].name, hash));
+
+    struct label_entry *first = map64_get(&index->by_hash, hash);
+    for (struct label_entry *e = first; e; e = e->next)
+        if (e->scope == scope && labels_eq(e->labels, ls))
+            return e;
+
+    struct label_entry *added = ARENA_NEW(ev->a, struct label_entry);
+    *added = (struct label_entry){ .labels = ls, .scope = scope, .next = first };
+    map64_put(&index->by_hash, hash, added);
+    return added;
+}
+
+void label_index_deinit(struct label_index *index)
+{
+    map64_deinit(&index->by_hash);
+}
 
 bool eval_collision(struct eval *ev)
 {

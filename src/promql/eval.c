@@ -70,16 +70,27 @@ void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept
     *reserved = kept;
 }
 
-/* Reserves the arena's current size plus `more` bytes from the shared budget. */
+/* Checks that the arenas of the query can grow by `more` bytes, and reserves that much from the
+ * shared budget. */
 static bool reserve_memory(struct eval *ev, size_t more)
 {
+    struct eval *root = ev;
+    size_t used = ev->a->used_bytes;
+    while (root->parent) {
+        root = root->parent;
+        used += root->a->used_bytes;
+    }
+    if (UNLIKELY(used > ev->memory_max || more > ev->memory_max - used))
+        return out_of_memory(ev);
+    if (used + more > root->peak_bytes)
+        root->peak_bytes = used + more;
+
     struct promql_budget *b = ev->run->budget;
-    size_t needed = ev->a->used_bytes + more;
-    return !b || LIKELY(needed <= ev->reserved_bytes) ||
-           promql_budget_reserve(b, &ev->reserved_bytes, needed, ev->err);
+    return !b || LIKELY(used + more <= root->reserved_bytes) ||
+           promql_budget_reserve(b, &root->reserved_bytes, used + more, ev->err);
 }
 
-bool eval_poll(struct eval *ev)
+static bool check_stop(struct eval *ev)
 {
     int stop =
         ev->run->stop ? atomic_load_explicit(ev->run->stop, memory_order_relaxed) : PROMQL_CONTINUE;
@@ -87,8 +98,12 @@ bool eval_poll(struct eval *ev)
         return err_set(ev->err, ERR_CANCELLED, "query was canceled in expression evaluation");
     if (UNLIKELY(stop == PROMQL_TIMED_OUT))
         return err_set(ev->err, ERR_TIMEOUT, "query timed out in expression evaluation");
+    return true;
+}
 
-    return (ev->a->used_bytes <= ev->memory_max || out_of_memory(ev)) && reserve_memory(ev, 0);
+bool eval_poll(struct eval *ev)
+{
+    return check_stop(ev) && reserve_memory(ev, 0);
 }
 
 bool eval_count(struct eval *ev, size_t samples)
@@ -104,16 +119,12 @@ bool eval_count(struct eval *ev, size_t samples)
 /* Every large allocation passes through here, so this is also where a growing query is stopped. */
 void *eval_alloc(struct eval *ev, size_t count, size_t size)
 {
-    if (!eval_poll(ev))
-        return NULL;
-    if (count > (ev->memory_max -
-                 (ev->a->used_bytes < ev->memory_max ? ev->a->used_bytes : ev->memory_max)) /
-                    size) {
-        out_of_memory(ev);
-        return NULL;
-    }
-    return reserve_memory(ev, count * size) ? arena_alloc_array(ev->a, count ? count : 1, size)
-                                            : NULL;
+    size_t bytes;
+    if (__builtin_mul_overflow(count, size, &bytes))
+        bytes = SIZE_MAX;
+    return check_stop(ev) && slice_count_bytes(ev, bytes) && reserve_memory(ev, bytes)
+               ? arena_alloc(ev->a, count ? bytes : size)
+               : NULL;
 }
 
 void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size)
@@ -440,10 +451,32 @@ bool names_may_differ(const struct promql_node *n)
     return true;
 }
 
-/* Appends the storage's warnings, which report failures that did not abort the query. */
-static void add_storage_warnings(struct eval *ev, struct promql_result *r)
+void eval_add_storage_warnings(struct eval *ev, struct strs warnings)
 {
-    struct strs more = ev->querier ? querier_warnings(ev->querier) : (struct strs){ 0 };
+    struct strs *list = &ev->storage_warnings;
+    if (warnings.n == 0)
+        return;
+
+    /* Each time slice can report the same failure again. */
+    struct str *v = arena_alloc_array(ev->a, list->n + warnings.n, sizeof *v);
+    size_t n = list->n;
+    for (size_t i = 0; i < n; i++)
+        v[i] = list->v[i];
+    for (size_t i = 0; i < warnings.n; i++)
+        if (!str_among(v, list->n, warnings.v[i]))
+            v[n++] = arena_str(ev->a, warnings.v[i]);
+    *list = (struct strs){ v, n };
+}
+
+/* Stores the annotations and the storage's warnings in the result. */
+static void report_warnings(struct eval *ev, struct promql_result *r)
+{
+    annotations_format(ev, true, &r->warnings);
+    annotations_format(ev, false, &r->infos);
+    if (ev->querier)
+        eval_add_storage_warnings(ev, querier_warnings(ev->querier));
+
+    const struct strs more = ev->storage_warnings;
     if (more.n == 0)
         return;
     struct str *v = arena_alloc_array(ev->a, r->warnings.n + more.n, sizeof *v);
@@ -481,16 +514,14 @@ static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *e, stru
     struct stopwatch inner = stopwatch_start();
     bool ok = eval_poll(ev) && result_of_root(ev, root, &f, r);
     r->stats.inner_s = stopwatch_seconds(inner);
-    if (ok) {
-        annotations_format(ev, true, &r->warnings);
-        annotations_format(ev, false, &r->infos);
-        add_storage_warnings(ev, r);
-    }
+    if (ok)
+        report_warnings(ev, r);
     if (ev->querier)
         querier_close(ev->querier);
 
     r->stats.samples_total = r->stats.samples_read = ev->samples_total;
     r->stats.samples_peak = ev->samples_peak;
+    r->stats.memory_peak_bytes = ev->peak_bytes;
     r->stats.per_step = ev->per_step;
     r->stats.steps_count = f.n;
     r->stats.start_ms = f.start;
@@ -536,6 +567,10 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
         promql_result_free(r);
         return false;
     }
+
+    /* The arenas of the time slices have been released. */
+    if (r->budget)
+        promql_budget_shrink(r->budget, &r->reserved_bytes, r->arena.used_bytes);
     *out = r;
     return true;
 }

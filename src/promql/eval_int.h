@@ -93,8 +93,21 @@ struct cached {
     struct vector vector;
 };
 
-/* The state of one query evaluation. */
+/* One attempt to evaluate a part of a frame (slices.c). */
+struct slice {
+    struct frame frame;
+    size_t steps_min, bytes_max;
+    size_t array_bytes;
+
+    /* The number of columns that selectors produced, and the sum of their extents. */
+    size_t columns, covered_steps;
+    size_t retry_steps; /* The length to try next, if the attempt was abandoned. */
+};
+
+/* The state of one query evaluation. Each time slice works on a copy with its own arena. */
 struct eval {
+    struct eval *parent; /* The evaluation that this one is a slice of, or NULL. */
+    struct slice *slice;
     const struct promql_run *run;
     struct arena *a;
     struct querier *querier;
@@ -105,13 +118,17 @@ struct eval {
     struct query_annotations annotations;
     struct err *err;
     size_t samples, samples_peak, samples_max, memory_max;
-    size_t reserved_bytes; /* Bytes reserved from run->budget. */
+    size_t reserved_bytes, peak_bytes; /* Of the whole query. Only the root uses them. */
     uint64_t samples_total;
     uint64_t *per_step; /* Samples read per step of query_frame, or NULL if disabled. */
     const struct frame *query_frame;
     struct map cache;          /* Maps canonical query text to struct cached. */
     const void *streaming_arg; /* The callback argument of the active eval_streaming() call. */
-    unsigned polls;
+    struct strs storage_warnings;
+
+    /* The result of a step depends on the start or end of the query, or on the order of series in
+     * a tie of topk() or limitk(), which can itself depend on the other steps. */
+    bool depends_on_range, depends_on_order;
 };
 
 /* ---- Errors and limits ---- */
@@ -146,6 +163,9 @@ MUST_CHECK void *eval_alloc(struct eval *ev, size_t count, size_t size);
 /* Returns v, or a larger copy of its n elements, with room for one more element. */
 MUST_CHECK void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size);
 
+/* Copies the storage's warnings, which report failures that did not abort the query. */
+void eval_add_storage_warnings(struct eval *ev, struct strs warnings);
+
 /* Sets the error for a violation of E2 and returns false. */
 bool eval_collision(struct eval *ev);
 
@@ -159,6 +179,9 @@ void annotate_info(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LI
  * the largest decrease that was repaired. */
 void annotate_forced_monotonicity(struct eval *ev, uint32_t at, struct str metric, double lo,
                                   double hi, double diff, int64_t t);
+
+/* Adds copies of other annotations, as if they had been raised now. */
+void annotations_merge(struct eval *ev, const struct query_annotations *from);
 
 /* Formats either the warnings or the informational messages into *out. */
 void annotations_format(struct eval *ev, bool warnings, struct str_list *out);
@@ -193,6 +216,10 @@ void column_clear(struct column *c, size_t n);
 /* Returns the number of non-empty cells. */
 size_t column_cells(const struct column *c, size_t n);
 
+/* Sets *begin to the first non-empty cell and *end to the index after the last. They are equal if
+ * all cells are empty. */
+void column_extent(const struct column *c, size_t n, size_t *begin, size_t *end);
+
 /* Returns the size of c for the sample limit: 1 per float, and 1 per 16 bytes of a histogram. */
 size_t column_cost(const struct column *c, size_t n);
 
@@ -223,6 +250,9 @@ MUST_CHECK bool vector_merge(struct eval *ev, size_t n, struct vector *vec);
 struct str labels_bytes(struct eval *ev, struct labels ls);
 struct str labels_bytes_buf(struct buf *b, struct labels ls);
 
+/* Returns whether the label is __name__, __type__ or __unit__. */
+bool label_is_metric_identity(struct str name);
+
 /* Returns ls without the labels __name__, __type__ and __unit__. */
 struct labels labels_without_name(struct eval *ev, struct labels ls);
 
@@ -246,6 +276,24 @@ struct str labels_project_bytes(struct buf *b, struct labels ls, const struct st
 
 /* Removes the metric name, or marks it for removal if name removal is delayed. */
 void column_drop_name(struct eval *ev, struct column *c);
+
+/* A hash table whose key is a label set within a scope, which is any pointer. It does not
+ * serialize the labels. A zeroed table is empty. */
+struct label_index {
+    struct map64 by_hash;
+};
+struct label_entry {
+    struct labels labels;
+    const void *scope;
+    void *value;
+    struct label_entry *next; /* Another entry with the same hash. */
+};
+
+/* Finds or adds an entry. A new entry has a NULL value and borrows ls; the caller may replace its
+ * labels with an equal copy. */
+struct label_entry *label_index_get(struct eval *ev, struct label_index *index, struct labels ls,
+                                    const void *scope);
+void label_index_deinit(struct label_index *index);
 
 /* Detects violations of E2 among the columns that one node emits. The check is disabled unless
  * `armed` is set. */
@@ -299,6 +347,54 @@ bool names_may_differ(const struct promql_node *n);
 /* Evaluates a planned tree and stores its value in *r (result.c). */
 MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root,
                                const struct frame *f, struct promql_result *r);
+
+/* ---- Packed series, time slices and the cache (packer.c, slices.c, result_cache.c) ---- */
+
+/* Collects the series of a frame in the arena of `ev`. */
+struct packer {
+    struct eval *ev;
+    const struct frame *frame;
+    int64_t *times; /* The timestamps of all steps, which series without gaps share. */
+    bool is_result; /* Remove the names that are marked for removal. */
+    bool distinct;  /* Two columns that each span the frame never have equal labels. */
+    struct packed_piece *pieces;
+    size_t n, capacity;
+    struct label_index by_labels;
+};
+
+/* Starts an empty collection. packer_deinit() must be called even after a failure. */
+MUST_CHECK bool packer_init(struct packer *p, struct eval *ev, const struct frame *f);
+void packer_deinit(struct packer *p);
+
+/* Adds a deep copy of a column of n cells that begins at step `first` of the frame. */
+MUST_CHECK bool packer_add(struct packer *p, const struct column *c, size_t first, size_t n);
+
+/* Adds a deep copy of the samples of `from` that lie in the first `steps` > 0 steps of the frame. */
+MUST_CHECK bool packer_add_series(struct packer *p, const struct promql_series *from, size_t steps);
+
+/* Returns the series in order of first appearance. Fails if E2 is violated. */
+MUST_CHECK bool packer_finish(struct packer *p, struct promql_series **series, size_t *count);
+
+/* Evaluates the instant vector expression n from step `first` to the end of the packer's frame, in
+ * time slices if that is cheaper, and adds the columns to the packer. */
+MUST_CHECK bool eval_packed(struct eval *ev, const struct promql_node *n, struct packer *p,
+                            size_t first);
+
+/* These two functions report an array allocation and a column that was read from the storage. They
+ * fail if the current slice must be abandoned. */
+MUST_CHECK bool slice_count_bytes(struct eval *ev, size_t bytes);
+MUST_CHECK bool slice_count_column(struct eval *ev, const struct frame *f, const struct column *c);
+
+/* Returns the cache key of the query, or an empty string if it cannot be cached. */
+struct str result_cache_key(struct eval *ev, const struct promql_node *root, const struct frame *f);
+
+/* Adds the cached samples of the first *steps steps, which may be none, to the packer. */
+MUST_CHECK bool result_cache_load(struct eval *ev, struct str key, const struct promql_node *root,
+                                  struct packer *p, size_t *steps);
+
+/* Stores a copy of the result, unless it is too large or could differ for another range. */
+void result_cache_store(struct eval *ev, struct str key, const struct frame *f,
+                        const struct promql_result *r);
 
 /* ---- Selectors and windows (selector.c, window.c) ---- */
 
@@ -645,6 +741,17 @@ struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root);
  * data. */
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
                  int64_t *maxt);
+
+/* Returns whether evaluating n over parts of a frame gives the same samples and errors as
+ * evaluating it over the whole frame. */
+bool plan_steps_are_independent(const struct promql_node *n);
+
+/* Returns the longest time span that one step of n reads through ranges and subqueries. */
+int64_t plan_longest_range(const struct promql_node *n);
+
+/* Adds matchers to a selector below the planned binary operation n where that cannot change the
+ * result or hide an error (narrow.c). */
+void narrow_operands(struct eval *ev, struct promql_node *n);
 
 /* Computes the frame over which the inner expression of subquery n is evaluated for the steps of f.
  */

@@ -1,9 +1,9 @@
 /* Binary operators between two instant vectors, including the set operators.
  *
- * The signature of a series is the set of labels on which it is matched. Both operands are
- * collected, and the "one" side is indexed by signature. Columns with the same signature share an
- * entry, which records the column that is present at each step. Each column of the "many" side is
- * then computed over all steps.
+ * The signature of a series is the set of labels on which it is matched. The "one" side is collected
+ * and indexed by signature. Columns with the same signature share an entry, which records the
+ * column that is present at each step. Each column of the "many" side is then matched and emitted
+ * as it arrives, so that side is never held in memory.
  *
  * Invariants:
  * - M1: An entry has at most one column per step. A second one is an error if the other side has
@@ -17,24 +17,38 @@
 #include <stdlib.h>
 
 struct entry {
-    struct column **at; /* Per step, the column of the "one" side, or NULL. */
-    uint8_t *matched;   /* Per step, whether the "many" side matched. */
-    struct labels base; /* The matching labels. */
-    struct map results; /* Maps result labels to the steps that have a result. */
+    struct column *first; /* The first column of the "one" side, or NULL. */
+    struct column **at;   /* If there are more: per step, the column that is present, or NULL. */
+    struct labels base;   /* The matching labels. Only fill modifiers need and set them. */
+    uint8_t matched[];    /* Per step, whether the "many" side matched. */
 };
+
+/* Two columns of the "one" side that violate M1 at some step. */
+struct duplicate {
+    const struct column *first, *second;
+};
+
 struct matching {
     struct eval *ev;
     const struct frame *f;
     const struct promql_node *node;
     const struct promql_matching *m;
     bool swapped; /* The left operand is the "one" side (group_right). */
-    struct vector many, one;
     struct map by_signature;
     struct entry **entries;
-    size_t entries_count;
-    uint8_t *many_any; /* Per step, whether the "many" side has a sample. */
+    size_t entries_count, entries_capacity;
+    struct duplicate *duplicates; /* One per step, or NULL if there are none. */
+    struct label_index results;   /* Per entry and result labels, the steps that have a result. */
+    struct uniqueness unique;
     struct buf key;
-    struct vector out;
+    struct column *out;
+    size_t out_cells;
+    uint8_t *out_steps; /* The value in `results` for out->labels, or NULL until it is needed. */
+    size_t samples;     /* The samples of the results, and those that their consumer holds. */
+    bool failed;        /* An error is postponed until the "many" side has been evaluated. */
+    struct err error;
+    column_emit *emit;
+    void *arg;
 };
 
 static struct str signature(struct matching *z, struct labels ls)
@@ -42,9 +56,10 @@ static struct str signature(struct matching *z, struct labels ls)
     return labels_project_bytes(&z->key, ls, &z->m->labels, z->m->on);
 }
 
-static bool fail_duplicate_series(struct matching *z, struct labels sig, struct labels before,
-                                  struct labels now)
+static bool fail_duplicate_series(struct matching *z, const struct duplicate *d)
 {
+    const struct labels before = d->first->labels, now = d->second->labels;
+    const struct labels sig = labels_project(z->ev, before, &z->m->labels, z->m->on);
     const char *a = eval_format_labels(z->ev, before), *b = eval_format_labels(z->ev, now);
 
     /* Like Prometheus, order the series so that the message is deterministic. */
@@ -57,83 +72,124 @@ static bool fail_duplicate_series(struct matching *z, struct labels sig, struct 
                      in_order ? a : b, in_order ? b : a);
 }
 
-static uint8_t *any_cells(struct eval *ev, const struct vector *v, size_t n)
-{
-    uint8_t *any = eval_alloc(ev, n, 1);
-    for (size_t k = 0; any && k < v->n; k++)
-        for (size_t i = 0; i < n; i++)
-            any[i] |= v->v[k]->kind[i];
-    return any;
-}
-
 /* Returns the entry for the signature of ls. Returns NULL if it is absent and create is false, or
  * if allocation fails. */
 static struct entry *entry_get(struct matching *z, struct labels ls, bool create)
 {
+    struct eval *ev = z->ev;
     struct str key = signature(z, ls);
     struct entry *e = map_get(&z->by_signature, key);
     if (e || !create)
         return e;
 
-    size_t n = z->f->n;
-    e = ARENA_NEW(z->ev->a, struct entry);
-    e->base = labels_project(z->ev, ls, &z->m->labels, z->m->on);
-    e->at = eval_alloc(z->ev, n, sizeof(struct column *));
-    e->matched = e->at ? eval_alloc(z->ev, n, 1) : NULL;
-    if (!e->matched)
+    z->entries =
+        eval_grow(ev, z->entries, z->entries_count, &z->entries_capacity, sizeof(struct entry *));
+    if (!z->entries || !(e = eval_alloc(ev, sizeof *e + z->f->n, 1)))
         return NULL;
+    if (z->m->fill_left || z->m->fill_right)
+        e->base = labels_project(ev, ls, &z->m->labels, z->m->on);
 
-    map_put(&z->by_signature, arena_str(z->ev->a, key), e);
-    z->entries[z->entries_count++] = e;
-    return e;
+    map_put(&z->by_signature, arena_str(ev->a, key), e);
+    return z->entries[z->entries_count++] = e;
 }
 
-/* Builds the index of the "one" side and enforces M1. */
-static bool index_one_side(struct matching *z)
+/* Returns the column of the "one" side that has a sample at step i, or NULL. */
+static inline const struct column *partner_at(const struct entry *e, size_t i)
 {
-    for (size_t k = 0; k < z->one.n; k++) {
-        struct column *c = z->one.v[k];
-        struct entry *e = entry_get(z, c->labels, true);
-        if (!e)
+    if (!e || !e->first)
+        return NULL;
+    return e->at ? e->at[i] : e->first->kind[i] != CELL_NONE ? e->first : NULL;
+}
+
+/* Adds a further column to an entry, and records the steps at which that violates M1. */
+static bool add_to_entry(struct matching *z, struct entry *e, struct column *c)
+{
+    const size_t n = z->f->n;
+    if (!e->at) {
+        if (!(e->at = eval_alloc(z->ev, n, sizeof(struct column *))))
             return false;
-        for (size_t i = 0; i < z->f->n; i++) {
-            if (c->kind[i] == CELL_NONE)
-                continue;
-            bool fills = z->m->fill_left || z->m->fill_right;
-            if (e->at[i] && (z->many_any[i] || fills))
-                return fail_duplicate_series(z, e->base, e->at[i]->labels, c->labels);
-            e->at[i] = c;
-        }
+        for (size_t i = 0; i < n; i++)
+            e->at[i] = e->first->kind[i] != CELL_NONE ? e->first : NULL;
+    }
+
+    for (size_t i = 0; i < n; i++) {
+        if (c->kind[i] == CELL_NONE)
+            continue;
+        const struct duplicate found = { e->at[i], c };
+        e->at[i] = c;
+        if (!found.first)
+            continue;
+        if (z->m->fill_left || z->m->fill_right)
+            return fail_duplicate_series(z, &found);
+        if (!z->duplicates && !(z->duplicates = eval_alloc(z->ev, n, sizeof *z->duplicates)))
+            return false;
+        if (!z->duplicates[i].first)
+            z->duplicates[i] = found;
     }
     return true;
 }
 
-/* Computes the labels of a result from those of the two matched series. */
+/* Returns whether the signature of ls has a label that the result may lose. Only then can the
+ * results of two entries have equal labels. */
+static bool signature_has_identity(const struct matching *z, struct labels ls)
+{
+    for (size_t i = 0; i < ls.n; i++)
+        if (label_is_metric_identity(ls.v[i].name) &&
+            label_is_projected(ls.v[i].name, &z->m->labels, z->m->on))
+            return true;
+    return false;
+}
+
+static bool index_column(void *arg, struct column *c)
+{
+    struct matching *z = arg;
+    struct entry *e = entry_get(z, c->labels, true);
+    if (!e || !(c = column_copy(z->ev, c, z->f->n)))
+        return false;
+
+    z->unique.armed |= !z->ev->delayed && signature_has_identity(z, c->labels);
+    if (e->first)
+        return add_to_entry(z, e, c);
+    e->first = c;
+    return true;
+}
+
+/* Returns whether a label of the "many" side appears in the result, unless it is replaced. */
+static bool result_keeps(const struct matching *z, struct str name)
+{
+    const struct promql_node *n = z->node;
+    if (label_is_metric_identity(name)) {
+        bool filters = promql_op_is_comparison(n->u.binary.op) || promql_op_is_trim(n->u.binary.op);
+        if (!filters || (n->u.binary.return_bool && !z->ev->delayed))
+            return false;
+    }
+    return z->m->card != CARD_ONE_TO_ONE ||
+           label_is_projected(name, &z->m->labels, true) == z->m->on;
+}
+
+/* Computes the labels of a result from those of the two matched series. The array is new. */
 static struct labels result_labels(struct matching *z, struct labels many, struct labels one)
 {
-    struct eval *ev = z->ev;
-    const struct promql_node *n = z->node;
-    struct labels ls = many;
-    bool keeps_name = promql_op_is_comparison(n->u.binary.op) || promql_op_is_trim(n->u.binary.op);
-    if (!keeps_name || (n->u.binary.return_bool && !ev->delayed))
-        ls = labels_without_name(ev, ls);
+    const struct str_list *include = &z->m->include;
+    struct label *v = arena_alloc_array(z->ev->a, many.n + include->n + 1, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < many.n; i++)
+        if (result_keeps(z, many.v[i].name) && !label_is_projected(many.v[i].name, include, true))
+            v[n++] = many.v[i];
 
-    if (z->m->card == CARD_ONE_TO_ONE) {
-        if (z->m->on) {
-            ls = labels_project(ev, ls, &z->m->labels, true);
-        } else {
-            for (size_t i = 0; i < z->m->labels.n; i++)
-                ls = labels_drop(ev, ls, z->m->labels.v[i]);
-        }
+    for (size_t i = 0; i < one.n && include->n; i++) {
+        if (!label_is_projected(one.v[i].name, include, true))
+            continue;
+        size_t at = n++;
+        for (; at > 0 && str_cmp(v[at - 1].name, one.v[i].name) > 0; at--)
+            v[at] = v[at - 1];
+        v[at] = one.v[i];
     }
-
-    for (size_t i = 0; i < z->m->include.n; i++)
-        ls = labels_set(ev, ls, z->m->include.v[i], labels_get(one, z->m->include.v[i]));
-    return ls;
+    return (struct labels){ v, n };
 }
 
 /* Records a match at step i and enforces M2. */
-static bool check_unique_result(struct matching *z, struct entry *e, size_t i, struct labels ls)
+static bool check_unique_result(struct matching *z, struct entry *e, size_t i)
 {
     if (z->m->card == CARD_ONE_TO_ONE) {
         if (e->matched[i])
@@ -143,19 +199,17 @@ static bool check_unique_result(struct matching *z, struct entry *e, size_t i, s
         return true;
     }
 
-    e->matched[i] = 1;
-    struct str key = labels_bytes_buf(&z->key, ls);
-    uint8_t *cells = map_get(&e->results, key);
-    if (!cells) {
-        if (!(cells = eval_alloc(z->ev, z->f->n, 1)))
+    if (!z->out_steps) {
+        struct label_entry *result = label_index_get(z->ev, &z->results, z->out->labels, e);
+        if (!result->value && !(result->value = eval_alloc(z->ev, z->f->n, 1)))
             return false;
-        map_put(&e->results, arena_str(z->ev->a, key), cells);
+        z->out_steps = result->value;
     }
 
-    if (cells[i])
+    if (z->out_steps[i])
         return eval_fail(z->ev,
                          "multiple matches for labels: grouping labels must ensure unique matches");
-    cells[i] = 1;
+    e->matched[i] = z->out_steps[i] = 1;
     return true;
 }
 
@@ -164,11 +218,12 @@ static struct point cell_of(const struct column *c, size_t i)
     return (struct point){ c->kind[i], c->v[i], c->kind[i] == CELL_HISTOGRAM ? c->h[i] : NULL };
 }
 
-/* Computes cell i of out and increments *cells if it holds a sample. *valid is false if the
+/* Computes cell i of z->out. *valid is false if the
  * operands are incompatible. */
 static bool combine(struct matching *z, size_t i, const struct point *many, const struct point *one,
-                    struct column *out, size_t *cells, bool *valid)
+                    bool *valid)
 {
+    struct column *out = z->out;
     const struct promql_node *n = z->node;
     const struct point *l = z->swapped ? one : many, *r = z->swapped ? many : one;
     struct point p;
@@ -185,7 +240,7 @@ static bool combine(struct matching *z, size_t i, const struct point *many, cons
             return true;
     }
 
-    ++*cells;
+    z->out_cells++;
     if (p.kind == CELL_HISTOGRAM)
         return column_set_histogram(z->ev, out, z->f->n, i, p.h);
     out->kind[i] = CELL_FLOAT;
@@ -193,153 +248,168 @@ static bool combine(struct matching *z, size_t i, const struct point *many, cons
     return true;
 }
 
-static bool keep_result(struct matching *z, struct column *out, struct labels ls)
-{
-    const struct promql_node *n = z->node;
-    out->labels = ls;
-    out->drop_name = n->u.binary.return_bool ? z->ev->delayed : false;
-    size_t cost = column_cost(out, z->f->n);
-    return eval_count(z->ev, cost) && vector_add(z->ev, &z->out, out);
-}
-
-/* Matches a column of the "many" side with its entry, which is NULL if the other side lacks the
- * signature. The partner can differ between steps. If that changes the result labels, a new result
- * column starts. */
-static bool match_column(struct matching *z, struct column *c, struct entry *e)
-{
-    size_t n = z->f->n, cells = 0;
-    bool fill = z->m->fill_right;
-    double fill_value = z->m->fill_right_value;
-    const struct point filled = { CELL_FLOAT, fill_value, NULL };
-    const struct column *partner = NULL;
-    struct column *out = NULL;
-    struct labels ls = { NULL, 0 };
-    bool open = false;
-
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] == CELL_NONE)
-            continue;
-        const struct column *one = e ? e->at[i] : NULL;
-        if (!one && !fill)
-            continue;
-        if (!one && !e && !(e = entry_get(z, c->labels, true)))
-            return false;
-
-        if (!open || one != partner) {
-            struct labels next = result_labels(z, c->labels, one ? one->labels : e->base);
-            if (open && !labels_eq(next, ls)) {
-                if (cells && !keep_result(z, out, ls))
-                    return false;
-                out = NULL;
-                cells = 0;
-            }
-            ls = next;
-            partner = one;
-            open = true;
-        }
-
-        if (!out && !(out = column_new(z->ev, n)))
-            return false;
-        struct point many = cell_of(c, i), other = one ? cell_of(one, i) : filled;
-        bool valid;
-        if (!combine(z, i, &many, &other, out, &cells, &valid))
-            return false;
-        if (valid && !check_unique_result(z, e, i, ls))
-            return false;
-    }
-
-    return !cells || keep_result(z, out, ls);
-}
-
-/* Combines the unmatched samples of the "one" side with the fill value of the "many" side. */
-static bool fill_unmatched(struct matching *z)
-{
-    const struct point filled = { CELL_FLOAT, z->m->fill_left_value, NULL };
-    for (size_t k = 0; k < z->entries_count; k++) {
-        struct entry *e = z->entries[k];
-        struct column *out = NULL;
-        size_t cells = 0;
-        struct labels ls = { NULL, 0 };
-        const struct column *last = NULL;
-        for (size_t i = 0; i < z->f->n; i++) {
-            const struct column *one = e->at[i];
-            if (!one || e->matched[i])
-                continue;
-
-            if (one != last) {
-                struct labels next = result_labels(z, e->base, one->labels);
-                if (last && !labels_eq(next, ls)) {
-                    if (cells && !keep_result(z, out, ls))
-                        return false;
-                    out = NULL;
-                    cells = 0;
-                }
-                ls = next;
-                last = one;
-            }
-
-            if (!out && !(out = column_new(z->ev, z->f->n)))
-                return false;
-            struct point other = cell_of(one, i);
-            bool valid;
-            if (!combine(z, i, &filled, &other, out, &cells, &valid))
-                return false;
-        }
-        if (cells && !keep_result(z, out, ls))
-            return false;
-    }
-    return true;
-}
-
-static void entries_deinit(struct matching *z)
-{
-    for (size_t k = 0; k < z->entries_count; k++)
-        map_deinit(&z->entries[k]->results);
-    map_deinit(&z->by_signature);
-    buf_deinit(&z->key);
-}
-
-static bool match_all(struct matching *z)
+/* Emits the result column if it has samples, and empties it. */
+static bool flush_result(struct matching *z)
 {
     struct eval *ev = z->ev;
-    z->many_any = any_cells(ev, &z->many, z->f->n);
-    z->entries = eval_alloc(ev, z->many.n + z->one.n, sizeof(struct entry *));
-    if (!z->many_any || !z->entries || !index_one_side(z))
-        return false;
+    struct column *out = z->out;
+    const size_t before = ev->samples, n = z->f->n;
+    bool ok = true;
+    if (z->out_cells > 0) {
+        out->drop_name = z->node->u.binary.return_bool && ev->delayed;
+        const size_t cost = out->h ? column_cost(out, n) : z->out_cells;
+        ok = eval_count(ev, cost) && uniqueness_check(ev, &z->unique, out, n) &&
+             z->emit(z->arg, out);
 
-    for (size_t k = 0; k < z->many.n; k++) {
-        if ((k & 255) == 0 && !eval_poll(ev))
+        /* What the consumer holds counts only once the operands have been released. */
+        z->samples += ev->samples - before;
+        eval_uncount(ev, before + cost);
+        column_clear(out, n);
+    }
+
+    z->out_cells = 0;
+    z->out_steps = NULL;
+    return ok;
+}
+
+/* Continues the result column if its labels stay the same with a new partner, or starts another. */
+static bool change_partner(struct matching *z, struct labels many, struct labels one, bool is_first)
+{
+    const struct labels labels = result_labels(z, many, one);
+    if (!is_first && labels_eq(labels, z->out->labels))
+        return true;
+    bool ok = flush_result(z);
+    z->out->labels = labels;
+    return ok;
+}
+
+/* Matches a column of the "many" side. The partner can differ between steps. */
+static bool match_column(struct matching *z, const struct column *c)
+{
+    const struct point filled = { CELL_FLOAT, z->m->fill_right_value, NULL };
+    for (size_t i = 0; z->duplicates && i < z->f->n; i++)
+        if (c->kind[i] != CELL_NONE && z->duplicates[i].first)
+            return fail_duplicate_series(z, &z->duplicates[i]);
+
+    struct entry *e = entry_get(z, c->labels, z->m->fill_right);
+    if (!e)
+        return !z->m->fill_right;
+
+    const struct column *partner = NULL;
+    bool is_first = true;
+    for (size_t i = 0; i < z->f->n; i++) {
+        if (c->kind[i] == CELL_NONE)
+            continue;
+        const struct column *one = partner_at(e, i);
+        if (!one && !z->m->fill_right)
+            continue;
+        if ((is_first || one != partner) &&
+            !change_partner(z, c->labels, one ? one->labels : e->base, is_first))
             return false;
-        struct column *c = z->many.v[k];
-        if (!match_column(z, c, entry_get(z, c->labels, false)))
+        partner = one;
+        is_first = false;
+
+        const struct point many = cell_of(c, i), other = one ? cell_of(one, i) : filled;
+        bool valid;
+        if (!combine(z, i, &many, &other, &valid) || (valid && !check_unique_result(z, e, i)))
             return false;
     }
-    return !z->m->fill_left || fill_unmatched(z);
+    return flush_result(z);
+}
+
+/* Combines the unmatched samples of an entry with the fill value of the "many" side. */
+static bool fill_unmatched(struct matching *z, const struct entry *e)
+{
+    const struct point filled = { CELL_FLOAT, z->m->fill_left_value, NULL };
+    const struct column *partner = NULL;
+    for (size_t i = 0; i < z->f->n; i++) {
+        const struct column *one = partner_at(e, i);
+        if (!one || e->matched[i])
+            continue;
+        if (one != partner && !change_partner(z, e->base, one->labels, partner == NULL))
+            return false;
+        partner = one;
+
+        const struct point other = cell_of(one, i);
+        bool valid;
+        if (!combine(z, i, &filled, &other, &valid))
+            return false;
+    }
+    return flush_result(z);
+}
+
+/* Postpones an execution error, because Prometheus reports an error of the left operand first, then
+ * one of the right operand, and only then one of the operation. Returns false for other errors,
+ * which end the query at once. */
+static bool postpone_error(struct matching *z)
+{
+    z->failed = true;
+    z->error = *z->ev->err;
+    return z->error.code == ERR_INVALID;
+}
+
+static bool match_or_postpone(void *arg, struct column *c)
+{
+    struct matching *z = arg;
+    return z->failed || match_column(z, c) || postpone_error(z);
+}
+
+static bool evaluate_operands(struct matching *z)
+{
+    struct eval *ev = z->ev;
+    const struct promql_node *l = z->node->u.binary.l, *r = z->node->u.binary.r;
+    if (z->swapped)
+        return eval_vector(ev, z->f, l, index_column, z) &&
+               eval_streaming(ev, z->f, r, match_or_postpone, z);
+
+    /* The annotations of the right operand are added last, since the last position of a repeated
+     * message is the one that is reported. */
+    const struct query_annotations earlier = ev->annotations;
+    const size_t before = ev->samples;
+    ev->annotations = (struct query_annotations){ 0 };
+    bool ok = eval_vector(ev, z->f, r, index_column, z) || postpone_error(z);
+    struct query_annotations of_right = ev->annotations;
+    ev->annotations = earlier;
+
+    /* For the sample limit, the right operand also counts as if it had been evaluated last. */
+    const size_t right_samples = ev->samples - before;
+    eval_uncount(ev, before);
+    ok = ok && eval_streaming(ev, z->f, l, match_or_postpone, z) && eval_count(ev, right_samples);
+    annotations_merge(ev, &of_right);
+    map_deinit(&of_right.by_key);
+    return ok;
 }
 
 bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                    column_emit *emit, void *arg)
 {
-    struct matching z = { .ev = ev, .f = f, .node = n, .m = &n->u.binary.matching };
-    z.swapped = z.m->card == CARD_ONE_TO_MANY;
-    size_t before = ev->samples;
-    struct vector l = { 0 }, r = { 0 };
-    if (!eval_collect(ev, f, n->u.binary.l, &l) || !eval_collect(ev, f, n->u.binary.r, &r))
-        return false;
+    const struct promql_matching *m = &n->u.binary.matching;
+    struct matching z = { .ev = ev,
+                          .f = f,
+                          .node = n,
+                          .m = m,
+                          .swapped = m->card == CARD_ONE_TO_MANY,
+                          .unique.armed = !ev->delayed && (m->fill_left || m->fill_right),
+                          .out = column_new(ev, f->n),
+                          .emit = emit,
+                          .arg = arg };
+    const size_t before = ev->samples;
 
-    bool fills = z.m->fill_left || z.m->fill_right;
-    if ((l.n == 0 && r.n == 0) || (!fills && (l.n == 0 || r.n == 0))) {
-        eval_uncount(ev, before);
-        return true;
+    bool ok = z.out && evaluate_operands(&z);
+    if (ok && z.failed) {
+        *ev->err = z.error;
+        ok = false;
     }
+    for (size_t k = 0; ok && m->fill_left && k < z.entries_count; k++)
+        ok = fill_unmatched(&z, z.entries[k]);
 
-    z.many = z.swapped ? r : l;
-    z.one = z.swapped ? l : r;
-    size_t held = ev->samples;
-    bool ok = match_all(&z) && (ev->delayed || vector_merge(ev, f->n, &z.out));
-    entries_deinit(&z);
-    eval_uncount(ev, before + (ev->samples - held));
-    return ok && emit_vector(ev, f->n, &z.out, emit, arg);
+    eval_uncount(ev, before);
+    ok = ok && eval_count(ev, z.samples);
+    map_deinit(&z.by_signature);
+    label_index_deinit(&z.results);
+    uniqueness_deinit(&z.unique);
+    buf_deinit(&z.key);
+    return ok;
 }
 
 /* ---- and, or, unless ---- */

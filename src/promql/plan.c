@@ -42,6 +42,7 @@ static bool duration_value(struct eval *ev, const struct promql_node *n, double 
         *v = (double)run->step_ms / 1000;
         return true;
     case DUR_RANGE:
+        ev->depends_on_range = true;
         *v = (double)(run->end_ms - run->start_ms) / 1000;
         return true;
     case DUR_MIN:
@@ -152,6 +153,7 @@ static bool copy_call(struct eval *ev, struct promql_node *n, struct plan_contex
             return false;
     }
     n->u.call.args = args;
+    ev->depends_on_range |= n->u.call.fn->scalar == fn_query_constant;
 
     /* timestamp() and start_timestamp() of a selector are computed by the selector itself. */
     if ((call_is(n, "timestamp") || call_is(n, "start_timestamp")) && n->u.call.args_count == 1) {
@@ -203,6 +205,8 @@ static struct promql_node *copy_node(struct eval *ev, const struct promql_node *
         break;
     case NODE_BINARY:
         ok = copy_into(ev, &n->u.binary.l, context) && copy_into(ev, &n->u.binary.r, context);
+        if (ok && !ev->run->unoptimized)
+            narrow_operands(ev, n);
         break;
     case NODE_CALL:
         ok = copy_call(ev, n, context);
@@ -338,6 +342,32 @@ struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
 }
 
 /* ---- Time ranges ---- */
+
+bool plan_steps_are_independent(const struct promql_node *n)
+{
+    /* A step-invariant vector is evaluated at the first step, an aggregation validates its
+     * parameter over all steps together, and info() selects series by the labels of all steps. */
+    if ((n->invariant && n->type != PROMQL_SCALAR) || call_is(n, "info") ||
+        (n->kind == NODE_AGGREGATE && n->u.aggregate.param &&
+         promql_unparen(n->u.aggregate.param)->kind != NODE_NUMBER &&
+         promql_unparen(n->u.aggregate.param)->kind != NODE_STRING))
+        return false;
+
+    for (size_t i = 0; promql_child(n, i); i++)
+        if (!plan_steps_are_independent(promql_child(n, i)))
+            return false;
+    return true;
+}
+
+int64_t plan_longest_range(const struct promql_node *n)
+{
+    int64_t longest = 0;
+    for (size_t i = 0; promql_child(n, i); i++) {
+        const int64_t range = plan_longest_range(promql_child(n, i));
+        longest = range > longest ? range : longest;
+    }
+    return n->kind == NODE_MATRIX || n->kind == NODE_SUBQUERY ? longest + range_length(n) : longest;
+}
 
 void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n,
                     struct frame *out)

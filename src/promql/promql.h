@@ -7,8 +7,8 @@
  *
  * The engine evaluates one series at a time over all steps of the query. A selector reads the
  * samples of a series into arrays, range functions slide a window over them, and aggregations
- * consume each series as it arrives. An instant query is evaluated as a range with one step. The
- * memory of a query belongs to the arena of its result.
+ * consume each series as it arrives. An instant query is evaluated as a range with one step. A
+ * long range over short-lived series is evaluated in time slices.
  *
  * The length and depth of an expression are limited, as are the samples and bytes that a query may
  * hold. The engine does not enforce a timeout itself. The caller sets the `stop` flag, which the
@@ -127,6 +127,8 @@ MUST_CHECK bool promql_budget_reserve(struct promql_budget *b, size_t *reserved,
 /* Releases all but `kept` bytes of the reservation. */
 void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept);
 
+struct result_cache;
+
 /* The parameters of one query. */
 struct promql_run {
     struct storage *storage;
@@ -142,6 +144,15 @@ struct promql_run {
     struct promql_budget *budget; /* Optional. Must outlive the result. */
     unsigned features;
     const _Atomic int *stop; /* Optional. Holds an enum promql_stop. */
+
+    /* Optional (result_cache.h). The statistics then cover only the steps that were evaluated. */
+    struct result_cache *cache;
+
+    /* These fields let tests compare the optimizations with plain evaluation. The first disables
+     * time slices, the narrowing of operands and the cache. The second, if it is not 0, replaces
+     * the size at which a time slice is split, and permits slices of only two steps. */
+    bool unoptimized;
+    size_t slice_bytes;
 };
 
 struct promql_series {
@@ -152,12 +163,14 @@ struct promql_series {
     const int64_t *ht; /* Timestamps of the hn histograms in h. */
     const struct float_histogram *const *h;
     size_t hn;
+    bool drop_name; /* Used within the engine. It is false in a result. */
 };
 
 /* Query statistics. Fields that end in _s are durations in seconds. */
 struct promql_stats {
     double eval_s, sort_s, prepare_s, inner_s;
     uint64_t samples_total, samples_peak, samples_read;
+    size_t memory_peak_bytes;
 
     /* Samples read at each of the steps_count steps, or NULL without PROMQL_PER_STEP_STATS. */
     uint64_t *per_step;

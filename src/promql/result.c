@@ -1,11 +1,5 @@
-/* Converts the columns of the root expression into the series of the result.
- *
- * Conversion removes the names that were marked for removal, copies the labels out of the querier,
- * packs the samples, and merges series with equal labels (invariant E2 in eval_int.h). Each column
- * is discarded after conversion, so a sparse result needs memory only for its samples, regardless
- * of the number of steps.
- *
- * A matrix is sorted by labels. An instant vector stays in evaluation order. */
+/* Computes the result of the root expression. A matrix is sorted by labels. An instant vector stays
+ * in evaluation order. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
@@ -17,10 +11,6 @@ struct result_builder {
     const struct frame *f;
     struct promql_result *r;
     size_t capacity;
-    int64_t *times;  /* All step times, shared by series without gaps. */
-    bool distinct;   /* The root cannot emit equal label sets. */
-    struct map seen; /* The label sets of an instant query so far. */
-    struct buf key;
 };
 
 static struct promql_series *series_add(struct result_builder *z)
@@ -30,146 +20,15 @@ static struct promql_series *series_add(struct result_builder *z)
     return r->series ? &r->series[r->n++] : NULL;
 }
 
-/* Copies the non-empty cells of c into s, whose sample counts are already set. */
-static bool pack_with_gaps(struct result_builder *z, const struct column *c,
-                           struct promql_series *s)
-{
-    size_t n = z->f->n;
-    int64_t *t = eval_alloc(z->ev, s->n + s->hn, sizeof *t);
-    double *v = eval_alloc(z->ev, s->n, sizeof *v);
-    const struct float_histogram **h = eval_alloc(z->ev, s->hn, sizeof *h);
-    if (!t || !v || !h)
-        return false;
-
-    s->t = t;
-    s->v = v;
-    s->ht = t + s->n;
-    s->h = h;
-    for (size_t i = 0, a = 0, b = 0; i < n; i++) {
-        if (c->kind[i] == CELL_FLOAT) {
-            t[a] = z->times[i];
-            v[a++] = c->v[i];
-        } else if (c->kind[i] == CELL_HISTOGRAM) {
-            t[s->n + b] = z->times[i];
-            h[b++] = c->h[i];
-        }
-    }
-    return true;
-}
-
-/* Appends one column of the root to the result. */
-static bool finish_column(void *arg, struct column *c)
-{
-    struct result_builder *z = arg;
-    struct eval *ev = z->ev;
-    size_t n = z->f->n, floats = 0, histograms = 0;
-    if (c->drop_name)
-        c->labels = labels_without_name(ev, c->labels);
-
-    if (!z->distinct && !ev->run->is_range) {
-        labels_bytes_buf(&z->key, c->labels);
-        if (map_get(&z->seen, buf_view(&z->key)))
-            return eval_collision(ev);
-        map_put(&z->seen, arena_str(ev->a, buf_view(&z->key)), z);
-    }
-
-    for (size_t i = 0; i < n; i++) {
-        floats += c->kind[i] == CELL_FLOAT;
-        histograms += c->kind[i] == CELL_HISTOGRAM;
-    }
-    if (floats + histograms == 0)
-        return true;
-
-    struct promql_series *s = series_add(z);
-    if (!s)
-        return false;
-    *s = (struct promql_series){ .labels = labels_copy(ev->a, c->labels),
-                                 .n = floats,
-                                 .hn = histograms };
-
-    if (floats < n)
-        return pack_with_gaps(z, c, s);
-    double *v = eval_alloc(ev, n, sizeof *v);
-    if (!v)
-        return false;
-    memcpy(v, c->v, n * sizeof *v);
-    s->t = z->times;
-    s->v = v;
-    return true;
-}
-
 static int series_order(const void *a, const void *b)
 {
     const struct promql_series *x = a, *y = b;
     return labels_cmp_prometheus(x->labels, y->labels);
 }
 
-/* Merges y into x in time order. Fails if both have a sample at the same timestamp. */
-static bool merge_series(struct result_builder *z, struct promql_series *x,
-                         const struct promql_series *y)
+static void sort_series(struct promql_result *r)
 {
-    struct eval *ev = z->ev;
-    size_t n = x->n + y->n, hn = x->hn + y->hn, a = 0, b = 0;
-    int64_t *t = eval_alloc(ev, n + hn, sizeof *t);
-    double *v = eval_alloc(ev, n, sizeof *v);
-    const struct float_histogram **h = eval_alloc(ev, hn, sizeof *h);
-    if (!t || !v || !h)
-        return false;
-
-    for (size_t i = 0; i < n; i++) {
-        bool first = b == y->n || (a < x->n && x->t[a] < y->t[b]);
-        t[i] = first ? x->t[a] : y->t[b];
-        v[i] = first ? x->v[a] : y->v[b];
-        *(first ? &a : &b) += 1;
-    }
-
-    a = b = 0;
-    for (size_t i = 0; i < hn; i++) {
-        bool first = b == y->hn || (a < x->hn && x->ht[a] < y->ht[b]);
-        t[n + i] = first ? x->ht[a] : y->ht[b];
-        h[i] = first ? x->h[a] : y->h[b];
-        *(first ? &a : &b) += 1;
-    }
-
-    *x = (struct promql_series){
-        .labels = x->labels, .t = t, .v = v, .n = n, .ht = t + n, .h = h, .hn = hn
-    };
-
-    for (size_t i = 1; i < n; i++)
-        if (t[i] == t[i - 1])
-            return eval_collision(ev);
-    for (size_t i = 0, k = 0; i < hn; i++) {
-        while (k < n && t[k] < t[n + i])
-            k++;
-        if ((i && t[n + i] == t[n + i - 1]) || (k < n && t[k] == t[n + i]))
-            return eval_collision(ev);
-    }
-    return true;
-}
-
-static bool sort_and_merge(struct result_builder *z)
-{
-    struct promql_result *r = z->r;
-    size_t kept = 0;
     mem_sort(r->series, r->n, sizeof *r->series, series_order);
-    for (size_t i = 0; i < r->n && !z->distinct; i++) {
-        if (kept && labels_eq(r->series[kept - 1].labels, r->series[i].labels)) {
-            if (!merge_series(z, &r->series[kept - 1], &r->series[i]))
-                return false;
-        } else {
-            r->series[kept++] = r->series[i];
-        }
-    }
-    r->n = z->distinct ? r->n : kept;
-    return true;
-}
-
-static bool finish_start(struct result_builder *z)
-{
-    z->times = eval_alloc(z->ev, z->f->n, sizeof *z->times);
-    for (size_t i = 0; z->times && i < z->f->n; i++)
-        z->times[i] = frame_time(z->f, i);
-    return z->times != NULL;
 }
 
 /* The state for returning the raw samples of a range selector or subquery. */
@@ -245,35 +104,82 @@ static bool add_raw_series(void *arg, const struct range_series *s)
     return eval_count(ev, out.n + out.hn);
 }
 
-static bool run_matrix(struct result_builder *z, const struct promql_node *n)
+/* Merges the series of subquery n that became equal when their names were removed. */
+static bool merge_subquery_series(struct result_builder *z, const struct promql_node *n)
 {
-    int64_t r = modified_time(z->f, range_modifiers(n), 0);
-    struct raw_range raw = { z, n, r - range_length(n), r };
-    return range_each(z->ev, z->f, n, add_raw_series, &raw) && sort_and_merge(z);
+    struct frame sub;
+    struct packer p;
+    subquery_frame(z->ev, z->f, n, &sub);
+    eval_uncount(z->ev, 0);
+
+    bool ok = packer_init(&p, z->ev, &sub);
+    for (size_t i = 0; i < z->r->n && ok; i++)
+        ok = packer_add_series(&p, &z->r->series[i], sub.n);
+    ok = ok && packer_finish(&p, &z->r->series, &z->r->n);
+    packer_deinit(&p);
+    return ok;
 }
 
-static bool run_scalar(struct result_builder *z, const struct promql_node *root)
+static bool run_matrix(struct result_builder *z, const struct promql_node *n)
 {
-    struct eval *ev = z->ev;
-    struct column *c = column_new(ev, z->f->n);
-    if (!c || !eval_scalar(ev, z->f, root, c->v))
+    int64_t end = modified_time(z->f, range_modifiers(n), 0);
+    struct raw_range raw = { z, n, end - range_length(n), end };
+    if (!range_each(z->ev, z->f, n, add_raw_series, &raw))
         return false;
-    z->r->scalar = c->v[0];
 
-    if (!ev->run->is_range)
+    sort_series(z->r);
+    return n->kind == NODE_MATRIX || !z->ev->delayed || merge_subquery_series(z, n);
+}
+
+static bool pack_scalar(struct eval *ev, const struct promql_node *root, struct packer *p,
+                        struct promql_result *r)
+{
+    struct column *c = column_new(ev, p->frame->n);
+    if (!c || !eval_scalar(ev, p->frame, root, c->v))
+        return false;
+    r->scalar = c->v[0];
+    memset(c->kind, CELL_FLOAT, p->frame->n);
+    return !ev->run->is_range ||
+           (packer_add(p, c, 0, p->frame->n) && packer_finish(p, &r->series, &r->n));
+}
+
+/* Returns whether the evaluator of n never emits two columns with equal labels. */
+static bool emits_distinct_labels(const struct eval *ev, const struct promql_node *n,
+                                  const struct frame *f)
+{
+    if (n->kind == NODE_SELECTOR)
         return true;
-    memset(c->kind, CELL_FLOAT, z->f->n);
-    return finish_start(z) && finish_column(z, c);
+    if (n->kind == NODE_AGGREGATE)
+        return !ev->delayed && !promql_aggregation_selects(n->u.aggregate.op);
+
+    /* Vector matching enforces E2, which is sufficient if there is only one step. */
+    return n->kind == NODE_BINARY && !ev->delayed && f->n == 1 &&
+           !promql_op_is_set(n->u.binary.op) && n->u.binary.l->type == PROMQL_VECTOR &&
+           n->u.binary.r->type == PROMQL_VECTOR;
+}
+
+static bool pack_vector(struct eval *ev, const struct promql_node *root, struct packer *p,
+                        struct promql_result *r)
+{
+    const struct str key = result_cache_key(ev, root, p->frame);
+    size_t reused = 0;
+    p->distinct = emits_distinct_labels(ev, promql_unparen(root), p->frame);
+    if ((key.n && !result_cache_load(ev, key, root, p, &reused)) ||
+        (reused < p->frame->n && !eval_packed(ev, root, p, reused)) ||
+        !packer_finish(p, &r->series, &r->n))
+        return false;
+
+    if (ev->run->is_range)
+        sort_series(r);
+    if (key.n && reused < p->frame->n)
+        result_cache_store(ev, key, p->frame, r);
+    return true;
 }
 
 bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *f,
                     struct promql_result *r)
 {
     const struct promql_node *n = promql_unparen(root);
-    struct result_builder z = { .ev = ev, .f = f, .r = r };
-    bool makes_groups = n->kind == NODE_AGGREGATE && !promql_aggregation_selects(n->u.aggregate.op);
-    z.distinct = n->kind == NODE_SELECTOR || (makes_groups && !ev->delayed);
-
     r->type = ev->run->is_range ? PROMQL_MATRIX : root->type;
     r->t = ev->run->start_ms;
 
@@ -282,13 +188,12 @@ bool result_of_root(struct eval *ev, const struct promql_node *root, const struc
         return true;
     }
     if (root->type == PROMQL_MATRIX)
-        return run_matrix(&z, n);
-    if (root->type == PROMQL_SCALAR)
-        return run_scalar(&z, root);
+        return run_matrix(&(struct result_builder){ .ev = ev, .f = f, .r = r }, n);
 
-    bool ok = finish_start(&z) && eval_streaming(ev, f, root, finish_column, &z) &&
-              (!ev->run->is_range || sort_and_merge(&z));
-    map_deinit(&z.seen);
-    buf_deinit(&z.key);
+    struct packer p;
+    bool ok = packer_init(&p, ev, f);
+    p.is_result = true;
+    ok = ok && (root->type == PROMQL_SCALAR ? pack_scalar : pack_vector)(ev, root, &p, r);
+    packer_deinit(&p);
     return ok;
 }

@@ -20,6 +20,8 @@ struct candidate {
 struct k_group {
     struct candidate *heap;
     size_t n;
+    bool is_full; /* A candidate was left out, and best_left_out is set. */
+    struct candidate best_left_out;
 };
 
 struct selection_state {
@@ -77,10 +79,18 @@ static void heap_offer(const struct selection_state *z, struct k_group *g, size_
             g->heap[(i - 1) / 2] = t;
             i = (i - 1) / 2;
         }
-    } else if (ranks_before(z, &c, &g->heap[0])) {
+        return;
+    }
+
+    struct candidate left_out = c;
+    if (ranks_before(z, &c, &g->heap[0])) {
+        left_out = g->heap[0];
         g->heap[0] = c;
         heap_down(z, g->heap, g->n, 0);
     }
+    if (!g->is_full || ranks_before(z, &left_out, &g->best_left_out))
+        g->best_left_out = left_out;
+    g->is_full = true;
 }
 
 /* Assigns a group index to each input series. */
@@ -89,26 +99,24 @@ static bool form_groups(struct selection_state *z)
     struct eval *ev = z->ev;
     const struct promql_node *n = z->node;
     struct map seen = { 0 };
-    bool all = !n->u.aggregate.without && n->u.aggregate.grouping.n == 0;
+    struct buf key = { 0 };
     z->group_of_series = eval_alloc(ev, z->in.n, sizeof *z->group_of_series);
     if (!z->group_of_series)
         return false;
 
     for (size_t s = 0; s < z->in.n; s++) {
-        struct labels ls = { NULL, 0 };
-        if (!all)
-            ls = labels_project(ev, z->in.v[s]->labels, &n->u.aggregate.grouping,
-                                !n->u.aggregate.without);
-        struct str key = labels_bytes(ev, ls);
-        uintptr_t g = (uintptr_t)map_get(&seen, key);
+        labels_project_bytes(&key, z->in.v[s]->labels, &n->u.aggregate.grouping,
+                             !n->u.aggregate.without);
+        uintptr_t g = (uintptr_t)map_get(&seen, buf_view(&key));
         if (!g) {
             g = ++z->groups_count;
-            map_put(&seen, key, (void *)g);
+            map_put(&seen, arena_str(ev->a, buf_view(&key)), (void *)g);
         }
         z->group_of_series[s] = g - 1;
     }
 
     map_deinit(&seen);
+    buf_deinit(&key);
     z->groups = eval_alloc(ev, z->groups_count, sizeof *z->groups);
     return z->groups != NULL;
 }
@@ -153,8 +161,10 @@ static int chosen_order(const void *a, const void *b, void *arg)
 static void choose_step(struct selection_state *z, size_t i, size_t k, bool limit, bool *ignored,
                         uint8_t **marks, size_t *order, size_t *order_count)
 {
-    for (size_t g = 0; g < z->groups_count; g++)
+    for (size_t g = 0; g < z->groups_count; g++) {
         z->groups[g].n = 0;
+        z->groups[g].is_full = false;
+    }
     for (size_t s = 0; s < z->in.n; s++) {
         const struct column *c = z->in.v[s];
         struct k_group *g = &z->groups[z->group_of_series[s]];
@@ -163,6 +173,8 @@ static void choose_step(struct selection_state *z, size_t i, size_t k, bool limi
         if (limit) {
             if (g->n < k)
                 g->heap[g->n++] = (struct candidate){ 0, s };
+            else
+                z->ev->depends_on_order = true;
         } else if (c->kind[i] == CELL_HISTOGRAM) {
             *ignored = true;
         } else {
@@ -172,6 +184,8 @@ static void choose_step(struct selection_state *z, size_t i, size_t k, bool limi
 
     for (size_t g = 0; g < z->groups_count; g++) {
         struct k_group *grp = &z->groups[g];
+        if (grp->is_full && (grp->best_left_out.v == grp->heap[0].v || isnan(grp->heap[0].v)))
+            z->ev->depends_on_order = true;
         if (order && !limit)
             qsort_r(grp->heap, grp->n, sizeof *grp->heap, chosen_order, z);
         for (size_t x = 0; x < grp->n; x++) {

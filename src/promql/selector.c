@@ -256,7 +256,8 @@ bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_n
         ev->samples_total += cells;
         for (size_t i = 0; ev->per_step && f == ev->query_frame && i < f->n; i++)
             ev->per_step[i] += r.out->kind[i] != CELL_NONE;
-        ok = eval_count(ev, r.out->h ? column_cost(r.out, f->n) : cells) && emit(arg, r.out);
+        ok = eval_count(ev, r.out->h ? column_cost(r.out, f->n) : cells) &&
+             slice_count_column(ev, f, r.out) && emit(arg, r.out);
     }
 
     columns_deinit(&r.columns);

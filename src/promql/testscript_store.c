@@ -212,7 +212,7 @@ static bool store_querier(struct storage *base, struct arena *a, int64_t mint, i
 {
     (void)err;
     struct script_querier *q = ARENA_NEW(a, struct script_querier);
-    q->base = (struct querier){ &q_ops, a, mint, maxt };
+    q->base = (struct querier){ .ops = &q_ops, .arena = a, .mint = mint, .maxt = maxt };
     q->st = container_of(base, struct script_store, base);
     *out = &q->base;
     return true;

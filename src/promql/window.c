@@ -127,42 +127,38 @@ static bool visit_subquery_series(struct eval *ev, const struct frame *f,
                                   const struct promql_node *n, range_visit *visit, void *arg)
 {
     struct frame sub;
-    struct vector vec = { 0 };
     subquery_frame(ev, f, n, &sub);
     if (sub.n > ev->samples_max)
         return eval_count(ev, sub.n);
 
+    struct packer packer;
+    struct promql_series *series;
+    size_t count;
     uint64_t samples_read = ev->samples_total;
-    if (!eval_collect(ev, &sub, n->u.subquery.expr, &vec) || !vector_merge(ev, sub.n, &vec))
-        return false;
+    bool ok = packer_init(&packer, ev, &sub) && eval_packed(ev, n->u.subquery.expr, &packer, 0) &&
+              packer_finish(&packer, &series, &count);
+    packer_deinit(&packer);
 
     /* Only the samples that the outer windows read are counted. */
     ev->samples_total = samples_read;
 
-    struct columns c = { 0 };
-    bool ok = true;
-    for (size_t k = 0; k < vec.n && ok; k++) {
-        const struct column *col = vec.v[k];
-        columns_reset(&c);
-        for (size_t i = 0; i < sub.n; i++) {
-            if (col->kind[i] == CELL_FLOAT)
-                columns_push(&c, frame_time(&sub, i), col->v[i]);
-            else if (col->kind[i] == CELL_HISTOGRAM)
-                columns_push_histogram(&c, frame_time(&sub, i), clear_reset_hint(ev, col->h[i]));
-        }
+    for (size_t k = 0; ok && k < count; k++) {
+        const struct promql_series *s = &series[k];
+        struct float_histogram **h =
+            s->hn ? arena_alloc_array(ev->a, s->hn, sizeof(struct float_histogram *)) : NULL;
+        for (size_t i = 0; i < s->hn; i++)
+            h[i] = clear_reset_hint(ev, s->h[i]);
 
-        const struct range_series rs = { .labels = col->labels,
-                                         .drop_name = col->drop_name,
-                                         .t = c.t,
-                                         .v = c.v,
-                                         .n = c.n,
-                                         .ht = c.ht,
-                                         .h = c.h,
-                                         .hn = c.hn };
+        const struct range_series rs = { .labels = s->labels,
+                                         .drop_name = s->drop_name,
+                                         .t = s->t,
+                                         .v = s->v,
+                                         .n = s->n,
+                                         .ht = s->ht,
+                                         .h = h,
+                                         .hn = s->hn };
         ok = eval_poll(ev) && visit(arg, &rs);
     }
-
-    columns_deinit(&c);
     return ok;
 }
 
@@ -336,7 +332,8 @@ static bool call_series(void *arg, const struct range_series *s)
     c->out->drop_name = s->drop_name;
     if (!c->fn->keeps_name)
         column_drop_name(ev, c->out);
-    return uniqueness_check(ev, &c->unique, c->out, n) && c->emit(c->emit_arg, c->out);
+    return slice_count_column(ev, c->frame, c->out) &&
+           uniqueness_check(ev, &c->unique, c->out, n) && c->emit(c->emit_arg, c->out);
 }
 
 bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,

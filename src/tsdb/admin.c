@@ -73,6 +73,7 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
         ok = ok && head_delete(&db->head, &sets[s], mint, maxt, err);
     }
 
+    change_log_record(&db->head.changes, mint);
     block_list_release(&l);
     mutex_unlock(&db->work);
 

@@ -264,6 +264,8 @@ static bool reload_blocks(struct tsdb *db, bool *quarantined, struct err *err)
     db->blocks = fresh;
     db->blocks_count = n;
     mutex_unlock(&db->blocks_lock);
+    if (n != old.n || (n > 0 && memcmp(fresh, old.v, n * sizeof(struct block *)) != 0))
+        change_log_record(&db->head.changes, INT64_MIN);
     gauge_set(&db->stats.blocks, (double)n);
     gauge_set(&db->stats.blocks_bytes, (double)bytes);
 
@@ -658,7 +660,12 @@ static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int6
     (void)err;
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct tsdb_querier *q = ARENA_NEW(a, struct tsdb_querier);
-    q->base = (struct querier){ .ops = &tsdb_querier_ops, .arena = a, .mint = mint, .maxt = maxt };
+    q->base = (struct querier){ .ops = &tsdb_querier_ops,
+                                .arena = a,
+                                .mint = mint,
+                                .maxt = maxt,
+                                .changes = &db->head.changes,
+                                .version = change_log_version(&db->head.changes) };
 
     /* This must come before tsdb_blocks() (D2). */
     q->head = head_querier(&db->head, a, mint, maxt);

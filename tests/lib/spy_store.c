@@ -350,7 +350,7 @@ static bool spy_querier(struct storage *st, struct arena *a, int64_t mint, int64
     if (!works("querier", err))
         return false;
     struct spy_querier *q = MEM_NEW(struct spy_querier);
-    q->base = (struct querier){ &ops, a, mint, maxt };
+    q->base = (struct querier){ .ops = &ops, .arena = a, .mint = mint, .maxt = maxt };
     *out = &q->base;
     return storage_querier(spy.inner, a, mint, maxt, &q->inner, err);
 }

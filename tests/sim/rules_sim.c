@@ -10,11 +10,14 @@
  *
  * - fails: Either both queries fail or neither does.
  * - same: After the evaluation, the rule's series equal the reference result bit for bit, and all
- *   its other series are stale. */
+ *   its other series are stale.
+ * - range: A few range queries are repeated on every turn over a moving range, as by a dashboard.
+ *   With the result cache, tiny time slices and narrowed joins, they give the reference result. */
 #include "base/log.h"
 #include "base/mem.h"
 #include "lib/memfs.h"
 #include "lib/seeds.h"
+#include "promql/result_cache.h"
 #include "rules/rules.h"
 #include "tsdb/tsdb.h"
 
@@ -22,7 +25,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { SERIES = 12, RULES = 8, SELECTORS = 3, TURNS = 80 };
+enum { SERIES = 12, RULES = 8, SELECTORS = 3, TURNS = 80, PANELS = 3 };
 #define SECOND   INT64_C(1000)
 #define INTERVAL (10 * SECOND)
 #define LOOKBACK (40 * SECOND)
@@ -50,6 +53,8 @@ struct sim {
     struct rule_spec rules[RULES];
     struct promql_expr *queries[RULES], *results[RULES];
     struct answer expected[RULES];
+    struct promql_expr *panels[PANELS];
+    struct result_cache *cache;
     int64_t now;
     uint64_t selections;
     bool failed;
@@ -126,7 +131,7 @@ static bool plain_querier(struct storage *st, struct arena *a, int64_t mint, int
 {
     static const struct querier_ops ops = { .select = plain_select, .close = plain_close };
     struct plain_querier *q = ARENA_NEW(a, struct plain_querier);
-    *q = (struct plain_querier){ .base = { &ops, a, mint, maxt },
+    *q = (struct plain_querier){ .base = { .ops = &ops, .arena = a, .mint = mint, .maxt = maxt },
                                  .sim = container_of(st, struct sim, plain) };
     *out = &q->base;
     return storage_querier(tsdb_storage(q->sim->db), a, INT64_MIN, INT64_MAX, &q->inner, err);
@@ -143,10 +148,14 @@ static void write_result(struct buf *out, struct promql_result *r)
             if (!str_eq(x->labels.v[k].name, STR("__name__")))
                 buf_printf(&line, "%.*s=%.*s ", STR_ARG(x->labels.v[k].name),
                            STR_ARG(x->labels.v[k].value));
-        if (x->hn)
-            promql_write_histogram(&line, x->h[0]);
-        else
-            promql_write_value(&line, x->v[0]);
+        for (size_t k = 0; k < x->hn; k++) {
+            buf_printf(&line, " %lld:", (long long)x->ht[k]);
+            promql_write_histogram(&line, x->h[k]);
+        }
+        for (size_t k = 0; k < x->n; k++) {
+            buf_printf(&line, " %lld:", (long long)x->t[k]);
+            promql_write_value(&line, x->v[k]);
+        }
         lines[i] = arena_str_take(&r->arena, &line);
     }
     str_sort(lines, r->n);
@@ -163,20 +172,28 @@ static struct promql_expr *parse_plainly(struct sim *s, struct str query)
     return e;
 }
 
+static void ask(const struct promql_expr *e, const struct promql_run *run, struct answer *out)
+{
+    struct promql_result *r;
+    struct err err = { 0 };
+    buf_reset(&out->text);
+    out->ok = promql_run(e, run, &r, &err);
+    if (out->ok)
+        write_result(&out->text, r);
+    for (size_t i = 0; out->ok && run->is_range && i < r->warnings.n; i++)
+        buf_c(&out->text, i == 0 ? "  with warnings\n" : "");
+    promql_result_free(r);
+}
+
 static void ask_plainly(struct sim *s, const struct promql_expr *e, int64_t t, struct answer *out)
 {
     const struct promql_run run = { .storage = &s->plain,
                                     .start_ms = t,
                                     .end_ms = t,
                                     .lookback_ms = LOOKBACK,
-                                    .features = FEATURES };
-    struct promql_result *r;
-    struct err err = { 0 };
-    buf_reset(&out->text);
-    out->ok = promql_run(e, &run, &r, &err);
-    if (out->ok)
-        write_result(&out->text, r);
-    promql_result_free(r);
+                                    .features = FEATURES,
+                                    .unoptimized = true };
+    ask(e, &run, out);
 }
 
 /* ---- Rules, built from few selectors and offsets so that they often share reads ---- */
@@ -234,6 +251,14 @@ static void write_expr(struct sim *s, struct buf *b, int depth)
                         "histogram_count", "-", "absent", "info"));
         write_expr(s, b, depth - 1);
         buf_c(b, ")");
+    } else if (kind == 6) {
+        buf_c(b, "(");
+        write_expr(s, b, depth - 1);
+        buf_printf(b, ") %s (%s)",
+                   PICK(s, "* on (instance) group_left (zone)", "> on (instance, job)",
+                        "and on (instance)", "unless on (instance)", "+ on (job) group_left ()"),
+                   PICK(s, "topk by (instance) (1, max by (instance, zone) (target_info))",
+                        "count by (instance) (y)", "target_info", "max by (instance, job) (y)"));
     } else {
         buf_c(b, "(");
         write_expr(s, b, depth - 1);
@@ -304,6 +329,51 @@ static void compare(struct sim *s, int64_t t)
                STR_ARG(buf_view(&s->expected[i].text)));
     }
     buf_deinit(&written.text);
+}
+
+/* ---- Range queries ---- */
+
+static void make_panels(struct sim *s)
+{
+    s->cache = result_cache_new(one_in(s, 4) ? 40000 : 1 << 20);
+    for (size_t i = 0; i < PANELS; i++) {
+        struct buf text = { 0 };
+        struct err err = { 0 };
+        write_expr(s, &text, (int)i);
+        s->panels[i] = promql_parse(buf_view(&text), FEATURES, &err);
+        must(s->panels[i], &err);
+        buf_deinit(&text);
+    }
+}
+
+static void compare_panel(struct sim *s)
+{
+    const struct promql_expr *e = s->panels[below(s, PANELS)];
+    const int64_t step = one_in(s, 8) ? 7 * SECOND : INTERVAL;
+    const int64_t end = (s->now / step + below(s, 4) - 2) * step;
+    struct promql_run run = { .storage = tsdb_storage(s->db),
+                              .is_range = true,
+                              .start_ms = end - step * (one_in(s, 8) ? below(s, 40) : 24),
+                              .end_ms = end,
+                              .step_ms = step,
+                              .lookback_ms = LOOKBACK,
+                              .features = FEATURES,
+                              .cache = one_in(s, 4) ? NULL : s->cache,
+                              .slice_bytes = (size_t)50 << below(s, 8) };
+    struct answer got = { 0 }, expected = { 0 };
+    ask(e, &run, &got);
+    run.storage = &s->plain;
+    run.unoptimized = true;
+    ask(e, &run, &expected);
+
+    if (got.ok != expected.ok || !str_eq(buf_view(&got.text), buf_view(&expected.text))) {
+        printf("FAIL range: turn %lld: %.*s\noptimized:\n%.*splain:\n%.*s",
+               (long long)((s->now - BEGIN) / INTERVAL), STR_ARG(promql_text(e)),
+               STR_ARG(buf_view(&got.text)), STR_ARG(buf_view(&expected.text)));
+        s->failed = true;
+    }
+    buf_deinit(&got.text);
+    buf_deinit(&expected.text);
 }
 
 /* ---- samples ---- */
@@ -380,6 +450,7 @@ static void run_turns(struct sim *s, bool verbose)
                                 .arg = s,
                                 .report = on_report };
     struct rule_group *g = make_group(s, query_offset_ms, verbose);
+    make_panels(s);
     for (s->now = BEGIN + phase; s->now < BEGIN + TURNS * INTERVAL && !s->failed;
          s->now += INTERVAL) {
         if (one_in(s, 4))
@@ -389,6 +460,8 @@ static void run_turns(struct sim *s, bool verbose)
             g, &w,
             &(struct rule_tick){ .at = s->now * RULE_NS_PER_MS, .now = s->now * RULE_NS_PER_MS });
         compare(s, s->now - query_offset_ms);
+        compare_panel(s);
+        compare_panel(s);
         if (with_deletions && one_in(s, 15))
             delete_some(s);
         if (one_in(s, 15))
@@ -421,6 +494,9 @@ static bool simulate(uint64_t seed, bool verbose)
         promql_expr_free(s.results[i]);
         buf_deinit(&s.expected[i].text);
     }
+    for (size_t i = 0; i < PANELS; i++)
+        promql_expr_free(s.panels[i]);
+    result_cache_free(s.cache);
     arena_deinit(&s.arena);
     return !s.failed;
 }

@@ -192,10 +192,16 @@ struct series_metadata {
     struct str unit, help;
 };
 
+struct change_log;
 struct querier {
     const struct querier_ops *ops;
     struct arena *arena; /* The caller's arena, which holds all results. */
     int64_t mint, maxt;
+
+    /* The log of all modifications of the querier's data (change_log.h), and its version when the
+     * querier was opened. The pointer is NULL if the source cannot track its modifications. */
+    struct change_log *changes;
+    uint64_t version;
 };
 struct querier_ops {
     bool (*select)(struct querier *q, const struct matchers *ms, const struct select_hints *hints,

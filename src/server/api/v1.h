@@ -71,6 +71,7 @@ struct api_v1 {
 
     /* The memory limit for all queries together. It is unlimited if max_bytes is 0. */
     struct promql_budget budget;
+    struct result_cache *cache; /* Optional. It belongs to the owner of this struct. */
 
     /* The global evaluation_interval, which is the default subquery step; 0: 1m. A reload updates
      * it. */

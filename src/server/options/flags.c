@@ -243,6 +243,10 @@ static const struct flag flags[] = {
       "Memory that all API queries together may use. A query that needs more fails. The default "
       "is a share of --memory.limit, and at most 2GB. Rules have a separate budget.",
       .placeholder = "SIZE"),
+    F(BYTES, query_cache_bytes, "query.cache-size", "64MiB",
+      "Memory for the results of range queries, so that a refresh evaluates only the new steps. "
+      "At most a sixteenth of --query.max-memory is used. 0 disables the cache.",
+      .placeholder = "SIZE"),
     F(PROM_DURATION, query_lookback_delta_ms, "query.lookback-delta", "5m",
       "How far back an instant selector or /federate searches for the latest sample of a series."),
     F(STRS, query_replica_labels, "query.replica-label", NULL,

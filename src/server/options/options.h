@@ -28,7 +28,8 @@ struct options {
     int64_t web_timeout_ns;
     struct str_list enable_features;
     struct str log_level, log_format;
-    int64_t memory_limit_bytes;     /* 0 selects the limit of the cgroup or the machine. */
+    int64_t memory_limit_bytes; /* 0 selects the limit of the cgroup or the machine. */
+    int64_t query_cache_bytes;
     int64_t query_max_memory_bytes; /* 0 selects a share of the memory limit. */
     bool sandbox;
     double auto_gomemlimit_ratio;

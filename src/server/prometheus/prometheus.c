@@ -10,6 +10,7 @@
 #include "discovery/stats.h"
 #include "io/os/clock_io.h"
 #include "io/os/disk_space.h"
+#include "promql/result_cache.h"
 #include "server/options/flag_list.h"
 #include "server/prometheus/bucket_storage.h"
 #include "server/prometheus/feature_list.h"
@@ -40,6 +41,8 @@
 
 struct prometheus_stats {
     struct gauge build_info, reload_ok, reload_time, retention_percentage, rule_files_skipped;
+    struct gauge cache_bytes;
+    struct counter steps_reused, steps_evaluated;
     struct metric_vec *share_limit, *share_used, *share_rejections, *shedding;
 };
 
@@ -90,6 +93,13 @@ static const struct metric_desc metrics[] = {
         "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
     METRIC(GAUGE, struct prometheus_stats, rule_files_skipped, "tocsin_rule_files_skipped",
            "Invalid rule files that were skipped at startup; 0 after a successful reload."),
+    METRIC(GAUGE, struct prometheus_stats, cache_bytes, "tocsin_query_cache_bytes",
+           "Memory that the cached results of range queries use."),
+    METRIC(COUNTER, struct prometheus_stats, steps_reused, "tocsin_query_cache_reused_steps_total",
+           "Steps of range queries that were taken from the result cache."),
+    METRIC(COUNTER, struct prometheus_stats, steps_evaluated,
+           "tocsin_query_cache_evaluated_steps_total",
+           "Steps of cacheable range queries that were not in the result cache."),
     METRIC_VEC(GAUGE, struct prometheus_stats, share_limit, "tocsin_memory_share_limit_bytes",
                "Size of a share of the memory budget.", "share"),
     METRIC_VEC(GAUGE, struct prometheus_stats, share_used, "tocsin_memory_share_used_bytes",
@@ -174,6 +184,11 @@ static void init_budgets(struct prometheus *p)
         query_bytes = (size_t)flag_bytes;
     else if (query_bytes > PROMQL_MEMORY_MAX)
         query_bytes = PROMQL_MEMORY_MAX;
+
+    const size_t cache_bytes = (size_t)p->process->options->query_cache_bytes;
+    if (cache_bytes > 0)
+        p->api.cache =
+            result_cache_new(cache_bytes < query_bytes / 16 ? cache_bytes : query_bytes / 16);
 
     p->api.memory_max_bytes = query_bytes;
     init_budget(&p->api.budget, query_bytes, "--query.max-memory");
@@ -266,7 +281,14 @@ void prometheus_send_alerts(struct prometheus *p, const struct alert_spec *alert
 static void collect_metrics(void *stats, void *arg)
 {
     struct prometheus_stats *s = stats;
-    const struct prometheus_health health = get_health(arg);
+    struct prometheus *p = arg;
+    const struct prometheus_health health = get_health(p);
+    if (p->api.cache) {
+        const struct result_cache_stats cache = result_cache_stats(p->api.cache);
+        gauge_set(&s->cache_bytes, (double)cache.bytes);
+        counter_add(&s->steps_reused, cache.steps_reused - counter_get(&s->steps_reused));
+        counter_add(&s->steps_evaluated, cache.steps_evaluated - counter_get(&s->steps_evaluated));
+    }
 
     for (enum memory_share i = 0; i < SHARES; i++) {
         const struct memory_share_state *state = &health.shares[i];
@@ -735,6 +757,7 @@ void prometheus_stop(struct prometheus *p)
     tsdb_close(p->db);
     shipper_service_free(p->shipping);
     regex_release(p->api.cors_origin);
+    result_cache_free(p->api.cache);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &p->stats);
     shedding_tracker_deinit(&p->shedding);
     arena_deinit(&p->arena);

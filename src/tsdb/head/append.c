@@ -914,6 +914,10 @@ static struct applied apply_batch(struct head_appender *a)
     if (done.ooo)
         head_observe_ooo_times(h, done.ooo_times.mint, done.ooo_times.maxt);
     isolation_commit_end(&h->isolation, commit);
+    if (done.floats + done.histograms)
+        change_log_record(&h->changes, done.times.mint);
+    if (done.ooo)
+        change_log_record(&h->changes, done.ooo_times.mint);
 
     counter_add_shared(&h->stats.appended_floats, done.floats);
     counter_add_shared(&h->stats.appended_histograms, done.histograms);

@@ -32,6 +32,9 @@ void head_truncate(struct head *h, int64_t mint)
         h->truncate_pending = mint;
     h->truncate_epoch = isolation_next_epoch(&h->isolation);
     counter_add_shared(&h->stats.truncations, 1);
+
+    /* Retention may already have removed the block that replaces these samples. */
+    change_log_record(&h->changes, INT64_MIN);
 }
 
 /* ---- chunks ---- */

@@ -44,6 +44,7 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     rwlock_init(&h->index_lock);
     mutex_init(&h->pools_lock);
     rwlock_init(&h->committing);
+    change_log_init(&h->changes);
     pool_init(&h->pool);
     memindex_init(&h->index);
     select_cache_init(&h->select_cache);
@@ -139,6 +140,7 @@ void head_deinit(struct head *h)
     rwlock_deinit(&h->index_lock);
     mutex_deinit(&h->pools_lock);
     rwlock_deinit(&h->committing);
+    change_log_deinit(&h->changes);
     path_deinit(&h->dir);
 }
 

@@ -26,6 +26,7 @@
 #define TOCSIN_TSDB_HEAD_HEAD_INT_H
 
 #include "base/rng.h"
+#include "model/storage/change_log.h"
 #include "tsdb/block/block.h"
 #include "tsdb/block/chunkenc/histogram.h"
 #include "tsdb/block/chunkenc/xor.h"
@@ -173,6 +174,7 @@ struct head {
     _Atomic int64_t ooo_mint, ooo_maxt;
     _Atomic int64_t ooo_window;
     struct isolation isolation;
+    struct change_log changes; /* Covers the blocks too. */
     struct rwlock index_lock;
     struct memindex index;
     struct select_cache select_cache;

@@ -84,6 +84,7 @@ static void promql_allocation_succeeds_up_to_exact_memory_limit(void **state)
     assert_non_null(eval_alloc(&ev, 12, 8));
     assert_true(eval_poll(&ev));
     assert_null(column_new(&ev, 1));
+    assert_non_null(arena_alloc(&arena, 1));
     assert_false(eval_poll(&ev));
     arena_deinit(&arena);
 }

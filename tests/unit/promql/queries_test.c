@@ -152,7 +152,7 @@ static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, in
     if (!storage_call_succeeds(err))
         return false;
     struct strict_querier *q = MEM_NEW(struct strict_querier);
-    q->base = (struct querier){ &ops, a, mint, maxt };
+    q->base = (struct querier){ .ops = &ops, .arena = a, .mint = mint, .maxt = maxt };
     *out = &q->base;
     return storage_querier(script_store_storage(store.samples), scenario_arena(), mint, maxt,
                            &q->inner, err);
@@ -380,7 +380,7 @@ static void starve(void)
     do
         run.memory_max_bytes += sizeof(max_align_t) / 2;
     while (is_rejected(e, &run, whole, ERR_LIMIT, " bytes of memory"));
-    assert_true(run.memory_max_bytes <= r->arena.used_bytes + sizeof(max_align_t));
+    assert_true(run.memory_max_bytes <= r->stats.memory_peak_bytes + sizeof(max_align_t));
     promql_result_free(r);
     promql_expr_free(e);
 }

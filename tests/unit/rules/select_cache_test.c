@@ -91,7 +91,7 @@ static bool frugal_querier(struct storage *st, struct arena *a, int64_t mint, in
     static const struct querier_ops ops = { .select = frugal_select, .close = frugal_close };
     (void)st, (void)err;
     *q = ARENA_NEW(a, struct querier);
-    **q = (struct querier){ &ops, a, mint, maxt };
+    **q = (struct querier){ .ops = &ops, .arena = a, .mint = mint, .maxt = maxt };
     return true;
 }
 

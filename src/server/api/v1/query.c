@@ -36,6 +36,7 @@ static bool query_options(struct api_call *c)
     j->run.budget = c->v1->budget.max_bytes ? &c->v1->budget : NULL;
     j->run.subquery_step_ms = atomic_load_explicit(&c->v1->interval_ms, memory_order_relaxed);
     j->run.stop = &j->stop;
+    j->run.cache = j->stats.n ? NULL : c->v1->cache; /* Statistics must cover every step. */
     j->is_query = true;
     return true;
 }

@@ -480,7 +480,7 @@ static struct querier *model_init(struct model *m, struct rng *rng, struct arena
     *m = (struct model){ .n = 1 + rng_below(rng, SOURCES_MAX) };
     for (size_t i = 0; i < m->n; i++) {
         struct source *s = &m->v[i];
-        *s = (struct source){ .base = { &ops, a, 0, INSTANTS },
+        *s = (struct source){ .base = { .ops = &ops, .arena = a, .maxt = INSTANTS },
                               .set.ops = &set_ops,
                               .number = i,
                               .fails_at = rng_below(rng, 25) };
