@@ -83,6 +83,8 @@ def test_packing_a_release_twice_gives_the_same_bytes():
 
 def test_each_release_archive_has_a_package_and_checksums_match():
     assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
+    for archive in re.findall(r"(\S+)\.tar\.gz", sums(release())):
+        assert archive + ".cdx.json" in sums(release())
     for architecture in unpacked():
         fields = run(
             ["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]],
