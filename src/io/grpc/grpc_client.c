@@ -3,13 +3,18 @@
  * A caller borrows a free worker and runs its loop until the calls finish. The loop does not run in
  * between, so pings and closed connections are noticed only on the next use. If a reused connection
  * closes before any response data arrives, the request is therefore retried once on a new
- * connection. */
+ * connection.
+ *
+ * The keepalive probe is an empty SETTINGS frame, which a server must acknowledge (RFC 9113, section
+ * 6.5.3). PING is not used because gRPC servers by default close a connection that sends it more
+ * often than every five minutes, which would abort slow queries. */
 #include "io/grpc/grpc_client.h"
 
 #include "base/bytes.h"
 #include "base/lock.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/url/ip.h"
 #include "base/url/url.h"
 #include "io/grpc/grpc_server.h"
 #include "io/net/dns.h"
@@ -28,16 +33,23 @@
 #define KEPT_MS            60000
 #define STOP_POLL_MS       50
 
+/* A probe is sent after KEEPALIVE_IDLE_MS without data, and must be acknowledged within
+ * KEEPALIVE_TIMEOUT_MS. */
+#define KEEPALIVE_IDLE_MS    5000
+#define KEEPALIVE_TIMEOUT_MS 7000
+
 struct worker;
 struct connection {
     struct worker *worker;
     struct connection *next;
-    struct buf target;
+    struct buf target, authority;
     struct tls_client *tls;
     struct tcp *tcp; /* NULL while the name is looked up */
     nghttp2_session *session;
     struct dns_lookup *lookup;
     mono_ms used;
+    struct loop_timer keepalive; /* Runs only during a batch. */
+    bool is_probed;              /* No data has arrived since the last keepalive probe. */
 
     /* A connection that is `over` accepts no more requests and is freed at the end of the batch. */
     bool open, over;
@@ -50,7 +62,8 @@ struct worker {
     struct connection *connections;
     struct client_call *calls; /* The calls of the current batch. */
     size_t left;
-    const _Atomic bool *stop;
+    bool (*should_stop)(const void *arg);
+    const void *stop_arg;
 };
 struct grpc_client {
     struct mutex lock; /* guards free. Rank: 1 */
@@ -292,6 +305,49 @@ static void flush_session(struct connection *c)
     }
 }
 
+static bool has_calls(const struct connection *c)
+{
+    const struct client_call *a = c->worker->calls;
+    while (a && a->connection != c)
+        a = a->next;
+    return a != NULL;
+}
+
+/* Starts a new period in which the server may be silent. */
+static void reset_keepalive(struct connection *c)
+{
+    c->is_probed = false;
+    loop_timer_in(c->worker->loop, &c->keepalive, KEEPALIVE_IDLE_MS);
+}
+
+/* Probes a silent connection, or fails its calls if the previous probe had no response. They are not
+ * retried, because a new connection to a suspended server would be accepted and hang as well. */
+static void on_keepalive(void *arg)
+{
+    struct connection *c = arg;
+    if (!c->open || !has_calls(c))
+        return;
+
+    if (!c->is_probed) {
+        c->is_probed = true;
+        loop_timer_in(c->worker->loop, &c->keepalive, KEEPALIVE_TIMEOUT_MS);
+        nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, NULL, 0);
+        flush_session(c);
+        return;
+    }
+
+    struct err why;
+    err_set(&why, ERR_UNAVAILABLE, "the server did not respond to a keepalive probe");
+    for (struct client_call *a = c->worker->calls; a; a = a->next)
+        if (a->connection == c)
+            fail(a, &why);
+}
+
+static struct str authority_of(const struct grpc_request *q)
+{
+    return q->authority.n ? q->authority : q->target;
+}
+
 static nghttp2_nv header(const char *name, struct str value)
 {
     return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value.p, strlen(name),
@@ -308,7 +364,7 @@ static void submit(struct client_call *a)
         header(":method", STR("POST")),
         header(":scheme", a->q->tls ? STR("https") : STR("http")),
         header(":path", a->q->method),
-        header(":authority", a->q->target),
+        header(":authority", authority_of(a->q)),
         header("content-type", STR("application/grpc")),
         header("te", STR("trailers")),
         header("user-agent", STR("tocsin")),
@@ -316,6 +372,7 @@ static void submit(struct client_call *a)
     };
     const nghttp2_data_provider data = { .source = { .ptr = a }, .read_callback = read_body };
     a->sent = 0;
+    reset_keepalive(c);
     a->id = nghttp2_submit_request(c->session, NULL, v, ARRAY_LEN(v) - (a->q->timeout_ms ? 0 : 1),
                                    &data, a);
 
@@ -351,6 +408,7 @@ static void on_bytes(void *arg, struct str bytes)
         fail_connection(c, &why);
         return;
     }
+    reset_keepalive(c);
     flush_session(c);
 }
 
@@ -372,9 +430,10 @@ static void on_closed(void *arg, const struct err *why)
 
 static void connect_to(struct connection *c, const struct addr *to)
 {
-    struct str host = buf_view(&c->target);
-    size_t colon = str_rfind_byte(host, ':');
-    host = str_trim_set(str_sub(host, 0, colon), STR("[]"));
+    struct str host, port;
+    const char *why;
+    if (!host_port_split(buf_view(&c->authority), &host, &port, &why))
+        host = buf_view(&c->authority);
     const struct tcp_options o = { .events = { on_opened, on_bytes, on_closed, on_drained },
                                    .arg = c,
                                    .tls = c->tls,
@@ -408,6 +467,8 @@ static struct connection *new_connection(struct worker *l, const struct grpc_req
     c->next = l->connections;
     l->connections = c;
     buf_str(&c->target, q->target);
+    buf_str(&c->authority, authority_of(q));
+    c->keepalive = (struct loop_timer){ .fire = on_keepalive, .arg = c };
     c->tls = q->tls ? tls_client_retain(q->tls) : NULL;
 
     if (colon != STR_NPOS) {
@@ -434,12 +495,15 @@ static void free_connection(struct connection *c)
     if (c->tls)
         tls_client_release(c->tls);
     buf_deinit(&c->target);
+    buf_deinit(&c->authority);
     mem_free(c);
 }
 
+/* Frees the connections that cannot be reused, or all of them. No call may be running. */
 static void free_connections(struct worker *l, bool all)
 {
     for (struct connection **at = &l->connections, *c; (c = *at) != NULL;) {
+        loop_timer_stop(l->loop, &c->keepalive);
         if (all || c->over || !c->open || c->used.ms + KEPT_MS < clock_mono().ms) {
             *at = c->next;
             free_connection(c);
@@ -452,7 +516,8 @@ static void free_connections(struct worker *l, bool all)
 static struct connection *find_reusable_connection(struct worker *l, const struct grpc_request *q)
 {
     struct connection *c = l->connections;
-    while (c && (c->over || c->tls != q->tls || !str_eq(buf_view(&c->target), q->target)))
+    while (c && (c->over || c->tls != q->tls || !str_eq(buf_view(&c->target), q->target) ||
+                 !str_eq(buf_view(&c->authority), authority_of(q))))
         c = c->next;
     return c;
 }
@@ -491,7 +556,7 @@ static void timed_out(void *arg)
 static void poll_stop(void *arg)
 {
     struct worker *l = arg;
-    if (atomic_load(l->stop))
+    if (l->should_stop(l->stop_arg))
         loop_stop(l->loop);
 }
 
@@ -533,21 +598,22 @@ static void start_call(struct worker *l, struct client_call *a, struct grpc_requ
         loop_timer_in(l->loop, &a->idle_timer, q->silence_ms);
 }
 
-bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
-                      const _Atomic bool *stop)
+bool grpc_request_until(struct grpc_client *c, struct grpc_request *v, size_t n,
+                        bool (*should_stop)(const void *arg), const void *arg)
 {
     struct worker *l = acquire_worker(c);
     struct client_call *calls = mem_alloc_array(n, sizeof *calls);
     struct loop_timer poll = { .fire = poll_stop, .arg = l };
     struct err stopped = { 0 };
     l->left = n;
-    l->stop = stop;
+    l->should_stop = should_stop;
+    l->stop_arg = arg;
 
     for (size_t i = 0; i < n; i++)
         start_call(l, &calls[i], &v[i]);
     for (size_t i = 0; i < n; i++)
         begin_call(&calls[i], true);
-    if (stop)
+    if (should_stop)
         loop_timer_every(l->loop, &poll, STOP_POLL_MS);
     if (l->left)
         loop_run(l->loop);
@@ -569,6 +635,17 @@ bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
     c->free = l;
     mutex_unlock(&c->lock);
     return ended;
+}
+
+static bool is_set(const void *flag)
+{
+    return atomic_load((const _Atomic bool *)flag);
+}
+
+bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
+                      const _Atomic bool *stop)
+{
+    return grpc_request_until(c, v, n, stop ? is_set : NULL, stop);
 }
 
 struct grpc_client *grpc_client_new(void)

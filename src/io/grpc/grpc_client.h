@@ -1,5 +1,9 @@
 /* A blocking gRPC client ("gRPC over HTTP/2") built on nghttp2 and tcp.h. A call sends one message
- * and receives any number. Connections are reused. Several threads may use a client at once. */
+ * and receives any number. Connections are reused. Several threads may use a client at once.
+ *
+ * While a call waits, the client checks that the server still responds on the connection. If it does
+ * not, the calls on that connection fail with ERR_UNAVAILABLE about 12 seconds after the last data,
+ * whatever their timeouts are. A server that is merely slow to produce a response passes the check. */
 #ifndef TOCSIN_IO_GRPC_GRPC_CLIENT_H
 #define TOCSIN_IO_GRPC_GRPC_CLIENT_H
 
@@ -10,9 +14,13 @@
 #include <stdatomic.h>
 
 struct grpc_request {
-    /* The caller's; zeroed otherwise. */
-    struct str target;      /* The caller sets the following input fields and zeroes the rest. */
-    struct tls_client *tls; /* NULL: plain */
+    /* The caller sets the following input fields and zeroes the rest. */
+    struct str target; /* The host:port to connect to. */
+
+    /* The :authority header, as a host with an optional port. The server's certificate must be valid
+     * for this host. If empty, `target` is used. */
+    struct str authority;
+    struct tls_client *tls; /* NULL disables TLS. */
     struct str method;      /* "/thanos.Store/Series" */
     struct str message;
     int64_t timeout_ms; /* 0: none */
@@ -40,6 +48,11 @@ void grpc_client_free(struct grpc_client *c);
  * Returns false if it became true; unfinished calls have then failed. */
 bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
                       const _Atomic bool *stop);
+
+/* Like grpc_request_all(), but polls should_stop(arg) on the calling thread. should_stop may be NULL.
+ */
+bool grpc_request_until(struct grpc_client *c, struct grpc_request *v, size_t n,
+                        bool (*should_stop)(const void *arg), const void *arg);
 
 /* Removes the next message from *rest, which starts as a view of `messages`. Returns false at the
  * end or at a truncated message. */
