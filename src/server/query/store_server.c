@@ -20,6 +20,10 @@ METRIC_GLOBAL(COUNTER, denied, "tocsin_grpc_server_denied_total",
 struct store_server {
     struct store_server_options o;
     struct query_pool *queries;
+
+    /* Serves Info. Queriers stop using a store whose Info call times out, so that call must not wait
+     * behind slow queries. */
+    struct query_pool *health_checks;
     struct grpc_server *grpc;
     struct tls_server_spec spec;
     struct tls_server *tls; /* Used only on the gRPC server's loop. */
@@ -75,7 +79,7 @@ static void handle(void *arg, struct grpc_call *c)
                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
     j->server = s;
     j->call = c;
-    query_pool_submit(s->queries, &j->base);
+    query_pool_submit(str_eq(c->method, STR(STORE_INFO)) ? s->health_checks : s->queries, &j->base);
 }
 
 /* No method of this port changes anything, so all but the health check need the read role. */
@@ -173,7 +177,11 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     const struct query_pool_options q = { .watchdog = o->watchdog,
                                           .concurrency = o->concurrency,
                                           .thread_name = "store" };
-    bool ok = load_tls(s, err) && query_pool_start(&q, &s->queries, err);
+    const struct query_pool_options checks = { .watchdog = o->watchdog,
+                                               .concurrency = 1,
+                                               .thread_name = "store" };
+    bool ok = load_tls(s, err) && query_pool_start(&q, &s->queries, err) &&
+              query_pool_start(&checks, &s->health_checks, err);
 
     const struct grpc_server_options g = { .address = o->address,
                                            .handle = handle,
@@ -201,6 +209,7 @@ void store_server_stop(struct store_server *s)
     if (s->grpc)
         grpc_server_stop(s->grpc);
     query_pool_stop(s->queries);
+    query_pool_stop(s->health_checks);
     grpc_server_free(s->grpc);
     tls_server_release(s->tls);
     mem_free(s);
