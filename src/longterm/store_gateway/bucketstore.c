@@ -496,7 +496,7 @@ static void store_info(void *arg, struct arena *a, struct store_info *out)
                                 .strips_replicas = true,
                                 .mint = INT64_MAX,
                                 .maxt = INT64_MIN,
-                                .is_starting = !v,
+                                .is_unready = !v,
                                 .spans = arena_alloc_array(a, v ? v->blocks_count : 0,
                                                            sizeof *out->spans) };
 

@@ -135,7 +135,7 @@ struct store_info {
     bool strips_replicas; /* supports_without_replica_labels */
 
     /* Not transmitted. The local store is not ready, so Info fails. */
-    bool is_starting;
+    bool is_unready;
 };
 void store_info_write(struct buf *out, const struct store_info *i);
 MUST_CHECK bool store_info_read(struct arena *a, struct str message, struct store_info *out,

@@ -477,8 +477,8 @@ static bool serve_info(struct serving *s, struct err *err)
 {
     struct store_info info = { 0 };
     s->source->info(s->source->arg, &s->arena, &info);
-    if (info.is_starting)
-        return err_set(err, ERR_UNAVAILABLE, "the store is starting");
+    if (info.is_unready)
+        return err_set(err, ERR_UNAVAILABLE, "the store is not ready");
     store_info_write(&s->frame, &info);
     flush(s);
     return true;

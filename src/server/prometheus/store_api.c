@@ -50,7 +50,7 @@ static void describe_store(void *arg, struct arena *a, struct store_info *out)
                                 .has_targets = true,
                                 .has_exemplars = true,
                                 .has_status = true,
-                                .is_starting = !known };
+                                .is_unready = !known };
 }
 
 /* Serves rules, targets and similar requests from the server's own HTTP API. */

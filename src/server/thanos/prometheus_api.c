@@ -134,6 +134,17 @@ bool prometheus_api_lowest_time(struct prometheus_api *p, int64_t *t, struct err
                             status);
 }
 
+bool prometheus_api_check_health(struct prometheus_api *p, struct err *err)
+{
+    struct buf body = { 0 };
+    int status;
+    const bool responded = request(p, STR("GET"), STR("api/v1/status/buildinfo"), p->o.timeout_ms,
+                                   &body, &status, err);
+    buf_deinit(&body);
+    return responded && (status < 500 || err_set(err, ERR_UNAVAILABLE,
+                                                 "Prometheus responded with status %d", status));
+}
+
 bool prometheus_api_reload(struct prometheus_api *p, struct err *err)
 {
     struct buf body = { 0 };

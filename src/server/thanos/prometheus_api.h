@@ -41,6 +41,10 @@ MUST_CHECK bool prometheus_api_lowest_time(struct prometheus_api *p, int64_t *t,
 MUST_CHECK bool prometheus_api_flag(struct prometheus_api *p, struct arena *a, struct str name,
                                     struct str *value, struct err *err);
 
+/* Sends a small API request. Fails if there is no response or its status is 5xx. Other statuses are
+ * accepted, because a proxy may block this path. */
+MUST_CHECK bool prometheus_api_check_health(struct prometheus_api *p, struct err *err);
+
 /* Sends POST <url>/-/reload. */
 MUST_CHECK bool prometheus_api_reload(struct prometheus_api *p, struct err *err);
 

@@ -1,9 +1,9 @@
 /* Implements `tocsin sidecar`, the replacement for `thanos sidecar`. It serves the data of a
  * Prometheus over the StoreAPI and uploads its blocks.
  *
- * One thread polls Prometheus every --prometheus.get_config_interval, one uploads new blocks, and
- * one runs the reloader. The StoreAPI starts once the external labels are known. The process is
- * ready while Prometheus responds and has external labels. */
+ * One thread polls Prometheus, one uploads new blocks, and one runs the reloader. The StoreAPI starts
+ * once the external labels are known. The process is ready while Prometheus responds and has external
+ * labels. While it is not ready, Info calls fail, so that queriers use the other replicas. */
 #include "server/thanos/role.h"
 
 #include "base/lock.h"
@@ -21,6 +21,7 @@
 #include "server/thanos/role_http.h"
 
 #define SERIES_CONCURRENT 20
+#define HEALTH_CHECK_MS   5000 /* The longest interval between two requests to Prometheus. */
 
 struct sidecar_options {
     struct role_options common;
@@ -43,10 +44,10 @@ static const struct flag flags[] = {
     F(STR, url, "prometheus.url", "http://localhost:9090",
       "Base URL of the Prometheus server that this sidecar accompanies.", .placeholder = "URL"),
     F(GO_DURATION, config_interval_ns, "prometheus.get_config_interval", "30s",
-      "How often to fetch the external labels from Prometheus. The request also serves as a health "
-      "check."),
+      "How often to fetch the external labels from Prometheus. In between, the sidecar checks "
+      "every 5 seconds that Prometheus responds."),
     F(GO_DURATION, config_timeout_ns, "prometheus.get_config_timeout", "30s",
-      "Deadline for fetching the external labels."),
+      "Deadline for fetching the external labels and for the health check."),
     F(STR, client_file, "prometheus.http-client-file", "",
       "YAML file with the credentials, TLS and proxy settings for requests to Prometheus.",
       .placeholder = "FILE"),
@@ -148,6 +149,7 @@ struct sidecar {
     int64_t mint;
     _Atomic bool stop, serving;
     bool flags_valid, start_posted; /* These fields belong to the monitor thread. */
+    mono_ms next_fetch;             /* When the identity is fetched again. */
     struct err failed;              /* The error that was logged last. */
 };
 
@@ -200,7 +202,8 @@ static void get_info(void *arg, struct arena *a, struct store_info *out)
                                 .has_metadata = true,
                                 .has_targets = true,
                                 .has_exemplars = true,
-                                .has_status = true };
+                                .has_status = true,
+                                .is_unready = !role_is_ready(&s->context) };
 }
 
 static bool get_prometheus_api(void *arg, struct arena *a, struct str path, struct str *data,
@@ -294,14 +297,25 @@ static bool fetch_identity(struct sidecar *s, struct arena *a, struct err *err)
     return true;
 }
 
+/* Fetches the identity if it is due or the last check failed, and otherwise makes a cheaper request. */
+static bool check_prometheus(struct sidecar *s, struct arena *a, struct err *err)
+{
+    if (s->failed.code == ERR_NONE && mono_before(clock_mono(), s->next_fetch))
+        return prometheus_api_check_health(s->api, err);
+
+    s->next_fetch = mono_add(clock_mono(), s->o->config_interval_ns / 1000000);
+    return fetch_identity(s, a, err);
+}
+
 static int64_t poll_prometheus(void *arg)
 {
     struct sidecar *s = arg;
-    const int64_t interval_ms = s->o->config_interval_ns / 1000000;
+    const int64_t fetch_ms = s->o->config_interval_ns / 1000000;
+    const int64_t interval_ms = fetch_ms < HEALTH_CHECK_MS ? fetch_ms : HEALTH_CHECK_MS;
     struct arena a;
     struct err err = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
-    bool up = fetch_identity(s, &a, &err);
+    bool up = check_prometheus(s, &a, &err);
     arena_deinit(&a);
 
     gauge_set(&s->stats.up, up);

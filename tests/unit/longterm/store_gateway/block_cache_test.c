@@ -63,7 +63,7 @@ static void info(void)
     struct store_info i;
     source.info(source.arg, scenario_arena(), &i);
     assert_true(str_eq(i.component, STR("store")) && i.has_store && i.strips_replicas);
-    scenario_print("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint,
+    scenario_print("%s[%lld, %lld]", i.is_unready ? "starting " : "", (long long)i.mint,
                    (long long)i.maxt);
     for (size_t k = 0; k < i.spans_count; k++)
         scenario_print("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint),

@@ -159,7 +159,7 @@ static void info(void *arg, struct arena *a, struct store_info *out)
 {
     (void)arg;
     out->component = arena_str(a, STR("store"));
-    out->is_starting = scenario_has("starting");
+    out->is_unready = scenario_has("starting");
 }
 
 static bool request_api(void *arg, struct arena *a, struct str path, struct str *data,
