@@ -589,8 +589,8 @@ def test_querier_discovers_stores_from_files():
     assert ports() == [1, 3, 4, 5]
     assert querier.stop() == 0, querier.output()
     is_rejected(
-        "tls_config",
-        "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {enabled: true}}}]",
+        "missing.pem",
+        "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {ca_file: missing.pem}}}]",
     )
 
 

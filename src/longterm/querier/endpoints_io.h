@@ -2,9 +2,12 @@
  * every --store.sd-dns-interval (see resolver_io.h) and sends each endpoint an Info request every 5
  * seconds.
  *
- * An endpoint that stops responding stays in the set for unhealthy_ms, so that queries report it as
- * missing. The same period applies to a new endpoint that has not responded yet. A strict endpoint
- * always stays.
+ * An endpoint is not queried while its last Info request has failed, unless it is strict. Its labels
+ * and time range are remembered for unhealthy_ms, so that queries can warn that it is missing. The
+ * same period applies to a new endpoint that has not responded yet.
+ *
+ * A group is one endpoint with several addresses that serve the same data. Each address is probed, and
+ * the group is healthy if any of them is.
  *
  * Start and stop the set on the main thread. Snapshots may be used on any thread. Upstream: thanos
  * pkg/query/endpointset.go, pkg/discovery/dns. */
@@ -17,23 +20,23 @@
 #include "longterm/storeapi/messages.h"
 
 struct endpoints_options {
-    struct str_list addresses, strict; /* Strict addresses must not have a DNS lookup prefix. */
+    struct endpoint_specs specs; /* The endpoints from flags. */
+    struct endpoint_tls tls;     /* The TLS settings from flags. */
 
-    /* Further addresses of both kinds, read before each refresh. While a file is invalid, the
-     * previous list is kept. */
+    /* Further endpoints, read before each refresh. While a file is invalid, the previous list is
+     * kept. */
     struct sd_files files;
 
-    /* If not NULL, supplies the addresses instead of `addresses`. It runs on the background thread
+    /* If not NULL, supplies the addresses instead of `specs` and `files`. It runs on the background thread
      * and may block. */
     void (*find)(void *find_arg, struct arena *a, struct str_list *out);
     void *find_arg;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms;
     struct grpc_client *client;
-    struct tls_client *tls; /* NULL disables TLS. */
 };
 struct endpoints;
 
-/* Starts the background thread. Returns NULL if the endpoint configuration is invalid or the thread
+/* Starts the background thread. Returns NULL if the endpoint configuration or a TLS file is invalid, or if the thread
  * cannot start. */
 MUST_CHECK struct endpoints *endpoints_start(const struct endpoints_options *o, struct err *err);
 
@@ -44,9 +47,15 @@ void endpoints_stop(struct endpoints *e);
 void endpoints_wait(struct endpoints *e);
 
 struct endpoint {
-    struct str address;
-    bool strict, known; /* If `known` is set, the endpoint has responded and `info` is valid. */
-    bool awaited;       /* The endpoint is not known and was added less than unhealthy_ms ago. */
+    struct str address; /* The host:port, or the name of a group. */
+
+    /* The addresses to send a call to, of which one is enough. They are those that passed the last
+     * probe. If none did, the list is empty, or for a strict endpoint has all addresses. */
+    struct str_list targets;
+    struct str authority;   /* See struct grpc_request. */
+    struct tls_client *tls; /* NULL disables TLS. The snapshot holds a reference. */
+    bool strict, known;     /* If `known` is set, the endpoint has responded and `info` is valid. */
+    bool awaited; /* The endpoint is not known and was added less than unhealthy_ms ago. */
 
     /* The times of the last probe and the last success; 0 means never. */
     wall_ms last_probe, last_success;
@@ -64,5 +73,8 @@ struct endpoints_view { /* An immutable, reference-counted snapshot of the set. 
 /* Returns the current snapshot, which is never NULL. Release it with endpoints_release(). */
 struct endpoints_view *endpoints_acquire(struct endpoints *e);
 void endpoints_release(struct endpoints_view *v);
+
+/* Returns a number that increases with each call, for choosing the members of groups in turn. */
+size_t endpoints_next_rotation(struct endpoints *e);
 
 #endif

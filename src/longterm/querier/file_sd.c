@@ -81,13 +81,36 @@ bool sd_files_read_targets(struct fs *fs, struct arena *a, const struct str_list
 
 /* ---- endpoints ---- */
 
-struct client {
-    struct str compression;
+/* An absent string has a NULL pointer and is inherited. An empty one clears the inherited value. */
+struct client_tls {
+    enum tristate enabled, insecure;
+    struct str ca_file, cert_file, key_file, min_version;
 };
-static const struct bind client_fields[] = { BIND_STR(struct client, compression, "compression",
-                                                      "Accepted; nothing is compressed.") };
+static const struct bind tls_fields[] = {
+    BIND_TRISTATE(
+        struct client_tls, enabled, "enabled",
+        "Connect over TLS. The default is true if a file or insecure_skip_verify is given."),
+    BIND_TRISTATE(struct client_tls, insecure, "insecure_skip_verify",
+                  "As --grpc-client-tls-skip-verify."),
+    BIND_STR(struct client_tls, ca_file, "ca_file", "As --grpc-client-tls-ca."),
+    BIND_STR(struct client_tls, cert_file, "cert_file", "As --grpc-client-tls-cert."),
+    BIND_STR(struct client_tls, key_file, "key_file", "As --grpc-client-tls-key."),
+    BIND_STR(struct client_tls, min_version, "min_version", "As --grpc-client-tls-min-version."),
+};
+static const struct bind_type tls_bind = BIND_TYPE("tls_config", struct client_tls, tls_fields);
+
+struct client {
+    struct client_tls tls;
+    struct str server_name, compression;
+};
+static const struct bind client_fields[] = {
+    BIND_OBJECT(struct client, tls, "tls_config", "TLS settings.", &tls_bind),
+    BIND_STR(struct client, server_name, "server_name", "As --grpc-client-server-name."),
+    BIND_STR(struct client, compression, "compression", "As --grpc-compression.",
+             .inactive = "requests to endpoints are not compressed"),
+};
 static const struct bind_type client_bind =
-    BIND_TYPE("client_config (TLS is set by --grpc-client-*)", struct client, client_fields);
+    BIND_TYPE("client_config", struct client, client_fields);
 
 struct entry {
     struct str address, service_config;
@@ -99,7 +122,8 @@ static const struct bind entry_fields[] = {
     BIND_BOOL(struct entry, strict, "strict", "As --endpoint-strict."),
     BIND_BOOL(struct entry, group, "group", "As --endpoint-group."),
     BIND_STR(struct entry, service_config, "service_config",
-             "Accepted and ignored; every member of a group is queried."),
+             "The gRPC service configuration of a group.",
+             .inactive = "a group always uses round robin and retries on its other members"),
     BIND_OBJECT(struct entry, client, "client_config", "Client settings for this endpoint.",
                 &client_bind),
 };
@@ -118,39 +142,102 @@ static const struct bind entries_fields[] = {
 static const struct bind_type entries_bind = BIND_TYPE("endpoints", struct entries, entries_fields);
 
 bool sd_files_add_endpoint(struct arena *a, struct str address, bool is_strict, bool is_group,
-                           struct str_list *to, struct err *err)
+                           struct endpoint_specs *to, struct err *err)
 {
-    const bool needs_lookup = str_contains(address, STR("+"));
+    const struct str dns_target = STR("dns:///");
+    if (str_starts(address, dns_target)) {
+        address = str_from(address, dns_target.n);
+        is_group = true;
+    }
+
+    const size_t plus = str_find_byte(address, '+');
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "an endpoint has no address");
-    if (is_strict && needs_lookup)
+    if (str_contains(address, STR("://")))
+        return err_set(err, ERR_INVALID, "%.*s: the only supported URI is dns:///host:port",
+                       STR_ARG(address));
+    if (is_strict && !is_group && plus != STR_NPOS)
         return err_set(err, ERR_INVALID,
                        "%.*s: a strict endpoint is one address, not a name for many",
                        STR_ARG(address));
 
-    struct str *v = grow_list(a, to, 1);
-    v[to->n++] = arena_printf(a, "%s%.*s", is_group && !is_strict && !needs_lookup ? "dns+" : "",
-                              STR_ARG(address));
+    struct endpoint_spec spec = { .address = arena_str(a, address), .strict = is_strict };
+    if (is_group && plus == STR_NPOS) {
+        spec.group = spec.address;
+        spec.address = arena_printf(a, "dns+%.*s", STR_ARG(address));
+    } else if (is_group) {
+        spec.group = str_from(spec.address, plus + 1);
+    }
+    ARENA_RESERVE(a, to->v, to->capacity, to->n + 1);
+    to->v[to->n++] = spec;
     return true;
 }
 
-bool sd_files_read_endpoints(const struct sd_files *f, struct arena *a, struct str_list *addresses,
-                             struct str_list *strict, struct err *err)
+/* The value is copied because it points into the YAML document. */
+static void override(struct arena *a, struct str *value, struct str given)
 {
-    struct binding b = { .arena = a };
+    if (given.p)
+        *value = arena_str(a, given);
+}
+
+/* Overrides the settings in *tls with those that the section contains. */
+static bool apply_client(struct arena *a, struct endpoint_tls *tls, const struct client *c,
+                         struct err *err)
+{
+    static const struct str versions[] = { STR_INIT("1.0"), STR_INIT("1.1"), STR_INIT("1.2"),
+                                           STR_INIT("1.3") };
+    const struct client_tls *given = &c->tls;
+
+    if (given->enabled != TRISTATE_ABSENT)
+        tls->enabled = given->enabled == TRISTATE_TRUE;
+    else if (given->ca_file.p || given->cert_file.p || given->key_file.p ||
+             given->insecure != TRISTATE_ABSENT)
+        tls->enabled = true;
+
+    if (given->insecure != TRISTATE_ABSENT)
+        tls->config.insecure_skip_verify = given->insecure == TRISTATE_TRUE;
+    override(a, &tls->config.ca_file, given->ca_file);
+    override(a, &tls->config.cert_file, given->cert_file);
+    override(a, &tls->config.key_file, given->key_file);
+    override(a, &tls->config.server_name, c->server_name);
+    if (given->min_version.n == 0)
+        return true;
+
+    const size_t version = str_index(versions, ARRAY_LEN(versions), given->min_version);
+    if (version >= ARRAY_LEN(versions))
+        return err_set(err, ERR_INVALID, "min_version must be 1.0, 1.1, 1.2 or 1.3, not \"%.*s\"",
+                       STR_ARG(given->min_version));
+    tls->config.min_version = HTTP_TLS_10 + (int)version;
+    return true;
+}
+
+bool sd_files_read_endpoints(const struct sd_files *f, const struct endpoint_tls *flags,
+                             struct arena *a, struct endpoint_specs *list, struct notices *notices,
+                             struct err *err)
+{
+    struct binding b = { .arena = a, .notices = notices };
     struct yaml_doc doc = { 0 };
     struct entries all = { 0 };
+    struct endpoint_tls defaults = *flags;
     if (f->config.n && f->config_file.n)
         return err_set(err, ERR_INVALID,
                        "give --endpoint.sd-config or --endpoint.sd-config-file, not both");
-    if (!f->config.n && !f->config_file.n)
-        return true;
 
-    bool ok = read_yaml(f->fs, f->config_file, f->config, &doc, err) &&
-              bind_document(&b, &entries_bind, doc.root, &all, err);
-    for (size_t i = 0; ok && i < all.v_count; i++)
-        ok = sd_files_add_endpoint(a, all.v[i].address, all.v[i].strict, all.v[i].group,
-                                   all.v[i].strict ? strict : addresses, err);
+    bool ok = (!f->config.n && !f->config_file.n) ||
+              (read_yaml(f->fs, f->config_file, f->config, &doc, err) &&
+               bind_document(&b, &entries_bind, doc.root, &all, err) &&
+               apply_client(a, &defaults, &all.client, err));
+    for (size_t i = 0; i < list->n; i++)
+        list->v[i].tls = defaults;
+
+    for (size_t i = 0; ok && i < all.v_count; i++) {
+        const struct entry *e = &all.v[i];
+        struct endpoint_tls tls = defaults;
+        ok = apply_client(a, &tls, &e->client, err) &&
+             sd_files_add_endpoint(a, e->address, e->strict, e->group, list, err);
+        if (ok)
+            list->v[list->n - 1].tls = tls;
+    }
     yaml_doc_deinit(&doc);
     return ok || err_wrap(err, "the configuration of endpoints");
 }

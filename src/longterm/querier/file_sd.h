@@ -8,6 +8,8 @@
 
 #include "base/arena.h"
 #include "base/fs.h"
+#include "base/yaml/notice.h"
+#include "io/http/client_config.h"
 
 /* Appends the targets of all files that match a pattern. If a file cannot be read, fails with an
  * error that names it, but still appends the targets of the other files. */
@@ -15,11 +17,31 @@ MUST_CHECK bool sd_files_read_targets(struct fs *fs, struct arena *a,
                                       const struct str_list *patterns, struct str_list *addresses,
                                       struct err *err);
 
-/* Appends one endpoint from a flag or a file. A group stands for all addresses that its name
- * resolves to. Fails with ERR_INVALID if the address is empty, or is strict and has a DNS lookup
- * prefix. */
+struct endpoint_tls {
+    bool enabled;
+    struct http_tls_config config;
+};
+
+/* An endpoint as it is configured, before its name is resolved. */
+struct endpoint_spec {
+    struct str address; /* An address in one of the forms of resolver_io.h. */
+    bool strict;        /* The endpoint is queried even while its health check fails. */
+
+    /* If not empty, all results of the lookup serve the same data and form one endpoint with this
+     * name. Otherwise each result is an endpoint. */
+    struct str group;
+    struct endpoint_tls tls;
+};
+struct endpoint_specs {
+    struct endpoint_spec *v;
+    size_t n, capacity;
+};
+
+/* Appends one endpoint without TLS. The gRPC target "dns:///host:port" is a group even if is_group is
+ * false. Fails with ERR_INVALID if the address is empty or has another URI scheme, or if a strict
+ * endpoint that is not a group has a DNS lookup prefix. */
 MUST_CHECK bool sd_files_add_endpoint(struct arena *a, struct str address, bool is_strict,
-                                      bool is_group, struct str_list *to, struct err *err);
+                                      bool is_group, struct endpoint_specs *to, struct err *err);
 
 struct sd_files {
     struct fs *fs;
@@ -29,10 +51,12 @@ struct sd_files {
     struct str_list patterns; /* Glob patterns of target files. */
 };
 
-/* Appends the addresses of the endpoint configuration. Per-endpoint TLS settings are unsupported
- * and fail with ERR_INVALID, so that they are never silently ignored. */
-MUST_CHECK bool sd_files_read_endpoints(const struct sd_files *f, struct arena *a,
-                                        struct str_list *addresses, struct str_list *strict,
-                                        struct err *err);
+/* Appends the endpoints of the endpoint configuration, and sets the TLS settings of all endpoints in
+ * the list. Each setting comes from the endpoint's client_config, or else from default_client_config,
+ * or else from `flags`. `notices` may be NULL, and receives the keys that have no effect. Fails if the
+ * file cannot be read or is invalid. */
+MUST_CHECK bool sd_files_read_endpoints(const struct sd_files *f, const struct endpoint_tls *flags,
+                                        struct arena *a, struct endpoint_specs *list,
+                                        struct notices *notices, struct err *err);
 
 #endif

@@ -19,7 +19,7 @@ static void add_warning(struct collected *all, struct str text)
 
 /* Collects the messages of one call, up to the first that cannot be decoded. */
 static void collect_response(struct collected *all, enum metadata_api t,
-                             const struct grpc_request *q)
+                             const struct endpoint *from, const struct grpc_request *q)
 {
     struct err err = q->err;
     bool decoded = true;
@@ -37,8 +37,8 @@ static void collect_response(struct collected *all, enum metadata_api t,
     }
 
     if (!q->ok || !decoded)
-        add_warning(all, arena_printf(all->arena, "request to %.*s failed: %s", STR_ARG(q->target),
-                                      err.text));
+        add_warning(all, arena_printf(all->arena, "request to %.*s failed: %s",
+                                      STR_ARG(from->address), err.text));
 }
 
 static bool supports_api(const struct store_info *i, enum metadata_api t)
@@ -49,34 +49,40 @@ static bool supports_api(const struct store_info *i, enum metadata_api t)
                                         : t == METADATA_API_EXEMPLARS && i->has_exemplars;
 }
 
-struct view_api_result view_api_request(const struct view *v, struct arena *a, enum metadata_api t,
-                                        const ProtobufCMessage *request)
+bool view_api_request(const struct view *v, struct fanout *fanout, enum metadata_api t,
+                      const ProtobufCMessage *request, struct view_api_result *out, struct err *err)
 {
+    struct arena *a = fanout->arena;
     struct buf message = { 0 };
     proto_encode(&message, request);
 
     struct endpoints_view *stores = endpoints_acquire(v->endpoints);
     struct grpc_request *calls = arena_alloc_array(a, stores->n, sizeof *calls);
+    const struct endpoint **to = arena_alloc_array(a, stores->n, sizeof(struct endpoint *));
     size_t count = 0;
-    for (size_t i = 0; i < stores->n; i++)
-        if (stores->v[i].known && supports_api(&stores->v[i].info, t))
-            calls[count++] = (struct grpc_request){ .target = arena_str(a, stores->v[i].address),
-                                                    .tls = v->tls,
-                                                    .method = metadata_api_methods[t],
-                                                    .message = buf_view(&message),
-                                                    .timeout_ms = v->timeout_ms,
-                                                    .silence_ms = v->idle_timeout_ms,
-                                                    .bytes_max = RESPONSE_BYTES_MAX };
-    endpoints_release(stores);
-    (void)grpc_request_all(v->client, calls, count, NULL);
+    for (size_t i = 0; i < stores->n; i++) {
+        const struct endpoint *e = &stores->v[i];
+        if (!e->known || !supports_api(&e->info, t) || (e->error.n && !e->strict))
+            continue;
+        to[count] = e;
+        calls[count++] = (struct grpc_request){ .method = metadata_api_methods[t],
+                                                .message = buf_view(&message),
+                                                .timeout_ms = v->timeout_ms,
+                                                .silence_ms = v->idle_timeout_ms,
+                                                .bytes_max = RESPONSE_BYTES_MAX };
+    }
+    const bool ok = fanout_call(fanout, to, calls, count, err);
 
     struct collected all = { .arena = a };
     for (size_t i = 0; i < count; i++) {
-        collect_response(&all, t, &calls[i]);
+        if (ok)
+            collect_response(&all, t, to[i], &calls[i]);
         buf_deinit(&calls[i].messages);
     }
+    endpoints_release(stores);
     buf_deinit(&message);
-    return (struct view_api_result){ .v = all.results,
+    *out = (struct view_api_result){ .v = all.results,
                                      .n = all.results_count,
                                      .warnings = { all.warnings, all.warnings_count } };
+    return ok;
 }

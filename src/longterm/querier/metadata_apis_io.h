@@ -1,4 +1,4 @@
-/* Sends a Rules, Targets, Metadata or Exemplars request to all stores concurrently. A store that
+/* Sends a Rules, Targets, Metadata or Exemplars request to all healthy stores concurrently. A store that
  * fails produces a warning.
  *
  * The functions may be called on any thread and block until the responses arrive. Upstream: thanos
@@ -16,9 +16,10 @@ struct view_api_result {
     struct str_list warnings;
 };
 
-/* Sends the request, whose type must belong to the API `t`, and returns the responses in the arena.
- */
-struct view_api_result view_api_request(const struct view *v, struct arena *a, enum metadata_api t,
-                                        const ProtobufCMessage *request);
+/* Sends the request, whose type must belong to the API `t`, and returns the responses in the arena of
+ * the fanout. Fails if the request is interrupted. */
+MUST_CHECK bool view_api_request(const struct view *v, struct fanout *fanout, enum metadata_api t,
+                                 const ProtobufCMessage *request, struct view_api_result *out,
+                                 struct err *err);
 
 #endif

@@ -21,8 +21,8 @@ struct request_storage {
 
 /* The calls for one request. Their responses live until the querier is closed, because series point
  * into them. */
-struct fanout {
-    struct fanout *next;
+struct responses {
+    struct responses *next;
     struct grpc_request *v;
     const struct endpoint **of; /* The endpoint of each call. */
     size_t n;
@@ -32,7 +32,8 @@ struct view_querier {
     struct querier base;
     const struct request_storage *from;
     struct endpoints_view *endpoints;
-    struct fanout *fanouts;
+    struct fanout fanout;
+    struct responses *responses;
     struct str *warnings;
     size_t warnings_count, warnings_capacity;
 };
@@ -131,51 +132,64 @@ static bool report_failure(struct view_querier *q, struct str address, struct st
     return true;
 }
 
+/* Fails if the querier has no endpoint that it could send a request to. */
+static bool require_endpoint(struct view_querier *q, struct err *err)
+{
+    const struct endpoints_view *all = q->endpoints;
+    for (size_t i = 0; i < all->n; i++)
+        if (all->v[i].targets.n)
+            return true;
+    return all->n ? report_failure(q, all->v[0].address, all->v[0].error, err)
+                  : err_set(err, ERR_INVALID,
+                            "no StoreAPI endpoints are known and partial responses are disabled");
+}
+
 /* Sends the request to the selected stores and waits. The responses become the first element of
- * q->fanouts. */
+ * q->responses. */
 static bool call_stores(struct view_querier *q, enum store_method kind,
                         const struct store_request *r, struct err *err)
 {
-    struct fanout *out = ARENA_NEW(q->base.arena, struct fanout);
+    struct responses *out = ARENA_NEW(q->base.arena, struct responses);
     struct buf message = { 0 };
     const struct endpoints_view *all = q->endpoints;
     store_request_write(&message, kind, r);
     struct str text = arena_str_take(q->base.arena, &message);
-    *out = (struct fanout){ q->fanouts, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
+    *out =
+        (struct responses){ q->responses, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
                             arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
-    q->fanouts = out;
+    q->responses = out;
 
-    if (all->n == 0 && !q->from->o.partial)
-        return err_set(err, ERR_INVALID,
-                       "no StoreAPI endpoints are known and partial responses are disabled");
+    if (!q->from->o.partial && !require_endpoint(q, err))
+        return false;
 
     for (size_t i = 0; i < all->n; i++) {
-        if (!should_query(q, &all->v[i], &r->matchers, r->mint, r->maxt))
+        const struct endpoint *e = &all->v[i];
+        if (!should_query(q, e, &r->matchers, r->mint, r->maxt))
             continue;
-        if (!all->v[i].strict && all->v[i].error.n) {
-            if (!report_failure(q, all->v[i].address, all->v[i].error, err))
-                return false;
+
+        /* fanout_call() reports the health check's error for an unhealthy endpoint. Without partial
+         * responses there must not even be a warning, because a Thanos querier above this one would
+         * turn it into an error. */
+        if (e->error.n && !e->strict && !q->from->o.partial)
             continue;
-        }
-        out->of[out->n] = &all->v[i];
-        out->v[out->n++] = (struct grpc_request){ .target = all->v[i].address,
-                                                  .tls = q->from->view->tls,
-                                                  .message = text,
+        out->of[out->n] = e;
+        out->v[out->n++] = (struct grpc_request){ .message = text,
                                                   .method = store_method_paths[kind],
                                                   .timeout_ms = q->from->view->timeout_ms,
                                                   .silence_ms = q->from->view->idle_timeout_ms };
     }
 
-    return grpc_request_all(q->from->view->client, out->v, out->n, NULL);
+    return fanout_call(&q->fanout, out->of, out->v, out->n, err);
 }
 
-/* Sets *rest to the messages of a call. Fails if the call failed and partial responses are
+/* Sets *rest to the messages of call i. Fails if the call failed and partial responses are
  * disabled. */
-static bool check_response(struct view_querier *q, const struct grpc_request *call,
+static bool check_response(struct view_querier *q, const struct responses *from, size_t i,
                            struct str *rest, struct err *err)
 {
+    const struct grpc_request *call = &from->v[i];
     *rest = buf_view(&call->messages);
-    return call->ok || report_failure(q, call->target, str_c(call->err.text), err);
+    return call->ok || report_failure(q, from->of[i]->address, err_text(&call->err), err);
 }
 
 /* ---- a series ---- */
@@ -316,7 +330,7 @@ static void add_warning(void *arg, struct str text)
     warn(((struct gathering *)arg)->q, text);
 }
 
-static bool gather(struct view_querier *q, const struct fanout *a, struct gathering *g,
+static bool gather(struct view_querier *q, const struct responses *a, struct gathering *g,
                    struct err *err)
 {
     const struct store_frame_calls calls = { .series = add_series,
@@ -326,7 +340,7 @@ static bool gather(struct view_querier *q, const struct fanout *a, struct gather
     for (size_t i = 0; ok && i < a->n; i++) {
         struct str rest, frame;
         g->of = a->of[i];
-        ok = check_response(q, &a->v[i], &rest, err);
+        ok = check_response(q, a, i, &rest, err);
         while (ok && grpc_next(&rest, &frame))
             ok = store_frame_read(q->base.arena, frame, &calls, err);
     }
@@ -425,7 +439,7 @@ static bool view_select(struct querier *base, const struct matchers *ms,
                           ? INT64_MAX
                           : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
 
-    bool ok = call_stores(q, STORE_METHOD_SERIES, &r, err) && gather(q, q->fanouts, &g, err);
+    bool ok = call_stores(q, STORE_METHOD_SERIES, &r, err) && gather(q, q->responses, &g, err);
     if (ok)
         *out = join(q, &g, r.hints.function);
     mem_free(g.v);
@@ -444,12 +458,12 @@ static bool query_label_strings(struct view_querier *q, enum store_method kind,
     if (!call_stores(q, kind, r, err))
         return false;
 
-    const struct fanout a = *q->fanouts;
+    const struct responses a = *q->responses;
     struct strs *parts = arena_alloc_array(q->base.arena, a.n, sizeof *parts);
     for (size_t i = 0; i < a.n; i++) {
         struct str rest, message;
         struct strs warnings = { 0 };
-        if (!check_response(q, &a.v[i], &rest, err) ||
+        if (!check_response(q, &a, i, &rest, err) ||
             (grpc_next(&rest, &message) &&
              !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
             return false;
@@ -528,8 +542,10 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
     for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
         const struct matchers ms = request_of(q, &sets[i]).matchers;
         const Thanos__ExemplarsRequest request = exemplars_request(q, &ms);
-        const struct view_api_result t =
-            view_api_request(q->from->view, base->arena, METADATA_API_EXEMPLARS, &request.base);
+        struct view_api_result t;
+        if (!view_api_request(q->from->view, &q->fanout, METADATA_API_EXEMPLARS, &request.base, &t,
+                              err))
+            return false;
         for (size_t k = 0; k < t.n; k++)
             view_exemplars_add(&all, (const Thanos__ExemplarData *)t.v[k], &ms);
         for (size_t k = 0; k < t.warnings.n; k++)
@@ -546,7 +562,7 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
 static void view_close(struct querier *base)
 {
     struct view_querier *q = querier_of(base);
-    for (struct fanout *a = q->fanouts; a; a = a->next)
+    for (struct responses *a = q->responses; a; a = a->next)
         for (size_t i = 0; i < a->n; i++)
             buf_deinit(&a->v[i].messages);
     mem_free(q->warnings);
@@ -571,6 +587,7 @@ static bool view_open(struct storage *base, struct arena *a, int64_t mint, int64
     *q = (struct view_querier){
         .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
         .from = s,
+        .fanout = view_fanout(s->view, a, s->o.interrupt),
         .endpoints = endpoints_acquire(s->view->endpoints)
     };
     *out = &q->base;
@@ -601,6 +618,13 @@ static bool view_start_time(struct storage *base, int64_t *t)
 static const struct storage_ops storage_ops = { .querier = view_open,
                                                 .appender = no_appender,
                                                 .start_time = view_start_time };
+
+struct fanout view_fanout(const struct view *v, struct arena *a, struct fanout_interrupt interrupt)
+{
+    return (struct fanout){
+        .endpoints = v->endpoints, .client = v->client, .arena = a, .interrupt = interrupt
+    };
+}
 
 struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o)
 {

@@ -2,21 +2,21 @@
  * responses are merged, and replicas are deduplicated.
  *
  * A store that fails causes a warning and a partial response, or an error if the request disables
- * partial responses. A store whose last Info request failed is treated the same way without being
- * queried, unless it is strict.
+ * partial responses. A store whose last Info request failed is not queried, unless it is strict. It
+ * causes a warning if partial responses are allowed. Otherwise it is omitted, as in Thanos, so that the
+ * remaining replicas keep rules working; the request then fails only if no store is left.
  *
  * Queries may run on any thread and block it. Upstream: thanos pkg/query/querier.go,
  * pkg/store/proxy.go. */
 #ifndef TOCSIN_LONGTERM_QUERIER_QUERIER_IO_H
 #define TOCSIN_LONGTERM_QUERIER_QUERIER_IO_H
 
-#include "longterm/querier/endpoints_io.h"
+#include "longterm/querier/fanout_io.h"
 #include "model/storage/storage.h"
 
 struct view {
     struct endpoints *endpoints;
     struct grpc_client *client;
-    struct tls_client *tls;
     int64_t timeout_ms;      /* The timeout of a request to the stores. */
     int64_t idle_timeout_ms; /* How long a store may send nothing; 0 means no limit. */
     bool by_interval;        /* Deduplicate by interval instead of by penalty (see dedup.h). */
@@ -29,6 +29,7 @@ struct view_options {
     bool partial;      /* A failed store causes a warning instead of an error. */
     bool only_samples; /* Ignore the function around a selector, and return no exemplars. */
     int64_t resolution_ms;
+    struct fanout_interrupt interrupt;
 
     /* Matcher sets on __address__, of which a store must match one. NULL selects all stores. */
     const struct matchers *store_match;
@@ -45,6 +46,9 @@ struct view_options {
     unsigned
         aggregates; /* 0: as the function around a selector wants it; else chunks are passed on, not read */
 };
+
+/* Returns the state for the calls of one request, which allocates from the arena. */
+struct fanout view_fanout(const struct view *v, struct arena *a, struct fanout_interrupt interrupt);
 
 /* Returns a storage that is allocated from the arena and may be opened any number of times. */
 struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o);

@@ -13,18 +13,25 @@ struct found {
     struct names *names;
     struct arena *arena;
     struct str origin; /* The address that is being resolved. */
-    struct str *v, *origins;
-    size_t n, capacity, origins_capacity;
+    struct str *v;
+    size_t n, capacity;
+    struct resolved_address *results;
+    size_t results_count, results_capacity;
 };
 
 static void add_result(struct found *f, struct str address)
 {
+    for (size_t i = 0; i < f->results_count; i++)
+        if (str_eq(f->results[i].address, address) && str_eq(f->results[i].origin, f->origin))
+            return;
+
+    address = arena_str(f->arena, address);
+    ARENA_RESERVE(f->arena, f->results, f->results_capacity, f->results_count + 1);
+    f->results[f->results_count++] = (struct resolved_address){ f->origin, address };
     if (str_among(f->v, f->n, address))
         return;
     ARENA_RESERVE(f->arena, f->v, f->capacity, f->n + 1);
-    ARENA_RESERVE(f->arena, f->origins, f->origins_capacity, f->n + 1);
-    f->origins[f->n] = f->origin;
-    f->v[f->n++] = arena_str(f->arena, address);
+    f->v[f->n++] = address;
 }
 
 /* The result of one lookup, in the arena of the refresh. A failed lookup has no records. */
@@ -123,7 +130,8 @@ static bool resolve(const struct names *names, struct found *f, struct str addre
         if (schemes[i].service)
             return add_services(f, name, schemes[i].addresses);
         return colon != STR_NPOS &&
-               add_addresses(f, str_sub(name, 0, colon), str_from(name, colon + 1));
+               add_addresses(f, str_trim_set(str_sub(name, 0, colon), STR("[]")),
+                             str_from(name, colon + 1));
     }
 
     add_result(f, address);
@@ -136,9 +144,9 @@ static void keep_old(const struct names *names, struct found *f)
              LOG_STR("address", f->origin));
     if (names->failures)
         counter_add_shared(names->failures, 1);
-    for (size_t i = 0; i < names->found.n; i++)
-        if (str_eq(names->origins[i], f->origin))
-            add_result(f, names->found.v[i]);
+    for (size_t i = 0; i < names->results_count; i++)
+        if (str_eq(names->results[i].origin, f->origin))
+            add_result(f, names->results[i].address);
 }
 
 void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms)
@@ -156,7 +164,8 @@ void names_refresh(struct names *names, const struct str_list *addresses, int64_
     }
 
     names->found = (struct str_list){ f.v, f.n };
-    names->origins = f.origins;
+    names->results = f.results;
+    names->results_count = f.results_count;
     arena_deinit(&names->arena);
     names->arena = fresh;
     names->looked_up = clock_mono();

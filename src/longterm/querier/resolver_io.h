@@ -13,10 +13,18 @@
 #include "base/clock.h"
 #include "base/metric.h"
 
+struct resolved_address {
+    struct str origin;  /* The address as it was given. */
+    struct str address; /* One host:port that it resolved to. */
+};
+
 struct names { /* The results of the last refresh. Zero it before the first use. */
     struct arena arena;
-    struct str_list found;     /* Distinct host:port values, valid until the next refresh. */
-    const struct str *origins; /* For each result, the address that it was resolved from. */
+    struct str_list found; /* Distinct host:port values, valid until the next refresh. */
+
+    /* The results of each given address. A host:port appears once for each of its origins. */
+    const struct resolved_address *results;
+    size_t results_count;
     mono_ms looked_up;
     struct counter *lookups, *failures; /* Borrowed counters; may be NULL. */
     struct loop *loop; /* The loop and its resolver are created for the first lookup. */

@@ -448,11 +448,12 @@ static int status_of(const struct err *err)
 }
 
 static bool serve_store(struct serving *s, enum store_method kind, struct str message,
-                        struct err *err)
+                        const _Atomic int *stop, struct err *err)
 {
     arena_init(&s->scratch, ARENA_NO_LIMIT);
     bool ok = store_request_read(&s->arena, kind, message, &s->q, err);
     s->q.borrows_labels = true;
+    s->q.stop = stop;
     ok = ok &&
          s->source->open(s->source->arg, &s->arena, &s->q, &s->parts, &s->parts_count, &s->warnings,
                          err) &&
@@ -508,8 +509,9 @@ void store_serve(const struct store_source *source, struct str method, struct st
     if (str_eq(method, STR(STORE_INFO))) {
         *status = serve_info(&s, err) ? OK : status_of(err);
     } else if (store_index < STORE_METHODS) {
-        *status =
-            serve_store(&s, (enum store_method)store_index, message, err) ? OK : status_of(err);
+        *status = serve_store(&s, (enum store_method)store_index, message, stop, err)
+                      ? OK
+                      : status_of(err);
     } else if (source->api_get && api_index < METADATA_APIS) {
         *status = serve_metadata_api(&s, (enum metadata_api)api_index, message, err)
                       ? OK

@@ -47,8 +47,10 @@ static void others_work(struct api_call *c)
     if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w,
                       &warnings, &err))
         v1_respond(c, buf_view(&data), &warnings);
-    else
+    else if (err.code == ERR_INVALID)
         v1_bad(c, "%s", err.text);
+    else
+        v1_storage_error(c, &err);
     buf_deinit(&data);
 }
 

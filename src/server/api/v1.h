@@ -58,7 +58,7 @@ struct api_v1 {
     void *stores_arg;
 
     /* For a querier: writes the merged responses of its stores as the "data" member. It runs on a
-     * query thread and returns false if a parameter is invalid. */
+     * query thread, and fails with ERR_INVALID if a parameter is invalid. */
     bool (*others)(void *arg, struct api_call *c, enum api_v1_others what, struct json_writer *w,
                    struct str_list *warnings, struct err *err);
 

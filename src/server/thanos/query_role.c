@@ -53,11 +53,12 @@ static const struct flag flags[] = {
       "Like --endpoint, but the server is queried even while its health check fails. Repeatable.",
       .placeholder = "ADDRESS"),
     F(STRS, groups, "endpoint-group", NULL,
-      "DNS name of a group of equivalent StoreAPI servers. Every member is queried. Repeatable.",
+      "DNS name and port of several StoreAPI servers that have the same data. Each request goes to "
+      "one healthy member, and to another if that one fails. Repeatable.",
       .placeholder = "ADDRESS"),
     F(STRS, strict_groups, "endpoint-group-strict", NULL,
-      "Like --endpoint-group, but members are queried even while their health checks fail. "
-      "Repeatable.",
+      "Like --endpoint-group, but the group is queried even while the health checks of all its "
+      "members fail. Repeatable.",
       .placeholder = "ADDRESS"),
     F(STRS, stores, "store", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
     F(STRS, strict_stores, "store-strict", NULL, "Older name of --endpoint-strict.",
@@ -74,7 +75,7 @@ static const struct flag flags[] = {
     F(PROM_DURATION, info_timeout_ms, "endpoint.info-timeout", "5s",
       "Deadline for the health check that fetches an endpoint's labels and time range."),
     F(PROM_DURATION, unhealthy_ms, "store.unhealthy-timeout", "5m",
-      "How long an unreachable endpoint stays listed and causes warnings in query results."),
+      "How long an unhealthy endpoint causes warnings in queries that allow partial responses."),
     F(PROM_DURATION, response_timeout_ms, "store.response-timeout", "0ms",
       "Treat an endpoint as failed when it sends no data for this long during a query. With 0, "
       "only --query.timeout applies."),
@@ -85,7 +86,8 @@ static const struct flag flags[] = {
       "PEM file with the CAs that are trusted to sign endpoint certificates.",
       .placeholder = "FILE"),
     F(STR, client_name, "grpc-client-server-name", "",
-      "Name that an endpoint's certificate must contain, if it is not the endpoint's host name."),
+      "Name to send as the TLS server name and the :authority header, and to expect in "
+      "certificates, instead of the endpoint's host name."),
     F(BOOL, client_insecure, "grpc-client-tls-skip-verify", "false",
       "Accept any certificate from an endpoint. This allows impersonation."),
     F(STR, client_cert, "grpc-client-tls-cert", "",
@@ -224,7 +226,6 @@ struct query_role {
     struct role_context context;
     struct role_http http;
     struct grpc_client *client;
-    struct tls_client *tls;
     struct endpoints *endpoints;
     struct view view;
     struct query_defaults defaults;
@@ -242,6 +243,21 @@ static struct label tenant_of(const struct query_options_given *o, const struct 
     return (struct label){ o->tenant_label, named.n ? arena_str(req->arena, named) : o->tenant };
 }
 
+/* Reads the stop signal of a job in the query pool. */
+static bool check_stop(const void *stop, struct err *err)
+{
+    const int reason = atomic_load((const _Atomic int *)stop);
+    if (reason == PROMQL_TIMED_OUT)
+        return err_set(err, ERR_TIMEOUT, "query timed out while waiting for the stores");
+    return reason == PROMQL_CONTINUE ||
+           err_set(err, ERR_CANCELLED, "query was canceled while waiting for the stores");
+}
+
+static struct fanout_interrupt interrupt_of(const _Atomic int *stop)
+{
+    return (struct fanout_interrupt){ stop ? check_stop : NULL, stop };
+}
+
 static bool choose_view(void *arg, struct api_call *c, struct err *err)
 {
     struct query_role *r = arg;
@@ -251,6 +267,7 @@ static bool choose_view(void *arg, struct api_call *c, struct err *err)
                                 c->req->arena, &o, err);
     if (r->o->enforce_tenancy)
         o.tenant = tenant_of(r->o, c->req);
+    o.interrupt = interrupt_of(&j->stop);
     j->view_sets = o.store_match;
     j->view_sets_count = o.store_match_count;
 
@@ -320,6 +337,13 @@ static bool parse_choice(const struct api_call *c, const char *param, const char
            err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", what, param, STR_ARG(given));
 }
 
+static bool call_api(struct query_role *r, struct api_call *c, enum metadata_api api,
+                     const ProtobufCMessage *request, struct view_api_result *out, struct err *err)
+{
+    struct fanout fanout = view_fanout(&r->view, c->req->arena, interrupt_of(&c->job->stop));
+    return view_api_request(&r->view, &fanout, api, request, out, err);
+}
+
 static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only,
                         struct json_writer *w, struct view_api_result *t, struct err *err)
 {
@@ -342,9 +366,10 @@ static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_on
         Thanos__RulesRequest request = THANOS__RULES_REQUEST__INIT;
         request.type =
             alerts_only ? THANOS__RULES_REQUEST__TYPE__ALERT : (Thanos__RulesRequest__Type)type;
-        *t = view_api_request(&r->view, a, METADATA_API_RULES, &request.base);
-        view_rules_write(a, t->v, t->n, &f, alerts_only, w);
+        ok = call_api(r, c, METADATA_API_RULES, &request.base, t, err);
     }
+    if (ok)
+        view_rules_write(a, t->v, t->n, &f, alerts_only, w);
 
     for (size_t i = 0; i < f.sets_count; i++)
         matchers_deinit(&sets[i]);
@@ -362,7 +387,8 @@ static bool write_targets(struct query_role *r, struct api_call *c, struct json_
 
     Thanos__TargetsRequest request = THANOS__TARGETS_REQUEST__INIT;
     request.state = (Thanos__TargetsRequest__State)state;
-    *t = view_api_request(&r->view, a, METADATA_API_TARGETS, &request.base);
+    if (!call_api(r, c, METADATA_API_TARGETS, &request.base, t, err))
+        return false;
     view_targets_write(a, t->v, t->n, &r->defaults.replica_labels, w);
     return true;
 }
@@ -379,7 +405,8 @@ static bool write_metadata(struct query_role *r, struct api_call *c, struct json
     Thanos__MetricMetadataRequest request = THANOS__METRIC_METADATA_REQUEST__INIT;
     request.metric = proto_from_str(http_param_get(&c->params, STR("metric")));
     request.limit = (int32_t)limit;
-    *t = view_api_request(&r->view, a, METADATA_API_METADATA, &request.base);
+    if (!call_api(r, c, METADATA_API_METADATA, &request.base, t, err))
+        return false;
     view_metadata_write(a, t->v, t->n, limit, w);
     return true;
 }
@@ -411,6 +438,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
                                     .dedup = q->without.n > 0,
                                     .partial = !q->abort,
                                     .resolution_ms = q->resolution_ms,
+                                    .interrupt = interrupt_of(q->stop),
                                     .aggregates = q->aggregates | 1u << STORE_RAW };
     (void)warnings;
     *parts = ARENA_NEW(a, struct store_part);
@@ -474,7 +502,8 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
                                                           : r->defaults.replica_labels,
                                     .dedup = q->dedup,
                                     .partial = q->partial,
-                                    .resolution_ms = resolution_ms };
+                                    .resolution_ms = resolution_ms,
+                                    .interrupt = interrupt_of(stop) };
 
     struct promql_run run = {
         .storage = view_storage(&r->view, a, &o),
@@ -534,8 +563,7 @@ static bool add_endpoints(struct query_role *r, struct endpoints_options *e, str
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
             if (!sd_files_add_endpoint(r->context.arena, kinds[k].given.v[i], kinds[k].strict,
-                                       kinds[k].group, kinds[k].strict ? &e->strict : &e->addresses,
-                                       err))
+                                       kinds[k].group, &e->specs, err))
                 return false;
     return true;
 }
@@ -562,8 +590,12 @@ static bool start_endpoints(void *arg, struct err *err)
                                          .server_name = o->client_name,
                                          .insecure_skip_verify = o->client_insecure,
                                          .min_version = store_tls_version(o->client_min_version) };
-    if (o->client_tls && !(r->tls = tls_client_load(&tls, fs_posix(), err)))
+
+    /* Report invalid files at startup even if no endpoint is known yet. */
+    struct tls_client *checked = o->client_tls ? tls_client_load(&tls, fs_posix(), err) : NULL;
+    if (o->client_tls && !checked)
         return false;
+    tls_client_release(checked);
 
     r->client = grpc_client_new();
     struct endpoints_options e = {
@@ -575,13 +607,12 @@ static bool start_endpoints(void *arg, struct err *err)
         .unhealthy_ms = o->unhealthy_ms,
         .dns_ms = o->dns_ms,
         .client = r->client,
-        .tls = r->tls,
+        .tls = { o->client_tls, tls },
     };
     r->endpoints = add_endpoints(r, &e, err) ? endpoints_start(&e, err) : NULL;
 
     r->view = (struct view){ .endpoints = r->endpoints,
                              .client = r->client,
-                             .tls = r->tls,
                              .timeout_ms = o->timeout_ms,
                              .idle_timeout_ms = o->response_timeout_ms,
                              .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
@@ -606,7 +637,6 @@ static void stop_endpoints(void *arg)
     struct query_role *r = arg;
     endpoints_stop(r->endpoints);
     grpc_client_free(r->client);
-    tls_client_release(r->tls);
 }
 
 static bool start_queries(void *arg, struct err *err)

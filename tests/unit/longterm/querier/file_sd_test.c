@@ -21,18 +21,35 @@ static void targets(void)
     print_list("", &found);
 }
 
-/* endpoints [TEXT] [--file=PATH] */
+static void print_endpoint(const struct endpoint_spec *e)
+{
+    const struct http_tls_config *c = &e->tls.config;
+    scenario_print("%s%.*s%s%.*s", e->strict ? "strict " : "", STR_ARG(e->address),
+                   e->group.n ? " as group " : "", STR_ARG(e->group));
+    if (e->tls.enabled)
+        scenario_print("  TLS 1.%d ca=%.*s cert=%.*s key=%.*s name=%.*s%s",
+                       c->min_version - HTTP_TLS_10, STR_ARG(c->ca_file), STR_ARG(c->cert_file),
+                       STR_ARG(c->key_file), STR_ARG(c->server_name),
+                       c->insecure_skip_verify ? " insecure" : "");
+}
+
+/* endpoints [TEXT] [--file=PATH] [--flag=ADDRESS] [--ca=PATH]: the last two stand for flags. */
 static void endpoints(void)
 {
     const struct sd_files f = { .fs = site.fs,
                                 .config = scenario_more().n ? scenario_more() : scenario_word(1),
                                 .config_file = scenario_option("file") };
-    struct str_list found = { 0 }, strict = { 0 };
+    const struct endpoint_tls flags = {
+        scenario_has("ca"), { .ca_file = scenario_option("ca"), .min_version = HTTP_TLS_13 }
+    };
+    struct endpoint_specs found = { 0 };
     struct err err;
-    if (!sd_files_read_endpoints(&f, scenario_arena(), &found, &strict, &err))
+    if ((scenario_has("flag") && !sd_files_add_endpoint(scenario_arena(), scenario_option("flag"),
+                                                        false, false, &found, &err)) ||
+        !sd_files_read_endpoints(&f, &flags, scenario_arena(), &found, NULL, &err))
         scenario_print_err(&err);
-    print_list("", &found);
-    print_list("strict ", &strict);
+    for (size_t i = 0; i < found.n; i++)
+        print_endpoint(&found.v[i]);
 }
 
 int main(void)

@@ -1,0 +1,101 @@
+/* Runs the calls in rounds. Each round sends the calls that have no final result to an address that has
+ * not failed yet. Every repetition excludes one more address, so the number of rounds is bounded by
+ * the size of the largest group. */
+#include "longterm/querier/fanout_io.h"
+
+#include "base/mem.h"
+
+struct fanout_failure {
+    struct fanout_failure *next;
+    struct str target, authority;
+    struct err err;
+};
+
+static const struct fanout_failure *find_failure(const struct fanout *f,
+                                                 const struct grpc_request *call)
+{
+    const struct fanout_failure *failure = f->failures;
+    while (failure &&
+           !(str_eq(failure->target, call->target) && str_eq(failure->authority, call->authority)))
+        failure = failure->next;
+    return failure;
+}
+
+static void add_failure(struct fanout *f, const struct grpc_request *call)
+{
+    struct fanout_failure *failure = ARENA_NEW(f->arena, struct fanout_failure);
+    *failure = (struct fanout_failure){ .next = f->failures,
+                                        .target = arena_str(f->arena, call->target),
+                                        .authority = arena_str(f->arena, call->authority),
+                                        .err = call->err };
+    f->failures = failure;
+}
+
+/* Directs the call to the next address of the endpoint that has not failed. If there is none, sets the
+ * error of the call and returns false. */
+static bool choose_target(const struct fanout *f, const struct endpoint *e, size_t rotation,
+                          struct grpc_request *call)
+{
+    call->authority = e->authority;
+    call->tls = e->tls;
+    err_set(&call->err, ERR_UNAVAILABLE, "%.*s", STR_ARG(e->error));
+
+    for (size_t i = 0; i < e->targets.n; i++) {
+        call->target = e->targets.v[(rotation + i) % e->targets.n];
+        const struct fanout_failure *failure = find_failure(f, call);
+        call->err = failure ? failure->err : (struct err){ 0 };
+        if (!failure)
+            return true;
+    }
+    return false;
+}
+
+static bool is_interrupted(const void *interrupt)
+{
+    const struct fanout_interrupt *i = interrupt;
+    struct err ignored;
+    return !i->check(i->arg, &ignored);
+}
+
+bool fanout_call(struct fanout *f, const struct endpoint *const *to, struct grpc_request *calls,
+                 size_t n, struct err *err)
+{
+    const size_t rotation = endpoints_next_rotation(f->endpoints);
+    struct grpc_request *round = mem_alloc_array(n, sizeof *round);
+    size_t *pending = mem_alloc_array(n, sizeof *pending); /* Indexes into `calls`. */
+    size_t count = 0;
+    bool ended = true;
+
+    for (size_t i = 0; i < n; i++)
+        if (choose_target(f, to[i], rotation, &calls[i]))
+            pending[count++] = i;
+
+    while (ended && count) {
+        /* The next member sends the whole response again, so an incomplete one is discarded. */
+        for (size_t k = 0; k < count; k++) {
+            buf_reset(&calls[pending[k]].messages);
+            round[k] = calls[pending[k]];
+        }
+        ended = grpc_request_until(f->client, round, count,
+                                   f->interrupt.check ? is_interrupted : NULL, &f->interrupt);
+
+        const size_t sent = count;
+        count = 0;
+        for (size_t k = 0; k < sent; k++) {
+            const size_t i = pending[k];
+            calls[i] = round[k];
+            if (calls[i].ok || calls[i].err.code != ERR_UNAVAILABLE)
+                continue;
+            add_failure(f, &calls[i]);
+            if (choose_target(f, to[i], rotation, &calls[i]))
+                pending[count++] = i;
+        }
+    }
+
+    mem_free(pending);
+    mem_free(round);
+    if (ended)
+        return true;
+    return f->interrupt.check(f->interrupt.arg, err) &&
+           err_set(err, ERR_CANCELLED, "the request was interrupted");
+}
