@@ -14,6 +14,7 @@
 #include "base/lock.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/stopwatch.h"
 #include "base/url/ip.h"
 #include "base/url/url.h"
 #include "io/grpc/grpc_server.h"
@@ -57,6 +58,7 @@ struct connection {
 };
 struct worker {
     struct worker *next;
+    const struct grpc_observer *observer;
     struct loop *loop;
     struct dns *dns;
     struct connection *connections;
@@ -68,6 +70,7 @@ struct worker {
 struct grpc_client {
     struct mutex lock; /* guards free. Rank: 1 */
     struct worker *free;
+    struct grpc_observer observer;
 };
 
 struct client_call {
@@ -80,6 +83,7 @@ struct client_call {
     size_t sent;
     int32_t id;
     int64_t http_status;
+    struct stopwatch watch;
 
     /* reused means that the connection existed before the call, and received means that response
      * data has arrived. */
@@ -114,10 +118,27 @@ static enum err_code code_of(int status)
     }
 }
 
+/* Returns the status of a call that has ended, even if the server has not sent one. */
+static int status_of(const struct grpc_request *q)
+{
+    if (q->ok || q->status > GRPC_OK)
+        return q->status;
+
+    static const uint8_t statuses[ERR_CANCELLED + 1] = { [ERR_TIMEOUT] = GRPC_DEADLINE_EXCEEDED,
+                                                         [ERR_CANCELLED] = GRPC_CANCELLED,
+                                                         [ERR_LIMIT] = GRPC_RESOURCE_EXHAUSTED,
+                                                         [ERR_UNAVAILABLE] = GRPC_UNAVAILABLE };
+    return statuses[q->err.code] ? statuses[q->err.code] : GRPC_INTERNAL;
+}
+
 static void finish_call(struct client_call *a)
 {
+    const struct grpc_observer *observer = a->worker->observer;
     if (a->ended)
         return;
+    if (observer->ended)
+        observer->ended(observer->arg, a->q->method, status_of(a->q), stopwatch_seconds(a->watch));
+
     a->ended = true;
     a->connection = NULL;
     loop_timer_stop(a->worker->loop, &a->timer);
@@ -572,6 +593,7 @@ static struct worker *acquire_worker(struct grpc_client *c)
         l = MEM_NEW(struct worker);
         l->loop = loop_new("grpc-client");
         l->dns = dns_new(l->loop);
+        l->observer = &c->observer;
     }
 
     loop_run_once(l->loop, 0);
@@ -587,6 +609,10 @@ static void start_call(struct worker *l, struct client_call *a, struct grpc_requ
                                .timer = { .fire = timed_out, .arg = a },
                                .idle_timer = { .fire = timed_out, .arg = a } };
     l->calls = a;
+    a->watch = stopwatch_start();
+    if (l->observer->started)
+        l->observer->started(l->observer->arg, q->method);
+
     buf_byte(&a->body, 0);
     buf_be32(&a->body, u32_from_size(q->message.n));
     buf_str(&a->body, q->message);
@@ -653,6 +679,11 @@ struct grpc_client *grpc_client_new(void)
     struct grpc_client *c = MEM_NEW(struct grpc_client);
     mutex_init(&c->lock);
     return c;
+}
+
+void grpc_client_observe(struct grpc_client *c, struct grpc_observer observer)
+{
+    c->observer = observer;
 }
 
 void grpc_client_free(struct grpc_client *c)

@@ -41,6 +41,17 @@ struct grpc_request {
 struct grpc_client;
 struct grpc_client *grpc_client_new(void);
 
+/* Callbacks for metrics, which run on the thread that makes the call. If the server sent no status, the
+ * one that `ended` receives is GRPC_UNAVAILABLE, GRPC_DEADLINE_EXCEEDED or another that fits the error. */
+struct grpc_observer {
+    void (*started)(void *arg, struct str method);
+    void (*ended)(void *arg, struct str method, int status, double seconds);
+    void *arg;
+};
+
+/* Reports all calls of the client to the observer. Call it before the first request. */
+void grpc_client_observe(struct grpc_client *c, struct grpc_observer observer);
+
 /* Frees the client, which may be NULL. No call may be running. */
 void grpc_client_free(struct grpc_client *c);
 

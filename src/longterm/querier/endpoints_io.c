@@ -370,6 +370,7 @@ struct endpoints *endpoints_start(const struct endpoints_options *o, struct err 
 {
     struct endpoints *e = MEM_NEW(struct endpoints);
     e->o = *o;
+    e->names = (struct names){ .lookups = o->dns_lookups, .failures = o->dns_failures };
     e->view = MEM_NEW(struct endpoints_view);
     atomic_store(&e->view->count, 1);
     arena_init(&e->view->arena, ARENA_NO_LIMIT);

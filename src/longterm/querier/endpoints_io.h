@@ -15,6 +15,7 @@
 #define TOCSIN_LONGTERM_QUERIER_ENDPOINTS_IO_H
 
 #include "base/clock.h"
+#include "base/metric.h"
 #include "io/grpc/grpc_client.h"
 #include "longterm/querier/file_sd.h"
 #include "longterm/storeapi/messages.h"
@@ -33,6 +34,7 @@ struct endpoints_options {
     void *find_arg;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms;
     struct grpc_client *client;
+    struct counter *dns_lookups, *dns_failures; /* May be NULL. */
 };
 struct endpoints;
 

@@ -32,7 +32,7 @@
 #define QUERY_STACK_BYTES ((size_t)8 << 20)
 
 struct query_stats {
-    struct gauge running, concurrent_max;
+    struct gauge running, clients_running, concurrent_max;
 };
 
 struct job_queue {
@@ -65,6 +65,14 @@ static const struct metric_desc query_metrics[] = {
            "PromQL queries in progress, including those that wait for a query thread."),
     METRIC(GAUGE, struct query_stats, concurrent_max, "prometheus_engine_queries_concurrent_max",
            "PromQL queries that may run at once before further ones have to wait."),
+};
+
+static const struct metric_desc querier_metrics[] = {
+    METRIC(GAUGE, struct query_stats, clients_running,
+           "thanos_query_concurrent_gate_queries_in_flight",
+           "Requests that occupy one of the slots of --query.max-concurrent."),
+    METRIC(GAUGE, struct query_stats, concurrent_max, "thanos_query_concurrent_gate_queries_max",
+           "The number of query slots that --query.max-concurrent allows."),
 };
 
 /* ---- queues; the caller holds the lock ---- */
@@ -113,6 +121,7 @@ static void running_add(struct query_pool *s, struct query_job *j)
         s->running->previous = j;
     s->running = j;
     s->clients_running += !j->is_rule;
+    gauge_set(&s->stats.clients_running, (double)s->clients_running);
 }
 static void running_remove(struct query_pool *s, struct query_job *j)
 {
@@ -120,6 +129,7 @@ static void running_remove(struct query_pool *s, struct query_job *j)
     if (j->next)
         j->next->previous = j->previous;
     s->clients_running -= !j->is_rule;
+    gauge_set(&s->stats.clients_running, (double)s->clients_running);
 }
 
 static void busy_change(struct query_pool *s, bool more)
@@ -344,6 +354,9 @@ bool query_pool_start(const struct query_pool_options *o, struct query_pool **ou
     if (o->registry)
         metric_registry_add(o->registry, query_metrics, ARRAY_LEN(query_metrics), &s->stats, NULL,
                             NULL);
+    if (o->registry && o->is_querier)
+        metric_registry_add(o->registry, querier_metrics, ARRAY_LEN(querier_metrics), &s->stats,
+                            NULL, NULL);
 
     *out = s;
     return watchdog_add(o->watchdog, s, err) && make_thread(s, err);

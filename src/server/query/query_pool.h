@@ -36,6 +36,7 @@ struct query_pool_options {
     struct query_watchdog *watchdog; /* Required. */
     size_t concurrency, rule_threads;
     struct metric_registry *registry; /* NULL disables metrics. */
+    bool is_querier;                  /* Also export the metrics of a Thanos querier. */
     const char *thread_name;          /* NULL means "query". */
 };
 

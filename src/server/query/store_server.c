@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
+#include "base/stopwatch.h"
 #include "io/grpc/grpc_server.h"
 #include "io/net/tls.h"
 #include "longterm/storeapi/reflection.h"
@@ -34,6 +35,7 @@ struct job {
     struct store_server *server;
     struct grpc_call *call;
     _Atomic int stop;
+    struct stopwatch received;
 };
 
 static bool send(void *arg, struct str message)
@@ -42,25 +44,34 @@ static bool send(void *arg, struct str message)
     return !atomic_load(&j->stop) && grpc_call_send(j->call, message);
 }
 
+/* Ends the call and frees the job. */
+static void finish(struct job *j, enum grpc_status status, struct str message)
+{
+    call_metrics_handled(j->server->o.calls, j->call->method, (int)status,
+                         stopwatch_seconds(j->received));
+    grpc_call_finish(j->call, status, message);
+    mem_free(j);
+}
+
 static void run(struct query_job *base)
 {
     struct job *j = container_of(base, struct job, base);
     const struct store_server_options *o = &j->server->o;
     struct err err = { 0 };
     int status;
+    if (o->series_wait && str_eq(j->call->method, store_method_paths[STORE_METHOD_SERIES]))
+        histogram_observe(o->series_wait, stopwatch_seconds(j->received));
     store_serve(&o->source, j->call->method, j->call->message, o->memory_max, &j->stop, send, j,
                 &status, &err);
 
     query_job_ended(base);
-    grpc_call_finish(j->call, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
-    mem_free(j);
+    finish(j, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
 }
 
 static void reject(struct query_job *base, const char *why)
 {
     struct job *j = container_of(base, struct job, base);
-    grpc_call_finish(j->call, GRPC_UNAVAILABLE, str_c(why));
-    mem_free(j);
+    finish(j, grpc_call_is_cancelled(j->call) ? GRPC_CANCELLED : GRPC_UNAVAILABLE, str_c(why));
 }
 
 static bool is_wanted(struct query_job *base)
@@ -79,6 +90,8 @@ static void handle(void *arg, struct grpc_call *c)
                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
     j->server = s;
     j->call = c;
+    j->received = stopwatch_start();
+    call_metrics_started(s->o.calls, c->method);
     query_pool_submit(str_eq(c->method, STR(STORE_INFO)) ? s->health_checks : s->queries, &j->base);
 }
 

@@ -5,6 +5,7 @@
 #define TOCSIN_SERVER_QUERY_STORE_SERVER_H
 
 #include "base/fs.h"
+#include "longterm/storeapi/call_metrics.h"
 #include "longterm/storeapi/serve.h"
 #include "server/query/query_pool.h"
 
@@ -21,6 +22,10 @@ struct store_server_options {
     struct query_watchdog *watchdog;
     size_t concurrency; /* The number of threads that serve calls. */
     size_t memory_max;  /* The limit in bytes on the labels of one response. */
+
+    /* Optional metrics: all calls, and the seconds that Series calls wait for a thread. */
+    struct call_metrics *calls;
+    struct histogram *series_wait;
 };
 
 /* Checks that the TLS files can be loaded. */

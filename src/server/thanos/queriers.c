@@ -270,6 +270,10 @@ struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
     metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
     metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
 
+    /* rate() does not see the first warning unless the series exists before it. */
+    (void)metric_vec_counter(s->stats.warned, &STR("abort"));
+    (void)metric_vec_counter(s->stats.warned, &STR("warn"));
+
     s->peers = arena_alloc_array(&s->arena, o->peers.n, sizeof *s->peers);
     for (size_t i = 0; i < o->peers.n; i++) {
         if (!peer_init(&s->peers[i], &o->peers.v[i], &s->stats, &s->arena, err)) {

@@ -221,6 +221,17 @@ static const struct command command = {
     .examples = "% --endpoint=sidecar:10901 --endpoint=store:10901 --query.replica-label=replica",
 };
 
+struct querier_stats {
+    struct counter dns_lookups, dns_failures;
+};
+static const struct metric_desc descs[] = {
+    METRIC(COUNTER, struct querier_stats, dns_lookups, "thanos_query_store_apis_dns_lookups_total",
+           "Endpoint names that the querier tried to resolve."),
+    METRIC(COUNTER, struct querier_stats, dns_failures,
+           "thanos_query_store_apis_dns_failures_total",
+           "Endpoint names that the querier could not resolve."),
+};
+
 struct query_role {
     const struct query_options_given *o;
     struct role_context context;
@@ -231,6 +242,8 @@ struct query_role {
     struct query_defaults defaults;
     struct role_grpc grpc;
     struct role_web web;
+    struct querier_stats stats;
+    struct call_metrics *client_calls;
 };
 
 /* ---- requests ---- */
@@ -580,6 +593,16 @@ static bool check_tenancy(const struct query_options_given *o, struct err *err)
            err_set(err, ERR_INVALID, "--query.enforce-tenancy needs a --query.tenant-label-name");
 }
 
+static void count_started_call(void *metrics, struct str method)
+{
+    call_metrics_started(metrics, method);
+}
+
+static void count_ended_call(void *metrics, struct str method, int status, double seconds)
+{
+    call_metrics_handled(metrics, method, status, seconds);
+}
+
 static bool start_endpoints(void *arg, struct err *err)
 {
     struct query_role *r = arg;
@@ -597,7 +620,12 @@ static bool start_endpoints(void *arg, struct err *err)
         return false;
     tls_client_release(checked);
 
+    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
+    r->client_calls = call_metrics_new(r->context.registry, CALL_CLIENT);
     r->client = grpc_client_new();
+    grpc_client_observe(
+        r->client, (struct grpc_observer){ count_started_call, count_ended_call, r->client_calls });
+
     struct endpoints_options e = {
         .files = { .fs = fs_posix(),
                    .config = o->sd_config,
@@ -606,6 +634,8 @@ static bool start_endpoints(void *arg, struct err *err)
         .info_timeout_ms = o->info_timeout_ms,
         .unhealthy_ms = o->unhealthy_ms,
         .dns_ms = o->dns_ms,
+        .dns_lookups = &r->stats.dns_lookups,
+        .dns_failures = &r->stats.dns_failures,
         .client = r->client,
         .tls = { o->client_tls, tls },
     };
@@ -646,7 +676,8 @@ static bool start_queries(void *arg, struct err *err)
     const struct query_pool_options q = { .watchdog = r->context.watchdog,
                                           .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
                                                                             : QUERIES_RUNNING_MAX,
-                                          .registry = r->context.registry };
+                                          .registry = r->context.registry,
+                                          .is_querier = true };
     struct api_v1 *api = &r->web.api;
     role_web_init(&r->web, &r->context, &command,
                   o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix,
@@ -708,6 +739,7 @@ static int run(const struct command_line *cl)
     const int code = check_tenancy(r->o, &err) ? run_components(r) : role_report_failure(&err);
 
     role_context_deinit(&r->context);
+    call_metrics_free(r->client_calls);
     mem_free(r);
     return code;
 }

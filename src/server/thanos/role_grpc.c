@@ -16,6 +16,7 @@ bool role_grpc_start(void *grpc, struct err *err)
     struct store_source source = g->source;
     source.series_max = (uint64_t)o->series_max;
     source.samples_max = (uint64_t)o->samples_max;
+    g->calls = call_metrics_new(g->context->registry, CALL_SERVER);
     const struct store_server_options s = {
         .address = o->address,
         .cert_file = o->cert_file,
@@ -28,6 +29,8 @@ bool role_grpc_start(void *grpc, struct err *err)
         .watchdog = g->context->watchdog,
         .concurrency = g->concurrency > 0 ? (size_t)g->concurrency : QUERIES_RUNNING_MAX,
         .memory_max = RESPONSE_MEMORY_MAX,
+        .calls = g->calls,
+        .series_wait = g->series_wait,
     };
     g->server = store_server_start(&s, err);
     return g->server != NULL;
@@ -40,7 +43,13 @@ void role_grpc_stop(void *grpc)
     g->server = NULL;
 }
 
+void role_grpc_free(void *grpc)
+{
+    call_metrics_free(((struct role_grpc *)grpc)->calls);
+}
+
 struct component role_grpc_component(struct role_grpc *g)
 {
-    return (struct component){ g, .serve = role_grpc_start, .drain = role_grpc_stop };
+    return (struct component){ g, .serve = role_grpc_start, .drain = role_grpc_stop,
+                               .free = role_grpc_free };
 }

@@ -45,13 +45,15 @@ struct role_grpc_options {
         ROLE_FLAG(type, GO_DURATION, grpc.age_ns, "grpc-server-max-connection-age", "60m",         \
                   "Connections have no maximum age.", .inactive = true)
 
-/* The role sets all fields except `server`. */
+/* The role sets all fields except the last two. */
 struct role_grpc {
     struct role_context *context;
     struct role_grpc_options options;
     struct store_source source;
-    int64_t concurrency; /* 0 selects the maximum. */
+    int64_t concurrency;           /* 0 selects the maximum. */
+    struct histogram *series_wait; /* See struct store_server_options. */
     struct store_server *server;
+    struct call_metrics *calls;
 };
 
 /* Returns a component that listens from the serve phase until the drain phase. */
@@ -59,8 +61,9 @@ struct component role_grpc_component(struct role_grpc *g);
 
 /* The callbacks of that component, for a role that starts listening later. Their argument is the
  * struct role_grpc. Starting fails if a flag is invalid or the address cannot be bound. Stopping
- * cancels the calls in progress, and does nothing if the server is not running. */
+ * cancels the calls in progress, and does nothing if the server is not running. role_grpc_free() frees the metrics. */
 MUST_CHECK bool role_grpc_start(void *grpc, struct err *err);
 void role_grpc_stop(void *grpc);
+void role_grpc_free(void *grpc);
 
 #endif

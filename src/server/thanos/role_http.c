@@ -137,6 +137,42 @@ struct component role_http_component(struct role_http *h)
 
 /* ---- API and web UI ---- */
 
+static const double duration_bounds[] = { 0.001, 0.01, 0.1, 0.3, 0.6, 1,   3,   6,  9,
+                                          20,    30,   60,  90,  120, 240, 360, 720 };
+static const struct metric_desc request_metrics[] = {
+    METRIC_VEC(COUNTER, struct role_web, requests, "http_requests_total",
+               "Requests to the query API that have received a response.", "handler,method,code"),
+    METRIC_HIST_VEC(struct role_web, durations, "http_request_duration_seconds",
+                    "Time until the response to a request of the query API was ready.",
+                    "handler,method,code", duration_bounds),
+};
+
+/* Records a request to the API under the handler name that Thanos gives to its route. */
+static void observe_request(void *arg, const struct str labels[3], double seconds)
+{
+    static const struct {
+        struct str route, handler;
+    } renamed[] = {
+        { STR_INIT("labels"), STR_INIT("label_names") },
+        { STR_INIT("label/:name/values"), STR_INIT("label_values") },
+        { STR_INIT("query_exemplars"), STR_INIT("exemplars") },
+        { STR_INIT("status/buildinfo"), STR_INIT("status_build") },
+        { STR_INIT("status/flags"), STR_INIT("status_flags") },
+        { STR_INIT("status/runtimeinfo"), STR_INIT("status_runtime") },
+    };
+    const struct role_web *w = arg;
+    const struct str base = STR("/api/v1/");
+    if (!str_starts(labels[0], base))
+        return;
+
+    struct str values[] = { str_from(labels[0], base.n), labels[1], labels[2] };
+    for (size_t i = 0; i < ARRAY_LEN(renamed); i++)
+        if (str_eq(values[0], renamed[i].route))
+            values[0] = renamed[i].handler;
+    counter_add_shared(metric_vec_counter(w->requests, values), 1);
+    histogram_observe(metric_vec_histogram(w->durations, values), seconds);
+}
+
 void role_web_init(struct role_web *w, struct role_context *context, const struct command *flags,
                    struct str prefix, bool no_cors, const struct str_list *features)
 {
@@ -157,15 +193,21 @@ void role_web_init(struct role_web *w, struct role_context *context, const struc
     w->router = (struct web){ .v1 = &w->api,
                               .control = &w->control,
                               .get_limit = INT32_MAX,
+                              .observe = observe_request,
+                              .observe_arg = w,
                               .registry = context->registry,
                               .version = STR(TOCSIN_VERSION),
                               .prefix = web_prefix(context->arena, prefix) };
     metric_stats_init(web_metrics, web_metrics_count, &w->router.stats);
+    metric_stats_init(request_metrics, ARRAY_LEN(request_metrics), w);
+    metric_registry_add(context->registry, request_metrics, ARRAY_LEN(request_metrics), w, NULL,
+                        NULL);
     web_open(&w->router);
 }
 
 void role_web_deinit(struct role_web *w)
 {
     query_log_free(w->queries.log);
+    metric_stats_deinit(request_metrics, ARRAY_LEN(request_metrics), w);
     metric_stats_deinit(web_metrics, web_metrics_count, &w->router.stats);
 }

@@ -29,6 +29,7 @@ struct role_web {
     struct api control;
     struct api_v1 api;
     struct api_queries queries;
+    struct metric_vec *requests, *durations;
 };
 
 /* Initializes the fields that all roles set alike. `flags` is the table that filled the options of

@@ -211,6 +211,16 @@ static const struct metric_desc descs[] = {
                "Recording and alerting rules in a group.", "file,group,strategy"),
 };
 
+/* The ruler uses service discovery only to find Alertmanagers. */
+static const struct metric_desc discovery_descs[] = {
+    METRIC(COUNTER, struct discovery_stats, dns_lookups,
+           "thanos_rule_alertmanagers_dns_lookups_total",
+           "Alertmanager names that the ruler tried to resolve."),
+    METRIC(COUNTER, struct discovery_stats, dns_lookup_failures,
+           "thanos_rule_alertmanagers_dns_failures_total",
+           "Alertmanager names that the ruler could not resolve."),
+};
+
 struct rule_role {
     const struct rule_options_given *o;
     struct role_context context;
@@ -599,6 +609,8 @@ static bool start_rules(void *arg, struct err *err)
         return false;
 
     r->discovery = discovery_stats_new(r->context.registry);
+    metric_registry_add(r->context.registry, discovery_descs, ARRAY_LEN(discovery_descs),
+                        r->discovery, NULL, NULL);
     r->delivery = alert_delivery_start(&r->server, r->discovery, err);
     if (!r->delivery)
         return false;

@@ -472,7 +472,8 @@ static int run_components(struct sidecar *s)
 
     const struct component components[] = {
         role_http_component(&s->http),
-        { &s->grpc, .drain = role_grpc_stop }, /* serve() starts this server. */
+        { &s->grpc, .drain = role_grpc_stop,
+          .free = role_grpc_free }, /* serve() starts this server. */
         { s, start_monitor, .drain = cancel_requests, .stop = stop_monitor },
         { s->reloader, start_reloader, .stop = stop_reloader },
         { s->uploader, start_uploader, .stop = stop_uploader },

@@ -125,6 +125,16 @@ static const struct command command = {
     .examples = "% --objstore.config-file=bucket.yml --data-dir=cache",
 };
 
+struct store_stats {
+    struct histogram series_wait;
+};
+static const double wait_bounds[] = { 0.01, 0.1, 0.3, 0.6, 1, 3, 6, 9, 20, 30, 60, 120 };
+static const struct metric_desc descs[] = {
+    METRIC(HISTOGRAM, struct store_stats, series_wait,
+           "thanos_bucket_store_series_gate_duration_seconds",
+           "Time that Series calls waited because of --store.grpc.series-max-concurrency."),
+};
+
 struct store_role {
     const struct store_options_given *o;
     struct role_context context;
@@ -134,6 +144,7 @@ struct store_role {
     struct bucket_store *store;
     struct role_grpc grpc;
     struct periodic_task sync;
+    struct store_stats stats;
 };
 
 #define RETRY_MS 5000 /* The retry interval until the first sync succeeds. */
@@ -216,7 +227,10 @@ static bool configure(struct store_role *r, struct err *err)
     grpc.samples_max = grpc.samples_max ? grpc.samples_max : o->old_samples_max;
     r->grpc = (struct role_grpc){ .context = &r->context,
                                   .options = grpc,
-                                  .concurrency = o->concurrency };
+                                  .concurrency = o->concurrency,
+                                  .series_wait = &r->stats.series_wait };
+    histogram_init(&r->stats.series_wait, wait_bounds, ARRAY_LEN(wait_bounds));
+    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
     r->http.context = &r->context;
 
     return role_bucket_open(&r->bucket, &o->bucket, r->context.registry, "store",

@@ -98,6 +98,8 @@ static void measure(struct web *w, const struct web_call *c, struct str handler,
     histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
     if (body && !c->is_api)
         histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
+    if (w->observe)
+        w->observe(w->observe_arg, values, stopwatch_seconds(c->watch));
 
     if (!w->prometheus_stats.requests)
         return;

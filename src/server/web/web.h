@@ -109,6 +109,11 @@ struct web {
     bool is_metrics_process; /* This router also serves the main process's internal requests. */
     struct str version;      /* tocsin's version, for the fallback front page. */
     struct api_v1 *early_v1; /* Serves /api/v1 while the Prometheus component is starting. */
+
+    /* If not NULL, receives each measured request for further metrics, on the thread that finishes it.
+     * `labels` holds the route, the method in lower case, and the status. */
+    void (*observe)(void *arg, const struct str labels[3], double seconds);
+    void *observe_arg;
     struct web_stats stats;
     struct web_prometheus_stats prometheus_stats;
     atomic_int gets;
