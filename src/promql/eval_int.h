@@ -336,6 +336,14 @@ static inline int64_t range_length(const struct promql_node *n)
     return n->kind == NODE_SUBQUERY ? n->u.subquery.range.ms : n->u.matrix.range.ms;
 }
 
+/* Returns how many milliseconds a range selector reads before its range, on behalf of an x-function. */
+static inline int64_t selector_x_lookback(const struct promql_selector *sel)
+{
+    const struct promql_node *call = sel->enclosing;
+    return call && call->kind == NODE_CALL && call->u.call.fn->is_x_function ? X_LOOKBACK_MS + 1
+                                                                             : 0;
+}
+
 /* One input series of a range function, without staleness markers. t and v hold n floats; ht and h
  * hold hn histograms. */
 struct range_series {

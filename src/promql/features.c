@@ -38,6 +38,7 @@ void promql_list_features(unsigned features, promql_feature_visit *visit, void *
     size_t count;
     const struct promql_function *functions = promql_functions(&count);
     for (size_t i = 0; i < count; i++)
-        visit(arg, "promql_functions", str_c(functions[i].name),
-              !functions[i].experimental || (features & PROMQL_EXPERIMENTAL_FUNCTIONS) != 0);
+        if (!functions[i].is_x_function || (features & PROMQL_X_FUNCTIONS))
+            visit(arg, "promql_functions", str_c(functions[i].name),
+                  !functions[i].experimental || (features & PROMQL_EXPERIMENTAL_FUNCTIONS) != 0);
 }

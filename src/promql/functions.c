@@ -10,6 +10,7 @@ extern const struct range_function range_avg, range_sum, range_count, range_pres
     range_max, range_first, range_last, range_stddev, range_stdvar, range_quantile, range_mad,
     range_changes, range_resets, range_ts_first, range_ts_last, range_ts_min, range_ts_max,
     range_deriv, range_predict, range_smoothing;
+extern const struct range_function range_xrate, range_xincrease, range_xdelta;
 
 #define S PROMQL_SCALAR
 #define V PROMQL_VECTOR
@@ -239,6 +240,9 @@ static const struct promql_function functions[] = {
     RANGE1("ts_of_max_over_time", range_ts_max, .experimental = true),
     RANGE1("ts_of_min_over_time", range_ts_min, .experimental = true),
     { .name = "vector", .returns = V, .args = { S }, .args_count = 1, .vector = fn_vector },
+    RANGE1("xdelta", range_xdelta, .is_x_function = true),
+    RANGE1("xincrease", range_xincrease, .is_x_function = true),
+    RANGE1("xrate", range_xrate, .is_x_function = true),
     DATE("year"),
 };
 

@@ -16,6 +16,7 @@ struct range_function;
 typedef bool column_emit(void *arg, struct column *c);
 
 #define FUNCTION_ARGS_MAX 6
+#define X_LOOKBACK_MS     INT64_C(3600000)
 struct promql_function {
     const char *name;
     enum promql_type returns;
@@ -26,6 +27,10 @@ struct promql_function {
      * optional trailing arguments. -1 means that the last argument may be repeated or omitted. */
     int variadic;
     bool experimental;
+
+    /* One of Thanos's x-functions. It exists only with PROMQL_X_FUNCTIONS, and its windows begin with
+     * the newest sample within X_LOOKBACK_MS before the range. */
+    bool is_x_function;
     bool keeps_name;
     bool at_unsafe; /* Depends on the evaluation time even if all selectors use @. */
 

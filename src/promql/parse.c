@@ -344,7 +344,7 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
         return NULL;
 
     const struct promql_function *fn = promql_function_find(name->text);
-    if (!fn)
+    if (!fn || (fn->is_x_function && !(p->e->features & PROMQL_X_FUNCTIONS)))
         return parse_fail(p, name->start, "unknown function with name \"%.*s\"",
                           STR_ARG(name->text));
     if (fn->experimental && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))

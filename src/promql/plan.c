@@ -381,7 +381,7 @@ static void extend_bounds(struct eval *ev, const struct promql_node *n, const st
         int64_t first, last;
         modified_time_bounds(f, p, &first, &last);
         if (n->kind == NODE_MATRIX)
-            first -= n->u.matrix.range.ms;
+            first -= n->u.matrix.range.ms + selector_x_lookback(&sel->u.selector);
         if (n->kind == NODE_SELECTOR || p->anchored || p->smoothed)
             first -= ev->lookback;
         if (p->smoothed)

@@ -49,6 +49,7 @@ enum promql_features { /* Bits for the values of --enable-feature. */
                        PROMQL_START_TIMES = 16,    /* use-start-timestamps */
                        PROMQL_TYPE_AND_UNIT = 32,  /* type-and-unit-labels */
                        PROMQL_PER_STEP_STATS = 64, /* promql-per-step-stats */
+                       PROMQL_X_FUNCTIONS = 128,   /* --query.enable-x-functions */
 };
 
 /* Returns the bit for a feature name, or 0 if it is not a PromQL feature. */

@@ -72,7 +72,7 @@ static bool visit_selector_series(struct eval *ev, const struct frame *f,
     const struct promql_selector *sel = &n->u.matrix.selector->u.selector;
     int64_t first, last;
     modified_time_bounds(f, &sel->modifiers, &first, &last);
-    int64_t mint = first - n->u.matrix.range.ms, maxt = last;
+    int64_t mint = first - n->u.matrix.range.ms - selector_x_lookback(sel), maxt = last;
     if (sel->modifiers.anchored || sel->modifiers.smoothed)
         mint -= ev->lookback;
     if (sel->modifiers.smoothed)
@@ -250,21 +250,23 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
         while (ha < hb && s->ht[ha] <= start - before)
             ha++;
 
-        size_t n = b - a, hn = hb - ha;
+        const size_t from =
+            c->fn->is_x_function && a > 0 && s->t[a - 1] >= start - X_LOOKBACK_MS ? a - 1 : a;
+        size_t n = b - from, hn = hb - ha;
         if (n + hn == 0)
             continue;
         *held = n + hn > *held ? n + hn : *held;
         eval_record_read(ev, f, i, n + hn);
         const struct window w = {
-            .t = n ? s->t + a : NULL,
-            .v = n ? s->v + a : NULL,
+            .t = n ? s->t + from : NULL,
+            .v = n ? s->v + from : NULL,
             .n = n,
-            .first = a,
+            .first = from,
             .ht = hn ? s->ht + ha : NULL,
             .h = hn ? s->h + ha : NULL,
             .hn = hn,
             .h_first = ha,
-            .st = s->st ? s->st + a : NULL,
+            .st = s->st ? s->st + from : NULL,
             .hst = s->hst ? s->hst + ha : NULL,
             .start = start,
             .end = end,

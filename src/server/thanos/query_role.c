@@ -120,6 +120,9 @@ static const struct flag flags[] = {
       "Optional PromQL features to turn on, separated by commas, such as "
       "promql-experimental-functions.",
       .placeholder = "NAME,..."),
+    F(BOOL, x_functions, "query.enable-x-functions", "false",
+      "Allow xrate, xincrease and xdelta, which measure from the last sample before the range "
+      "instead of extrapolating."),
 
     FLAGS_HEADING("Deduplication"),
     F(STRS, replica_labels, "query.replica-label", NULL,
@@ -187,8 +190,6 @@ static const struct flag flags[] = {
       .choices = "prometheus,thanos", .inactive = true),
     F(ENUM, mode, "query.mode", "local", "Queries are always evaluated locally.",
       .choices = "local,distributed", .hidden = true, .inactive = true),
-    F(BOOL, x_functions, "query.enable-x-functions", "false",
-      "xrate, xincrease and xdelta are not implemented.", .inactive = true),
     F(STR, active_path, "query.active-query-path", "",
       "The querier keeps no file of active queries.", .inactive = true),
     F(STRS, connection_labels, "query.conn-metric.label", NULL,
@@ -685,6 +686,7 @@ static bool start_queries(void *arg, struct err *err)
 
     api->lookback_ms = o->lookback_ns / 1000000;
     api->timeout_ms = o->timeout_ms;
+    api->features |= o->x_functions ? PROMQL_X_FUNCTIONS : 0;
     atomic_store(&api->interval_ms, o->interval_ms);
     api->view = choose_view;
     api->stores = write_stores;

@@ -82,6 +82,8 @@ static const struct flag flags[] = {
       "Optional PromQL features to turn on, separated by commas, such as "
       "promql-experimental-functions.",
       .placeholder = "NAME,..."),
+    F(BOOL, x_functions, "query.enable-x-functions", "false",
+      "Accept xrate, xincrease and xdelta in rules. The queriers need the same flag."),
 
     FLAGS_HEADING("Queriers"),
     F(STRS, queries, "query", NULL,
@@ -171,8 +173,6 @@ static const struct flag flags[] = {
       .hidden = true, .inactive = true),
     F(GO_DURATION, query_step_ns, "query.default-step", "1s",
       "The ruler sends only instant queries.", .inactive = true),
-    F(BOOL, x_functions, "query.enable-x-functions", "false",
-      "xrate, xincrease and xdelta are not implemented.", .inactive = true),
     F(GO_DURATION, alert_dns_ns, "alertmanagers.sd-dns-interval", "30s",
       "Alertmanager names are resolved every 30 seconds.", .inactive = true),
     F(BOOL, native_histograms, "tsdb.enable-native-histograms", "true",
@@ -653,6 +653,7 @@ static bool configure(struct rule_role *r, struct config **c, struct err *err)
     init_server_options(r);
     role_web_init(&r->web, &r->context, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
                   &r->o->features);
+    r->web.api.features |= r->o->x_functions ? PROMQL_X_FUNCTIONS : 0;
     reload_add(r->server.reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
     metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
 

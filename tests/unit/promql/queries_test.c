@@ -289,8 +289,8 @@ static struct promql_expr *prepare(struct promql_run *run)
         .lookback_ms = scenario_span("lookback", 0),
         .subquery_step_ms = scenario_span("subquery-step", 0),
         .stop = &store.stop,
-        .features = PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS |
-                    PROMQL_PER_STEP_STATS |
+        .features = PROMQL_X_FUNCTIONS | PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES |
+                    PROMQL_FILL_MODIFIERS | PROMQL_PER_STEP_STATS |
                     (scenario_has("delayed") ? PROMQL_DELAYED_NAME_REMOVAL : 0) |
                     (scenario_has("starts") ? PROMQL_START_TIMES : 0) |
                     (scenario_has("types") ? PROMQL_TYPE_AND_UNIT : 0),
@@ -407,17 +407,9 @@ int main(void)
         { "load", load }, { "query", query }, { "starve", starve }, { NULL, NULL }
     };
     static const char *const paths[] = {
-        HERE "selectors.scn",
-        HERE "operators.scn",
-        HERE "aggregations.scn",
-        HERE "functions.scn",
-        HERE "over_time.scn",
-        HERE "rates.scn",
-        HERE "histograms.scn",
-        HERE "extended.scn",
-        HERE "info.scn",
-        HERE "limits.scn",
-        NULL,
+        HERE "selectors.scn",   HERE "operators.scn", HERE "aggregations.scn", HERE "functions.scn",
+        HERE "over_time.scn",   HERE "rates.scn",     HERE "histograms.scn",   HERE "extended.scn",
+        HERE "x_functions.scn", HERE "info.scn",      HERE "limits.scn",       NULL,
     };
     return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }
