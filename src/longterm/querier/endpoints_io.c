@@ -58,6 +58,16 @@ static struct store_info copy_info(struct arena *a, const struct store_info *fro
     return out;
 }
 
+static struct matchers copy_selected(struct arena *a, const struct matchers *from)
+{
+    struct matcher *v = arena_alloc_array(a, from->n, sizeof *v);
+    for (size_t i = 0; i < from->n; i++)
+        v[i] = (struct matcher){ .op = from->v[i].op,
+                                 .name = arena_str(a, from->v[i].name),
+                                 .value = arena_str(a, from->v[i].value) };
+    return (struct matchers){ v, from->n };
+}
+
 static bool read_info(struct arena *a, const struct grpc_request *call, struct store_info *info,
                       struct err *err)
 {
@@ -101,6 +111,7 @@ static void record_probe(struct arena *a, struct endpoint *p, const struct grpc_
     p->error = arena_str(a, err_text(&err));
     if (before && before->known) {
         p->info = copy_info(a, &before->info);
+        p->selected = copy_selected(a, &before->selected);
         p->last_success = before->last_success;
         p->known = true;
     }
@@ -197,6 +208,9 @@ static bool probe_all(struct endpoints *e)
         const size_t calls_count = p->targets.n;
         record_probe(&fresh->arena, p, &calls[first_call], find_endpoint(old, p->address));
         first_call += calls_count;
+        if (p->error.n == 0)
+            p->selected =
+                selector_filter_spans(&fresh->arena, e->o.selector, e->o.selector_count, &p->info);
         all &= p->error.n == 0;
         p->awaited = !p->known && !e->o.find && p->last_probe - p->first_probe < e->o.unhealthy_ms;
 

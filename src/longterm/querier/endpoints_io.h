@@ -18,7 +18,7 @@
 #include "base/metric.h"
 #include "io/grpc/grpc_client.h"
 #include "longterm/querier/file_sd.h"
-#include "longterm/storeapi/messages.h"
+#include "longterm/querier/selectors.h"
 
 struct endpoints_options {
     struct endpoint_specs specs; /* The endpoints from flags. */
@@ -33,6 +33,8 @@ struct endpoints_options {
     void (*find)(void *find_arg, struct arena *a, struct str_list *out);
     void *find_arg;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms;
+    const struct relabel_rule *selector; /* --selector.relabel-config */
+    size_t selector_count;
     struct grpc_client *client;
     struct counter *dns_lookups, *dns_failures; /* May be NULL. */
 };
@@ -61,9 +63,10 @@ struct endpoint {
 
     /* The times of the last probe and the last success; 0 means never. */
     wall_ms last_probe, last_success;
-    wall_ms first_probe; /* The time of the first probe. */
-    struct str error;    /* The error of the last probe, or empty. */
-    struct store_info info;
+    wall_ms first_probe;      /* The time of the first probe. */
+    struct str error;         /* The error of the last probe, or empty. */
+    struct store_info info;   /* It has only the label sets that the selector keeps. */
+    struct matchers selected; /* The result of selector_filter_spans(). */
 };
 struct endpoints_view { /* An immutable, reference-counted snapshot of the set. */
     _Atomic uint32_t count;

@@ -132,6 +132,19 @@ static bool report_failure(struct view_querier *q, struct str address, struct st
     return true;
 }
 
+/* Encodes the request with additional matchers, in the query's arena. */
+static struct str encode_request(struct view_querier *q, enum store_method kind,
+                                 struct store_request r, const struct matchers *more)
+{
+    struct buf message = { 0 };
+    struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + more->n, sizeof *v);
+    for (size_t i = 0; i < r.matchers.n + more->n; i++)
+        v[i] = i < r.matchers.n ? r.matchers.v[i] : more->v[i - r.matchers.n];
+    r.matchers = (struct matchers){ v, r.matchers.n + more->n };
+    store_request_write(&message, kind, &r);
+    return arena_str_take(q->base.arena, &message);
+}
+
 /* Fails if the querier has no endpoint that it could send a request to. */
 static bool require_endpoint(struct view_querier *q, struct err *err)
 {
@@ -146,22 +159,25 @@ static bool require_endpoint(struct view_querier *q, struct err *err)
 
 /* Sends the request to the selected stores and waits. The responses become the first element of
  * q->responses. */
-static bool call_stores(struct view_querier *q, enum store_method kind,
-                        const struct store_request *r, struct err *err)
+static bool call_stores(struct view_querier *q, enum store_method kind, struct store_request *r,
+                        struct err *err)
 {
     struct responses *out = ARENA_NEW(q->base.arena, struct responses);
-    struct buf message = { 0 };
     const struct endpoints_view *all = q->endpoints;
-    store_request_write(&message, kind, r);
-    struct str text = arena_str_take(q->base.arena, &message);
     *out =
         (struct responses){ q->responses, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
                             arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
     q->responses = out;
 
+    const bool had_matchers = r->matchers.n > 0;
+    if (!selector_labels_match(q->base.arena, q->from->view->selector_labels, &r->matchers))
+        return true;
+    if (kind == STORE_METHOD_SERIES && had_matchers && r->matchers.n == 0)
+        return err_set(err, ERR_INVALID, "no matchers specified (excluding selector labels)");
     if (!q->from->o.partial && !require_endpoint(q, err))
         return false;
 
+    const struct str common = encode_request(q, kind, *r, &(struct matchers){ 0 });
     for (size_t i = 0; i < all->n; i++) {
         const struct endpoint *e = &all->v[i];
         if (!should_query(q, e, &r->matchers, r->mint, r->maxt))
@@ -173,10 +189,12 @@ static bool call_stores(struct view_querier *q, enum store_method kind,
         if (e->error.n && !e->strict && !q->from->o.partial)
             continue;
         out->of[out->n] = e;
-        out->v[out->n++] = (struct grpc_request){ .message = text,
-                                                  .method = store_method_paths[kind],
-                                                  .timeout_ms = q->from->view->timeout_ms,
-                                                  .silence_ms = q->from->view->idle_timeout_ms };
+        out->v[out->n++] = (struct grpc_request){
+            .message = e->selected.n ? encode_request(q, kind, *r, &e->selected) : common,
+            .method = store_method_paths[kind],
+            .timeout_ms = q->from->view->timeout_ms,
+            .silence_ms = q->from->view->idle_timeout_ms
+        };
     }
 
     return fanout_call(&q->fanout, out->of, out->v, out->n, err);
@@ -540,7 +558,9 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
                                   .replica_labels = q->from->o.dedup ? q->from->o.replica_labels
                                                                      : (struct str_list){ 0 } };
     for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
-        const struct matchers ms = request_of(q, &sets[i]).matchers;
+        struct matchers ms = request_of(q, &sets[i]).matchers;
+        if (!selector_labels_match(base->arena, q->from->view->selector_labels, &ms))
+            continue;
         const Thanos__ExemplarsRequest request = exemplars_request(q, &ms);
         struct view_api_result t;
         if (!view_api_request(q->from->view, &q->fanout, METADATA_API_EXEMPLARS, &request.base, &t,
@@ -553,7 +573,7 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
     }
 
     view_exemplars_finish(&all, out, n);
-    return q->from->o.partial || q->warnings_count == 0 ||
+    return !q->from->view->exemplars_abort || q->warnings_count == 0 ||
            err_set(err, ERR_INVALID, "%.*s", STR_ARG(q->warnings[0]));
 }
 

@@ -69,6 +69,11 @@ struct api_v1 {
     size_t samples_max;      /* --query.max-samples; 0: 50 million */
     size_t memory_max_bytes; /* The limit per query; 0: PROMQL_MEMORY_MAX */
 
+    /* Defaults of a querier. If min_step_ms is 0, a range query must have a step. If
+     * metadata_range_ms is 0, a request for labels or series without times covers all data. */
+    int64_t min_step_ms;       /* --query.default-step */
+    int64_t metadata_range_ms; /* --query.metadata.default-time-range */
+
     /* The memory limit for all queries together. It is unlimited if max_bytes is 0. */
     struct promql_budget budget;
 

@@ -16,8 +16,10 @@
 #include "server/query/local_api.h"
 #include "server/thanos/query_message.h"
 #include "server/thanos/query_params.h"
+#include "server/thanos/role_bucket.h"
 #include "server/thanos/role_grpc.h"
 #include "server/thanos/role_http.h"
+#include "server/thanos/ruler_config.h"
 
 struct query_options_given {
     struct role_options common;
@@ -29,7 +31,7 @@ struct query_options_given {
         connection_labels, duration_quantiles, sample_quantiles, series_quantiles;
     struct str sd_config, sd_config_file, sd_resolver, engine, mode, dedup_func, active_path,
         alert_url, tenant, tenant_header, tenant_label, tenant_certificate, compression,
-        request_log, request_log_file, strategy;
+        request_log, request_log_file, strategy, relabel, relabel_file;
     struct str client_cert, client_key, client_ca, client_name, client_min_version;
     bool client_tls, client_insecure, automatic, partial, rule_partial, target_partial,
         metadata_partial, exemplar_partial, x_functions, dynamic_lookback, enforce_tenancy, cache,
@@ -63,6 +65,10 @@ static const struct flag flags[] = {
     F(STRS, stores, "store", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
     F(STRS, strict_stores, "store-strict", NULL, "Older name of --endpoint-strict.",
       .placeholder = "ADDRESS"),
+    F(STRS, rules, "rule", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
+    F(STRS, targets, "target", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
+    F(STRS, metadata, "metadata", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
+    F(STRS, exemplars, "exemplar", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
     F(STR, sd_config_file, "endpoint.sd-config-file", "",
       "YAML file that lists endpoints. It is read every 5 seconds.", .placeholder = "FILE"),
     F(STR, sd_config, "endpoint.sd-config", "", "Inline form of --endpoint.sd-config-file.",
@@ -79,6 +85,16 @@ static const struct flag flags[] = {
     F(PROM_DURATION, response_timeout_ms, "store.response-timeout", "0ms",
       "Treat an endpoint as failed when it sends no data for this long during a query. With 0, "
       "only --query.timeout applies."),
+    F(STR, relabel_file, "selector.relabel-config-file", "",
+      "YAML file of relabeling rules that keep or drop the external label sets of the endpoints. "
+      "Only the series of kept sets are queried.",
+      .placeholder = "FILE"),
+    F(STR, relabel, "selector.relabel-config", "", "Inline form of --selector.relabel-config-file.",
+      .placeholder = "YAML"),
+    F(STRS, selector_labels, "selector-label", NULL,
+      "Label that this querier announces for all its data, so that a higher-level querier can skip "
+      "it. It is not added to series. Repeatable.",
+      .placeholder = "NAME=\"VALUE\""),
 
     FLAGS_HEADING("TLS for connections to endpoints"),
     F(BOOL, client_tls, "grpc-client-tls-secure", "false", "Connect to all endpoints over TLS."),
@@ -111,6 +127,20 @@ static const struct flag flags[] = {
     F(BOOL, partial, "query.partial-response", "true",
       "Return a result with a warning when some endpoints fail. The partial_response parameter of "
       "a request overrides this."),
+    F(BOOL, rule_partial, "rule.partial-response", "true",
+      "List rules and alerts, with a warning, even if some endpoints fail."),
+    F(BOOL, target_partial, "target.partial-response", "true",
+      "List targets, with a warning, even if some endpoints fail."),
+    F(BOOL, metadata_partial, "metric-metadata.partial-response", "true",
+      "List metric metadata, with a warning, even if some endpoints fail."),
+    F(BOOL, exemplar_partial, "exemplar.partial-response", "true",
+      "Return exemplars, with a warning, even if some endpoints fail."),
+    F(PROM_DURATION, step_ms, "query.default-step", "1s",
+      "Smallest step for a range query that has no step parameter. The step is 1/250 of the range "
+      "if that is longer."),
+    F(GO_DURATION, metadata_range_ns, "query.metadata.default-time-range", "0s",
+      "How far back a request for labels or series searches if it has no start parameter. With 0s, "
+      "it searches all data."),
     F(BOOL, automatic, "query.auto-downsampling", "false",
       "Choose the resolution from the query's step when a request has no max_source_resolution "
       "parameter."),
@@ -150,10 +180,6 @@ static const struct flag flags[] = {
     ROLE_WEB_FLAGS(struct query_options_given, web),
 
     /* The help lists inactive flags under a heading of their own. */
-    F(STRS, rules, "rule", NULL, "Use --endpoint.", .inactive = true),
-    F(STRS, targets, "target", NULL, "Use --endpoint.", .inactive = true),
-    F(STRS, metadata, "metadata", NULL, "Use --endpoint.", .inactive = true),
-    F(STRS, exemplars, "exemplar", NULL, "Use --endpoint.", .inactive = true),
     F(PROM_DURATION, sd_config_ms, "endpoint.sd-config-reload-interval", "5m",
       "The file is read every 5 seconds.", .inactive = true),
     F(PROM_DURATION, sd_ms, "store.sd-interval", "5m", "The files are read every 5 seconds.",
@@ -162,30 +188,16 @@ static const struct flag flags[] = {
       .hidden = true, .inactive = true),
     F(STRS, partition_labels, "query.partition-label", NULL,
       "Queries are always evaluated locally.", .inactive = true),
-    F(STRS, selector_labels, "selector-label", NULL, "The querier announces no labels of its own.",
-      .inactive = true),
     F(I64, select_concurrency, "query.max-concurrent-select", "4",
       "Selects have no separate limit.", .inactive = true),
-    F(PROM_DURATION, step_ms, "query.default-step", "1s", "The web UI chooses its own step.",
-      .inactive = true),
-    F(BOOL, rule_partial, "rule.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
-    F(BOOL, target_partial, "target.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
-    F(BOOL, metadata_partial, "metric-metadata.partial-response", "true", NOT_TUNABLE,
-      .hidden = true, .inactive = true),
-    F(BOOL, status_partial, "status.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
-    F(BOOL, exemplar_partial, "exemplar.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
+    F(BOOL, status_partial, "status.partial-response", "true",
+      "The querier does not serve TSDB statistics.", .hidden = true, .inactive = true),
     F(BOOL, no_fallback, "query.disable-fallback", "false", "There is only one PromQL engine.",
       .hidden = true, .inactive = true),
     F(I64, buffered, "query.lazy-retrieval-max-buffered-responses", "20", NOT_TUNABLE,
       .hidden = true, .inactive = true),
     F(ENUM, strategy, "grpc.proxy-strategy", "eager", NOT_TUNABLE, .choices = "eager,lazy",
       .hidden = true, .inactive = true),
-    F(GO_DURATION, metadata_range_ns, "query.metadata.default-time-range", "0s", NOT_TUNABLE,
-      .inactive = true),
     F(ENUM, engine, "query.promql-engine", "prometheus", "There is only one PromQL engine.",
       .choices = "prometheus,thanos", .inactive = true),
     F(ENUM, mode, "query.mode", "local", "Queries are always evaluated locally.",
@@ -238,6 +250,8 @@ struct query_role {
     struct role_context context;
     struct role_http http;
     struct grpc_client *client;
+    struct role_selector selector;
+    struct labels selector_labels;
     struct endpoints *endpoints;
     struct view view;
     struct query_defaults defaults;
@@ -355,7 +369,13 @@ static bool call_api(struct query_role *r, struct api_call *c, enum metadata_api
                      const ProtobufCMessage *request, struct view_api_result *out, struct err *err)
 {
     struct fanout fanout = view_fanout(&r->view, c->req->arena, interrupt_of(&c->job->stop));
-    return view_api_request(&r->view, &fanout, api, request, out, err);
+    const bool allows_partial = api == METADATA_API_RULES     ? r->o->rule_partial
+                                : api == METADATA_API_TARGETS ? r->o->target_partial
+                                                              : r->o->metadata_partial;
+    if (!view_api_request(&r->view, &fanout, api, request, out, err))
+        return false;
+    return allows_partial || out->warnings.n == 0 ||
+           err_set(err, ERR_UNAVAILABLE, "%.*s", STR_ARG(out->warnings.v[0]));
 }
 
 static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only,
@@ -479,7 +499,7 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
 
     for (size_t i = 0; i < v->n; i++)
         count += v->v[i].info.spans_count;
-    out->spans = arena_alloc_array(a, count, sizeof *out->spans);
+    out->spans = arena_alloc_array(a, count + 1, sizeof *out->spans);
 
     for (size_t i = 0; i < v->n; i++) {
         const struct store_info *s = &v->v[i].info;
@@ -487,11 +507,15 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
             continue;
         for (size_t k = 0; k < s->spans_count; k++) {
             out->spans[out->spans_count] = s->spans[k];
-            out->spans[out->spans_count++].labels = labels_copy(a, s->spans[k].labels);
+            out->spans[out->spans_count++].labels =
+                selector_labels_add(a, r->selector_labels, s->spans[k].labels);
         }
         out->mint = s->mint < out->mint ? s->mint : out->mint;
         out->maxt = s->maxt > out->maxt ? s->maxt : out->maxt;
     }
+    if (out->spans_count == 0 && r->selector_labels.n)
+        out->spans[out->spans_count++] =
+            (struct store_span){ r->selector_labels, out->mint, out->maxt };
     endpoints_release(v);
 }
 
@@ -572,6 +596,8 @@ static bool add_endpoints(struct query_role *r, struct endpoints_options *e, str
         struct str_list given;
         bool strict, group;
     } kinds[] = { { o->endpoints, false, false },    { o->stores, false, false },
+                  { o->rules, false, false },        { o->targets, false, false },
+                  { o->metadata, false, false },     { o->exemplars, false, false },
                   { o->groups, false, true },        { o->strict, true, false },
                   { o->strict_stores, true, false }, { o->strict_groups, true, true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
@@ -635,6 +661,8 @@ static bool start_endpoints(void *arg, struct err *err)
         .info_timeout_ms = o->info_timeout_ms,
         .unhealthy_ms = o->unhealthy_ms,
         .dns_ms = o->dns_ms,
+        .selector = r->selector.rules,
+        .selector_count = r->selector.count,
         .dns_lookups = &r->stats.dns_lookups,
         .dns_failures = &r->stats.dns_failures,
         .client = r->client,
@@ -646,6 +674,8 @@ static bool start_endpoints(void *arg, struct err *err)
                              .client = r->client,
                              .timeout_ms = o->timeout_ms,
                              .idle_timeout_ms = o->response_timeout_ms,
+                             .selector_labels = r->selector_labels,
+                             .exemplars_abort = !o->exemplar_partial,
                              .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
     r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->context.arena,
                                                                               &o->replica_labels),
@@ -686,6 +716,8 @@ static bool start_queries(void *arg, struct err *err)
 
     api->lookback_ms = o->lookback_ns / 1000000;
     api->timeout_ms = o->timeout_ms;
+    api->min_step_ms = o->step_ms > 1000 ? o->step_ms : 1000;
+    api->metadata_range_ms = o->metadata_range_ns / 1000000;
     api->features |= o->x_functions ? PROMQL_X_FUNCTIONS : 0;
     atomic_store(&api->interval_ms, o->interval_ms);
     api->view = choose_view;
@@ -732,14 +764,26 @@ static int run_components(struct query_role *r)
                                            .components_count = ARRAY_LEN(components) });
 }
 
+static bool configure(struct query_role *r, struct err *err)
+{
+    const struct query_options_given *o = r->o;
+    if (o->metadata_range_ns < 0)
+        return err_set(err, ERR_INVALID, "--query.metadata.default-time-range may not be negative");
+    return check_tenancy(o, err) &&
+           role_selector_read(&r->selector, o->relabel, o->relabel_file, err) &&
+           (ruler_labels_parse(r->context.arena, &o->selector_labels, &r->selector_labels, err) ||
+            err_wrap(err, "--selector-label"));
+}
+
 static int run(const struct command_line *cl)
 {
     struct query_role *r = MEM_NEW(struct query_role);
     struct err err = { 0 };
     r->o = cl->values;
     role_context_init(&r->context, cl, NULL);
-    const int code = check_tenancy(r->o, &err) ? run_components(r) : role_report_failure(&err);
+    const int code = configure(r, &err) ? run_components(r) : role_report_failure(&err);
 
+    role_selector_release(&r->selector);
     role_context_deinit(&r->context);
     call_metrics_free(r->client_calls);
     mem_free(r);

@@ -91,8 +91,13 @@ static bool range_params(struct api_call *c)
     if (r->end_ms < r->start_ms)
         return v1_bad(c, "invalid parameter \"end\": end timestamp must not be before start time");
 
-    if (!v1_duration_param(c, "step", &r->step_ms))
+    /* As in Thanos, the default step is a whole number of seconds that yields about 250 points. */
+    if (c->v1->min_step_ms && v1_param(c, "step").n == 0) {
+        const int64_t step_ms = (r->end_ms - r->start_ms) / 250 / 1000 * 1000;
+        r->step_ms = step_ms > c->v1->min_step_ms ? step_ms : c->v1->min_step_ms;
+    } else if (!v1_duration_param(c, "step", &r->step_ms)) {
         return false;
+    }
     if (r->step_ms <= 0)
         return v1_bad(c, "invalid parameter \"step\": zero or negative query resolution step "
                          "widths are not accepted. Try a "

@@ -1,0 +1,114 @@
+"""Tests flags of the Thanos roles that change which data a request returns. The expected results follow
+from the descriptions of the flags in the Thanos manual.
+"""
+
+import json
+import os
+import shutil
+import socket
+import ssl
+import time
+
+import pytest
+
+from compact_test import HOUR, START, make_bucket
+from global_view_test import certificate, gateway, querier_of, replica_with, role, send_request
+from harness import call, free_port, get_json, samples, scratch, wait_for
+from ruler_test import RULES, Querier, Ruler, write_rules
+from shipping_test import ready, server
+
+
+def servers_in(querier, selector="m"):
+    response = send_request(querier, selector, START)
+    assert "warnings" not in response, response
+    return sorted({series["metric"]["server"] for series in response["data"]["result"]})
+
+
+def test_selector_relabel_config_chooses_external_label_sets():
+    bucket = {
+        "type": "FILESYSTEM",
+        "config": {"directory": make_bucket(2, servers=("a.", "ab", "c"))},
+    }
+    store = role("store", f"--objstore.config={json.dumps(bucket)}", f"--data-dir={scratch()}")
+    for dropped, kept in (("ab", ["a.", "c"]), ("none", ["a.", "ab", "c"]), (".*", [])):
+        rules = [{"action": "drop", "source_labels": ["server"], "regex": dropped}]
+        querier = querier_of(store, f"--selector.relabel-config={json.dumps(rules)}")
+        assert servers_in(querier) == kept
+        assert get_json(querier.port, "/api/v1/label/server/values")["data"] == kept
+        assert querier.stop() == 0, querier.output()
+
+
+def test_selector_label_is_announced_and_matched():
+    lower = querier_of(gateway(), '--selector-label=region="eu"')
+    upper = querier_of(lower)
+    announced = get_json(upper.port, "/api/v1/stores")["data"]["query"][0]["labelSets"]
+    assert {labels["region"] for labels in announced} == {"eu"}, announced
+
+    for querier in (lower, upper):
+        assert servers_in(querier, 'm{region="eu"}') == ["a", "b"]
+        assert servers_in(querier, 'm{region="us"}') == []
+
+
+def test_range_query_without_step_uses_the_default():
+    def step(querier, length):
+        path = f"/api/v1/query_range?query=1&start={START}&end={START + length}"
+        values = get_json(querier.port, path)["data"]["result"][0]["values"]
+        return values[1][0] - values[0][0]
+
+    querier = role("query", "--query.default-step=10s")
+    assert (step(querier, 100), step(querier, 2 * HOUR)) == (10, 28)
+
+
+def test_metadata_time_range_applies_without_start():
+    querier = querier_of(gateway(), "--query.metadata.default-time-range=1h")
+    for path in ("labels?", "label/n/values?", "series?match[]=m&"):
+        assert not get_json(querier.port, f"/api/v1/{path}")["data"]
+        assert get_json(querier.port, f"/api/v1/{path}start={START}")["data"]
+
+
+def test_partial_response_flags_apply_to_their_own_apis():
+    port, grpc = free_port(), free_port()
+    source = server(scratch(), port, f"--grpc-address=127.0.0.1:{grpc}")
+    source.grpc = grpc
+    wait_for("the server", ready(port))
+    paths = {
+        "rule": "rules",
+        "target": "targets",
+        "metric-metadata": "metadata",
+        "exemplar": "query_exemplars?query=m",
+    }
+    queriers = {flag: querier_of(source, f"--no-{flag}.partial-response") for flag in paths}
+    for querier in queriers.values():
+        wait_for(
+            "the endpoint",
+            lambda: "unknown" not in get_json(querier.port, "/api/v1/stores")["data"],
+        )
+
+    source.kill()
+    for flag, querier in queriers.items():
+        failed = [
+            f for f, path in paths.items() if call(querier.port, "GET", "/api/v1/" + path)[0] != 200
+        ]
+        assert failed == [flag]
+
+
+def test_older_endpoint_flags_add_endpoints():
+    names = ("rule", "target", "metadata", "exemplar")
+    querier = role("query", *(f"--{name}=127.0.0.1:{i + 1}" for i, name in enumerate(names)))
+    assert len(get_json(querier.port, "/api/v1/stores")["data"]["unknown"]) == len(names)
+
+
+def test_x_functions_need_their_flag():
+    endpoint = replica_with("a", [(0, 10), (600, 15), (660, 17)])
+    assert (
+        call(role("query", endpoint).port, "GET", "/api/v1/query?query=xincrease(m[2m])")[0] == 400
+    )
+
+    querier = role("query", endpoint, "--query.enable-x-functions")
+    found = send_request(querier, "xincrease(m[2m])", START + 660)["data"]["result"]
+    assert [series["value"][1] for series in found] == ["7"]
+
+    directory = scratch()
+    write_rules(directory, "groups: [{name: g, rules: [{record: r, expr: 'xrate(m[2m])'}]}]")
+    ruler = Ruler(directory, f"--query=127.0.0.1:{querier.port}", "--query.enable-x-functions")
+    wait_for("the rule to succeed", ruler.healthy)
