@@ -95,7 +95,7 @@ static bool read_states(struct rule_eval *e, struct stored_states *out, struct e
     return ok;
 }
 
-/* Queries the states of other replicas and strips this ruler's external labels from them. Errors
+/* Queries the states of other replicas and strips this ruler's external labels and the ignored labels from them. Errors
  * and empty results are ignored. */
 static void query_replica_states(struct rule_eval *e, struct stored_states *out)
 {
@@ -117,7 +117,8 @@ static void query_replica_states(struct rule_eval *e, struct stored_states *out)
         size_t n = 0;
         for (size_t k = 0; k < x->labels.n; k++)
             if (!str_eq(labels_get(env->external_labels, x->labels.v[k].name),
-                        x->labels.v[k].value))
+                        x->labels.v[k].value) &&
+                !str_list_has(&env->restore_ignored_labels, x->labels.v[k].name))
                 own[n++] = x->labels.v[k];
         if (x->v > 0 && x->v <= now_s)
             add_state(e, out, (struct labels){ own, n }, x->v, e->tick->now);

@@ -127,6 +127,10 @@ struct rule_env {
     int64_t outage_tolerance_ms; /* Older alert states are not restored. */
     int64_t grace_ms;            /* The minimum time until a restored pending alert fires. */
 
+    /* Labels to remove from the alert states that remote_query returns, because they were added after
+     * the ruler wrote the series. */
+    struct str_list restore_ignored_labels;
+
     /* Query limits and features. Each rule overrides the storage and the times. */
     struct promql_run query;
     void *arg;

@@ -23,6 +23,8 @@ class Querier:
             self,
         )  # since is the time at which a replica first saw the pending alert.
 
+        self.added_labels = {}  # The storage adds these to the replica's ALERTS_FOR_STATE series.
+
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
                 form = urllib.parse.parse_qs(
@@ -49,6 +51,7 @@ class Querier:
                                     "job": "a",
                                     "replica": "q",
                                     "ruler": "r",
+                                    **querier.added_labels,
                                 },
                                 "value": [float(form["time"][0]), str(querier.since)],
                             }

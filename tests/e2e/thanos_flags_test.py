@@ -112,3 +112,45 @@ def test_x_functions_need_their_flag():
     write_rules(directory, "groups: [{name: g, rules: [{record: r, expr: 'xrate(m[2m])'}]}]")
     ruler = Ruler(directory, f"--query=127.0.0.1:{querier.port}", "--query.enable-x-functions")
     wait_for("the rule to succeed", ruler.healthy)
+
+
+def test_ruler_restores_alert_state_without_ignored_labels():
+    directory, querier = scratch(), Querier()
+    write_rules(directory, RULES)
+    querier.since, querier.added_labels = int(time.time()) - 1800, {"tenant_id": "t"}
+    ruler = Ruler(directory, f"--query={querier.address}", "--restore-ignored-label=tenant_id")
+    since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(querier.since))
+    wait_for("the restored alert", lambda: ruler.pending_since() == [since])
+
+
+def test_ruler_uploads_compacted_blocks_on_request():
+    directory, bucket = scratch(), scratch()
+    shutil.copytree(
+        make_bucket(2, start=int(time.time()) // (2 * HOUR) * 2 * HOUR - 4 * HOUR), directory + "/x"
+    )
+    (block,) = os.listdir(directory + "/x")
+    with open(f"{directory}/x/{block}/meta.json", encoding="utf-8") as f:
+        meta = json.load(f)
+    del meta["thanos"]
+    meta["compaction"]["level"] = 2
+    with open(f"{directory}/x/{block}/meta.json", "w", encoding="utf-8") as f:
+        json.dump(meta, f)
+
+    config = json.dumps({"type": "FILESYSTEM", "config": {"directory": bucket}})
+    Ruler(
+        directory,
+        "--query=127.0.0.1:1",
+        f"--objstore.config={config}",
+        "--shipper.upload-compacted",
+    )
+    wait_for("the upload", lambda: os.path.exists(f"{bucket}/{block}/meta.json"), deadline=60)
+
+
+def test_ruler_resolves_alertmanagers_at_the_given_interval():
+    flags = ["--alertmanagers.url=dns+http://127.0.0.1:1", "--alertmanagers.sd-dns-interval=100ms"]
+    ruler = Ruler(scratch(), "--query=127.0.0.1:1", *flags)
+    wait_for(
+        "lookups",
+        lambda: samples(ruler.port)["thanos_rule_alertmanagers_dns_lookups_total"] > 2,
+        deadline=45,
+    )

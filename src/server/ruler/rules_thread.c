@@ -266,6 +266,7 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
         .storage = r->o.storage,
         .remote_query = r->o.query,
         .remote_query_arg = r->o.query_arg,
+        .restore_ignored_labels = r->o.restore_ignored_labels,
         .sink = r->o.sink,
         .external_url = r->o.process->external_url,
         .path_prefix = r->path_prefix,

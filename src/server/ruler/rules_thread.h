@@ -33,6 +33,7 @@ struct rules_thread_options {
     bool (*query)(void *query_arg, struct arena *a, const struct rule_remote_query *q,
                   struct rule_elements *out, struct err *err);
     void *query_arg;
+    struct str_list restore_ignored_labels; /* See struct rule_env. */
     const struct api_queries *queries;
     const struct alert_sink *sink;
 

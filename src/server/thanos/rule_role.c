@@ -78,6 +78,10 @@ static const struct flag flags[] = {
     F(GO_DURATION, grace_ns, "for-grace-period", "10m",
       "After a restart, a restored pending alert waits at least this long before it fires. Rules "
       "with a shorter \"for\" start over instead."),
+    F(STRS, ignored_labels, "restore-ignored-label", NULL,
+      "Disregard this label when alert state is restored through the queriers. Name the labels "
+      "that the remote storage adds, such as its tenant label. Repeatable.",
+      .placeholder = "LABEL"),
     F(STRS, features, "enable-feature", NULL,
       "Optional PromQL features to turn on, separated by commas, such as "
       "promql-experimental-functions.",
@@ -117,6 +121,8 @@ static const struct flag flags[] = {
       .secret = true, .placeholder = "YAML"),
     F(GO_DURATION, alert_timeout_ns, "alertmanagers.send-timeout", "10s",
       "Deadline for one request to an Alertmanager."),
+    F(GO_DURATION, alert_dns_ns, "alertmanagers.sd-dns-interval", "30s",
+      "How often to resolve Alertmanager names."),
     F(GO_DURATION, resend_ns, "resend-delay", "1m",
       "How long the ruler waits before it sends an unchanged firing alert again."),
     F(STR, alert_url, "alert.query-url", "",
@@ -151,6 +157,9 @@ static const struct flag flags[] = {
       .secret = true, .placeholder = "YAML"),
 
     ROLE_BUCKET_FLAGS(struct rule_options_given, bucket),
+    F(BOOL, upload_compacted, "shipper.upload-compacted", "false",
+      "Also upload compacted blocks that are in --data-dir, unless they overlap blocks in the "
+      "bucket."),
     F(BOOL, allow_out_of_order, "shipper.allow-out-of-order-uploads", "false",
       "Continue with newer blocks when an upload fails.", .hidden = true),
     F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json",
@@ -165,20 +174,14 @@ static const struct flag flags[] = {
     ROLE_WEB_FLAGS(struct rule_options_given, web),
 
     /* The help lists inactive flags under a heading of their own. */
-    F(STRS, ignored_labels, "restore-ignored-label", NULL,
-      "The labels for restoring alert state are not configurable.", .inactive = true),
     F(GO_DURATION, query_files_ns, "query.sd-interval", "5m",
       "The files are read at every --query.sd-dns-interval.", .inactive = true),
     F(STR, query_resolver, "query.sd-dns-resolver", "miekgdns", "There is only one DNS resolver.",
       .hidden = true, .inactive = true),
     F(GO_DURATION, query_step_ns, "query.default-step", "1s",
       "The ruler sends only instant queries.", .inactive = true),
-    F(GO_DURATION, alert_dns_ns, "alertmanagers.sd-dns-interval", "30s",
-      "Alertmanager names are resolved every 30 seconds.", .inactive = true),
     F(BOOL, native_histograms, "tsdb.enable-native-histograms", "true",
       "The TSDB always accepts native histograms.", .inactive = true),
-    F(BOOL, upload_compacted, "shipper.upload-compacted", "false",
-      "The ruler does not compact its blocks.", .inactive = true),
     F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false",
       "The ruler does not compact its blocks.", .hidden = true, .inactive = true),
     F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false",
@@ -418,6 +421,7 @@ static bool write_config(struct rule_role *r, struct err *err)
     const struct rule_options_given *o = r->o;
     struct ruler_config c = { .labels = r->labels,
                               .dropped = o->label_drop,
+                              .dns_ms = o->alert_dns_ns / 1000000,
                               .interval_ms = o->interval_ns / 1000000,
                               .query_offset_ms = o->offset_ns / 1000000 };
     struct str relabel;
@@ -508,6 +512,7 @@ static bool open_bucket(struct rule_role *r, struct err *err)
                                               .file_name = o->meta_file,
                                               .bucket = r->bucket.bucket,
                                               .source = STR("ruler"),
+                                              .compacted = o->upload_compacted,
                                               .allow_out_of_order = o->allow_out_of_order,
                                               .hashes = o->hash_func.n > 0,
                                               .registry = r->context.registry };
@@ -604,6 +609,7 @@ static bool start_rules(void *arg, struct err *err)
                                           .storage = tsdb_storage(r->db),
                                           .query = queriers_query,
                                           .query_arg = r->queriers,
+                                          .restore_ignored_labels = r->o->ignored_labels,
                                           .queries = &r->web.queries };
     if (!ruler_template_split(r->o->alert_template, &rules.graph_before, &rules.graph_after, err))
         return false;

@@ -312,7 +312,7 @@ static bool needs_lookup(struct str address)
     return is_service(address) || str_starts(address, STR("dns+"));
 }
 
-static void write_name(struct yaml_emitter *e, struct str address)
+static void write_name(struct yaml_emitter *e, struct str address, int64_t dns_ms)
 {
     struct str name = str_from(address, str_find_byte(address, '+') + 1);
     size_t colon = is_service(address) ? STR_NPOS : str_rfind_byte(name, ':');
@@ -320,6 +320,8 @@ static void write_name(struct yaml_emitter *e, struct str address)
     key_list(e, "names");
     yaml_emit_str(e, str_sub(name, 0, colon));
     yaml_emit_list_end(e);
+    if (dns_ms > 0)
+        duration(e, "refresh_interval", dns_ms);
     pair(e, "type", is_service(address) ? STR("SRV") : STR("A"));
     if (colon != STR_NPOS) {
         int64_t port;
@@ -331,7 +333,7 @@ static void write_name(struct yaml_emitter *e, struct str address)
     yaml_emit_map_end(e);
 }
 
-static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p)
+static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p, int64_t dns_ms)
 {
     key_list(e, "static_configs");
     yaml_emit_map(e);
@@ -346,7 +348,7 @@ static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p)
     key_list(e, "dns_sd_configs");
     for (size_t i = 0; i < p->addresses.n; i++)
         if (needs_lookup(p->addresses.v[i]))
-            write_name(e, p->addresses.v[i]);
+            write_name(e, p->addresses.v[i], dns_ms);
     yaml_emit_list_end(e);
 
     key_list(e, "file_sd_configs");
@@ -362,14 +364,14 @@ static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p)
     yaml_emit_list_end(e);
 }
 
-static void write_alertmanager(struct yaml_emitter *e, const struct ruler_peers *p)
+static void write_alertmanager(struct yaml_emitter *e, const struct ruler_peers *p, int64_t dns_ms)
 {
     yaml_emit_map(e);
     pair(e, "scheme", p->scheme);
     pair(e, "path_prefix", p->path_prefix);
     duration(e, "timeout", p->timeout_ms);
     write_access(e, p);
-    write_addresses(e, p);
+    write_addresses(e, p, dns_ms);
     yaml_emit_map_end(e);
 }
 
@@ -384,7 +386,7 @@ void ruler_config_write(const struct ruler_config *c, struct buf *out)
     write_relabeling(e, c);
     key_list(e, "alertmanagers");
     for (size_t i = 0; i < c->alertmanagers.n; i++)
-        write_alertmanager(e, &c->alertmanagers.v[i]);
+        write_alertmanager(e, &c->alertmanagers.v[i], c->dns_ms);
     yaml_emit_list_end(e);
     yaml_emit_map_end(e);
 

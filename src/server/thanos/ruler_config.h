@@ -72,6 +72,7 @@ struct ruler_config {
     const struct yaml_node *relabel; /* --alert.relabel-config; NULL: none */
     int64_t interval_ms, query_offset_ms;
     struct ruler_peers_list alertmanagers;
+    int64_t dns_ms; /* The interval between lookups of Alertmanager names, or 0 for the default. */
     const struct yaml_node *remote_write; /* of --remote-write.config; NULL: none */
 };
 void ruler_config_write(const struct ruler_config *c, struct buf *out);
