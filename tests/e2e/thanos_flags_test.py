@@ -154,3 +154,29 @@ def test_ruler_resolves_alertmanagers_at_the_given_interval():
         lambda: samples(ruler.port)["thanos_rule_alertmanagers_dns_lookups_total"] > 2,
         deadline=45,
     )
+
+
+def test_grpc_listener_accepts_only_the_configured_ciphers_and_curves():
+    directory = certificate()
+    querier = role(
+        "query",
+        f"--grpc-server-tls-cert={directory}/public.crt",
+        f"--grpc-server-tls-key={directory}/private.key",
+        "--grpc-server-tls-min-version=1.2",
+        "--grpc-server-tls-ciphers=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        "--grpc-server-tls-curves=CurveP384",
+    )
+
+    def handshake(cipher, curve):
+        context = ssl.create_default_context(cafile=directory + "/public.crt")
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        context.set_ciphers(cipher)
+        context.set_ecdh_curve(curve)
+        with socket.create_connection(("127.0.0.1", querier.grpc), timeout=20) as connection:
+            context.wrap_socket(connection, server_hostname="127.0.0.1").close()
+
+    handshake("ECDHE-RSA-AES128-GCM-SHA256", "secp384r1")
+    with pytest.raises(OSError):
+        handshake("ECDHE-RSA-AES128-SHA", "secp384r1")
+    with pytest.raises(OSError):
+        handshake("ECDHE-RSA-AES128-GCM-SHA256", "prime256v1")

@@ -168,6 +168,10 @@ static bool load_tls(struct store_server *s, struct err *err)
                                         .client_auth = o->client_ca_file.n
                                                            ? TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY
                                                            : TLS_CLIENT_AUTH_NONE,
+                                        .cipher_suites = o->ciphers.v,
+                                        .cipher_suites_count = o->ciphers.n,
+                                        .curves = o->curves.v,
+                                        .curves_count = o->curves.n,
                                         .min_version = store_tls_version(o->min_tls_version) };
     s->tls = tls_server_load(&s->spec, o->fs, err);
     return s->tls != NULL;

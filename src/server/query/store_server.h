@@ -16,6 +16,7 @@ struct store_server_options {
 
     /* The --grpc-server-tls-* flags. Without a certificate, TLS is disabled. */
     struct str cert_file, key_file, client_ca_file, min_tls_version;
+    struct str_list ciphers, curves;
     struct fs *fs;
     struct web_access *access; /* The roles of the clients. It must outlive the server. */
     struct store_source source;

@@ -23,6 +23,8 @@ bool role_grpc_start(void *grpc, struct err *err)
         .key_file = o->key_file,
         .client_ca_file = o->client_ca_file,
         .min_tls_version = o->min_tls_version,
+        .ciphers = o->ciphers,
+        .curves = o->curves,
         .fs = fs_posix(),
         .access = g->context->access,
         .source = source,

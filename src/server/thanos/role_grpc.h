@@ -30,16 +30,20 @@ struct role_grpc_options {
         ROLE_FLAG(type, ENUM, grpc.min_tls_version, "grpc-server-tls-min-version", "1.3",          \
                   "Oldest TLS version that the gRPC listener accepts.",                            \
                   .choices = "1.0,1.1,1.2,1.3"),                                                   \
+        ROLE_FLAG(type, STRS, grpc.ciphers, "grpc-server-tls-ciphers", NULL,                       \
+                  "Cipher suite that the gRPC listener accepts for TLS 1.2 and older, such as "    \
+                  "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256. Repeatable.",                            \
+                  .placeholder = "NAME"),                                                          \
+        ROLE_FLAG(type, STRS, grpc.curves, "grpc-server-tls-curves", NULL,                         \
+                  "Curve that the gRPC listener accepts for key exchange: CurveP256, CurveP384, "  \
+                  "CurveP521 or X25519. Repeatable.",                                              \
+                  .placeholder = "NAME"),                                                          \
         ROLE_FLAG(                                                                                 \
             type, I64, grpc.series_max, "store.limits.request-series", "0",                        \
             "Fail a StoreAPI request that selects more series than this. 0 disables the limit."),  \
         ROLE_FLAG(type, I64, grpc.samples_max, "store.limits.request-samples", "0",                \
                   "Fail a StoreAPI request whose chunks hold more samples than this. 0 disables "  \
                   "the limit."),                                                                   \
-        ROLE_FLAG(type, STRS, grpc.ciphers, "grpc-server-tls-ciphers", NULL,                       \
-                  "GnuTLS chooses the cipher suites.", .inactive = true),                          \
-        ROLE_FLAG(type, STRS, grpc.curves, "grpc-server-tls-curves", NULL,                         \
-                  "GnuTLS chooses the curves.", .inactive = true),                                 \
         ROLE_FLAG(type, GO_DURATION, grpc.grace_ns, "grpc-grace-period", "2m",                     \
                   "Shutdown cancels the calls that are in progress.", .inactive = true),           \
         ROLE_FLAG(type, GO_DURATION, grpc.age_ns, "grpc-server-max-connection-age", "60m",         \
