@@ -210,6 +210,52 @@ def check_test_coverage():
         yield f"tests/covered.txt: {test} does not exist"
 
 
+def role_flags(text):
+    """Splits a source file into the entries of its flag tables and the remaining code. An entry is
+    (field, name, is_inactive).
+    """
+    entry = re.compile(
+        r'\b(?:F\(|ROLE_FLAG\([\s\\]*type,)[\s\\]*[A-Z_0-9]+,[\s\\]*([\w.]+),[\s\\]*"([^"]+)"'
+        r'((?:"(?:\\.|[^"\\])*"|[^"()])*)\)'
+    )
+    entries = [(field, name, ".inactive" in rest) for field, name, rest in entry.findall(text)]
+    return entries, strip(entry.sub("", text))
+
+
+def check_role_flags():
+    """Checks that each flag of a Thanos role is either read or marked as inactive.
+
+    The code reads flags through a pointer named `o` or `options`. A role must read its own flags in its
+    own file. A shared flag must be read by the shared code, or else by each role that accepts it.
+    """
+    shared, shared_code = {}, strip(read("src/cmd/tocsin/roles.c"))
+    for path in tracked("src/server/thanos/role*.[ch]"):
+        text = read(path)
+        shared_code += role_flags(text)[1]
+        for macro in re.finditer(r"#define (ROLE_\w*FLAGS)\((?:.*\\\n)+.*", text):
+            shared[macro[1]] = role_flags(macro[0])[0]
+
+    def reads(code, field):
+        return bool(re.search(rf"\b(?:o|options)->{re.escape(field)}\b", code))
+
+    for path in tracked("src/server/thanos/*_role.c"):
+        own, code = role_flags(read(path))
+        if len(own) != len(re.findall(r"^ +F\(", read(path), re.M)):
+            yield f"{path}: an entry of the flag table has an unexpected form"
+
+        flags = [(name, is_inactive, reads(code, field)) for field, name, is_inactive in own]
+        for macro in re.findall(r"\b(ROLE_\w*FLAGS)\(", code):
+            for field, name, is_inactive in shared[macro]:
+                group, member = field.split(".")
+                is_passed_on = group == "common" or re.search(rf"\bo->{group}\b(?!\.)", code)
+                is_read = reads(code, field) or bool(is_passed_on and reads(shared_code, member))
+                flags.append((name, is_inactive, is_read))
+
+        for name, is_inactive, is_read in flags:
+            if not is_inactive and not is_read:
+                yield f"{path}: --{name} is never read; implement it or set .inactive"
+
+
 def size_notes(path, code):
     if code.count("\n") > LONG_FILE_LINES:
         yield f"{path}: the file has {len(code.splitlines())} lines"
@@ -223,7 +269,7 @@ def main():
         "/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)
     }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
-    errors = [*check_module_order(), *check_test_coverage()]
+    errors = [*check_module_order(), *check_test_coverage(), *check_role_flags()]
     for path in sources:
         if not module_of(path):
             errors.append(f"{path}: the directory is not in src/modules.txt")

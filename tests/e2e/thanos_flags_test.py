@@ -180,3 +180,20 @@ def test_grpc_listener_accepts_only_the_configured_ciphers_and_curves():
         handshake("ECDHE-RSA-AES128-SHA", "secp384r1")
     with pytest.raises(OSError):
         handshake("ECDHE-RSA-AES128-GCM-SHA256", "prime256v1")
+
+
+def test_settings_without_effect_cause_warnings():
+    web_flags = ["--web.external-prefix=/a", "--web.route-prefix=/a", "--web.disable-cors"]
+    store = gateway(*web_flags)
+    ruler = role(
+        "rule",
+        f"--data-dir={scratch()}",
+        "--query.config=[{static_configs: ['127.0.0.1:1'], http_config: {transport_config: {max_idle_conns: 1}}}]",
+        "--web.external-prefix=/a",
+        "--enable-feature=query-pushdown",
+    )
+    assert store.stop() == 0 and ruler.stop() == 0
+    for flag in web_flags:
+        assert f"flag={flag[2:].partition('=')[0]}" in store.output()
+    for text in ("flag=web.external-prefix", "feature=query-pushdown", "key=transport_config"):
+        assert text in ruler.output()

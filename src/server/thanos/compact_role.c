@@ -36,7 +36,7 @@ struct compact_options_given {
     struct str_list replica_labels, series_retention;
     struct str min_time, max_time;
     struct str relabel, relabel_file;
-    struct role_web_options web;
+    struct role_no_web_options no_web;
     struct str bucket_web_label;
     int64_t viewer_interval_ns, viewer_timeout_ns;
     bool web_disabled, admin_disabled;
@@ -120,7 +120,7 @@ static const struct flag flags[] = {
       "this time to switch to its replacement; 0s can make running queries fail."),
 
     ROLE_FLAGS(struct compact_options_given, common),
-    ROLE_WEB_FLAGS(struct compact_options_given, web),
+    ROLE_NO_WEB_FLAGS(struct compact_options_given, no_web),
 
     /* The help lists inactive flags under a heading of their own. */
     F(ENUM, discovery, "block-discovery-strategy", "concurrent",

@@ -251,6 +251,7 @@ static bool peer_init(struct peer *p, const struct ruler_peers *given, struct qu
     p->names.failures = p->grpc_names.failures = &stats->lookup_failures;
     if (!bind_document(&b, &role_client_bind, given->http, &p->client, err))
         return false;
+    role_client_warn(&p->client);
     if (given->user.n) {
         p->client.http.basic_auth = ARENA_NEW(a, struct http_basic_auth);
         p->client.http.basic_auth->username = given->user;

@@ -25,6 +25,7 @@ struct query_options_given {
     struct role_options common;
     struct role_grpc_options grpc;
     struct role_web_options web;
+    struct str external_prefix;
     struct str_list endpoints, strict, stores, strict_stores, groups, strict_groups, rules, targets,
         metadata, exemplars;
     struct str_list replica_labels, partition_labels, selector_labels, features, sd_files,
@@ -178,6 +179,9 @@ static const struct flag flags[] = {
 
     ROLE_FLAGS(struct query_options_given, common),
     ROLE_WEB_FLAGS(struct query_options_given, web),
+    F(STR, external_prefix, "web.external-prefix", "",
+      "Path under which the querier serves its API and web UI if --web.route-prefix is not set.",
+      .placeholder = "PATH"),
 
     /* The help lists inactive flags under a heading of their own. */
     F(PROM_DURATION, sd_config_ms, "endpoint.sd-config-reload-interval", "5m",
@@ -711,7 +715,7 @@ static bool start_queries(void *arg, struct err *err)
                                           .is_querier = true };
     struct api_v1 *api = &r->web.api;
     role_web_init(&r->web, &r->context, &command,
-                  o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix,
+                  o->web.route_prefix.n ? o->web.route_prefix : o->external_prefix,
                   o->web.cors_disabled, &o->features);
 
     api->lookback_ms = o->lookback_ns / 1000000;

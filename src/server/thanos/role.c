@@ -83,6 +83,13 @@ static const struct bind client_fields[] = {
 const struct bind_type role_client_bind =
     BIND_TYPE("clientconfig.HTTPClientConfig", struct role_client, client_fields);
 
+void role_client_warn(const struct role_client *client)
+{
+    if (client->transport && !bind_is_null(client->transport))
+        log_warn("Ignoring HTTP client setting that has no effect in tocsin",
+                 LOG_CSTR("key", "transport_config"));
+}
+
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
 {
     size_t n = 0, commas = 0;

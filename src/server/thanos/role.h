@@ -7,6 +7,9 @@
  * directories that the sandbox must allow. This step starts no thread. The function then passes a
  * list of components to role_run(). role_http.h and role_grpc.h provide the two listeners.
  *
+ * A flag is either read by the role or marked `.inactive`, which logs a warning when it is given.
+ * tools/tidy.py rejects a flag that is neither.
+ *
  * The functions run on the main thread unless noted otherwise. Upstream: thanos cmd/thanos,
  * pkg/extkingpin, pkg/prober. */
 #ifndef TOCSIN_SERVER_THANOS_ROLE_H
@@ -87,25 +90,33 @@ struct role_options {
                   "tocsin has no Go runtime.", .inactive = true)
 
 /* Options of the web UI and the query API. ROLE_WEB_FLAGS follows ROLE_FLAGS in a table, because its
- * flags belong under the heading "HTTP server". */
+ * flags belong under the heading "HTTP server". A role that serves neither uses ROLE_NO_WEB_FLAGS. */
 struct role_web_options {
-    struct str external_prefix, prefix_header, route_prefix;
+    struct str prefix_header, route_prefix;
     bool cors_disabled;
 };
 #define ROLE_WEB_FLAGS(type, web)                                                                  \
-    ROLE_FLAG(type, STR, web.external_prefix, "web.external-prefix", "",                           \
-              "Path under which the querier serves its API and web UI if --web.route-prefix is "   \
-              "not set.",                                                                          \
-              .placeholder = "PATH"),                                                              \
-        ROLE_FLAG(type, STR, web.prefix_header, "web.prefix-header", "",                           \
-                  "The path prefix is not read from requests.", .inactive = true),                 \
+    ROLE_FLAG(type, STR, web.prefix_header, "web.prefix-header", "",                               \
+              "The path prefix is not read from requests.", .inactive = true),                     \
         ROLE_FLAG(type, STR, web.route_prefix, "web.route-prefix", "",                             \
-                  "Serve the query API and the web UI below this path. Applies to the query and "  \
-                  "rule components.",                                                              \
-                  .placeholder = "PATH"),                                                          \
+                  "Serve the query API and the web UI below this path.", .placeholder = "PATH"),   \
         ROLE_FLAG(                                                                                 \
             type, BOOL, web.cors_disabled, "web.disable-cors", "false",                            \
             "Send no CORS headers, so that pages from other origins cannot call the query API.")
+
+struct role_no_web_options {
+    struct str external_prefix, prefix_header, route_prefix;
+    bool cors_disabled;
+};
+#define ROLE_NO_WEB_FLAGS(type, no_web)                                                            \
+    ROLE_FLAG(type, STR, no_web.external_prefix, "web.external-prefix", "",                        \
+              "There is no block viewer.", .inactive = true),                                      \
+        ROLE_FLAG(type, STR, no_web.prefix_header, "web.prefix-header", "",                        \
+                  "There is no block viewer.", .inactive = true),                                  \
+        ROLE_FLAG(type, STR, no_web.route_prefix, "web.route-prefix", "",                          \
+                  "There is no block viewer.", .inactive = true),                                  \
+        ROLE_FLAG(type, BOOL, no_web.cors_disabled, "web.disable-cors", "false",                   \
+                  "There is no block viewer.", .inactive = true)
 
 /* ---- running ---- */
 
@@ -151,6 +162,9 @@ struct role_client {
     const struct yaml_node *transport;
 };
 extern const struct bind_type role_client_bind;
+
+/* Logs a warning if the settings include any that have no effect. */
+void role_client_warn(const struct role_client *client);
 
 /* Splits comma-separated values into one list in the arena: "a,b" and "c" become a, b and c. */
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists);

@@ -184,8 +184,12 @@ void role_web_init(struct role_web *w, struct role_context *context, const struc
                               .version = STR(VERSION_OF_PROMETHEUS),
                               .started = clock_wall(),
                               .features_json = STR("{}") };
-    for (size_t i = 0; i < names.n; i++)
+    for (size_t i = 0; i < names.n; i++) {
+        if (!promql_feature(names.v[i]))
+            log_warn("Ignoring feature that has no effect in this component",
+                     LOG_STR("feature", names.v[i]));
         w->api.features |= promql_feature(names.v[i]);
+    }
 
     w->api.flags = flag_values(context->arena, flags, context->options, &w->api.flags_count);
     w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);

@@ -38,6 +38,7 @@ struct rule_options_given {
     struct role_options common;
     struct role_grpc_options grpc;
     struct role_web_options web;
+    struct str external_prefix;
     struct role_bucket_options bucket;
     struct str_list labels, rule_files, queries, query_files, grpc_queries, ignored_labels,
         features;
@@ -174,6 +175,8 @@ static const struct flag flags[] = {
     ROLE_WEB_FLAGS(struct rule_options_given, web),
 
     /* The help lists inactive flags under a heading of their own. */
+    F(STR, external_prefix, "web.external-prefix", "", "The links of the web UI are relative.",
+      .inactive = true),
     F(GO_DURATION, query_files_ns, "query.sd-interval", "5m",
       "The files are read at every --query.sd-dns-interval.", .inactive = true),
     F(STR, query_resolver, "query.sd-dns-resolver", "miekgdns", "There is only one DNS resolver.",

@@ -399,6 +399,7 @@ static bool read_client(struct sidecar *s, struct err *err)
               bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) &&
               http_client_config_check(&b, &s->client.http, err) &&
               http_client_config_check_build(&s->client.http, err);
+    role_client_warn(&s->client);
     return ok || err_wrap(err, "--prometheus.http-client");
 }
 

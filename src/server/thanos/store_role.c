@@ -27,7 +27,7 @@ struct store_options_given {
         lazy_idle_ns, batch, chunk_bytes, series_bytes;
     double key_ratio;
     bool lazy, lazy_postings, cached_headers, web_disabled, admin_disabled;
-    struct role_web_options web;
+    struct role_no_web_options no_web;
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
@@ -75,7 +75,7 @@ static const struct flag flags[] = {
       "Older name of --store.limits.request-samples."),
 
     ROLE_FLAGS(struct store_options_given, common),
-    ROLE_WEB_FLAGS(struct store_options_given, web),
+    ROLE_NO_WEB_FLAGS(struct store_options_given, no_web),
 
     /* The help lists inactive flags under a heading of their own. */
     F(I64, sync_concurrency, "block-sync-concurrency", "20",
