@@ -52,6 +52,9 @@ PARTITIONS = (
     "loss",
     "dns",
 )  # Gossip is delayed, or a peer takes over a stalled attempt.
+# A replica with a wrong clock orders log entries and alerts differently from its peers, and a
+# suspended one acts on old state. Neither may cause a missed notification.
+UNSYNCHRONIZED = ("clock", "pause")
 HALTS, HALTED = (
     ("kill", "damage", "pause"),
     "halted in a delivery",
@@ -541,6 +544,8 @@ def why_twice(fault, pages, first, second):
     - The sender of the first notification was halted during delivery.
     - A replica that notified about the alert between the two was partitioned.
     - One of the notifications came from a throttled replica that could not scrape.
+    - A replica that notified about the alert between the two, or whose rule produced it, had a
+      wrong clock or was suspended.
 
     Otherwise, the result lists all faults that were active.
     """
@@ -551,13 +556,12 @@ def why_twice(fault, pages, first, second):
         return [HALTED]
     between = [p for p in pages if first.at <= p.at <= second.at]
     kinds = fault.around(first.at, second.at, {p.node for p in between})
-    if first.seen_by is not None and "delay" in fault.around(
-        first.at, second.at, {p.seen_by for p in between}
-    ):
-        kinds.append("delay")
+    if first.seen_by is not None:
+        of_sources = fault.around(first.at, second.at, {p.seen_by for p in between})
+        kinds += [k for k in of_sources if k in ("delay", *UNSYNCHRONIZED)]
     return next(
-        ([k] for k in PARTITIONS if k in kinds),
-        ["no partition", *fault.around(first.at - SOON, second.at)],
+        ([k] for k in (*PARTITIONS, *UNSYNCHRONIZED) if k in kinds),
+        ["unexplained", *fault.around(first.at - SOON, second.at)],
     )
 
 
@@ -741,8 +745,9 @@ def enabled(kinds):
 def assert_nothing_lost(seed, result):
     for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
         assert not result[what], f"seed {seed}: {what}: {result[what]}"
-    unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, HALTED)]
-    assert not unexplained, f"seed {seed}: doubled without a partition: {unexplained}"
+    accepted = (*PARTITIONS, *UNSYNCHRONIZED, HALTED)
+    unexplained = [f for f in result["doubled"] if f[-1][0] not in accepted]
+    assert not unexplained, f"seed {seed}: duplicates without an accepted cause: {unexplained}"
     for what in ("notified though silenced", "resolved too early"):
         assert not [f for f in result[what] if f[-1] == ["nothing"]], (
             f"seed {seed}: {what} without trouble: {result[what]}"
