@@ -274,6 +274,10 @@ static struct str slot_name(const struct alert_slot *s)
 static void slot_list(struct alert_store *st, struct alert_slot *s)
 {
     ASSERT(!s->listed);
+
+    /* Silences that were created while the slot was unlisted are missing from its cache. */
+    if (s->cache[ALERT_CACHE_SILENCE])
+        st->hooks[ALERT_CACHE_SILENCE].end(st->hooks[ALERT_CACHE_SILENCE].arg, s);
     s->listed = true;
     st->count++;
     ASSERT(st->count <= st->used - st->free_count); /* S1 */

@@ -114,7 +114,7 @@ void alert_store_set_overhead(struct alert_store *st, size_t bytes);
 uint64_t alert_store_stamp(struct alert_store *st);
 
 /* Registers a callback that runs when a slot is freed while this owner's cache entry is not NULL.
- */
+ * For ALERT_CACHE_SILENCE, it also runs when a collected slot is listed again. */
 void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
                         void (*end)(void *arg, struct alert_slot *s), void *arg);
 

@@ -12,7 +12,9 @@
  *   no list yet, and finds the entry in the silence index on its first query.
  * - M4: A query removes the dead entries that it finds.
  * - M5: A list that would exceed SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It is
- *   used while one of its entries is active, and is then rebuilt from the active entries. */
+ *   used while one of its entries is active, and is then rebuilt from the active entries.
+ * - M6: New entries do not reach an unlisted slot. Its list is therefore rebuilt for each query, and
+ *   the alert store discards it when the slot is listed again. */
 #include "base/mem.h"
 #include "silence/ack.h"
 #include "silence/store_int.h"
@@ -254,6 +256,9 @@ static struct silence_cache *cache_update(struct silencer *sl, struct wire_time 
                                           struct alert_slot *s)
 {
     struct silence_store *st = sl->silences;
+    if (!s->listed && cache_of(s))
+        slot_ended(NULL, s); /* M6 */
+
     bool missing = !cache_of(s);
     if (missing)
         s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;

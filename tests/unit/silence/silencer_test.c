@@ -103,6 +103,32 @@ static void new_silence_mutes_before_background_matching_runs(void **state)
     end(&w);
 }
 
+/* A group keeps the slot of a resolved alert after the store has collected it. */
+static void silence_mutes_an_alert_that_was_collected_when_it_was_created(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w);
+    struct alert_slot *resolved = put(&w, 1, 0, 10), *refiring = put(&w, 2, 0, 10);
+    alert_slot_retain(resolved);
+    alert_slot_retain(refiring);
+    assert_int_equal(muted(&w, 1, resolved) + muted(&w, 1, refiring), 0);
+    for (uint32_t cursor = 0; alert_store_gc(w.alerts, ALERT_GC_ALL, at(20), &cursor, 10);)
+        continue;
+    assert_false(resolved->listed || refiring->listed);
+
+    silence(&w, 30, MATCH_RE, "instance", "i.", 30, 500);
+    while (silencer_step(w.sl, 10))
+        continue;
+    assert_ptr_equal(put(&w, 2, 40, 900), refiring);
+    assert_int_equal(muted(&w, 40, refiring), 1);
+    assert_int_equal(muted(&w, 40, resolved), 1);
+
+    alert_slot_release(w.alerts, resolved);
+    alert_slot_release(w.alerts, refiring);
+    end(&w);
+}
+
 static void pending_silence_takes_effect_by_the_clock_alone(void **state)
 {
     (void)state;
@@ -590,6 +616,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(new_silence_mutes_before_background_matching_runs),
+        cmocka_unit_test(silence_mutes_an_alert_that_was_collected_when_it_was_created),
         cmocka_unit_test(pending_silence_takes_effect_by_the_clock_alone),
         cmocka_unit_test(silence_mutes_again_after_the_clock_is_set_back),
         cmocka_unit_test(expiring_a_silence_unmutes_at_once),
