@@ -757,6 +757,15 @@ void alert_store_resumed(struct alert_store *st, struct wire_time since, struct 
     st->resumed_at = now;
 }
 
+void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
+{
+    struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;)
+        if (!slot_resolved(s, now))
+            (void)slot_derive(s, now);
+    st->version++;
+}
+
 /* Returns true if an update may have been queued in a socket during a suspension. Only a Prometheus
  * server is known to repeat an update that loses for this reason. */
 static bool is_backlog(const struct alert_store *st, struct wire_time now,

@@ -152,6 +152,10 @@ enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now
  * they do not supersede what it has sent to the peers later. */
 void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now);
 
+/* Derives the status of the alerts again after the wall clock has moved backwards. Otherwise an alert
+ * that a rule group has resolved would fire until the clock reached that time again. */
+void alert_store_clock_set_back(struct alert_store *st, struct wire_time now);
+
 /* alert_store_restored() marks alerts as unconfirmed after a restart, and returns their total
  * number. `alive` is the last time at which the previous process is known to have run.
  *

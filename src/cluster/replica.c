@@ -175,8 +175,10 @@ static void check_clocks(struct replica *r)
 {
     const struct startup_clocks clocks =
         startup_observe_clocks(&r->startup, r->now.mono, wire_time_to_ms(r->now.wall));
-    if (clocks.set_back)
+    if (clocks.set_back) {
         silence_store_clock_set_back(alert_engine_silences(r->engine), r->now.wall);
+        alert_store_clock_set_back(alert_engine_alerts(r->engine), r->now.wall);
+    }
     if (clocks.suspended)
         replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_SUSPENDED });
 }

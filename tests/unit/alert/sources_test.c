@@ -268,6 +268,17 @@ static void expired_rule_alert_is_held_until_a_later_resolution(void **state)
     alert_store_free(st);
 }
 
+static void rule_resolution_stays_when_the_clock_is_set_back(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    assert_int_equal(put(st, rule_spec(500, 740)), ALERT_FIRING);
+    assert_int_equal(put(st, rule_spec(600, 600)), ALERT_RESOLVED);
+    alert_store_clock_set_back(st, at(100));
+    assert_int_equal(alert_slot_state(slot(st), at(100)), ALERT_RESOLVED);
+    alert_store_free(st);
+}
+
 static void pending_extends_but_never_starts_an_alert(void **state)
 {
     (void)state;
@@ -417,6 +428,7 @@ int main(void)
         cmocka_unit_test(alert_inhibits_only_while_latest_record_is_firing),
         cmocka_unit_test(restored_alert_inhibits_only_older_alerts),
         cmocka_unit_test(expired_rule_alert_is_held_until_a_later_resolution),
+        cmocka_unit_test(rule_resolution_stays_when_the_clock_is_set_back),
         cmocka_unit_test(pending_extends_but_never_starts_an_alert),
         cmocka_unit_test(start_time_stays_while_sources_change),
         cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
