@@ -691,9 +691,13 @@ static enum stage_result stage_send(struct stage_call *c, struct delivery *r)
 static bool crossed_with_peer(struct stage_call *c, const struct delivery *r)
 {
     const struct hash_lists *l = r->hashes;
+    const struct wire_time logged = notify_entry_time(c->nt, r->key);
     struct nflog_entry entry;
-    if (wire_time_cmp(notify_entry_time(c->nt, r->key), r->n_entry) == 0 ||
-        !read_entry(c, r, &entry))
+
+    /* A peer that only extends the entry has sent nothing. Each extension adds a nanosecond. */
+    const bool same = wire_time_cmp(logged, r->n_entry) >= 0 &&
+                      wire_time_cmp(logged, wire_time_add_ms(r->n_entry, 1)) < 0;
+    if (same || !read_entry(c, r, &entry))
         return false;
     return entry.firing_count != l->log_firing_count ||
            (entry.firing_count &&

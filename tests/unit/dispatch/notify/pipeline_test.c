@@ -1163,6 +1163,40 @@ static void success_crossing_peer_notification_is_sent_again(void **state)
     }
 }
 
+/* A peer extends the entry when it skips an acknowledged repeat. */
+static void success_crossing_extended_entry_is_not_sent_again(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
+    log_for_a_peer(&w);
+    advance(&w, 1000);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_int_equal(w.attempts_count, 1);
+
+    struct arena arena;
+    struct buf key = { 0 }, record = { 0 };
+    struct nflog_entry entry;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    nflog_key_write(&key, STR("{}:{}"), &(struct nflog_receiver){ STR("r"), STR("webhook"), 0 });
+    assert_true(nflog_query(w.log, &arena, buf_view(&key), &entry));
+    nflog_extend(w.log, wall(&w), &entry, 1000 * 3600 * INT64_C(1000), &record);
+    assert_true(record.n > 0);
+
+    advance(&w, 1000);
+    report_result(&w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(&w), 1);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_int_equal(w.attempts_count, 1);
+
+    buf_deinit(&record);
+    buf_deinit(&key);
+    arena_deinit(&arena);
+    end(&w);
+}
+
 /* Found by seed 51 of the chaos test: over a slow link, "firing" arrived during the suspension,
  * after a peer's "resolved". */
 static void stalled_success_during_suspension_is_sent_again(void **state)
@@ -3376,6 +3410,7 @@ int main(void)
         cmocka_unit_test(entry_from_a_peer_ends_the_wait),
         cmocka_unit_test(stalled_attempt_is_withdrawn_after_peer_notifies),
         cmocka_unit_test(success_crossing_peer_notification_is_sent_again),
+        cmocka_unit_test(success_crossing_extended_entry_is_not_sent_again),
         cmocka_unit_test(stalled_success_during_suspension_is_sent_again),
         cmocka_unit_test(superseded_attempt_is_withdrawn_without_failure),
         cmocka_unit_test(suspension_does_not_stall_attempt),
