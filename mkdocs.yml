@@ -103,5 +103,6 @@ nav:
   - internals/replication.md
   - internals/gossip.md
   - internals/testing.md
+  - internals/simulation.md
   - internals/security-tests.md
 - credits.md

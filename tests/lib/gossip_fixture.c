@@ -105,14 +105,6 @@ bool gossip_sim_is_upstream(const struct gossip_sim *w, size_t i)
 {
     return i >= w->config.upstream_from && i - w->config.upstream_from < w->config.upstream;
 }
-struct gossip *gossip_sim_gossip(struct gossip_sim *w, size_t i)
-{
-    return w->nodes[i].gossip;
-}
-struct peer *gossip_sim_peer(struct gossip_sim *w, size_t i)
-{
-    return w->nodes[i].peer;
-}
 struct str gossip_sim_name(const struct gossip_sim *w, size_t i)
 {
     return str_c(w->nodes[i].name);
@@ -770,11 +762,6 @@ void gossip_sim_run(struct gossip_sim *w, int64_t ms)
     w->now = end;
 }
 
-int64_t gossip_sim_next(const struct gossip_sim *w)
-{
-    return timer_next(&w->events).ms;
-}
-
 bool gossip_sim_run_until(struct gossip_sim *w, int64_t ms, int64_t step_ms,
                           bool (*done)(void *arg, struct gossip_sim *w), void *arg)
 {
@@ -803,19 +790,6 @@ void gossip_sim_relay(struct gossip_sim *w, size_t i, struct str key, struct str
     struct gossip_event ev = {
         .kind = GOSSIP_BROADCAST, .relay = true, .key = key, .bytes = bytes
     };
-    command(w, i, &ev);
-}
-
-void gossip_sim_send(struct gossip_sim *w, size_t i, struct str name, struct str key,
-                     struct str bytes)
-{
-    struct gossip_event ev = { .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes };
-    command(w, i, &ev);
-}
-
-void gossip_sim_compare(struct gossip_sim *w, size_t i, uint64_t tag)
-{
-    struct gossip_event ev = { .kind = GOSSIP_COMPARE, .tag = tag };
     command(w, i, &ev);
 }
 
@@ -1002,11 +976,6 @@ bool gossip_sim_sets_has(const struct gossip_sim_sets *s, size_t i, struct str k
     bool has = map_get(&s->sets[i], buf_view(&id)) != NULL;
     buf_deinit(&id);
     return has;
-}
-
-size_t gossip_sim_sets_count(const struct gossip_sim_sets *s, size_t i)
-{
-    return s->sets[i].count;
 }
 
 bool gossip_sim_sets_agree(const struct gossip_sim_sets *s, const struct gossip_sim *w)

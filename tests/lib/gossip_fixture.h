@@ -96,29 +96,15 @@ void gossip_sim_heal(struct gossip_sim *w);
 /* Advances the simulation by ms. */
 void gossip_sim_run(struct gossip_sim *w, int64_t ms);
 
-/* Returns the time of the next event, or INT64_MAX if there is none. */
-int64_t gossip_sim_next(const struct gossip_sim *w);
-
 /* Runs for at most ms and calls done() every step_ms. Returns true as soon as done() does, or false
  * on timeout. */
 bool gossip_sim_run_until(struct gossip_sim *w, int64_t ms, int64_t step_ms,
                           bool (*done)(void *arg, struct gossip_sim *w), void *arg);
 
-/* These functions make node i broadcast its own record, relay a received record, or send a record
- * to the named peer. */
+/* These functions make node i broadcast its own record, or relay a received record. */
 void gossip_sim_broadcast(struct gossip_sim *w, size_t i, struct str key, struct str bytes);
 void gossip_sim_relay(struct gossip_sim *w, size_t i, struct str key, struct str bytes);
-void gossip_sim_send(struct gossip_sim *w, size_t i, struct str name, struct str key,
-                     struct str bytes);
 
-/* Passes a GOSSIP_COMPARE event to node i. */
-void gossip_sim_compare(struct gossip_sim *w, size_t i, uint64_t tag);
-
-/* Returns the gossip state of node i, or NULL if the node is down. */
-struct gossip *gossip_sim_gossip(struct gossip_sim *w, size_t i);
-
-/* Returns the peer layer of node i, or NULL if the node is down or the layer is disabled. */
-struct peer *gossip_sim_peer(struct gossip_sim *w, size_t i);
 struct str gossip_sim_name(const struct gossip_sim *w, size_t i);
 
 /* Returns true if every running node lists exactly the running nodes as alive, under their current
@@ -146,7 +132,6 @@ void gossip_sim_sets_add(struct gossip_sim *w, struct gossip_sim_sets *s, size_t
                          struct str record);
 bool gossip_sim_sets_has(const struct gossip_sim_sets *s, size_t i, struct str key,
                          struct str record);
-size_t gossip_sim_sets_count(const struct gossip_sim_sets *s, size_t i);
 
 /* Returns true if all running nodes hold the same records. */
 bool gossip_sim_sets_agree(const struct gossip_sim_sets *s, const struct gossip_sim *w);

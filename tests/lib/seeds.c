@@ -11,7 +11,7 @@
 struct work {
     const char *program;
     bool (*simulate)(uint64_t seed, bool verbose);
-    uint64_t first, seeds;
+    uint64_t first, seeds, failures_max;
 };
 struct counts {
     uint64_t passed, failed;
@@ -20,7 +20,7 @@ struct counts {
 static struct counts run_share(const struct work *w, uint64_t at, uint64_t step)
 {
     struct counts c = { 0 };
-    for (uint64_t i = at; i < w->seeds && c.failed < 10; i += step) {
+    for (uint64_t i = at; i < w->seeds && c.failed < w->failures_max; i += step) {
         if (w->simulate(w->first + i, w->seeds == 1)) {
             c.passed++;
             continue;
@@ -63,20 +63,25 @@ int seeds_main(int argc, char **argv, const char *program, uint64_t seeds,
                bool (*simulate)(uint64_t seed, bool verbose))
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    struct work w = { program, simulate, 1, seeds };
+    struct work w = { program, simulate, 1, seeds, 10 };
     uint64_t jobs = cpus > 1 ? (uint64_t)cpus : 1;
     bool one = false;
     for (int i = 1; i < argc; i += 2) {
         struct str flag = str_c(argv[i]);
-        uint64_t *value = str_eq(flag, STR("--seeds"))  ? &w.seeds
-                          : str_eq(flag, STR("--seed")) ? &w.first
-                          : str_eq(flag, STR("--jobs")) ? &jobs
-                                                        : NULL;
+        uint64_t *value = str_eq(flag, STR("--seeds"))          ? &w.seeds
+                          : str_eq(flag, STR("--seed"))         ? &w.first
+                          : str_eq(flag, STR("--first-seed"))   ? &w.first
+                          : str_eq(flag, STR("--max-failures")) ? &w.failures_max
+                          : str_eq(flag, STR("--jobs"))         ? &jobs
+                                                                : NULL;
         if (!value || i + 1 == argc || !num_parse_u64(str_c(argv[i + 1]), 0, value)) {
-            (void)fprintf(stderr, "usage: %s [--seeds N] [--seed S] [--jobs J]\n", program);
+            (void)fprintf(stderr,
+                          "usage: %s [--seeds N] [--first-seed S] [--jobs J] [--max-failures N]\n"
+                          "       %s --seed S\n",
+                          program, program);
             return 2;
         }
-        one = one || value == &w.first;
+        one = one || str_eq(flag, STR("--seed"));
     }
     if (one && argc == 3)
         w.seeds = 1;

@@ -1,7 +1,10 @@
 /* Provides main() for simulations. It runs many seeds on all processors, or replays one seed with a
  * trace.
  *
- *      PROGRAM [--seeds N] [--seed S] [--jobs J] */
+ *      PROGRAM [--seeds N] [--first-seed S] [--jobs J] [--max-failures N]
+ *      PROGRAM --seed S
+ *
+ * Seeds are consecutive and start at 1 by default. Each job stops after 10 failures by default. */
 #ifndef TOCSIN_TESTS_LIB_SEEDS_H
 #define TOCSIN_TESTS_LIB_SEEDS_H
 
