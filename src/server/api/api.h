@@ -34,7 +34,7 @@ struct api_call {
     struct http_route_match route; /* The matched route and its path parameters. */
     struct str base;               /* The path prefix of this API, such as "/prefix/api/v1". */
     struct wire_time now;          /* The wall-clock time, read once per request. */
-    struct access access; /* The client's identity and roles. */
+    struct access access;          /* The client's identity and roles. */
 
     /* The author of silences and acknowledgements, or empty if the request body names the author. */
     struct str user;

@@ -128,9 +128,14 @@ static void check_startup(struct supervisor *s)
 static void distrust_child(void *arg)
 {
     struct supervisor *s = arg;
+    const bool was_settled = s->child.is_settled;
     s->child.is_trusted = s->child.is_settled = false;
     s->run++;
     loop_timer_stop(s->loop, &s->settle_timer);
+
+    /* No further publication may follow, so report the change to the alert thread now. */
+    if (was_settled)
+        relay_groups(s);
 }
 
 static void child_settled(void *arg)
