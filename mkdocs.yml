@@ -104,5 +104,6 @@ nav:
   - internals/replication.md
   - internals/gossip.md
   - internals/testing.md
+  - internals/simulation.md
   - internals/security-tests.md
 - credits.md

@@ -274,6 +274,10 @@ static struct str slot_name(const struct alert_slot *s)
 static void slot_list(struct alert_store *st, struct alert_slot *s)
 {
     ASSERT(!s->listed);
+
+    /* Silences that were created while the slot was unlisted are missing from its cache. */
+    if (s->cache[ALERT_CACHE_SILENCE])
+        st->hooks[ALERT_CACHE_SILENCE].end(st->hooks[ALERT_CACHE_SILENCE].arg, s);
     s->listed = true;
     st->count++;
     ASSERT(st->count <= st->used - st->free_count); /* S1 */
@@ -751,6 +755,15 @@ void alert_store_resumed(struct alert_store *st, struct wire_time since, struct 
 {
     st->suspended_at = since;
     st->resumed_at = now;
+}
+
+void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
+{
+    struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;)
+        if (!slot_resolved(s, now))
+            (void)slot_derive(s, now);
+    st->version++;
 }
 
 /* Returns true if an update may have been queued in a socket during a suspension. Only a Prometheus

@@ -114,7 +114,7 @@ void alert_store_set_overhead(struct alert_store *st, size_t bytes);
 uint64_t alert_store_stamp(struct alert_store *st);
 
 /* Registers a callback that runs when a slot is freed while this owner's cache entry is not NULL.
- */
+ * For ALERT_CACHE_SILENCE, it also runs when a collected slot is listed again. */
 void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
                         void (*end)(void *arg, struct alert_slot *s), void *arg);
 
@@ -151,6 +151,10 @@ enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now
  * sockets meanwhile are about to be read. Those of a Prometheus server are dated `since`, so that
  * they do not supersede what it has sent to the peers later. */
 void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now);
+
+/* Derives the status of the alerts again after the wall clock has moved backwards. Otherwise an alert
+ * that a rule group has resolved would fire until the clock reached that time again. */
+void alert_store_clock_set_back(struct alert_store *st, struct wire_time now);
 
 /* alert_store_restored() marks alerts as unconfirmed after a restart, and returns their total
  * number. `alive` is the last time at which the previous process is known to have run.

@@ -56,6 +56,9 @@ struct store_request {
     /* Not transmitted. The caller does not use the label array of a series after it fetches the
      * next series. */
     bool borrows_labels;
+
+    /* Not transmitted. It becomes nonzero when the call has timed out or was cancelled. May be NULL. */
+    const _Atomic int *stop;
 };
 
 /* Decodes a request. Fails with ERR_INVALID if the message or a regular expression is invalid, and
@@ -135,7 +138,7 @@ struct store_info {
     bool strips_replicas; /* supports_without_replica_labels */
 
     /* Not transmitted. The local store is not ready, so Info fails. */
-    bool is_starting;
+    bool is_unready;
 };
 void store_info_write(struct buf *out, const struct store_info *i);
 MUST_CHECK bool store_info_read(struct arena *a, struct str message, struct store_info *out,

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
+#include "base/stopwatch.h"
 #include "io/grpc/grpc_server.h"
 #include "io/net/tls.h"
 #include "longterm/storeapi/reflection.h"
@@ -20,6 +21,10 @@ METRIC_GLOBAL(COUNTER, denied, "tocsin_grpc_server_denied_total",
 struct store_server {
     struct store_server_options o;
     struct query_pool *queries;
+
+    /* Serves Info. Queriers stop using a store whose Info call times out, so that call must not wait
+     * behind slow queries. */
+    struct query_pool *health_checks;
     struct grpc_server *grpc;
     struct tls_server_spec spec;
     struct tls_server *tls; /* Used only on the gRPC server's loop. */
@@ -30,6 +35,7 @@ struct job {
     struct store_server *server;
     struct grpc_call *call;
     _Atomic int stop;
+    struct stopwatch received;
 };
 
 static bool send(void *arg, struct str message)
@@ -38,25 +44,34 @@ static bool send(void *arg, struct str message)
     return !atomic_load(&j->stop) && grpc_call_send(j->call, message);
 }
 
+/* Ends the call and frees the job. */
+static void finish(struct job *j, enum grpc_status status, struct str message)
+{
+    call_metrics_handled(j->server->o.calls, j->call->method, (int)status,
+                         stopwatch_seconds(j->received));
+    grpc_call_finish(j->call, status, message);
+    mem_free(j);
+}
+
 static void run(struct query_job *base)
 {
     struct job *j = container_of(base, struct job, base);
     const struct store_server_options *o = &j->server->o;
     struct err err = { 0 };
     int status;
+    if (o->series_wait && str_eq(j->call->method, store_method_paths[STORE_METHOD_SERIES]))
+        histogram_observe(o->series_wait, stopwatch_seconds(j->received));
     store_serve(&o->source, j->call->method, j->call->message, o->memory_max, &j->stop, send, j,
                 &status, &err);
 
     query_job_ended(base);
-    grpc_call_finish(j->call, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
-    mem_free(j);
+    finish(j, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
 }
 
 static void reject(struct query_job *base, const char *why)
 {
     struct job *j = container_of(base, struct job, base);
-    grpc_call_finish(j->call, GRPC_UNAVAILABLE, str_c(why));
-    mem_free(j);
+    finish(j, grpc_call_is_cancelled(j->call) ? GRPC_CANCELLED : GRPC_UNAVAILABLE, str_c(why));
 }
 
 static bool is_wanted(struct query_job *base)
@@ -75,7 +90,9 @@ static void handle(void *arg, struct grpc_call *c)
                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
     j->server = s;
     j->call = c;
-    query_pool_submit(s->queries, &j->base);
+    j->received = stopwatch_start();
+    call_metrics_started(s->o.calls, c->method);
+    query_pool_submit(str_eq(c->method, STR(STORE_INFO)) ? s->health_checks : s->queries, &j->base);
 }
 
 /* No method of this port changes anything, so all but the health check need the read role. */
@@ -151,6 +168,10 @@ static bool load_tls(struct store_server *s, struct err *err)
                                         .client_auth = o->client_ca_file.n
                                                            ? TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY
                                                            : TLS_CLIENT_AUTH_NONE,
+                                        .cipher_suites = o->ciphers.v,
+                                        .cipher_suites_count = o->ciphers.n,
+                                        .curves = o->curves.v,
+                                        .curves_count = o->curves.n,
                                         .min_version = store_tls_version(o->min_tls_version) };
     s->tls = tls_server_load(&s->spec, o->fs, err);
     return s->tls != NULL;
@@ -173,7 +194,11 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     const struct query_pool_options q = { .watchdog = o->watchdog,
                                           .concurrency = o->concurrency,
                                           .thread_name = "store" };
-    bool ok = load_tls(s, err) && query_pool_start(&q, &s->queries, err);
+    const struct query_pool_options checks = { .watchdog = o->watchdog,
+                                               .concurrency = 1,
+                                               .thread_name = "store" };
+    bool ok = load_tls(s, err) && query_pool_start(&q, &s->queries, err) &&
+              query_pool_start(&checks, &s->health_checks, err);
 
     const struct grpc_server_options g = { .address = o->address,
                                            .handle = handle,
@@ -201,6 +226,7 @@ void store_server_stop(struct store_server *s)
     if (s->grpc)
         grpc_server_stop(s->grpc);
     query_pool_stop(s->queries);
+    query_pool_stop(s->health_checks);
     grpc_server_free(s->grpc);
     tls_server_release(s->tls);
     mem_free(s);

@@ -5,6 +5,7 @@
 #define TOCSIN_SERVER_QUERY_STORE_SERVER_H
 
 #include "base/fs.h"
+#include "longterm/storeapi/call_metrics.h"
 #include "longterm/storeapi/serve.h"
 #include "server/query/query_pool.h"
 
@@ -15,12 +16,17 @@ struct store_server_options {
 
     /* The --grpc-server-tls-* flags. Without a certificate, TLS is disabled. */
     struct str cert_file, key_file, client_ca_file, min_tls_version;
+    struct str_list ciphers, curves;
     struct fs *fs;
     struct web_access *access; /* The roles of the clients. It must outlive the server. */
     struct store_source source;
     struct query_watchdog *watchdog;
     size_t concurrency; /* The number of threads that serve calls. */
     size_t memory_max;  /* The limit in bytes on the labels of one response. */
+
+    /* Optional metrics: all calls, and the seconds that Series calls wait for a thread. */
+    struct call_metrics *calls;
+    struct histogram *series_wait;
 };
 
 /* Checks that the TLS files can be loaded. */

@@ -251,6 +251,7 @@ static bool peer_init(struct peer *p, const struct ruler_peers *given, struct qu
     p->names.failures = p->grpc_names.failures = &stats->lookup_failures;
     if (!bind_document(&b, &role_client_bind, given->http, &p->client, err))
         return false;
+    role_client_warn(&p->client);
     if (given->user.n) {
         p->client.http.basic_auth = ARENA_NEW(a, struct http_basic_auth);
         p->client.http.basic_auth->username = given->user;
@@ -269,6 +270,10 @@ struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
     s->grpc = grpc_client_new();
     metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
     metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+
+    /* rate() does not see the first warning unless the series exists before it. */
+    (void)metric_vec_counter(s->stats.warned, &STR("abort"));
+    (void)metric_vec_counter(s->stats.warned, &STR("warn"));
 
     s->peers = arena_alloc_array(&s->arena, o->peers.n, sizeof *s->peers);
     for (size_t i = 0; i < o->peers.n; i++) {

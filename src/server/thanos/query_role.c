@@ -16,20 +16,23 @@
 #include "server/query/local_api.h"
 #include "server/thanos/query_message.h"
 #include "server/thanos/query_params.h"
+#include "server/thanos/role_bucket.h"
 #include "server/thanos/role_grpc.h"
 #include "server/thanos/role_http.h"
+#include "server/thanos/ruler_config.h"
 
 struct query_options_given {
     struct role_options common;
     struct role_grpc_options grpc;
     struct role_web_options web;
+    struct str external_prefix;
     struct str_list endpoints, strict, stores, strict_stores, groups, strict_groups, rules, targets,
         metadata, exemplars;
     struct str_list replica_labels, partition_labels, selector_labels, features, sd_files,
         connection_labels, duration_quantiles, sample_quantiles, series_quantiles;
     struct str sd_config, sd_config_file, sd_resolver, engine, mode, dedup_func, active_path,
         alert_url, tenant, tenant_header, tenant_label, tenant_certificate, compression,
-        request_log, request_log_file, strategy;
+        request_log, request_log_file, strategy, relabel, relabel_file;
     struct str client_cert, client_key, client_ca, client_name, client_min_version;
     bool client_tls, client_insecure, automatic, partial, rule_partial, target_partial,
         metadata_partial, exemplar_partial, x_functions, dynamic_lookback, enforce_tenancy, cache,
@@ -53,15 +56,20 @@ static const struct flag flags[] = {
       "Like --endpoint, but the server is queried even while its health check fails. Repeatable.",
       .placeholder = "ADDRESS"),
     F(STRS, groups, "endpoint-group", NULL,
-      "DNS name of a group of equivalent StoreAPI servers. Every member is queried. Repeatable.",
+      "DNS name and port of several StoreAPI servers that have the same data. Each request goes to "
+      "one healthy member, and to another if that one fails. Repeatable.",
       .placeholder = "ADDRESS"),
     F(STRS, strict_groups, "endpoint-group-strict", NULL,
-      "Like --endpoint-group, but members are queried even while their health checks fail. "
-      "Repeatable.",
+      "Like --endpoint-group, but the group is queried even while the health checks of all its "
+      "members fail. Repeatable.",
       .placeholder = "ADDRESS"),
     F(STRS, stores, "store", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
     F(STRS, strict_stores, "store-strict", NULL, "Older name of --endpoint-strict.",
       .placeholder = "ADDRESS"),
+    F(STRS, rules, "rule", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
+    F(STRS, targets, "target", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
+    F(STRS, metadata, "metadata", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
+    F(STRS, exemplars, "exemplar", NULL, "Older name of --endpoint.", .placeholder = "ADDRESS"),
     F(STR, sd_config_file, "endpoint.sd-config-file", "",
       "YAML file that lists endpoints. It is read every 5 seconds.", .placeholder = "FILE"),
     F(STR, sd_config, "endpoint.sd-config", "", "Inline form of --endpoint.sd-config-file.",
@@ -74,10 +82,20 @@ static const struct flag flags[] = {
     F(PROM_DURATION, info_timeout_ms, "endpoint.info-timeout", "5s",
       "Deadline for the health check that fetches an endpoint's labels and time range."),
     F(PROM_DURATION, unhealthy_ms, "store.unhealthy-timeout", "5m",
-      "How long an unreachable endpoint stays listed and causes warnings in query results."),
+      "How long an unhealthy endpoint causes warnings in queries that allow partial responses."),
     F(PROM_DURATION, response_timeout_ms, "store.response-timeout", "0ms",
       "Treat an endpoint as failed when it sends no data for this long during a query. With 0, "
       "only --query.timeout applies."),
+    F(STR, relabel_file, "selector.relabel-config-file", "",
+      "YAML file of relabeling rules that keep or drop the external label sets of the endpoints. "
+      "Only the series of kept sets are queried.",
+      .placeholder = "FILE"),
+    F(STR, relabel, "selector.relabel-config", "", "Inline form of --selector.relabel-config-file.",
+      .placeholder = "YAML"),
+    F(STRS, selector_labels, "selector-label", NULL,
+      "Label that this querier announces for all its data, so that a higher-level querier can skip "
+      "it. It is not added to series. Repeatable.",
+      .placeholder = "NAME=\"VALUE\""),
 
     FLAGS_HEADING("TLS for connections to endpoints"),
     F(BOOL, client_tls, "grpc-client-tls-secure", "false", "Connect to all endpoints over TLS."),
@@ -85,7 +103,8 @@ static const struct flag flags[] = {
       "PEM file with the CAs that are trusted to sign endpoint certificates.",
       .placeholder = "FILE"),
     F(STR, client_name, "grpc-client-server-name", "",
-      "Name that an endpoint's certificate must contain, if it is not the endpoint's host name."),
+      "Name to send as the TLS server name and the :authority header, and to expect in "
+      "certificates, instead of the endpoint's host name."),
     F(BOOL, client_insecure, "grpc-client-tls-skip-verify", "false",
       "Accept any certificate from an endpoint. This allows impersonation."),
     F(STR, client_cert, "grpc-client-tls-cert", "",
@@ -109,6 +128,20 @@ static const struct flag flags[] = {
     F(BOOL, partial, "query.partial-response", "true",
       "Return a result with a warning when some endpoints fail. The partial_response parameter of "
       "a request overrides this."),
+    F(BOOL, rule_partial, "rule.partial-response", "true",
+      "List rules and alerts, with a warning, even if some endpoints fail."),
+    F(BOOL, target_partial, "target.partial-response", "true",
+      "List targets, with a warning, even if some endpoints fail."),
+    F(BOOL, metadata_partial, "metric-metadata.partial-response", "true",
+      "List metric metadata, with a warning, even if some endpoints fail."),
+    F(BOOL, exemplar_partial, "exemplar.partial-response", "true",
+      "Return exemplars, with a warning, even if some endpoints fail."),
+    F(PROM_DURATION, step_ms, "query.default-step", "1s",
+      "Smallest step for a range query that has no step parameter. The step is 1/250 of the range "
+      "if that is longer."),
+    F(GO_DURATION, metadata_range_ns, "query.metadata.default-time-range", "0s",
+      "How far back a request for labels or series searches if it has no start parameter. With 0s, "
+      "it searches all data."),
     F(BOOL, automatic, "query.auto-downsampling", "false",
       "Choose the resolution from the query's step when a request has no max_source_resolution "
       "parameter."),
@@ -118,6 +151,9 @@ static const struct flag flags[] = {
       "Optional PromQL features to turn on, separated by commas, such as "
       "promql-experimental-functions.",
       .placeholder = "NAME,..."),
+    F(BOOL, x_functions, "query.enable-x-functions", "false",
+      "Allow xrate, xincrease and xdelta, which measure from the last sample before the range "
+      "instead of extrapolating."),
 
     FLAGS_HEADING("Deduplication"),
     F(STRS, replica_labels, "query.replica-label", NULL,
@@ -143,12 +179,11 @@ static const struct flag flags[] = {
 
     ROLE_FLAGS(struct query_options_given, common),
     ROLE_WEB_FLAGS(struct query_options_given, web),
+    F(STR, external_prefix, "web.external-prefix", "",
+      "Path under which the querier serves its API and web UI if --web.route-prefix is not set.",
+      .placeholder = "PATH"),
 
     /* The help lists inactive flags under a heading of their own. */
-    F(STRS, rules, "rule", NULL, "Use --endpoint.", .inactive = true),
-    F(STRS, targets, "target", NULL, "Use --endpoint.", .inactive = true),
-    F(STRS, metadata, "metadata", NULL, "Use --endpoint.", .inactive = true),
-    F(STRS, exemplars, "exemplar", NULL, "Use --endpoint.", .inactive = true),
     F(PROM_DURATION, sd_config_ms, "endpoint.sd-config-reload-interval", "5m",
       "The file is read every 5 seconds.", .inactive = true),
     F(PROM_DURATION, sd_ms, "store.sd-interval", "5m", "The files are read every 5 seconds.",
@@ -157,36 +192,20 @@ static const struct flag flags[] = {
       .hidden = true, .inactive = true),
     F(STRS, partition_labels, "query.partition-label", NULL,
       "Queries are always evaluated locally.", .inactive = true),
-    F(STRS, selector_labels, "selector-label", NULL, "The querier announces no labels of its own.",
-      .inactive = true),
     F(I64, select_concurrency, "query.max-concurrent-select", "4",
       "Selects have no separate limit.", .inactive = true),
-    F(PROM_DURATION, step_ms, "query.default-step", "1s", "The web UI chooses its own step.",
-      .inactive = true),
-    F(BOOL, rule_partial, "rule.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
-    F(BOOL, target_partial, "target.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
-    F(BOOL, metadata_partial, "metric-metadata.partial-response", "true", NOT_TUNABLE,
-      .hidden = true, .inactive = true),
-    F(BOOL, status_partial, "status.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
-    F(BOOL, exemplar_partial, "exemplar.partial-response", "true", NOT_TUNABLE, .hidden = true,
-      .inactive = true),
+    F(BOOL, status_partial, "status.partial-response", "true",
+      "The querier does not serve TSDB statistics.", .hidden = true, .inactive = true),
     F(BOOL, no_fallback, "query.disable-fallback", "false", "There is only one PromQL engine.",
       .hidden = true, .inactive = true),
     F(I64, buffered, "query.lazy-retrieval-max-buffered-responses", "20", NOT_TUNABLE,
       .hidden = true, .inactive = true),
     F(ENUM, strategy, "grpc.proxy-strategy", "eager", NOT_TUNABLE, .choices = "eager,lazy",
       .hidden = true, .inactive = true),
-    F(GO_DURATION, metadata_range_ns, "query.metadata.default-time-range", "0s", NOT_TUNABLE,
-      .inactive = true),
     F(ENUM, engine, "query.promql-engine", "prometheus", "There is only one PromQL engine.",
       .choices = "prometheus,thanos", .inactive = true),
     F(ENUM, mode, "query.mode", "local", "Queries are always evaluated locally.",
       .choices = "local,distributed", .hidden = true, .inactive = true),
-    F(BOOL, x_functions, "query.enable-x-functions", "false",
-      "xrate, xincrease and xdelta are not implemented.", .inactive = true),
     F(STR, active_path, "query.active-query-path", "",
       "The querier keeps no file of active queries.", .inactive = true),
     F(STRS, connection_labels, "query.conn-metric.label", NULL,
@@ -219,17 +238,31 @@ static const struct command command = {
     .examples = "% --endpoint=sidecar:10901 --endpoint=store:10901 --query.replica-label=replica",
 };
 
+struct querier_stats {
+    struct counter dns_lookups, dns_failures;
+};
+static const struct metric_desc descs[] = {
+    METRIC(COUNTER, struct querier_stats, dns_lookups, "thanos_query_store_apis_dns_lookups_total",
+           "Endpoint names that the querier tried to resolve."),
+    METRIC(COUNTER, struct querier_stats, dns_failures,
+           "thanos_query_store_apis_dns_failures_total",
+           "Endpoint names that the querier could not resolve."),
+};
+
 struct query_role {
     const struct query_options_given *o;
     struct role_context context;
     struct role_http http;
     struct grpc_client *client;
-    struct tls_client *tls;
+    struct role_selector selector;
+    struct labels selector_labels;
     struct endpoints *endpoints;
     struct view view;
     struct query_defaults defaults;
     struct role_grpc grpc;
     struct role_web web;
+    struct querier_stats stats;
+    struct call_metrics *client_calls;
 };
 
 /* ---- requests ---- */
@@ -242,6 +275,21 @@ static struct label tenant_of(const struct query_options_given *o, const struct 
     return (struct label){ o->tenant_label, named.n ? arena_str(req->arena, named) : o->tenant };
 }
 
+/* Reads the stop signal of a job in the query pool. */
+static bool check_stop(const void *stop, struct err *err)
+{
+    const int reason = atomic_load((const _Atomic int *)stop);
+    if (reason == PROMQL_TIMED_OUT)
+        return err_set(err, ERR_TIMEOUT, "query timed out while waiting for the stores");
+    return reason == PROMQL_CONTINUE ||
+           err_set(err, ERR_CANCELLED, "query was canceled while waiting for the stores");
+}
+
+static struct fanout_interrupt interrupt_of(const _Atomic int *stop)
+{
+    return (struct fanout_interrupt){ stop ? check_stop : NULL, stop };
+}
+
 static bool choose_view(void *arg, struct api_call *c, struct err *err)
 {
     struct query_role *r = arg;
@@ -251,6 +299,7 @@ static bool choose_view(void *arg, struct api_call *c, struct err *err)
                                 c->req->arena, &o, err);
     if (r->o->enforce_tenancy)
         o.tenant = tenant_of(r->o, c->req);
+    o.interrupt = interrupt_of(&j->stop);
     j->view_sets = o.store_match;
     j->view_sets_count = o.store_match_count;
 
@@ -320,6 +369,19 @@ static bool parse_choice(const struct api_call *c, const char *param, const char
            err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", what, param, STR_ARG(given));
 }
 
+static bool call_api(struct query_role *r, struct api_call *c, enum metadata_api api,
+                     const ProtobufCMessage *request, struct view_api_result *out, struct err *err)
+{
+    struct fanout fanout = view_fanout(&r->view, c->req->arena, interrupt_of(&c->job->stop));
+    const bool allows_partial = api == METADATA_API_RULES     ? r->o->rule_partial
+                                : api == METADATA_API_TARGETS ? r->o->target_partial
+                                                              : r->o->metadata_partial;
+    if (!view_api_request(&r->view, &fanout, api, request, out, err))
+        return false;
+    return allows_partial || out->warnings.n == 0 ||
+           err_set(err, ERR_UNAVAILABLE, "%.*s", STR_ARG(out->warnings.v[0]));
+}
+
 static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only,
                         struct json_writer *w, struct view_api_result *t, struct err *err)
 {
@@ -342,9 +404,10 @@ static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_on
         Thanos__RulesRequest request = THANOS__RULES_REQUEST__INIT;
         request.type =
             alerts_only ? THANOS__RULES_REQUEST__TYPE__ALERT : (Thanos__RulesRequest__Type)type;
-        *t = view_api_request(&r->view, a, METADATA_API_RULES, &request.base);
-        view_rules_write(a, t->v, t->n, &f, alerts_only, w);
+        ok = call_api(r, c, METADATA_API_RULES, &request.base, t, err);
     }
+    if (ok)
+        view_rules_write(a, t->v, t->n, &f, alerts_only, w);
 
     for (size_t i = 0; i < f.sets_count; i++)
         matchers_deinit(&sets[i]);
@@ -362,7 +425,8 @@ static bool write_targets(struct query_role *r, struct api_call *c, struct json_
 
     Thanos__TargetsRequest request = THANOS__TARGETS_REQUEST__INIT;
     request.state = (Thanos__TargetsRequest__State)state;
-    *t = view_api_request(&r->view, a, METADATA_API_TARGETS, &request.base);
+    if (!call_api(r, c, METADATA_API_TARGETS, &request.base, t, err))
+        return false;
     view_targets_write(a, t->v, t->n, &r->defaults.replica_labels, w);
     return true;
 }
@@ -379,7 +443,8 @@ static bool write_metadata(struct query_role *r, struct api_call *c, struct json
     Thanos__MetricMetadataRequest request = THANOS__METRIC_METADATA_REQUEST__INIT;
     request.metric = proto_from_str(http_param_get(&c->params, STR("metric")));
     request.limit = (int32_t)limit;
-    *t = view_api_request(&r->view, a, METADATA_API_METADATA, &request.base);
+    if (!call_api(r, c, METADATA_API_METADATA, &request.base, t, err))
+        return false;
     view_metadata_write(a, t->v, t->n, limit, w);
     return true;
 }
@@ -411,6 +476,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
                                     .dedup = q->without.n > 0,
                                     .partial = !q->abort,
                                     .resolution_ms = q->resolution_ms,
+                                    .interrupt = interrupt_of(q->stop),
                                     .aggregates = q->aggregates | 1u << STORE_RAW };
     (void)warnings;
     *parts = ARENA_NEW(a, struct store_part);
@@ -437,7 +503,7 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
 
     for (size_t i = 0; i < v->n; i++)
         count += v->v[i].info.spans_count;
-    out->spans = arena_alloc_array(a, count, sizeof *out->spans);
+    out->spans = arena_alloc_array(a, count + 1, sizeof *out->spans);
 
     for (size_t i = 0; i < v->n; i++) {
         const struct store_info *s = &v->v[i].info;
@@ -445,11 +511,15 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
             continue;
         for (size_t k = 0; k < s->spans_count; k++) {
             out->spans[out->spans_count] = s->spans[k];
-            out->spans[out->spans_count++].labels = labels_copy(a, s->spans[k].labels);
+            out->spans[out->spans_count++].labels =
+                selector_labels_add(a, r->selector_labels, s->spans[k].labels);
         }
         out->mint = s->mint < out->mint ? s->mint : out->mint;
         out->maxt = s->maxt > out->maxt ? s->maxt : out->maxt;
     }
+    if (out->spans_count == 0 && r->selector_labels.n)
+        out->spans[out->spans_count++] =
+            (struct store_span){ r->selector_labels, out->mint, out->maxt };
     endpoints_release(v);
 }
 
@@ -474,7 +544,8 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
                                                           : r->defaults.replica_labels,
                                     .dedup = q->dedup,
                                     .partial = q->partial,
-                                    .resolution_ms = resolution_ms };
+                                    .resolution_ms = resolution_ms,
+                                    .interrupt = interrupt_of(stop) };
 
     struct promql_run run = {
         .storage = view_storage(&r->view, a, &o),
@@ -529,13 +600,14 @@ static bool add_endpoints(struct query_role *r, struct endpoints_options *e, str
         struct str_list given;
         bool strict, group;
     } kinds[] = { { o->endpoints, false, false },    { o->stores, false, false },
+                  { o->rules, false, false },        { o->targets, false, false },
+                  { o->metadata, false, false },     { o->exemplars, false, false },
                   { o->groups, false, true },        { o->strict, true, false },
                   { o->strict_stores, true, false }, { o->strict_groups, true, true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
             if (!sd_files_add_endpoint(r->context.arena, kinds[k].given.v[i], kinds[k].strict,
-                                       kinds[k].group, kinds[k].strict ? &e->strict : &e->addresses,
-                                       err))
+                                       kinds[k].group, &e->specs, err))
                 return false;
     return true;
 }
@@ -552,6 +624,16 @@ static bool check_tenancy(const struct query_options_given *o, struct err *err)
            err_set(err, ERR_INVALID, "--query.enforce-tenancy needs a --query.tenant-label-name");
 }
 
+static void count_started_call(void *metrics, struct str method)
+{
+    call_metrics_started(metrics, method);
+}
+
+static void count_ended_call(void *metrics, struct str method, int status, double seconds)
+{
+    call_metrics_handled(metrics, method, status, seconds);
+}
+
 static bool start_endpoints(void *arg, struct err *err)
 {
     struct query_role *r = arg;
@@ -562,10 +644,19 @@ static bool start_endpoints(void *arg, struct err *err)
                                          .server_name = o->client_name,
                                          .insecure_skip_verify = o->client_insecure,
                                          .min_version = store_tls_version(o->client_min_version) };
-    if (o->client_tls && !(r->tls = tls_client_load(&tls, fs_posix(), err)))
-        return false;
 
+    /* Report invalid files at startup even if no endpoint is known yet. */
+    struct tls_client *checked = o->client_tls ? tls_client_load(&tls, fs_posix(), err) : NULL;
+    if (o->client_tls && !checked)
+        return false;
+    tls_client_release(checked);
+
+    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
+    r->client_calls = call_metrics_new(r->context.registry, CALL_CLIENT);
     r->client = grpc_client_new();
+    grpc_client_observe(
+        r->client, (struct grpc_observer){ count_started_call, count_ended_call, r->client_calls });
+
     struct endpoints_options e = {
         .files = { .fs = fs_posix(),
                    .config = o->sd_config,
@@ -574,16 +665,21 @@ static bool start_endpoints(void *arg, struct err *err)
         .info_timeout_ms = o->info_timeout_ms,
         .unhealthy_ms = o->unhealthy_ms,
         .dns_ms = o->dns_ms,
+        .selector = r->selector.rules,
+        .selector_count = r->selector.count,
+        .dns_lookups = &r->stats.dns_lookups,
+        .dns_failures = &r->stats.dns_failures,
         .client = r->client,
-        .tls = r->tls,
+        .tls = { o->client_tls, tls },
     };
     r->endpoints = add_endpoints(r, &e, err) ? endpoints_start(&e, err) : NULL;
 
     r->view = (struct view){ .endpoints = r->endpoints,
                              .client = r->client,
-                             .tls = r->tls,
                              .timeout_ms = o->timeout_ms,
                              .idle_timeout_ms = o->response_timeout_ms,
+                             .selector_labels = r->selector_labels,
+                             .exemplars_abort = !o->exemplar_partial,
                              .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
     r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->context.arena,
                                                                               &o->replica_labels),
@@ -606,7 +702,6 @@ static void stop_endpoints(void *arg)
     struct query_role *r = arg;
     endpoints_stop(r->endpoints);
     grpc_client_free(r->client);
-    tls_client_release(r->tls);
 }
 
 static bool start_queries(void *arg, struct err *err)
@@ -616,14 +711,18 @@ static bool start_queries(void *arg, struct err *err)
     const struct query_pool_options q = { .watchdog = r->context.watchdog,
                                           .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
                                                                             : QUERIES_RUNNING_MAX,
-                                          .registry = r->context.registry };
+                                          .registry = r->context.registry,
+                                          .is_querier = true };
     struct api_v1 *api = &r->web.api;
     role_web_init(&r->web, &r->context, &command,
-                  o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix,
+                  o->web.route_prefix.n ? o->web.route_prefix : o->external_prefix,
                   o->web.cors_disabled, &o->features);
 
     api->lookback_ms = o->lookback_ns / 1000000;
     api->timeout_ms = o->timeout_ms;
+    api->min_step_ms = o->step_ms > 1000 ? o->step_ms : 1000;
+    api->metadata_range_ms = o->metadata_range_ns / 1000000;
+    api->features |= o->x_functions ? PROMQL_X_FUNCTIONS : 0;
     atomic_store(&api->interval_ms, o->interval_ms);
     api->view = choose_view;
     api->stores = write_stores;
@@ -669,15 +768,28 @@ static int run_components(struct query_role *r)
                                            .components_count = ARRAY_LEN(components) });
 }
 
+static bool configure(struct query_role *r, struct err *err)
+{
+    const struct query_options_given *o = r->o;
+    if (o->metadata_range_ns < 0)
+        return err_set(err, ERR_INVALID, "--query.metadata.default-time-range may not be negative");
+    return check_tenancy(o, err) &&
+           role_selector_read(&r->selector, o->relabel, o->relabel_file, err) &&
+           (ruler_labels_parse(r->context.arena, &o->selector_labels, &r->selector_labels, err) ||
+            err_wrap(err, "--selector-label"));
+}
+
 static int run(const struct command_line *cl)
 {
     struct query_role *r = MEM_NEW(struct query_role);
     struct err err = { 0 };
     r->o = cl->values;
     role_context_init(&r->context, cl, NULL);
-    const int code = check_tenancy(r->o, &err) ? run_components(r) : role_report_failure(&err);
+    const int code = configure(r, &err) ? run_components(r) : role_report_failure(&err);
 
+    role_selector_release(&r->selector);
     role_context_deinit(&r->context);
+    call_metrics_free(r->client_calls);
     mem_free(r);
     return code;
 }
