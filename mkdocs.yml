@@ -83,6 +83,7 @@ nav:
 - Compatibility:
   - compatibility/README.md
   - compatibility/server.md
+  - compatibility/tls.md
   - compatibility/alertmanager.md
   - compatibility/prometheus.md
   - compatibility/promql.md

@@ -318,7 +318,7 @@ def run(opt):
             ("CPU per notification", n[0][0], n[1][0], "ms", False, ">= 5x"),
             ("peak memory of the burst", n[0][1], n[1][1], "MiB", False, ">= 10x"),
             ("ready after exec", i[0][0], i[1][0], "ms", False, "<= 15 ms"),
-            ("idle, resident", i[0][1], i[1][1], "MiB", False, "<= 14 MiB"),
+            ("idle, resident", i[0][1], i[1][1], "MiB", False, "<= 17 MiB"),
             ("idle, anonymous", i[0][2], i[1][2], "MiB", False, "<= 4 MiB"),
         ],
     )

@@ -6,6 +6,7 @@ pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
 pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
 pkg_check_modules(CARES REQUIRED IMPORTED_TARGET libcares)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
+pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(YAML REQUIRED IMPORTED_TARGET yaml-0.1)
@@ -26,6 +27,20 @@ find_program(PROTOC_GEN_C protoc-gen-c REQUIRED)
 # The ZooKeeper client is loaded at run time, so the build needs only its header.
 find_path(ZOOKEEPER_INCLUDE_DIR zookeeper/zookeeper.h REQUIRED)
 
+# Servers are verified through CURLOPT_SSL_CTX_FUNCTION, which needs libcurl's OpenSSL backend.
+# Debian has one libcurl for each backend. They share their headers, libcurl.so points to the one
+# whose development package is installed, and libcurl.so.4 is always the one that uses OpenSSL.
+find_library(CURL_OPENSSL_LIBRARY libcurl.so.4 HINTS ${CURL_LIBRARY_DIRS} NO_CACHE)
+set(curl_needs_openssl "")
+if(CURL_OPENSSL_LIBRARY)
+  file(STRINGS ${CURL_OPENSSL_LIBRARY} curl_needs_openssl REGEX "^libssl[.]so" LIMIT_COUNT 1)
+endif()
+if(NOT curl_needs_openssl)
+  message(FATAL_ERROR "No libcurl that uses OpenSSL was found (${CURL_OPENSSL_LIBRARY}). "
+                      "On Debian, install libcurl4-openssl-dev. Otherwise set PKG_CONFIG_PATH to such a libcurl.")
+endif()
+set_property(TARGET PkgConfig::CURL PROPERTY INTERFACE_LINK_LIBRARIES ${CURL_OPENSSL_LIBRARY})
+
 set(TOCSIN_LIBS_base m Threads::Threads)
 set(TOCSIN_LIBS_base_json PkgConfig::JANSSON PkgConfig::EXPAT)
 set(TOCSIN_LIBS_base_yaml PkgConfig::YAML ${UNISTRING_LIBRARY})
@@ -37,7 +52,7 @@ set(TOCSIN_LIBS_model_template ${UNISTRING_LIBRARY})
 set(TOCSIN_LIBS_io_sandbox PkgConfig::SECCOMP)
 set(TOCSIN_LIBS_io_auth PkgConfig::JANSSON)
 set(TOCSIN_LIBS_io_os PkgConfig::UV)
-set(TOCSIN_LIBS_io_net PkgConfig::GNUTLS PkgConfig::CARES resolv)
+set(TOCSIN_LIBS_io_net PkgConfig::GNUTLS PkgConfig::OPENSSL PkgConfig::CARES resolv)
 set(TOCSIN_LIBS_io_http_client PkgConfig::CURL)
 set(TOCSIN_LIBS_io_http_server PkgConfig::MHD)
 set(TOCSIN_LIBS_io_grpc PkgConfig::NGHTTP2)

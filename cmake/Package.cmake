@@ -11,7 +11,7 @@ if(TOCSIN_STATIC_CXX)
   get_target_property(wire_libraries tocsin_base_wire INTERFACE_LINK_LIBRARIES)
   list(TRANSFORM wire_libraries REPLACE "libsnappy[.]so$" "libsnappy.a")
   set_property(TARGET tocsin_base_wire PROPERTY INTERFACE_LINK_LIBRARIES ${wire_libraries})
-  foreach(program tocsin tocsinctl) # Not ALL, because libcurl needs a function from src/io/http_client/http_client_tls.c
+  foreach(program tocsin tocsinctl)
     target_link_options(${program} PRIVATE -static-libstdc++ -static-libgcc -Wl,--exclude-libs,libstdc++.a:libre2.a:libsnappy.a)
   endforeach()
 endif()

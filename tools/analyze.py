@@ -45,7 +45,7 @@ EXCUSED = [
     ("ctuuninitvar", "base/crypto/hash.c", "only its address is taken"),
     (
         "legacyUninitvar",
-        "io/http_client/http_client_tls.c io/net/tls_session.c",
+        "io/net/tls_session.c",
         "takes the member .data for the variable",
     ),
     ("nullPointer ctunullpointer", "gossip/transport_io.c", "a full pool has an oldest"),

@@ -45,6 +45,8 @@ LIBRARY_HEADERS = {
     "uv.h": "io/",
     "ares.h": "io/net/",
     "curl/curl.h": "io/",
+    "openssl/ssl.h": "io/",
+    "openssl/x509.h": "io/",
     "microhttpd.h": "io/",
     "re2/re2.h": "base/regex/",
     "yaml.h": "base/yaml/",

@@ -46,7 +46,7 @@ KINDS = {
     "PodDisruptionBudget": "policy/v1",
     "NetworkPolicy": "networking.k8s.io/v1",
 }
-IMAGE_BYTES_MAX = 20_000_000
+IMAGE_BYTES_MAX = 25_500_000  # OpenSSL accounts for 5.4 MB.
 
 
 # A parser for the YAML that kustomize writes: block style; plain, quoted or literal scalars; and
@@ -429,7 +429,8 @@ def test_debian_package_contains_the_expected_files():
         "libuv1",
         "libc-ares2",
         "libmicrohttpd12",
-        "libcurl3-gnutls",
+        "libcurl4",
+        "libssl3",
         "libgnutls30",
         "tzdata",
         "ca-certificates",
@@ -540,13 +541,12 @@ def test_container_image_runs_without_files_from_the_host():
 
 def test_container_image_stays_within_its_size_limit():
     """The Dockerfile's build includes neither the C++ runtime nor the extra dependencies of
-    Debian's libcurl (LDAP, Kerberos, SSH and their OpenSSL), so they are not counted. The code that
+    Debian's libcurl (LDAP, Kerberos and SSH), so they are not counted. The code that
     it links statically is smaller than the other libraries that it omits.
     """
     if sanitized():
         pytest.skip("a build with sanitizers")
     foreign = (
-        "libcrypto",
         "libssh2",
         "libldap",
         "liblber",

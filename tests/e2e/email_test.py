@@ -212,7 +212,8 @@ def test_email_has_expected_parts_and_headers():
     wait_for("three mails", lambda: post.mails and html_only.mails and text_only.mails, 15)
     state, message = post.mails[0], read(post.mails[0])
     assert state["hello"] == "me.example" and state["verbs"][-1] in ("QUIT", "DATA"), state["verbs"]
-    assert state["from"] == "FROM:<am@example.org> BODY=8BITMIME", state["from"]
+    assert state["from"] == "FROM:<am@example.org>", state["from"]
+    assert state["message"].isascii(), "without BODY=8BITMIME, the message must have 7 bits"
     assert state["to"] == ["TO:<ops@example.org>", "TO:<two@example.org>"], state["to"]
     assert message["Subject"] == "[firing] žluť" and message["X-Custom"] == "v Mail", (
         message.items()
@@ -345,10 +346,11 @@ def test_each_smtp_auth_mechanism_works():
         "plain": Post("PLAIN"),
         "login": Post("LOGIN"),
         "cram": Post("CRAM-MD5"),
-        "order": Post("SCRAM-SHA-1 LOGIN PLAIN"),
+        "order": Post("SCRAM-SHA-1 DIGEST-MD5 LOGIN PLAIN"),
         "file": Post("PLAIN LOGIN"),
         "secret file": Post("CRAM-MD5 PLAIN"),
         "both": Post("PLAIN CRAM-MD5"),
+        "both, cram first": Post("CRAM-MD5 PLAIN"),
         "cram later": Post("CRAM-MD5 PLAIN"),
         "nobody asks": Post(),
         "no user": Post("PLAIN"),
@@ -362,6 +364,7 @@ def test_each_smtp_auth_mechanism_works():
         "file": mail_to(posts["file"], auth_username=USER, auth_password_file=password),
         "secret file": mail_to(posts["secret file"], auth_username=USER, auth_secret_file=secret),
         "both": mail_to(posts["both"], auth_secret=SECRET, **known),
+        "both, cram first": mail_to(posts["both, cram first"], auth_secret=SECRET, **known),
         "cram later": mail_to(posts["cram later"], **known),
         "nobody asks": mail_to(posts["nobody asks"], **known),
         "no user": mail_to(posts["no user"]),
@@ -371,7 +374,8 @@ def test_each_smtp_auth_mechanism_works():
         "plain": "PLAIN",
         "login": "LOGIN",
         "cram": "CRAM-MD5",
-        "order": "LOGIN",
+        "order": "PLAIN",  # libcurl prefers it to LOGIN.
+        "both, cram first": "CRAM-MD5",
         "file": "PLAIN",
         "secret file": "CRAM-MD5",
         "both": "PLAIN",
@@ -410,8 +414,8 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
         "no starttls": "does not advertise the STARTTLS extension",
         "wrong password": "535",
         "strange authority": "send STARTTLS command: tls: failed to verify certificate",
-        "no mail": "send MAIL command",
-        "no recipient": "send RCPT command",
+        "no mail": "451 not now",
+        "no recipient": "550 who",
         "no mechanism": "unknown auth mechanism: XOAUTH2",
         "template": "execute html template",
         "address": "parse 'to' addresses",

@@ -22,7 +22,8 @@ def test_idle_node_uses_little_memory_and_cpu():
 
     # Most resident pages belong to shared libraries, so that figure grows with each linked library
     # and varies by 0.6 MiB with the page cache. The anonymous memory is what tocsin allocates.
-    assert resident <= 15 and anonymous <= 3.5, (resident, anonymous)
+    # Loading and initializing OpenSSL accounts for 2.6 MiB and 0.2 MiB of the two limits.
+    assert resident <= 17.6 and anonymous <= 3.7, (resident, anonymous)
 
     def wakeups():
         total = 0

@@ -132,7 +132,7 @@ def test_debian_package_installs_and_uninstalls(name):
 @pytest.mark.long
 def test_notifications_work_with_debian_13_libcurl():
     """This imitates a build on Debian 13: that system's loader prefers its own libraries."""
-    root, directory = fresh("debian_13", "libcurl3t64-gnutls").root, scratch()
+    root, directory = fresh("debian_13", "libcurl4t64").root, scratch()
     libraries = f"{root}/usr/lib/{platform.machine()}-linux-gnu"
     with open(directory + "/tocsin", "w", encoding="utf-8") as f:
         f.write(

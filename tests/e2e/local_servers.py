@@ -122,6 +122,7 @@ class Request:
         self.headers = {k.lower(): v for k, v in self.lines}
         tls = isinstance(handler.connection, ssl.SSLSocket)
         self.tls_version = handler.connection.version() if tls else None
+        self.tls_resumed = tls and handler.connection.session_reused
         self.alpn = handler.connection.selected_alpn_protocol() if tls else None
         self.client = (
             dict(x[0] for x in handler.connection.getpeercert()["subject"])

@@ -1,6 +1,5 @@
-/* Fuzzes the replies of an SMTP server. The client must finish or wait, and stay within its limits.
- * The first byte selects the job, and the rest is the server's output. The byte 0x00 completes a
- * TLS handshake. */
+/* Fuzzes the handling of an SMTP server's EHLO lines, and of message texts. The first byte selects
+ * the credentials. A mechanism is chosen only with its credential, and a message has no bare LF. */
 #include "io/smtp/smtp.h"
 
 #include <stdint.h>
@@ -9,37 +8,30 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const struct str to[] = { STR_INIT("b@y"), STR_INIT("c@z") };
     if (size == 0)
         return 0;
-    struct smtp_job job = {
-        .host = STR("localhost"),
-        .port = STR("25"),
+    const struct str text = str_of((const char *)data + 1, size - 1);
+    const struct smtp_job job = {
+        .host = STR("mail.test"),
         .require_tls = data[0] & 1,
-        .from = STR("a@x"),
-        .to = to,
-        .to_count = 2,
-        .message = STR("a\n.b\r\nc"),
-        .auth_username = data[0] & 2 ? STR("u") : STR_EMPTY,
         .auth_password = data[0] & 4 ? STR("p") : STR_EMPTY,
         .auth_secret = data[0] & 8 ? STR("s") : STR_EMPTY,
     };
-    struct smtp_dialogue d;
-    smtp_dialogue_init(&d, &job);
-    smtp_dialogue_start(&d, data[0] & 16);
-    for (size_t i = 1; i < size; i++) {
-        if (d.want == SMTP_WANT_TLS)
-            smtp_dialogue_tls_done(&d);
-        else
-            smtp_dialogue_feed(&d, str_of((const char *)data + i, 1));
-        ASSERT(d.line.n <= SMTP_LINE_BYTES_MAX);
-        ASSERT(d.reply.n <= (size_t)SMTP_LINE_BYTES_MAX * (SMTP_REPLY_LINES_MAX + 1));
+
+    for (struct str rest = text, line, mechanisms; str_split(&rest, '\n', &line);) {
+        struct err err = { 0 };
+        if (!smtp_parse_auth_line(line, &mechanisms))
+            continue;
+        enum smtp_auth auth = smtp_choose_auth(&job, mechanisms, &err);
+        ASSERT((auth == SMTP_AUTH_NONE) == (err.code != ERR_NONE));
+        ASSERT(auth != SMTP_AUTH_CRAM_MD5 || job.auth_secret.n > 0);
+        ASSERT(auth != SMTP_AUTH_PLAIN || (job.auth_password.n > 0 && job.require_tls));
     }
-    if (d.want != SMTP_WANT_CLOSE) {
-        struct err none = { 0 };
-        smtp_dialogue_broken(&d, &none);
-    }
-    ASSERT(d.want == SMTP_WANT_CLOSE);
-    smtp_dialogue_deinit(&d);
+
+    struct buf message = { 0 };
+    smtp_write_message(&message, text);
+    for (size_t i = 0; i < message.n; i++)
+        ASSERT(message.p[i] != '\n' || (i > 0 && message.p[i - 1] == '\r'));
+    buf_deinit(&message);
     return 0;
 }

@@ -34,7 +34,6 @@
 #include "io/os/systemd.h"
 
 #include <malloc.h>
-#include <pthread.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -82,12 +81,13 @@ static void free_zombies(struct http_client *c)
 
 /* Completes the transfers that libcurl has finished. A completion may start or cancel other calls.
  */
-static void read_messages(struct http_client *c)
+static void read_messages(struct connection_pool *p)
 {
+    struct http_client *c = p->client;
     free_zombies(c);
     CURLMsg *m;
     int left;
-    while ((m = curl_multi_info_read(c->multi, &left)) != NULL) {
+    while ((m = curl_multi_info_read(p->multi, &left)) != NULL) {
         if (m->msg != CURLMSG_DONE)
             continue;
         struct http_call_state *s = NULL;
@@ -98,36 +98,20 @@ static void read_messages(struct http_client *c)
     }
 }
 
-void http_client_socket_action(struct http_client *c, curl_socket_t fd, int events)
+void http_client_socket_action(struct connection_pool *p, curl_socket_t fd, int events)
 {
     int running;
-    c->in_curl = true;
-    curl_multi_socket_action(c->multi, fd, events, &running);
-    c->in_curl = false;
-    read_messages(c);
-}
-
-static void on_curl_timer(void *arg)
-{
-    struct http_client *c = arg;
-    http_client_socket_action(c, CURL_SOCKET_TIMEOUT, 0);
-}
-
-static int on_timer_change(CURLM *multi, long timeout_ms, void *arg)
-{
-    struct http_client *c = arg;
-    (void)multi;
-    if (timeout_ms < 0)
-        loop_timer_stop(c->loop, &c->curl_timer);
-    else
-        loop_timer_in(c->loop, &c->curl_timer, timeout_ms);
-    return 0;
+    pool_retain(p); /* A completion may start a transfer that closes idle pools. */
+    p->client->in_curl = true;
+    curl_multi_socket_action(p->multi, fd, events, &running);
+    p->client->in_curl = false;
+    read_messages(p);
+    pool_release(p);
 }
 
 struct http_client *http_client_new(struct loop *l, const struct http_client_options *options)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, http_client_library_start);
+    libcurl_start();
 
     struct http_client *c = MEM_NEW(struct http_client);
     c->loop = l;
@@ -147,22 +131,11 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
                                                     : (unsigned)half;
     }
 
-    c->curl_timer = (struct loop_timer){ .fire = on_curl_timer, .arg = c };
+    c->idle_connections_max = options->many_hosts ? CONNECTIONS_MAX : IDLE_CONNECTIONS_MAX;
+    TAILQ_INIT(&c->idle_pools);
     c->start_timer = (struct loop_timer){ .fire = start_queued_calls, .arg = c };
     c->window_timer = (struct loop_timer){ .fire = adjust_windows, .arg = c };
-    c->materials = material_cache_new();
     c->dns = dns_new(l);
-
-    c->multi = curl_multi_init();
-    ASSERT(c->multi != NULL);
-    curl_multi_setopt(c->multi, CURLMOPT_SOCKETFUNCTION, http_watch_change);
-    curl_multi_setopt(c->multi, CURLMOPT_SOCKETDATA, c);
-    curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timer_change);
-    curl_multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
-    curl_multi_setopt(c->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)c->connections_max);
-    unsigned idle = options->many_hosts ? CONNECTIONS_MAX : IDLE_CONNECTIONS_MAX;
-    curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS,
-                      (long)(c->connections_max < idle ? c->connections_max : idle));
     return c;
 }
 
@@ -346,7 +319,7 @@ static void fail_later(struct http_call_state *s)
 
 static void add_to_curl(struct http_call_state *s)
 {
-    CURLMcode rc = curl_multi_add_handle(s->client->multi, s->easy);
+    CURLMcode rc = curl_multi_add_handle(s->pool->multi, s->easy);
     ASSERT(rc == CURLM_OK);
 }
 
@@ -370,7 +343,7 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
 static void start_lookup(struct http_call_state *s)
 {
     struct http_client *c = s->client;
-    curl_multi_remove_handle(c->multi, s->easy);
+    curl_multi_remove_handle(s->pool->multi, s->easy);
     s->lookup_requested = false;
     s->lookup = dns_resolve(c->dns, s->dial_host, s->dial_port,
                             mono_add(clock_mono(), LOOKUP_TIMEOUT_MS), on_resolved, s);
@@ -387,7 +360,8 @@ static void on_system_authorities(void *arg)
         return;
     }
 
-    trust_set_system(s->client->materials, pem);
+    if (!s->client->system_authorities)
+        s->client->system_authorities = tls_trust_new(pem);
     file_set_free(s->system_authorities);
     s->system_authorities = NULL;
     start_transfer(s);
@@ -396,7 +370,7 @@ static void on_system_authorities(void *arg)
 static void start_transfer(struct http_call_state *s)
 {
     struct http_client *c = s->client;
-    if (trust_system_pem(c->materials).n == 0 && call_needs_system_authorities(s))
+    if (!c->system_authorities && call_needs_system_authorities(s))
         s->system_authorities =
             file_set_read(c->loop, &tls_system_authorities, 1, on_system_authorities, s);
     else if (call_setup(s, &s->err))
@@ -838,10 +812,9 @@ void http_client_free(struct http_client *c)
     limit_spares(c, 0);
     buf_deinit(&c->key);
 
-    curl_multi_cleanup(c->multi);
-    http_watches_free(c);
-    loop_timer_stop(c->loop, &c->curl_timer);
-    material_cache_free(c->materials);
+    pools_free(c);
+    map64_deinit(&c->watches);
+    tls_trust_release(c->system_authorities);
     map_deinit(&c->hosts);
     map64_deinit(&c->owners);
     arena_deinit(&c->arena);
@@ -917,21 +890,6 @@ static bool was_stale(struct http_call_state *s, long status)
            (status == 408 || str_eq(s->method, STR("GET")));
 }
 
-/* Many servers close a TLS connection without close_notify. libcurl reports an error, whereas Go
- * treats it as the end of the connection. */
-static CURLcode tolerate_missing_close_notify(struct http_call_state *s, CURLcode code)
-{
-    long version = 0;
-    if (code != CURLE_RECV_ERROR || s->head_status < 200 ||
-        !strstr(s->error_text, "non-properly terminated"))
-        return code;
-    curl_easy_getinfo(s->easy, CURLINFO_HTTP_VERSION, &version);
-    bool framed = version >= CURL_HTTP_VERSION_2 ||
-                  call_response_header(s, STR("Content-Length")).p ||
-                  call_response_header(s, STR("Transfer-Encoding")).p;
-    return framed ? CURLE_PARTIAL_FILE : CURLE_OK;
-}
-
 /* Retries, redirects or finishes a call whose transfer has ended. */
 static void complete_transfer(struct http_call_state *s, CURLcode code)
 {
@@ -947,8 +905,6 @@ static void complete_transfer(struct http_call_state *s, CURLcode code)
     curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
     host_health_set(&s->client->host_health, s->host->hash, status != 0);
 
-    code = tolerate_missing_close_notify(s, code);
-
     /* libcurl reports a 100 KB header in this way. Go accepts such a header, so the status is kept.
      */
     if (code == CURLE_OUT_OF_MEMORY && status >= 200)
@@ -957,7 +913,9 @@ static void complete_transfer(struct http_call_state *s, CURLcode code)
     /* The body callback aborted the transfer at the size limit. */
     bool size_limit_hit = code == CURLE_WRITE_ERROR && s->truncated;
 
-    if (code != CURLE_OK && was_stale(s, status)) {
+    bool resumption_failed =
+        code == CURLE_SSL_CONNECT_ERROR && tls_handshake_abandon_resumption(s->handshake);
+    if (resumption_failed || (code != CURLE_OK && was_stale(s, status))) {
         call_teardown(s);
         s->retried = true;
         start_transfer(s);

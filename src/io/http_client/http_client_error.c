@@ -47,15 +47,11 @@ static void explain_timeout(struct http_call_state *s, struct err *err)
         err_set(err, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(dialed(s)));
 }
 
+/* Explains a failed handshake in which no certificate was rejected and no alert arrived. */
 static void explain_handshake(struct http_call_state *s, struct err *err)
 {
-    if (error_contains(s, "unexpected TLS packet"))
-        err_set(err, ERR_IO, "http: server gave HTTP response to HTTPS client");
-    else if (error_contains(s, "non-properly terminated") ||
-             error_contains(s, "in the pull function") || error_contains(s, "connection reset"))
+    if (!tls_handshake_server_responded(s->handshake))
         err_set(err, ERR_IO, "EOF");
-    else if (error_contains(s, "fatal alert"))
-        err_set(err, ERR_IO, "remote error: tls: handshake failure");
     else
         err_set(err, ERR_IO, "tls: %s", s->error_text[0] ? s->error_text : "handshake failure");
 }
@@ -117,6 +113,8 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
             log_warn(
                 "File descriptors are running out, limiting scrapes, discovery and remote write",
                 LOG_ERR(err));
+    } else if (tls_handshake_failure(s->handshake)) {
+        *err = *tls_handshake_failure(s->handshake);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY) {
         err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(s->dial_host));
         connect = true;
@@ -125,20 +123,12 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
         connect = true;
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
         explain_timeout(s, err);
-        /* Only the certificate of an HTTPS proxy is verified by libcurl. */
-    } else if (code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_ISSUER_ERROR) {
-        err_set(err, ERR_IO,
-                "tls: failed to verify certificate: x509: certificate signed by unknown authority");
     } else if (code == CURLE_SSL_CONNECT_ERROR) {
         explain_handshake(s, err);
-    } else if (code == CURLE_SSL_CERTPROBLEM) {
-        err_set(err, ERR_INVALID, "unable to use specified client cert and key");
     } else if (code == CURLE_GOT_NOTHING) {
         err_set(err, ERR_IO, "EOF");
     } else if (code == CURLE_RECV_ERROR && error_contains(s, "Too large response headers")) {
         err_set(err, ERR_LIMIT, "net/http: server response headers exceeded the limit; aborted");
-    } else if (code == CURLE_RECV_ERROR && error_contains(s, "TLS")) {
-        explain_handshake(s, err);
     } else if (code == CURLE_RECV_ERROR) {
         explain_stream(s, "read", ECONNRESET, err);
     } else if (code == CURLE_SEND_ERROR) {

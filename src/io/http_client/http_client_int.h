@@ -1,5 +1,5 @@
 /* Internal state of the HTTP client, shared by the http_client*.c files: calls, host queues, OAuth
- * tokens and TLS material. Everything belongs to the thread of the client's event loop. */
+ * tokens and connection pools. Everything belongs to the thread of the client's event loop. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_INT_H
 #define TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_INT_H
 
@@ -10,52 +10,47 @@
 #include "io/http_client/credential_fetcher.h"
 #include "io/http_client/host_health_int.h"
 #include "io/http_client/http_client.h"
+#include "io/http_client/libcurl.h"
 #include "io/net/addr.h"
 #include "io/net/dns.h"
-#include "io/net/tls_backend.h"
+#include "io/net/tls_client.h"
 #include "io/os/file_set.h"
 
 #include <curl/curl.h>
 #include <sys/queue.h>
 
-/* ---- TLS material (http_client_tls.c) ---- */
+/* ---- Connection pools (http_client_pool.c) ---- */
 
-struct material; /* Reference-counted PEM data that libcurl can open by path. */
-struct material_cache;
-struct material_cache *material_cache_new(void);
-void material_cache_free(struct material_cache *c);
+/* The settings that two transfers must have in common to share a connection. */
+struct pool_settings {
+    const struct http_tls_config *tls; /* NULL if neither the server nor the proxy uses TLS. */
+    struct tls_client_texts texts;
+    struct str tunnel; /* The proxy URL and the CONNECT headers, or empty without a tunnel. */
+};
 
-/* Sets *out to a reference to a PEM text. */
-MUST_CHECK bool material_get(struct material_cache *c, struct str pem, struct material **out,
-                             struct err *err);
+struct connection_pool {
+    struct http_client *client;
+    struct buf key; /* The encoded pool_settings. */
+    CURLM *multi;
+    struct tls_client *tls;             /* NULL for plain connections. */
+    struct tls_session_cache *sessions; /* NULL for plain connections. */
+    size_t users;                       /* The transfers, and any running libcurl call. */
+    size_t sockets;
+    struct loop_timer curl_timer, idle_timer;
+    TAILQ_ENTRY(connection_pool) idle_link; /* Links the pools without users. */
+};
 
-/* Returns a path such as "/proc/self/fd/7". */
-const char *material_path(const struct material *m);
-void material_release(struct material_cache *c, struct material *m);
+/* Returns the retained pool for the settings, and creates it if necessary. Returns NULL and sets err
+ * if the TLS settings are invalid. Other pools may be closed, so libcurl must not be running. */
+struct connection_pool *pool_get(struct http_client *c, const struct pool_settings *settings,
+                                 struct err *err);
+void pool_retain(struct connection_pool *p);
 
-/* A reference-counted list of trusted CAs. */
-struct trust;
+/* Drops a user. The pool is never freed by this call. */
+void pool_release(struct connection_pool *p);
 
-/* Sets *out to a reference to the CAs in pem. Fails if there are none. */
-MUST_CHECK bool trust_get(struct material_cache *c, struct str pem, struct trust **out,
-                          struct err *err);
-
-/* Stores the text of tls_system_authorities for the lifetime of the cache, unless it has one. */
-void trust_set_system(struct material_cache *c, struct str pem);
-
-/* Returns the stored text, or an empty string if there is none yet. */
-struct str trust_system_pem(const struct material_cache *c);
-
-/* Returns a reference to the system's CAs, whose text must have been stored. */
-struct trust *trust_get_system(struct material_cache *c);
-
-/* Returns a string that identifies the list by its contents. */
-const char *trust_label(const struct trust *t);
-void trust_release(struct trust *t);
-
-/* Verifies the certificate chain of the session's peer for the host name. Errors have Go's text. */
-MUST_CHECK bool trust_verify(const struct trust *t, gnutls_session_t session, struct str name,
-                             struct err *err);
+/* Frees all pools, which must have no users. */
+void pools_free(struct http_client *c);
 
 /* ---- Calls ---- */
 
@@ -74,8 +69,6 @@ struct host_queue { /* The calls of one owner to one host. It exists only while 
     size_t finished, best;
     struct host_queue *prev, *next; /* Links the ring of hosts that have queued calls. */
 };
-
-enum call_material { CALL_CERTIFICATE, CALL_KEY, CALL_PROXY_AUTHORITIES, CALL_MATERIALS };
 
 struct http_call_state {
     struct http_client *client;
@@ -108,9 +101,10 @@ struct http_call_state {
     /* The transfer. */
     CURL *easy;
     struct curl_slist *headers, *proxy_headers, *connect_to;
-    struct material *materials[CALL_MATERIALS];
-    struct trust *trust; /* NULL for plain HTTP or if verification is disabled. */
+    struct connection_pool *pool;    /* Set by call_setup(). */
+    struct tls_handshake *handshake; /* The transfer's latest TLS handshake, or NULL. */
     bool proxied;
+    bool proxy_uses_tls;
 
     /* The system's CAs, while the transfer waits for them. */
     struct file_set *system_authorities;
@@ -128,8 +122,6 @@ struct http_call_state {
     /* A private DNS cache, so that the addresses do not affect other calls. */
     CURLSH *share;
 
-    /* A hash of the proxy URL and CONNECT headers, or empty without a tunnel. */
-    struct str proxy_label;
     struct addr dialed; /* the first address that was tried */
     bool has_dialed;
     char error_text[CURL_ERROR_SIZE];
@@ -155,8 +147,7 @@ struct spares {
 
 struct http_client {
     struct loop *loop;
-    CURLM *multi;
-    struct loop_timer curl_timer, start_timer, window_timer;
+    struct loop_timer start_timer, window_timer;
 
     /* The windows are checked when the timer fires again, in the next loop iteration. */
     bool window_check_due;
@@ -165,14 +156,16 @@ struct http_client {
     /* A transfer is being removed from libcurl, so a connection that closes now was aborted. */
     bool removing_transfer;
     struct map64 watches; /* libcurl's sockets, by descriptor. */
+    size_t sockets;       /* The number of watches. */
     size_t held_back;     /* Requests that the owner has not submitted yet. */
     struct http_client_stats stats;
     unsigned connections_max;
+    unsigned idle_connections_max; /* The limit for each pool. */
     struct str user_agent;
     struct http_proxy_rules env_proxy;
     struct arena arena; /* Owns the strings copied from the options. */
 
-    struct buf key; /* Scratch buffer for enqueue(). */
+    struct buf key; /* Scratch buffer for the keys of hosts and pools. */
 
     /* Zombies are calls that were cancelled from inside a libcurl callback. */
     LIST_HEAD(, http_call_state) calls, zombies;
@@ -183,28 +176,27 @@ struct http_client {
     size_t active, waiting, open, open_peak;
     struct spares spare; /* Objects from finished calls, kept for reuse. */
 
-    struct material_cache *materials;
-    struct map tokens; /* key -> struct token */
+    struct map pools;                         /* key -> struct connection_pool */
+    TAILQ_HEAD(, connection_pool) idle_pools; /* The least recently used pool is first. */
+    struct tls_trust *system_authorities;     /* NULL until a call needs them. */
+    struct map tokens;                        /* key -> struct token */
     struct dns *dns;
 };
 
 /* Reports socket events or CURL_SOCKET_TIMEOUT to libcurl, and completes the finished calls. */
-void http_client_socket_action(struct http_client *c, curl_socket_t fd, int events);
+void http_client_socket_action(struct connection_pool *p, curl_socket_t fd, int events);
 
 /* libcurl's CURLMOPT_SOCKETFUNCTION (http_client_watch.c). */
-int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void *socket_arg);
+int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *pool, void *socket_arg);
 
 /* Registers a socket that was just opened for a connection. */
-void http_watch_open(struct http_client *c, curl_socket_t fd);
+void http_watch_open(struct connection_pool *p, curl_socket_t fd);
 
 /* libcurl's CURLOPT_CLOSESOCKETFUNCTION. It closes fd. */
 int http_watch_close(void *client, curl_socket_t fd);
 
-/* Frees the remaining watches after libcurl has closed its sockets. */
-void http_watches_free(struct http_client *c);
-
-/* Initializes libcurl. Must be called once per process. */
-void http_client_library_start(void);
+/* Frees the remaining watches of a pool after libcurl has closed its sockets. */
+void http_watches_remove(struct connection_pool *p);
 
 /* Configures s->easy for the current request. Errors lack the method and URL prefix. */
 MUST_CHECK bool call_setup(struct http_call_state *s, struct err *err);
@@ -222,7 +214,7 @@ void call_set_addresses(struct http_call_state *s, const struct addr *addrs, siz
 /* Returns whether the transfer used a reused connection and has not been retried yet. */
 bool call_may_be_stale(struct http_call_state *s);
 
-/* Ends one transfer: removes and resets the handle, and releases its lists and TLS material. */
+/* Ends one transfer: removes and resets the handle, and releases its lists and its pool. */
 void call_teardown(struct http_call_state *s);
 
 /* Sets *out to inline_text, or if that is empty to the trimmed contents of file, which must be

@@ -3,7 +3,7 @@
  *
  * libcurl's implicit behaviour is disabled. It adds no Accept, Expect or default Content-Type
  * header, reads no proxy variables, follows no redirects and uses no signals. It also resolves
- * no names and opens no files, except for the memfds of http_client_tls.c. */
+ * no names and opens no files. */
 #include "base/mem.h"
 #include "base/num.h"
 #include "io/auth/auth.h"
@@ -12,7 +12,6 @@
 #include "io/http_client/http_client_int.h"
 #include "io/os/systemd.h"
 
-#include <dlfcn.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -33,27 +32,6 @@ enum {
     /* Time without an acknowledgement after which the peer counts as dead. */
     ENDLESS_DEAD_PEER_MS = 30000,
 };
-
-/* curl_global_init() initializes libssh2, which initializes OpenSSL. That costs 1.7 MiB of resident
- * memory and half a millisecond for protocols that are never used. libssh2 skips this if its first
- * initialization requests so. The symbol is looked up at run time because only libcurl links the
- * library. */
-static void skip_ssh_crypto_init(void)
-{
-    enum { LIBSSH2_INIT_NO_CRYPTO = 1 };
-    int (*start)(int flags) = NULL;
-    void *found = dlsym(RTLD_DEFAULT, "libssh2_init");
-    memcpy(&start, &found, sizeof start);
-    if (start)
-        (void)start(LIBSSH2_INIT_NO_CRYPTO);
-}
-
-void http_client_library_start(void)
-{
-    skip_ssh_crypto_init();
-    CURLcode rc = curl_global_init(CURL_GLOBAL_DEFAULT);
-    ASSERT(rc == CURLE_OK);
-}
 
 /* ---- Files ---- */
 
@@ -298,45 +276,11 @@ static bool add_headers(struct http_call_state *s, const struct http_client_conf
 
 /* ---- TLS ---- */
 
-static long min_version(int v)
-{
-    static const long versions[] = {
-        [HTTP_TLS_DEFAULT] = CURL_SSLVERSION_TLSv1_2, [HTTP_TLS_10] = CURL_SSLVERSION_TLSv1_0,
-        [HTTP_TLS_11] = CURL_SSLVERSION_TLSv1_1,      [HTTP_TLS_12] = CURL_SSLVERSION_TLSv1_2,
-        [HTTP_TLS_13] = CURL_SSLVERSION_TLSv1_3,
-    };
-    ASSERT(v >= 0 && v < (int)ARRAY_LEN(versions));
-    return versions[v];
-}
-
-static long max_version(int v)
-{
-    static const long versions[] = {
-        [HTTP_TLS_DEFAULT] = CURL_SSLVERSION_MAX_DEFAULT,
-        [HTTP_TLS_10] = CURL_SSLVERSION_MAX_TLSv1_0,
-        [HTTP_TLS_11] = CURL_SSLVERSION_MAX_TLSv1_1,
-        [HTTP_TLS_12] = CURL_SSLVERSION_MAX_TLSv1_2,
-        [HTTP_TLS_13] = CURL_SSLVERSION_MAX_TLSv1_3,
-    };
-    ASSERT(v >= 0 && v < (int)ARRAY_LEN(versions));
-    return versions[v];
-}
-
 /* Returns the host to connect to. A bare port such as ":9100" means localhost. */
 static struct str host_to_dial(const struct http_call_state *s)
 {
     struct str host = http_url_hostname(&s->url);
     return host.n ? host : STR("localhost");
-}
-
-/* Returns whether a server name can be used as a URL's host. Other names, such as "*.example", are
- * verified but not sent as SNI. */
-static bool fits_url(struct str name)
-{
-    for (size_t i = 0; i < name.n; i++)
-        if (!ascii_is_alnum(name.p[i]) && name.p[i] != '.' && name.p[i] != '-' && name.p[i] != '_')
-            return false;
-    return name.n > 0;
 }
 
 /* Applies tls_config.server_name. libcurl takes the SNI name from the URL, so the URL gets the
@@ -357,12 +301,6 @@ static bool rename_host(struct http_call_state *s, struct str name, struct http_
            add_header(s, &s->headers, STR("Host"), s->url.host, err);
 }
 
-static struct str certificate_name(const struct http_call_state *s)
-{
-    const struct http_client_config *c = s->call->config;
-    return c && c->tls_config.server_name.n ? c->tls_config.server_name : host_to_dial(s);
-}
-
 /* Called after connecting and before sending. Extends the deadline to the response grace period if
  * necessary. */
 static int before_request(void *arg, char *remote, char *local, int remote_port, int local_port)
@@ -380,46 +318,10 @@ static int before_request(void *arg, char *remote, char *local, int remote_port,
     return CURL_PREREQFUNC_OK;
 }
 
-/* Like before_request(), but first verifies the server's certificate. */
-static int before_tls_request(void *arg, char *remote, char *local, int remote_port, int local_port)
-{
-    struct http_call_state *s = arg;
-    struct curl_tlssessioninfo *info = NULL;
-    if (!s->call)
-        return CURL_PREREQFUNC_ABORT;
-
-    curl_easy_getinfo(s->easy, CURLINFO_TLS_SSL_PTR, &info);
-    bool ok = info && info->backend == CURLSSLBACKEND_GNUTLS && info->internals;
-    if (!ok)
-        err_set(&s->err, ERR_IO, "tls: failed to verify certificate: no session");
-    else
-        ok = trust_verify(s->trust, info->internals, certificate_name(s), &s->err);
-
-    if (ok)
-        return before_request(s, remote, local, remote_port, local_port);
-    curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
-    return CURL_PREREQFUNC_ABORT;
-}
-
-/* Loads one of the call's materials, unless neither a text nor a file is configured. */
-static bool get_material(struct http_call_state *s, enum call_material which, struct str text,
-                         struct str file, struct err *err)
-{
-    struct str pem;
-    return (text.n == 0 && file.n == 0) ||
-           (text_or_file(s, text, file, &pem, err) &&
-            material_get(s->client->materials, pem, &s->materials[which], err));
-}
-
-static bool has_authorities(const struct http_tls_config *t)
-{
-    return t->ca.n > 0 || t->ca_file.n > 0;
-}
-
 bool call_needs_system_authorities(const struct http_call_state *s)
 {
     const struct http_client_config *c = s->call->config;
-    if (c && (has_authorities(&c->tls_config) || c->tls_config.insecure_skip_verify))
+    if (c && !tls_client_needs_system_authorities(&c->tls_config))
         return false;
     if (str_eq(s->url.scheme, STR("https")))
         return true;
@@ -430,68 +332,6 @@ bool call_needs_system_authorities(const struct http_call_state *s)
     struct str proxy =
         c->proxy.proxy_from_environment ? s->client->env_proxy.http_proxy : c->proxy.proxy_url;
     return str_eq_nocase(str_sub(proxy, 0, 6), STR("https:"));
-}
-
-static bool get_trust(struct http_call_state *s, const struct http_tls_config *t, struct err *err)
-{
-    struct str pem;
-    if (!has_authorities(t)) {
-        s->trust = trust_get_system(s->client->materials);
-        return true;
-    }
-    if (!text_or_file(s, t->ca, t->ca_file, &pem, err))
-        return err_wrap(err, "unable to read CA cert");
-    return trust_get(s->client->materials, pem, &s->trust, err);
-}
-
-static bool get_client_certificate(struct http_call_state *s, const struct http_tls_config *t,
-                                   struct err *err)
-{
-    if (s->materials[CALL_CERTIFICATE] || s->materials[CALL_KEY])
-        return true; /* They were already loaded for the proxy. */
-    if (!get_material(s, CALL_CERTIFICATE, t->cert, t->cert_file, err))
-        return err_wrap(err, "unable to read specified client cert (%.*s)", STR_ARG(t->cert_file));
-    return get_material(s, CALL_KEY, t->key, t->key_file, err) ||
-           err_wrap(err, "unable to read specified client key (%.*s)", STR_ARG(t->key_file));
-}
-
-static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, struct err *err)
-{
-    CURL *e = s->easy;
-    if (t->min_version && t->max_version && t->min_version > t->max_version)
-        return err_set(
-            err, ERR_INVALID,
-            "tls_config.max_version must be greater than or equal to tls_config.min_version "
-            "if both are specified");
-
-    if (!t->insecure_skip_verify && !get_trust(s, t, err))
-        return false;
-    if (!get_client_certificate(s, t, err))
-        return false;
-
-    /* before_tls_request() verifies the certificate instead. */
-    curl_easy_setopt(e, CURLOPT_SSL_VERIFYPEER, 0L);
-    curl_easy_setopt(e, CURLOPT_SSL_VERIFYHOST, 0L);
-    curl_easy_setopt(e, CURLOPT_SSL_SESSIONID_CACHE,
-                     0L); /* A resumed session would have no certificate chain to verify. */
-    curl_easy_setopt(e, CURLOPT_CAINFO, NULL);
-    curl_easy_setopt(e, CURLOPT_CAPATH,
-                     arena_printf(&s->arena, "%s%.*s/%.*s",
-                                  s->trust ? trust_label(s->trust) : "/insecure",
-                                  STR_ARG(s->proxy_label), STR_ARG(t->server_name))
-                         .p);
-    if (s->trust)
-        curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_tls_request);
-
-    if (s->materials[CALL_CERTIFICATE]) {
-        curl_easy_setopt(e, CURLOPT_SSLCERT, material_path(s->materials[CALL_CERTIFICATE]));
-        curl_easy_setopt(e, CURLOPT_SSLCERTTYPE, "PEM");
-    }
-    if (s->materials[CALL_KEY])
-        curl_easy_setopt(e, CURLOPT_SSLKEY, material_path(s->materials[CALL_KEY]));
-    curl_easy_setopt(e, CURLOPT_SSLVERSION,
-                     min_version(t->min_version) | max_version(t->max_version));
-    return true;
 }
 
 /* ---- Addresses ---- */
@@ -513,6 +353,30 @@ static struct str ascii_host(struct http_call_state *s, struct str host)
     curl_free(ascii);
     curl_url_cleanup(url);
     return host;
+}
+
+/* Called by libcurl before each TLS handshake. An HTTPS proxy gets the same settings as the server,
+ * as in Go. Its handshake is the one before the response to CONNECT. */
+static CURLcode configure_handshake(CURL *easy, void *context, void *arg)
+{
+    struct http_call_state *s = arg;
+    long connect_status = 0;
+    if (!s->call)
+        return CURLE_ABORTED_BY_CALLBACK;
+    curl_easy_getinfo(easy, CURLINFO_HTTP_CONNECTCODE, &connect_status);
+
+    struct tls_destination to = { .sessions = s->pool->sessions };
+    if (s->proxy_uses_tls && connect_status / 100 != 2) {
+        to.host = s->dial_host;
+        to.port = arena_printf(&s->arena, "%u", (unsigned)s->dial_port);
+    } else {
+        to.host = ascii_host(s, host_to_dial(s));
+        to.port = http_url_port(&s->url);
+    }
+
+    tls_handshake_release(s->handshake);
+    s->handshake = tls_handshake_new(s->pool->tls, context, &to);
+    return tls_handshake_failure(s->handshake) ? CURLE_SSL_CONNECT_ERROR : CURLE_OK;
 }
 
 /* Records the host and port of u as the destination of a new connection. */
@@ -557,49 +421,6 @@ void call_set_addresses(struct http_call_state *s, const struct addr *addrs, siz
 
 /* ---- Proxy ---- */
 
-static const char *material_name(const struct http_call_state *s, enum call_material which)
-{
-    return s->materials[which] ? material_path(s->materials[which]) : "-";
-}
-
-/* Configures TLS to the proxy with the same settings as for the server, as Go's Transport does.
- * libcurl verifies this connection itself. */
-static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_config *t,
-                          struct err *err)
-{
-    CURL *e = s->easy;
-    curl_easy_setopt(e, CURLOPT_PROXY_SSL_VERIFYPEER, t->insecure_skip_verify ? 0L : 1L);
-    curl_easy_setopt(e, CURLOPT_PROXY_SSL_VERIFYHOST, t->insecure_skip_verify ? 0L : 2L);
-    curl_easy_setopt(e, CURLOPT_PROXY_SSLVERSION,
-                     min_version(t->min_version) | max_version(t->max_version));
-
-    /* The system's CAs are also passed as a memfd, so that libcurl does not open their bundle. */
-    struct str ca = has_authorities(t) ? t->ca : trust_system_pem(s->client->materials);
-    if (!t->insecure_skip_verify && !get_material(s, CALL_PROXY_AUTHORITIES, ca, t->ca_file, err))
-        return err_wrap(err, "unable to read CA cert");
-    const struct material *authorities = s->materials[CALL_PROXY_AUTHORITIES];
-    curl_easy_setopt(e, CURLOPT_PROXY_CAINFO, authorities ? material_path(authorities) : NULL);
-    curl_easy_setopt(e, CURLOPT_PROXY_CAPATH, NULL);
-
-    if (!get_client_certificate(s, t, err))
-        return false;
-    if (s->materials[CALL_CERTIFICATE])
-        curl_easy_setopt(e, CURLOPT_PROXY_SSLCERT, material_path(s->materials[CALL_CERTIFICATE]));
-    if (s->materials[CALL_KEY])
-        curl_easy_setopt(e, CURLOPT_PROXY_SSLKEY, material_path(s->materials[CALL_KEY]));
-
-    /* When it reuses a connection for an http:// URL, libcurl 7.88 compares the server's TLS
-     * options instead of the proxy's. Encoding the proxy's settings in CAPATH keeps such
-     * connections apart. For https://, set_tls() replaces this value and libcurl compares both. */
-    curl_easy_setopt(e, CURLOPT_CAPATH,
-                     arena_printf(&s->arena, "/proxy/%.*s/%d/%d/%d/%s/%s/%s", STR_ARG(s->dial_host),
-                                  t->insecure_skip_verify, t->min_version, t->max_version,
-                                  material_name(s, CALL_PROXY_AUTHORITIES),
-                                  material_name(s, CALL_CERTIFICATE), material_name(s, CALL_KEY))
-                         .p);
-    return true;
-}
-
 /* Makes the proxy the host to connect to, and rewrites its URL for libcurl. */
 static bool dial_proxy(struct http_call_state *s, struct str server_name, struct str *proxy,
                        struct err *err)
@@ -628,28 +449,19 @@ static bool dial_proxy(struct http_call_state *s, struct str server_name, struct
     return true;
 }
 
-/* libcurl reuses a tunnel for any call with the same route. This label prevents reuse by calls with
- * different proxy credentials or CONNECT headers. */
-static void label_tunnel(struct http_call_state *s, struct str proxy)
+/* Returns the text that distinguishes tunnels with different credentials or CONNECT headers. */
+static struct str describe_tunnel(struct http_call_state *s, struct str proxy)
 {
-    uint8_t digest[SHA256_BYTES];
     struct buf b = { 0 };
     buf_str(&b, proxy);
-    for (const struct curl_slist *h = s->proxy_headers; h; h = h->next) {
-        buf_byte(&b, '\n');
-        buf_c(&b, h->data);
-    }
-
-    hash_sha256(buf_view(&b), digest);
-    explicit_bzero(b.p, b.n);
-    buf_deinit(&b);
-    uint64_t head;
-    memcpy(&head, digest, sizeof head);
-    s->proxy_label = arena_printf(&s->arena, "/%016llx", (unsigned long long)head);
+    for (const struct curl_slist *h = s->proxy_headers; h; h = h->next)
+        buf_printf(&b, "\n%s", h->data);
+    return arena_str_take(&s->arena, &b);
 }
 
+/* Selects the proxy, and sets *tunnel as struct pool_settings requires. */
 static bool set_proxy(struct http_call_state *s, const struct http_proxy_config *p,
-                      const struct http_tls_config *tls, struct err *err)
+                      const struct http_tls_config *tls, struct str *tunnel, struct err *err)
 {
     struct str proxy = STR_EMPTY;
     if (p && p->proxy_from_environment) {
@@ -667,14 +479,12 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
 
     const struct str configured_proxy = proxy;
     s->proxied = proxy.n > 0;
-    s->proxy_label = STR_EMPTY;
     if (s->proxied && !dial_proxy(s, tls->server_name, &proxy, err))
         return false;
 
     curl_easy_setopt(s->easy, CURLOPT_PROXY, s->proxied ? arena_cstr(&s->arena, proxy) : "");
     curl_easy_setopt(s->easy, CURLOPT_NOPROXY, "");
-    if (str_starts(proxy, STR("https://")) && !set_proxy_tls(s, tls, err))
-        return false;
+    s->proxy_uses_tls = str_starts(proxy, STR("https://")) && s->call->unix_socket.n == 0;
 
     if (!s->proxied || !p || !str_eq(s->url.scheme, STR("https")))
         return true;
@@ -684,7 +494,7 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
                             p->proxy_connect_header.v[i].values.v[j], err))
                 return false;
     curl_easy_setopt(s->easy, CURLOPT_PROXYHEADER, s->proxy_headers);
-    label_tunnel(s, configured_proxy);
+    *tunnel = describe_tunnel(s, configured_proxy);
     return true;
 }
 
@@ -722,7 +532,7 @@ static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
         setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &gone_ms, sizeof gone_ms);
     }
     if (fd >= 0)
-        http_watch_open(s->client, fd);
+        http_watch_open(s->pool, fd);
     return fd;
 }
 
@@ -928,15 +738,23 @@ bool call_setup(struct http_call_state *s, struct err *err)
     if (http_url_hostname(&u).n == 0)
         u.host = arena_printf(&s->arena, "%.*s%.*s", STR_ARG(host_to_dial(s)), STR_ARG(u.host));
     const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
+    struct pool_settings settings = { 0 };
     if (!add_headers(s, c, err) || !set_dial_address(s, &s->url, err) ||
-        !set_proxy(s, c ? &c->proxy : NULL, tls, err))
+        !set_proxy(s, c ? &c->proxy : NULL, tls, &settings.tunnel, err))
+        return false;
+
+    if (str_eq(u.scheme, STR("https")) || s->proxy_uses_tls) {
+        settings.tls = tls;
+        if (!tls_client_texts_get(tls, s->files, &settings.texts, err) ||
+            !libcurl_set_tls(e, configure_handshake, s, err))
+            return false;
+    }
+    if (!(s->pool = pool_get(s->client, &settings, err)))
         return false;
 
     curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
     curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
-    if (str_eq(u.scheme, STR("https")) && !set_tls(s, tls, err))
-        return false;
-    if (str_eq(u.scheme, STR("https")) && fits_url(tls->server_name) &&
+    if (str_eq(u.scheme, STR("https")) && libcurl_is_url_host(tls->server_name) &&
         !rename_host(s, tls->server_name, &u, err))
         return false;
 
@@ -969,7 +787,8 @@ bool call_may_be_stale(struct http_call_state *s)
 void call_teardown(struct http_call_state *s)
 {
     s->client->removing_transfer = true;
-    curl_multi_remove_handle(s->client->multi, s->easy);
+    if (s->pool)
+        curl_multi_remove_handle(s->pool->multi, s->easy);
     s->client->removing_transfer = false;
     if (s->share)
         curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
@@ -985,10 +804,9 @@ void call_teardown(struct http_call_state *s)
         curl_share_cleanup(s->share);
     s->share = NULL;
 
-    trust_release(s->trust);
-    s->trust = NULL;
-    for (size_t i = 0; i < CALL_MATERIALS; i++) {
-        material_release(s->client->materials, s->materials[i]);
-        s->materials[i] = NULL;
-    }
+    tls_handshake_release(s->handshake);
+    s->handshake = NULL;
+    if (s->pool)
+        pool_release(s->pool);
+    s->pool = NULL;
 }

@@ -24,7 +24,7 @@
 #include <unistd.h>
 
 struct watch {
-    struct http_client *client;
+    struct connection_pool *pool;
     curl_socket_t fd;
 
     /* The SO_COOKIE of a socket opened for a connection, or 0 for other descriptors. */
@@ -49,12 +49,14 @@ static uint64_t cookie_of(curl_socket_t fd)
     return getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &n) == 0 ? cookie : 0;
 }
 
-static struct watch *watch_new(struct http_client *c, curl_socket_t fd)
+static struct watch *watch_new(struct connection_pool *p, curl_socket_t fd)
 {
     struct watch *w = MEM_NEW(struct watch);
-    w->client = c;
+    w->pool = p;
     w->fd = fd;
-    (void)map64_put(&c->watches, key_of(fd), w);
+    p->sockets++;
+    p->client->sockets++;
+    (void)map64_put(&p->client->watches, key_of(fd), w);
     return w;
 }
 
@@ -71,13 +73,15 @@ static void remove_watch(struct http_client *c, curl_socket_t fd)
     if (!w)
         return;
     stop_polling(w);
+    w->pool->sockets--;
+    c->sockets--;
     mem_free(w);
 }
 
-void http_watch_open(struct http_client *c, curl_socket_t fd)
+void http_watch_open(struct connection_pool *p, curl_socket_t fd)
 {
-    remove_watch(c, fd); /* Remove the watch of an earlier descriptor with this number. */
-    watch_new(c, fd)->cookie = cookie_of(fd);
+    remove_watch(p->client, fd); /* Remove the watch of an earlier descriptor with this number. */
+    watch_new(p, fd)->cookie = cookie_of(fd);
 }
 
 /* Makes close() reset the connection if data is unacknowledged. Otherwise the kernel would
@@ -114,22 +118,23 @@ static void on_ready(void *arg, unsigned events)
         e |= CURL_CSELECT_OUT;
     if (events & LOOP_HANGUP)
         e |= CURL_CSELECT_ERR;
-    http_client_socket_action(w->client, w->fd, e);
+    http_client_socket_action(w->pool, w->fd, e);
 }
 
 static void poll_for(struct watch *w, unsigned events)
 {
     if (!w->poll)
-        w->poll = loop_poll_new(w->client->loop, w->fd, on_ready, w);
+        w->poll = loop_poll_new(w->pool->client->loop, w->fd, on_ready, w);
     if (w->events == events)
         return;
     w->events = events;
     loop_poll_set(w->poll, events);
 }
 
-int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void *socket_arg)
+int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *pool, void *socket_arg)
 {
-    struct http_client *c = client;
+    struct connection_pool *p = pool;
+    struct http_client *c = p->client;
     (void)easy;
     (void)socket_arg;
     struct watch *w = map64_get(&c->watches, key_of(fd));
@@ -143,8 +148,12 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void
         return 0;
     }
 
-    if (!w)
-        w = watch_new(c, fd);
+    /* A watch of another pool belongs to an earlier descriptor that libcurl closed itself. */
+    if (!w || w->pool != p) {
+        remove_watch(c, fd);
+        w = watch_new(p, fd);
+    }
+
     unsigned events = 0;
     if (what == CURL_POLL_IN || what == CURL_POLL_INOUT)
         events |= LOOP_READ;
@@ -156,14 +165,14 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void
     return 0;
 }
 
-void http_watches_free(struct http_client *c)
+void http_watches_remove(struct connection_pool *p)
 {
+    /* These belong to sockets that libcurl closed itself. A removal invalidates the cursor. */
     size_t cursor = 0;
-    struct watch *w;
-    while ((w = map64_next(&c->watches, &cursor)) !=
-           NULL) { /* These belong to sockets that libcurl closed itself. */
-        stop_polling(w);
-        mem_free(w);
+    for (struct watch *w; p->sockets > 0 && (w = map64_next(&p->client->watches, &cursor));) {
+        if (w->pool == p) {
+            remove_watch(p->client, w->fd);
+            cursor = 0;
+        }
     }
-    map64_deinit(&c->watches);
 }

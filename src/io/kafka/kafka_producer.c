@@ -1,10 +1,16 @@
 /* Publishes messages to a Kafka topic. Loads librdkafka at run time and translates the producer
- * options into its configuration. */
+ * options into its configuration.
+ *
+ * librdkafka does not expose its SSL_CTX, but reports each certificate that OpenSSL examines during
+ * the handshake. The producer collects the issuers and lets tls_verify() decide about the leaf. */
 #include "io/kafka/kafka_producer.h"
 
 #include "base/buf.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "io/net/tls_client.h"
+#include "io/net/tls_pem.h"
+#include "io/os/fs_posix.h"
 
 #include <dlfcn.h>
 #include <librdkafka/rdkafka.h>
@@ -17,6 +23,7 @@
     X(conf_destroy)                                                                                \
     X(conf_set)                                                                                    \
     X(conf_set_opaque)                                                                             \
+    X(conf_set_ssl_cert_verify_cb)                                                                 \
     X(conf_set_events)                                                                             \
     X(conf_set_background_event_cb)                                                                \
     X(new)                                                                                         \
@@ -68,25 +75,7 @@ static void set_option(struct setup *s, const char *key, struct str value)
     buf_byte(&z, '\0');
     if (s->ok && value.n && rd.conf_set(s->conf, key, z.p, why, sizeof why) != RD_KAFKA_CONF_OK)
         s->ok = err_set(s->err, ERR_INVALID, "kafka: %s", why);
-    buf_deinit(&z);
-}
-
-static void set_tls(struct setup *s, const struct http_tls_config *tls)
-{
-    set_option(s, "security.protocol", tls ? STR("ssl") : STR("plaintext"));
-    if (!tls)
-        return;
-
-    set_option(s, "ssl.ca.location", tls->ca_file);
-    set_option(s, "ssl.ca.pem", tls->ca);
-    set_option(s, "ssl.certificate.location", tls->cert_file);
-    set_option(s, "ssl.certificate.pem", tls->cert);
-    set_option(s, "ssl.key.location", tls->key_file);
-    set_option(s, "ssl.key.pem", tls->key);
-    set_option(s, "ssl.endpoint.identification.algorithm",
-               tls->insecure_skip_verify ? STR("none") : STR("https"));
-    set_option(s, "enable.ssl.certificate.verification",
-               tls->insecure_skip_verify ? STR("false") : STR("true"));
+    tls_wipe(&z); /* The value may be a private key. */
 }
 
 static void set_all(struct setup *s, const struct kafka_producer_options *o)
@@ -106,10 +95,11 @@ static void set_all(struct setup *s, const struct kafka_producer_options *o)
                                               : STR("1"));
     set_option(s, "compression.codec", o->compression);
     set_option(s, "log_level", STR("0"));
-    set_tls(s, o->tls);
 }
 
 /* ---- messages ---- */
+
+enum { ISSUERS_MAX = 16 };
 
 struct kafka_producer {
     rd_kafka_t *client;
@@ -117,6 +107,14 @@ struct kafka_producer {
     struct buf topic_name; /* ends with a NUL */
     void (*failed)(void *arg, struct str category, struct str why);
     void *arg;
+
+    struct tls_client *tls; /* NULL for plain text. */
+
+    /* The lock protects the issuers that brokers have sent recently, and the next one to replace.
+     * They are not trusted, so it is harmless that all brokers share them. */
+    pthread_mutex_t issuers_lock;
+    struct buf issuers[ISSUERS_MAX];
+    size_t next_issuer;
 };
 
 static struct str category_of(rd_kafka_resp_err_t e)
@@ -138,7 +136,7 @@ static void on_event(rd_kafka_t *client, rd_kafka_event_t *event, void *opaque)
     if (rd.event_type(event) == RD_KAFKA_EVENT_ERROR &&
         rd.event_error(event) == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN)
         log_warn("All Kafka brokers are unreachable, queueing messages",
-                 LOG_STR("topic", str_c(p->topic_name.p)));
+                 LOG_CSTR("topic", p->topic_name.p));
     while (rd.event_type(event) == RD_KAFKA_EVENT_DR && (m = rd.event_message_next(event)) != NULL)
         if (m->err)
             p->failed(p->arg, category_of(m->err), str_c(rd.err2str(m->err)));
@@ -161,7 +159,99 @@ bool kafka_producer_send(struct kafka_producer *p, struct str key, struct str va
                       (void *)(uintptr_t)value.p, value.n, key.p, key.n, NULL) == 0;
 }
 
+/* ---- TLS ---- */
+
+static void remember_issuer(struct kafka_producer *p, struct str der)
+{
+    for (size_t i = 0; i < ISSUERS_MAX; i++)
+        if (str_eq(buf_view(&p->issuers[i]), der))
+            return;
+
+    struct buf *oldest = &p->issuers[p->next_issuer++ % ISSUERS_MAX];
+    buf_reset(oldest);
+    buf_str(oldest, der);
+}
+
+static bool verify_broker(struct kafka_producer *p, struct str broker, struct str leaf,
+                          struct err *err)
+{
+    struct str certificates[1 + ISSUERS_MAX] = { leaf };
+    size_t n = 1;
+    for (size_t i = 0; i < ISSUERS_MAX; i++)
+        if (p->issuers[i].n > 0)
+            certificates[n++] = buf_view(&p->issuers[i]);
+
+    struct str host = str_sub(broker, 0, str_rfind_byte(broker, ':'));
+    return tls_client_verify_der(p->tls, host, certificates, n, err);
+}
+
+/* Called on a broker's thread, from the root to the leaf, which has depth 0. Returns 1 to continue
+ * the handshake. */
+static int on_certificate(rd_kafka_t *client, const char *broker, int32_t id, int *x509_error,
+                          int depth, const char *der, size_t size, char *why, size_t why_size,
+                          void *opaque)
+{
+    struct kafka_producer *p = opaque;
+    struct err err = { 0 };
+    (void)client, (void)id;
+
+    /* A malformed issuer is left out, because it would fail the handshakes of all brokers. */
+    X509 *issuer = depth > 0 ? tls_certificate_parse(str_of(der, size)) : NULL;
+    pthread_mutex_lock(&p->issuers_lock);
+    if (issuer)
+        remember_issuer(p, str_of(der, size));
+    bool ok = depth > 0 || verify_broker(p, str_c(broker), str_of(der, size), &err);
+    pthread_mutex_unlock(&p->issuers_lock);
+    X509_free(issuer);
+
+    *x509_error = ok ? X509_V_OK : X509_V_ERR_CERT_REJECTED;
+    (void)snprintf(why, why_size, "%s", err.text);
+    return ok;
+}
+
+static void set_tls(struct setup *s, struct kafka_producer *p, const struct http_tls_config *config)
+{
+    if (!s->ok)
+        return;
+    if (!(p->tls = tls_client_load(config, fs_posix(), s->err))) {
+        s->ok = err_wrap(s->err, "kafka");
+        return;
+    }
+
+    if (config->min_version != HTTP_TLS_DEFAULT || config->max_version != HTTP_TLS_DEFAULT)
+        log_warn("The TLS settings min_version and max_version have no effect on a Kafka output",
+                 LOG_CSTR("topic", p->topic_name.p));
+
+    struct buf cert = { 0 }, key = { 0 };
+    if (tls_client_write_key_pair(p->tls, &cert, &key)) {
+        /* librdkafka 2.0 reads intermediates only from a file. */
+        if (config->cert.n == 0)
+            set_option(s, "ssl.certificate.location", config->cert_file);
+        else
+            set_option(s, "ssl.certificate.pem", buf_view(&cert));
+        set_option(s, "ssl.key.pem", buf_view(&key));
+    }
+    buf_deinit(&cert);
+    tls_wipe(&key);
+
+    /* on_certificate() checks the name, and also implements insecure_skip_verify. */
+    set_option(s, "security.protocol", STR("ssl"));
+    set_option(s, "ssl.endpoint.identification.algorithm", STR("none"));
+    if (s->ok && rd.conf_set_ssl_cert_verify_cb(s->conf, on_certificate) != RD_KAFKA_CONF_OK)
+        s->ok = err_set(s->err, ERR_INVALID, "kafka: librdkafka was built without TLS");
+}
+
 /* ---- Lifecycle ---- */
+
+static void producer_free(struct kafka_producer *p)
+{
+    tls_client_release(p->tls);
+    for (size_t i = 0; i < ISSUERS_MAX; i++)
+        buf_deinit(&p->issuers[i]);
+    pthread_mutex_destroy(&p->issuers_lock);
+    buf_deinit(&p->topic_name);
+    mem_free(p);
+}
 
 struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *o, struct err *err)
 {
@@ -180,7 +270,10 @@ struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *
     *p = (struct kafka_producer){ .failed = o->failed, .arg = o->arg };
     buf_printf(&p->topic_name, "%.*s", STR_ARG(o->topic));
     buf_byte(&p->topic_name, '\0');
+    pthread_mutex_init(&p->issuers_lock, NULL);
     set_all(&s, o);
+    if (o->tls)
+        set_tls(&s, p, o->tls);
     rd.conf_set_opaque(s.conf, p);
     rd.conf_set_events(s.conf, RD_KAFKA_EVENT_DR | RD_KAFKA_EVENT_ERROR);
     rd.conf_set_background_event_cb(s.conf, on_event);
@@ -188,8 +281,7 @@ struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *
 
     if (!p->client) {
         rd.conf_destroy(s.conf);
-        buf_deinit(&p->topic_name);
-        mem_free(p);
+        producer_free(p);
         if (s.ok)
             (void)err_set(err, ERR_INVALID, "kafka: %s", why);
         return NULL;
@@ -211,6 +303,5 @@ void kafka_producer_close(struct kafka_producer *p, int wait_ms)
     }
     rd.topic_destroy(p->topic);
     rd.destroy(p->client);
-    buf_deinit(&p->topic_name);
-    mem_free(p);
+    producer_free(p);
 }

@@ -613,18 +613,13 @@ void tcp_free(struct tcp *c)
         release(c);
 }
 
-void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name)
+int tcp_detach(struct tcp *c)
 {
-    ASSERT(c->state == TCP_OPEN);
-    ASSERT(!c->tls && !c->head);
-    mem_free((void *)(uintptr_t)c->server_name.p);
-    c->server_name = copy_str(server_name);
-    tls_client_release(c->tls_client);
-    c->tls_client = tls_client_retain(tls);
-    c->tls = tls_session_client(tls, c->fd, c->server_name);
-    c->state = TCP_HANDSHAKE;
-    c->tls_wants_write = true; /* The client sends the first handshake message. */
-    update_poll(c);
+    ASSERT(c->state == TCP_OPEN && !c->tls && !c->head);
+    int fd = c->fd;
+    c->fd = -1;
+    tcp_free(c);
+    return fd;
 }
 
 struct str_list tcp_client_names(const struct tcp *c, struct arena *arena)

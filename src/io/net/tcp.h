@@ -69,9 +69,9 @@ void tcp_end(struct tcp *c);
 /* Closes the connection immediately and discards queued data. c may be NULL. */
 void tcp_free(struct tcp *c);
 
-/* Upgrades an open connection to TLS, as for STARTTLS. opened is called again after the handshake.
- */
-void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name);
+/* Frees an open plain connection with an empty write queue, and returns its non-blocking socket,
+ * which the caller must close. */
+int tcp_detach(struct tcp *c);
 const struct addr *tcp_remote(const struct tcp *c);
 
 /* Returns the subject alternative names of the verified client certificate of an accepted connection

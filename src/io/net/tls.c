@@ -1,24 +1,20 @@
-/* Builds TLS contexts by translating credentials, versions and cipher suites for GnuTLS. After a
+/* Builds TLS server contexts by translating credentials, versions and cipher suites for GnuTLS. After a
  * successful load, a context's settings never change.
  *
  * Go names complete cipher suites, whereas GnuTLS accepts sets of key exchanges, ciphers and MACs.
  * The sets can allow a combination that was not listed, but only from the listed components. */
 #include "io/net/tls.h"
 
-#include "base/map.h"
 #include "base/mem.h"
 #include "io/net/tls_backend.h"
+#include "io/net/tls_pem.h"
 #include "io/os/clock_io.h"
-#include "io/os/env.h"
-#include "io/os/fs_posix.h"
 
 #include <gnutls/x509.h>
 #include <string.h>
 
 /* ---- Files ---- */
 
-/* A typical distribution's CA bundle is 0.2 MB. */
-static const size_t BUNDLE_BYTES_MAX = (size_t)16 << 20;
 static const int64_t READ_EVERY_MS = 1000;
 
 /* Appends the file's content to out and records its state in w. */
@@ -162,21 +158,23 @@ static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool 
     return add_names(b, groups, curves, ARRAY_LEN(curves), "curve", err);
 }
 
-/* Builds the GnuTLS priorities from the version range and, if spec is set, its cipher suites and
- * curves. */
-static bool make_priority(gnutls_priority_t *out, int min, int max,
-                          const struct tls_server_spec *spec, struct err *err)
+/* Builds the GnuTLS priorities from the versions, cipher suites and curves. */
+static bool make_priority(gnutls_priority_t *out, const struct tls_server_spec *spec,
+                          struct err *err)
 {
     struct buf b = { 0 };
-    min = min == HTTP_TLS_DEFAULT ? HTTP_TLS_12 : min;
-    max = max == HTTP_TLS_DEFAULT ? HTTP_TLS_13 : max;
-    buf_c(&b, "NORMAL" TLS_IGNORE_OWN_KEY_USAGE ":-VERS-ALL");
+    int min = spec->min_version == HTTP_TLS_DEFAULT ? HTTP_TLS_12 : spec->min_version;
+    int max = spec->max_version == HTTP_TLS_DEFAULT ? HTTP_TLS_13 : spec->max_version;
+
+    /* Go ignores the key usage of its own certificate, and many deployed certificates lack the
+     * signing usage that modern TLS needs. */
+    buf_c(&b, "NORMAL:%DEBUG_ALLOW_KEY_USAGE_VIOLATIONS:-VERS-ALL");
 
     for (int v = HTTP_TLS_13; v >= HTTP_TLS_10; v--)
         if (v >= min && v <= max)
             buf_printf(&b, ":+%s", version_names[v]);
 
-    bool ok = !spec || add_choices(&b, spec, max == HTTP_TLS_13, err);
+    bool ok = add_choices(&b, spec, max == HTTP_TLS_13, err);
     if (ok && min > max)
         ok = err_set(err, ERR_INVALID,
                      "tls_config.max_version must be greater than or equal to "
@@ -195,127 +193,67 @@ static bool make_priority(gnutls_priority_t *out, int min, int max,
 
 /* ---- Credentials ---- */
 
-static gnutls_datum_t datum(const struct buf *b)
+static gnutls_datum_t datum(struct str s)
 {
-    return (gnutls_datum_t){ .data = (unsigned char *)b->p, .size = u32_from_size(b->n) };
+    return (gnutls_datum_t){ .data = (unsigned char *)(uintptr_t)s.p, .size = u32_from_size(s.n) };
+}
+
+/* Gives GnuTLS the certificates in the order of the file. Its own loader would drop those that do
+ * not form a single chain, such as the alternatives that are sent during a CA rotation. Returns a
+ * GnuTLS error code. */
+static int import_pair(gnutls_certificate_credentials_t cred, const struct tls_key_pair *pair)
+{
+    struct buf cert = { 0 }, key = { 0 };
+    tls_key_pair_write(pair, &cert, &key);
+    const gnutls_datum_t cert_text = datum(buf_view(&cert)), key_text = datum(buf_view(&key));
+
+    unsigned count = (unsigned)sk_X509_num(pair->intermediates) + 1;
+    gnutls_pcert_st *chain = mem_alloc_array(count, sizeof *chain);
+    gnutls_privkey_t private_key;
+    int rc = gnutls_privkey_init(&private_key);
+    ASSERT(rc == 0);
+
+    rc = gnutls_privkey_import_x509_raw(private_key, &key_text, GNUTLS_X509_FMT_PEM, NULL, 0);
+    if (rc >= 0)
+        rc = gnutls_pcert_list_import_x509_raw(chain, &count, &cert_text, GNUTLS_X509_FMT_PEM, 0);
+
+    /* The credentials take over the key and the elements of the array. */
+    if (rc >= 0)
+        rc = gnutls_certificate_set_key(cred, NULL, 0, chain, (int)count, private_key);
+    else
+        gnutls_privkey_deinit(private_key);
+
+    mem_free(chain);
+    buf_deinit(&cert);
+    tls_wipe(&key);
+    return rc;
 }
 
 static bool set_pair(gnutls_certificate_credentials_t cred, const struct buf *cert,
                      const struct buf *key, struct err *err)
 {
-    if (cert->n == 0 && key->n == 0)
-        return true;
-    gnutls_datum_t c = datum(cert), k = datum(key);
-    int rc = gnutls_certificate_set_x509_key_mem2(cred, &c, &k, GNUTLS_X509_FMT_PEM, NULL, 0);
-    if (rc == GNUTLS_E_CERTIFICATE_KEY_MISMATCH)
-        return err_set(err, ERR_INVALID, "tls: private key does not match public key");
-    if (rc < 0 && (cert->n == 0 || !memmem(cert->p, cert->n, "-----BEGIN", 10)))
-        return err_set(err, ERR_INVALID, "tls: failed to find any PEM data in certificate input");
-    if (rc < 0 && (key->n == 0 || !memmem(key->p, key->n, "-----BEGIN", 10)))
-        return err_set(err, ERR_INVALID, "tls: failed to find any PEM data in key input");
+    struct tls_key_pair pair;
+    if (!tls_key_pair_init(&pair, buf_view(cert), buf_view(key), err))
+        return false;
+
+    int rc = pair.leaf ? import_pair(cred, &pair) : 0;
+    tls_key_pair_deinit(&pair);
     return rc >= 0 || err_set(err, ERR_INVALID, "tls: %s", gnutls_strerror(rc));
 }
 
-/* Removes the first certificate from pem and returns it, or an empty string if there is none. */
-static struct str next_certificate(struct str *pem)
+/* Loads the CAs for client certificates. GnuTLS gets a copy only so that it names them in its
+ * certificate requests. */
+static bool set_client_authorities(struct tls_server *s, struct str pem, struct err *err)
 {
-    const struct str end = STR("-----END CERTIFICATE-----");
-    size_t at = str_find(*pem, end);
-    if (at == STR_NPOS)
-        return STR_EMPTY;
+    if (!(s->client_authorities = tls_trust_load(pem, err)))
+        return false;
 
-    struct str one = str_sub(*pem, 0, at + end.n);
-    *pem = str_from(*pem, one.n);
-    return str_trim(one);
-}
-
-bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct err *err)
-{
-    struct buf one = { 0 };
-    bool any = false;
-    for (struct str text; (text = next_certificate(&pem)).n > 0;) {
-        buf_reset(&one);
-        buf_str(&one, text);
-        const gnutls_datum_t d = datum(&one);
-        any |= gnutls_x509_trust_list_add_trust_mem(list, &d, NULL, GNUTLS_X509_FMT_PEM,
-                                                    GNUTLS_TL_USE_IN_TLS, 0) > 0;
+    struct str der;
+    for (size_t i = 0; tls_trust_get(s->client_authorities, i, &der); i++) {
+        const gnutls_datum_t one = datum(der);
+        (void)gnutls_certificate_set_x509_trust_mem(s->cred, &one, GNUTLS_X509_FMT_DER);
     }
-    buf_deinit(&one);
-    return any || err_set(err, ERR_INVALID, "unable to use specified CA cert");
-}
-
-/* Bundle paths of Debian, Fedora, SUSE, OpenELEC, CentOS and Alpine. The first readable one is
- * used. */
-#define SYSTEM_BUNDLES                                                                             \
-    "/etc/ssl/certs/ca-certificates.crt:/etc/pki/tls/certs/ca-bundle.crt:/etc/ssl/ca-bundle.pem:/" \
-    "etc/pki/tls/cacert.pem:"                                                                      \
-    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem:/etc/ssl/cert.pem"
-#define SYSTEM_CERT_DIRS "/etc/ssl/certs:/etc/pki/tls/certs"
-
-/* Appends the certificates of a file that are not in seen. A system typically has each certificate
- * three times (in the bundle and through two links), and parsing is expensive. */
-static bool add_file(struct buf *out, struct str path, struct map64 *seen)
-{
-    struct buf text = { 0 };
-    struct err ignored = { 0 };
-    bool read = fs_read_file(fs_posix(), path, BUNDLE_BYTES_MAX, &text, &ignored);
-    for (struct str rest = buf_view(&text), one; (one = next_certificate(&rest)).n > 0;)
-        if (!map64_put(seen, str_hash(one, 0), seen))
-            buf_printf(out, "%.*s\n", STR_ARG(one));
-    buf_deinit(&text);
-    return read;
-}
-
-static void add_dir(struct buf *out, struct str dir, struct map64 *seen)
-{
-    struct fs *fs = fs_posix();
-    struct buf names = { 0 }, path = { 0 };
-    struct err ignored = { 0 };
-    struct str rest = fs->list(fs, dir, &names, &ignored) ? buf_view(&names) : STR_EMPTY, name;
-    while (rest.n && str_split(&rest, 0, &name)) {
-        buf_reset(&path);
-        buf_printf(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
-        add_file(out, buf_view(&path), seen);
-    }
-    buf_deinit(&path);
-    buf_deinit(&names);
-}
-
-static void read_system_authorities(struct buf *out)
-{
-    struct str file = env_get("SSL_CERT_FILE"), dirs = env_get("SSL_CERT_DIR"), one;
-    struct map64 seen = { 0 };
-    if (file.n)
-        add_file(out, file, &seen);
-    for (struct str rest = STR(SYSTEM_BUNDLES); file.n == 0 && str_split(&rest, ':', &one);)
-        if (add_file(out, one, &seen))
-            break;
-    for (struct str rest = dirs.n ? dirs : STR(SYSTEM_CERT_DIRS); str_split(&rest, ':', &one);)
-        add_dir(out, one, &seen);
-    map64_deinit(&seen);
-
-    /* Empty text would mean that no CAs are configured. */
-    buf_byte(out, '\n');
-}
-
-const struct file_source tls_system_authorities = { STR_INIT("the system's CA certificates"),
-                                                    read_system_authorities };
-
-static gnutls_x509_trust_list_t trust_list_of(gnutls_certificate_credentials_t cred)
-{
-    gnutls_x509_trust_list_t list;
-    gnutls_certificate_get_trust_list(cred, &list);
-    return list;
-}
-
-static bool set_trust(gnutls_certificate_credentials_t cred, const struct buf *ca, struct err *err)
-{
-    return tls_add_authorities(trust_list_of(cred), buf_view(ca), err);
-}
-
-static bool needs_system_authorities(const struct http_tls_config *config)
-{
-    return config->ca.n == 0 && config->ca_file.n == 0 && !config->insecure_skip_verify;
+    return true;
 }
 
 static void digest_clients(struct tls_server *s, struct str ca)
@@ -355,8 +293,9 @@ struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs
     bool ok = load_pem(spec->client_ca, spec->client_ca_file, fs, &s->files[0], &ca, err) &&
               load_pem(spec->cert, spec->cert_file, fs, &s->files[1], &cert, err) &&
               load_pem(spec->key, spec->key_file, fs, &s->files[2], &key, err) &&
-              set_pair(s->cred, &cert, &key, err) && (ca.n == 0 || set_trust(s->cred, &ca, err)) &&
-              make_priority(&s->priority, spec->min_version, spec->max_version, spec, err);
+              set_pair(s->cred, &cert, &key, err) &&
+              (ca.n == 0 || set_client_authorities(s, buf_view(&ca), err)) &&
+              make_priority(&s->priority, spec, err);
 
     if (ok && spec->allowed_sans_count) {
         struct str *sans = arena_alloc_array(&s->arena, spec->allowed_sans_count, sizeof *sans);
@@ -388,6 +327,7 @@ void tls_server_release(struct tls_server *s)
     if (!s || atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
         return;
     gnutls_certificate_free_credentials(s->cred);
+    tls_trust_release(s->client_authorities);
     if (s->priority)
         gnutls_priority_deinit(s->priority);
     for (size_t i = 0; i < TLS_FILES; i++)
@@ -402,173 +342,4 @@ bool tls_server_changed(struct tls_server *s)
         if (watched_file_changed(&s->files[i]))
             return true;
     return false;
-}
-
-static int retrieve_client_cert(gnutls_session_t session, const gnutls_datum_t *req_ca_dn,
-                                int nreqs, const gnutls_pk_algorithm_t *pk_algos,
-                                int pk_algos_length, gnutls_pcert_st **pcert,
-                                unsigned int *pcert_length, gnutls_privkey_t *privkey)
-{
-    (void)req_ca_dn, (void)nreqs, (void)pk_algos, (void)pk_algos_length;
-    struct tls_client *c = tls_client_of(session);
-    *pcert = c->own;
-    *pcert_length = c->own_count;
-    *privkey = c->own_key;
-    return 0;
-}
-
-/* Extracts the certificate chain and key from the credentials, in the form that the retrieve
- * callback must return. */
-static void extract_client_cert(struct tls_client *c)
-{
-    gnutls_x509_crt_t *crts;
-    gnutls_x509_privkey_t key;
-    unsigned count;
-    if (gnutls_certificate_get_x509_crt(c->cred, 0, &crts, &count) != 0)
-        return;
-
-    c->own = mem_alloc_array(count, sizeof *c->own);
-    bool ok = gnutls_certificate_get_x509_key(c->cred, 0, &key) == 0;
-    if (ok) {
-        ok = gnutls_privkey_init(&c->own_key) == 0 &&
-             gnutls_privkey_import_x509(c->own_key, key, GNUTLS_PRIVKEY_IMPORT_COPY) == 0;
-        gnutls_x509_privkey_deinit(key);
-    }
-
-    for (unsigned i = 0; i < count; i++) {
-        ok = ok && gnutls_pcert_import_x509(&c->own[i], crts[i], 0) == 0;
-        c->own_count += ok;
-        gnutls_x509_crt_deinit(crts[i]);
-    }
-
-    gnutls_free(crts);
-    if (ok)
-        gnutls_certificate_set_retrieve_function2(c->cred, retrieve_client_cert);
-}
-
-/* Builds a client context from PEM texts. ca holds the system's CAs if the configuration needs them.
- */
-static struct tls_client *client_new(const struct http_tls_config *config, const struct buf *ca,
-                                     const struct buf *cert, const struct buf *key, struct err *err)
-{
-    struct tls_client *c = MEM_NEW(struct tls_client);
-    atomic_init(&c->refs, 1);
-    c->insecure = config->insecure_skip_verify;
-    c->server_name =
-        str_of(mem_dup(config->server_name.p, config->server_name.n), config->server_name.n);
-    int rc = gnutls_certificate_allocate_credentials(&c->cred);
-    ASSERT(rc == 0);
-
-    /* A system without CAs is not an error until a certificate has to be verified. */
-    bool configured = config->ca.n > 0 || config->ca_file.n > 0;
-    if (!configured)
-        (void)set_trust(c->cred, ca, &(struct err){ 0 });
-
-    if (!set_pair(c->cred, cert, key, err) || (configured && !set_trust(c->cred, ca, err)) ||
-        !make_priority(&c->priority, config->min_version, config->max_version, NULL, err)) {
-        tls_client_release(c);
-        return NULL;
-    }
-    if (cert->n)
-        extract_client_cert(c);
-    return c;
-}
-
-void tls_client_sources(const struct http_tls_config *config,
-                        struct file_source sources[TLS_CLIENT_SOURCES])
-{
-    sources[0] = (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
-    sources[1] = (struct file_source){ .path = config->cert.n ? STR_EMPTY : config->cert_file };
-    sources[2] = (struct file_source){ .path = config->key.n ? STR_EMPTY : config->key_file };
-    if (needs_system_authorities(config))
-        sources[0] = tls_system_authorities;
-}
-
-/* Appends the content of a source to out. It comes from files, or from fs if that is not NULL. */
-static bool append_source(const struct file_source *source, struct fs *fs,
-                          const struct file_set *files, struct buf *out, struct err *err)
-{
-    struct str text = STR_EMPTY;
-    if (source->path.n == 0)
-        return true;
-    if (fs && !source->collect)
-        return fs_read_file(fs, source->path, FILE_SET_BYTES_MAX, out, err);
-
-    if (fs)
-        source->collect(out);
-    else if (!file_set_get(files, source->path, &text, err))
-        return false;
-    buf_str(out, text);
-    return true;
-}
-
-static struct tls_client *load_client(const struct http_tls_config *config, struct fs *fs,
-                                      const struct file_set *files, struct err *err)
-{
-    const struct str given[TLS_CLIENT_SOURCES] = { config->ca, config->cert, config->key };
-    struct file_source sources[TLS_CLIENT_SOURCES];
-    struct buf pem[TLS_CLIENT_SOURCES] = { 0 };
-    tls_client_sources(config, sources);
-
-    bool ok = true;
-    for (size_t i = 0; ok && i < TLS_CLIENT_SOURCES; i++) {
-        buf_str(&pem[i], given[i]);
-        ok = append_source(&sources[i], fs, files, &pem[i], err);
-    }
-
-    struct tls_client *c = ok ? client_new(config, &pem[0], &pem[1], &pem[2], err) : NULL;
-    for (size_t i = 0; i < TLS_CLIENT_SOURCES; i++)
-        tls_wipe(&pem[i]);
-    return c;
-}
-
-struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
-                                   struct err *err)
-{
-    return load_client(config, fs, NULL, err);
-}
-
-struct tls_client *tls_client_from_files(const struct http_tls_config *config,
-                                         const struct file_set *files, struct err *err)
-{
-    return load_client(config, NULL, files, err);
-}
-
-bool tls_check_client_config(const struct http_client_config *config, struct fs *fs,
-                             struct err *err)
-{
-    struct http_tls_config own = config->tls_config;
-    if (!http_client_config_check_build(config, err))
-        return false;
-    if (own.ca.n + own.ca_file.n + own.cert.n + own.cert_file.n + own.key.n + own.key_file.n == 0)
-        return true;
-
-    /* Skip loading the system CAs, which is slow and cannot reveal a configuration error. */
-    own.insecure_skip_verify = true;
-    struct tls_client *c = tls_client_load(&own, fs, err);
-    tls_client_release(c);
-    return c != NULL;
-}
-
-struct tls_client *tls_client_retain(struct tls_client *c)
-{
-    atomic_fetch_add_explicit(&c->refs, 1, memory_order_relaxed);
-    return c;
-}
-
-void tls_client_release(struct tls_client *c)
-{
-    if (!c || atomic_fetch_sub_explicit(&c->refs, 1, memory_order_acq_rel) != 1)
-        return;
-    gnutls_certificate_free_credentials(c->cred);
-
-    for (unsigned i = 0; i < c->own_count; i++)
-        gnutls_pcert_deinit(&c->own[i]);
-    mem_free(c->own);
-    if (c->own_key)
-        gnutls_privkey_deinit(c->own_key);
-    if (c->priority)
-        gnutls_priority_deinit(c->priority);
-    mem_free((void *)(uintptr_t)c->server_name.p);
-    mem_free(c);
 }

@@ -1,4 +1,5 @@
-/* TLS contexts and sessions, implemented with GnuTLS.
+/* TLS contexts and sessions. Clients use OpenSSL, as libcurl does, and servers use GnuTLS, as
+ * libmicrohttpd does. Both read their files with tls_pem.h and verify peers with tls_verify.h.
  *
  * A context is immutable and reference-counted. It is built from PEM texts or files. To reload
  * certificates, the owner loads a new context; if that fails, it can keep the old one.
@@ -68,20 +69,11 @@ bool tls_server_changed(struct tls_server *s);
 bool tls_server_same_clients(const struct tls_server *a, const struct tls_server *b);
 
 /* Builds a client context with one reference, or returns NULL and sets err. The default minimum
- * version is TLS 1.2. */
+ * version is TLS 1.2. This function blocks; tls_client.h has the equivalent for event loops. */
 struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
                                    struct err *err);
 struct tls_client *tls_client_retain(struct tls_client *c);
 void tls_client_release(struct tls_client *c);
-
-/* An event loop must not call tls_client_load(), which blocks. It reads the sources that
- * tls_client_sources() lists with file_set_read(), and passes the set to tls_client_from_files().
- * Unused sources have an empty path, and files may be NULL if all are unused. */
-enum { TLS_CLIENT_SOURCES = 3 };
-void tls_client_sources(const struct http_tls_config *config,
-                        struct file_source sources[TLS_CLIENT_SOURCES]);
-struct tls_client *tls_client_from_files(const struct http_tls_config *config,
-                                         const struct file_set *files, struct err *err);
 
 /* The system's CA certificates as PEM text, from the locations that Go uses: the bundle (or
  * SSL_CERT_FILE) and all files in the certificate directories (or SSL_CERT_DIR). The text is never
@@ -97,7 +89,7 @@ void tls_wipe(struct buf *key);
 MUST_CHECK bool tls_check_client_config(const struct http_client_config *config, struct fs *fs,
                                         struct err *err);
 
-/* ---- Sessions: for tcp.c, smtp and the HTTP server ---- */
+/* ---- Sessions: for tcp.c and the HTTP server ---- */
 
 struct tls_session;
 

@@ -1,21 +1,8 @@
-/* An SMTP client state machine without I/O. io/smtp_client/smtp_client.c provides the connection.
- * The command order, the choice of authentication mechanism and the error texts match
- * Alertmanager's.
- *
- * libcurl is unsuitable because it ranks mechanisms itself, uses one password for all of them, and
- * needs the addresses before it connects, whereas they are rendered after authentication.
- *
- * Call smtp_dialogue_start() once connected (after the handshake for implicit TLS), and pass
- * received bytes to smtp_dialogue_feed(). After each call, send `out` and then perform the action
- * in `want`. The result is final when want is SMTP_WANT_CLOSE. All failures are retryable except
- * those from render().
- *
- * Replies are limited by SMTP_LINE_BYTES_MAX and SMTP_REPLY_LINES_MAX. A dialogue belongs to one
- * thread. */
+/* Describes an email delivery, and makes the decisions about it that need no I/O.
+ * io/smtp_client/smtp_client.h performs the delivery with libcurl. */
 #ifndef TOCSIN_IO_SMTP_SMTP_H
 #define TOCSIN_IO_SMTP_SMTP_H
 
-#include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/str.h"
@@ -23,9 +10,6 @@
 
 #include <stdbool.h>
 #include <stddef.h>
-
-#define SMTP_LINE_BYTES_MAX  4096
-#define SMTP_REPLY_LINES_MAX 256
 
 struct smtp_job {          /* borrowed until the delivery is over */
     struct str host, port; /* of the smarthost */
@@ -43,11 +27,11 @@ struct smtp_job {          /* borrowed until the delivery is over */
     const struct str *to;  /* bare addresses */
     size_t to_count;
 
-    /* The headers and body with CRLF line endings. The state machine performs dot-stuffing. */
+    /* The headers and body, without dot-stuffing. */
     struct str message;
 
-    /* An optional callback that fills in from, to and message in a copy of the job after
-     * authentication. If it returns false, the delivery fails with err and is not retried. */
+    /* An optional callback that fills in from, to and message in a copy of the job when
+     * the delivery starts. If it returns false, the delivery fails with err and is not retried. */
     bool (*render)(void *arg, struct smtp_job *job, struct err *err);
     void *render_arg;
 };
@@ -57,50 +41,26 @@ struct smtp_result {
     struct err err;
 };
 
-enum smtp_want { SMTP_WANT_READ, SMTP_WANT_TLS, SMTP_WANT_CLOSE };
-enum smtp_state {
-    SMTP_CONNECT, /* no connection yet; with implicit TLS: the handshake too */
-    SMTP_GREETING,
-    SMTP_EHLO,
-    SMTP_HELO, /* The server rejected EHLO. */
-    SMTP_STARTTLS,
-    SMTP_HANDSHAKE,
-    SMTP_EHLO_TLS,
-    SMTP_AUTH,
-    SMTP_AUTH_ABORT,
-    SMTP_MAIL,
-    SMTP_RCPT,
-    SMTP_DATA,
-    SMTP_BODY, /* The message was sent, and the final reply is pending. */
-    SMTP_QUIT, /* The result is final. */
-    SMTP_DONE,
-};
 enum smtp_auth { SMTP_AUTH_NONE, SMTP_AUTH_CRAM_MD5, SMTP_AUTH_PLAIN, SMTP_AUTH_LOGIN };
 
-struct smtp_dialogue {
-    const struct smtp_job *job;
-    struct smtp_job rendered; /* the job with what render() filled in */
-    struct buf out;
-    enum smtp_want want;
-    struct smtp_result result; /* The result is final from SMTP_QUIT on. */
+/* Returns whether a line of an EHLO reply lists authentication mechanisms (RFC 4954), and sets
+ * *mechanisms to the part of line that names them. */
+bool smtp_parse_auth_line(struct str line, struct str *mechanisms);
 
-    /* The remaining fields are private. */
-    enum smtp_state state;
-    enum smtp_auth auth;
-    bool tls, offers_starttls, offers_8bitmime, offers_smtputf8, offers_auth;
-    struct buf line, reply, mechanisms;
-    size_t reply_lines, to_at;
-    int reply_code;
-};
-void smtp_dialogue_init(struct smtp_dialogue *d, const struct smtp_job *job);
-void smtp_dialogue_deinit(struct smtp_dialogue *d);
-void smtp_dialogue_start(struct smtp_dialogue *d, bool tls);
+/* Returns the first of the space-separated mechanisms for which the job has credentials. If there
+ * is none, or if it is PLAIN and smtp_allows_plain() is false, returns SMTP_AUTH_NONE and sets err
+ * to ERR_IO with the reasons. */
+enum smtp_auth smtp_choose_auth(const struct smtp_job *job, struct str mechanisms, struct err *err);
 
-/* Reports that the handshake requested by SMTP_WANT_TLS has succeeded. */
-void smtp_dialogue_tls_done(struct smtp_dialogue *d);
-void smtp_dialogue_feed(struct smtp_dialogue *d, struct str bytes);
+/* Returns whether the job may use PLAIN, which requires TLS unless the smarthost is local. */
+bool smtp_allows_plain(const struct smtp_job *job);
 
-/* Reports a connection or handshake failure. The result is why, prefixed with the current step. */
-void smtp_dialogue_broken(struct smtp_dialogue *d, const struct err *why);
+/* Fails with ERR_INVALID if there is no recipient, or if a command argument contains CR, LF or NUL.
+ */
+MUST_CHECK bool smtp_check_envelope(const struct smtp_job *job, struct err *err);
+
+/* Appends the message with CRLF at the end of every line. libcurl's dot-stuffing recognizes no other
+ * line ending, whereas some servers do. */
+void smtp_write_message(struct buf *out, struct str message);
 
 #endif

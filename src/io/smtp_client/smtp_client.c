@@ -1,185 +1,236 @@
-/* Resolves the smarthost, connects to it and drives the SMTP state machine.
+/* Queues email deliveries, connects to their smarthosts and runs each session on a thread.
  *
- * Addresses are tried in the resolver's order, and the last failure is reported. A delivery owns
- * its lookup and its connection. A delivery that needs TLS first reads the certificate files, because
- * they may have changed. */
+ *   queued --> TLS files --> lookup --> connect --> session --> done
+ *                                          ^           | the server wants the other credential
+ *                                          +-----------+
+ *
+ * libcurl blocks while it waits for the replies to the message and to QUIT, even in its multi
+ * interface, so a session cannot run on the event loop. All earlier steps do, and an unreachable
+ * server therefore costs no thread. The loop keeps the socket, and ends a session by shutting the
+ * socket down, after which the thread returns without further waiting.
+ *
+ * Each smarthost has its own queue and limit, so a server that hangs delays only its own email. */
 #include "io/smtp_client/smtp_client.h"
 
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "io/http_client/libcurl.h"
 #include "io/net/tcp.h"
+#include "io/net/tls_client.h"
 #include "io/os/clock_io.h"
 #include "io/os/file_set.h"
+#include "io/os/systemd.h"
+#include "io/os/thread.h"
+#include "io/smtp_client/smtp_transfer_int.h"
 
 #include <sys/queue.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+enum {
+    SESSION_DESCRIPTORS = 3, /* The socket, and a socket pair that libcurl opens. */
+    DESCRIPTOR_SHARE = 8,    /* Sessions use at most an eighth of the descriptor limit. */
+};
+
+/* The deliveries to one host and port. It exists only while there are any. */
+struct smarthost {
+    struct buf key;
+    TAILQ_HEAD(, smtp_call_state) queue;
+    size_t sessions;
+};
 
 struct smtp_call_state {
     struct smtp_client *client;
     struct smtp_call *call;
     LIST_ENTRY(smtp_call_state) link;
-    struct smtp_dialogue dialogue;
+    struct smarthost *host;
+    TAILQ_ENTRY(smtp_call_state) in_queue;
+    bool queued; /* If false, the delivery counts as one of its host's sessions. */
+    struct loop_timer deadline, later;
+    mono_ms ends;
+
+    struct smtp_job job; /* The call's job after rendering. */
+    struct buf message;
     struct file_set *tls_files;
     struct dns_lookup *lookup;
     uint16_t port;
-    struct tcp *tcp;
-    struct tls_client *tls;
     struct addr addrs[8];
     size_t addrs_count, addr_at;
-    struct loop_timer deadline, later;
-    mono_ms ends;
+    struct tcp *tcp;
+
+    /* While the thread runs, the loop only reads the descriptor of the transfer. */
+    struct smtp_transfer transfer;
+    struct thread thread;
+    struct loop_call session_ended;
+    bool awaits_session_end; /* The thread has started, and session_ended has not run. */
+    bool switched_credential;
 };
 
 struct smtp_client {
     struct loop *loop;
     struct dns *dns;
     LIST_HEAD(, smtp_call_state) calls;
+    struct map hosts; /* key -> struct smarthost */
+    size_t sessions, sessions_max;
+    struct loop_timer start_timer;
+    struct tls_trust *system_authorities; /* NULL until a delivery needs them. */
 };
 
-static void try_next(struct smtp_call_state *s);
+/* ---- Ending a delivery ---- */
 
-struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns)
+/* Ends the session, if there is one, and waits for its thread. */
+static void stop_session(struct smtp_call_state *s)
 {
-    struct smtp_client *c = MEM_NEW(struct smtp_client);
-    c->loop = l;
-    c->dns = dns;
-    return c;
+    if (s->transfer.fd < 0)
+        return;
+    shutdown(s->transfer.fd, SHUT_RDWR);
+    thread_join(&s->thread);
+    if (s->awaits_session_end)
+        loop_post_cancel(s->client->loop, &s->session_ended);
+    s->awaits_session_end = false;
+    close(s->transfer.fd);
+    s->transfer.fd = -1;
 }
 
-/* Ends the file reads, the lookup and the connection of a delivery. */
-static void stop_io(struct smtp_call_state *s)
+/* Ends all activity of a delivery, and gives up its place in the queue or its session. */
+static void stop_delivery(struct smtp_call_state *s)
 {
+    struct smtp_client *c = s->client;
+    struct smarthost *h = s->host;
+    if (!h)
+        return;
+
+    loop_timer_stop(c->loop, &s->deadline);
     file_set_free(s->tls_files);
     if (s->lookup)
         dns_cancel(s->lookup);
     tcp_free(s->tcp);
-    s->tls_files = NULL;
-    s->lookup = NULL;
-    s->tcp = NULL;
+    stop_session(s);
+
+    s->host = NULL;
+    if (s->queued) {
+        TAILQ_REMOVE(&h->queue, s, in_queue);
+    } else {
+        h->sessions--;
+        c->sessions--;
+        loop_timer_in(c->loop, &c->start_timer, 0);
+    }
+
+    if (h->sessions == 0 && TAILQ_EMPTY(&h->queue)) {
+        map_remove(&c->hosts, buf_view(&h->key));
+        buf_deinit(&h->key);
+        mem_free(h);
+    }
 }
 
 static void state_free(struct smtp_call_state *s)
 {
-    struct smtp_client *c = s->client;
-    stop_io(s);
-    tls_client_release(s->tls);
-    loop_timer_stop(c->loop, &s->deadline);
-    loop_timer_stop(c->loop, &s->later);
-    smtp_dialogue_deinit(&s->dialogue);
+    stop_delivery(s);
+    loop_timer_stop(s->client->loop, &s->later);
+    tls_client_release(s->transfer.tls);
+    buf_deinit(&s->message);
     LIST_REMOVE(s, link);
     s->call->state = NULL;
     mem_free(s);
 }
 
-static void on_later(void *arg)
+static void report_result(void *arg)
 {
     struct smtp_call_state *s = arg;
     struct smtp_call *call = s->call;
-    struct smtp_result r = s->dialogue.result;
+    struct smtp_result r = s->transfer.result;
     state_free(s);
     call->done(call->arg, &r);
 }
 
-/* Finishes the delivery. The result is reported in the next loop iteration, outside any other
- * callback. */
-static void finish_delivery(struct smtp_call_state *s)
+/* Ends the delivery. The result is reported in the next loop iteration, outside any other callback.
+ */
+static void finish_delivery(struct smtp_call_state *s, const struct smtp_result *result)
 {
-    if (timer_is_armed(&s->later.entry))
-        return;
-    stop_io(s);
+    stop_delivery(s);
+    s->transfer.result = *result;
     loop_timer_in(s->client->loop, &s->later, 0);
 }
 
-static void fail_delivery(struct smtp_call_state *s, const struct err *why)
+static void fail_to_connect(struct smtp_call_state *s, const struct err *why)
 {
-    smtp_dialogue_broken(&s->dialogue, why);
-    finish_delivery(s);
+    struct smtp_result r = { .retry = true };
+    err_set(&r.err, ERR_IO, "establish %sconnection to server: %s",
+            s->job.implicit_tls ? "TLS " : "", why->text);
+    finish_delivery(s, &r);
 }
 
-static const struct http_tls_config *tls_config_of(const struct smtp_call_state *s)
+static void on_deadline(void *arg)
 {
-    static const struct http_tls_config none;
-    return s->call->job->tls ? s->call->job->tls : &none;
+    struct smtp_call_state *s = arg;
+    stop_session(s);
+
+    /* The server may have accepted the message and then ignored QUIT. */
+    struct smtp_result r = { .delivered = s->transfer.result.delivered };
+    if (!r.delivered) {
+        r.retry = true;
+        err_set(&r.err, ERR_IO, "send email: context deadline exceeded");
+    }
+    finish_delivery(s, &r);
 }
 
-static bool load_tls(struct smtp_call_state *s)
+/* ---- The steps of a delivery, from last to first ---- */
+
+static void connect_next(struct smtp_call_state *s);
+
+static void on_session_ended(void *arg)
 {
+    struct smtp_call_state *s = arg;
+    s->awaits_session_end = false;
+    stop_session(s);
+    if (!s->transfer.needs_other_credential || s->switched_credential) {
+        finish_delivery(s, &s->transfer.result);
+        return;
+    }
+
+    s->switched_credential = true;
+    s->transfer.use_secret = !s->transfer.use_secret;
+    s->addr_at--;
+    connect_next(s);
+}
+
+static void run_session(void *arg)
+{
+    struct smtp_call_state *s = arg;
+    smtp_transfer_run(&s->transfer);
+    loop_post(s->client->loop, &s->session_ended);
+}
+
+static void on_connected(void *arg)
+{
+    struct smtp_call_state *s = arg;
     struct err err;
-    s->tls = tls_client_from_files(tls_config_of(s), s->tls_files, &err);
-    if (s->tls)
-        return true;
-
-    /* A configuration error is not retryable, but a file that hangs may recover. */
-    s->dialogue.result = (struct smtp_result){ .err = err, .retry = err.code == ERR_TIMEOUT };
-    s->dialogue.state = SMTP_QUIT;
-    fail_delivery(s, &err);
-    return false;
+    s->transfer.fd = tcp_detach(s->tcp);
+    s->tcp = NULL;
+    s->awaits_session_end = thread_start(&s->thread, "smtp", run_session, s, &err);
+    if (!s->awaits_session_end)
+        fail_to_connect(s, &err);
 }
 
-/* Sends the state machine's output and performs the action that it requests. */
-static void perform_actions(struct smtp_call_state *s)
-{
-    struct smtp_dialogue *d = &s->dialogue;
-    if (d->out.n && !tcp_write(s->tcp, buf_view(&d->out))) {
-        struct err err;
-        err_set(&err, ERR_IO, "message too large to send");
-        fail_delivery(s, &err);
-        return;
-    }
-
-    buf_reset(&d->out);
-    switch (d->want) {
-    case SMTP_WANT_READ:
-        return;
-    case SMTP_WANT_TLS:
-        if (load_tls(s))
-            tcp_start_tls(s->tcp, s->tls, s->call->job->host);
-        return;
-    case SMTP_WANT_CLOSE:
-        finish_delivery(s);
-        return;
-    }
-}
-
-static void on_opened(void *arg)
+static void on_connect_failed(void *arg, const struct err *why)
 {
     struct smtp_call_state *s = arg;
-    if (s->dialogue.state == SMTP_HANDSHAKE)
-        smtp_dialogue_tls_done(&s->dialogue);
+    if (s->addr_at < s->addrs_count)
+        connect_next(s);
     else
-        smtp_dialogue_start(&s->dialogue, s->call->job->implicit_tls);
-    perform_actions(s);
+        fail_to_connect(s, why);
 }
 
-static void on_data(void *arg, struct str bytes)
-{
-    struct smtp_call_state *s = arg;
-    if (timer_is_armed(&s->later.entry))
-        return;
-    smtp_dialogue_feed(&s->dialogue, bytes);
-    perform_actions(s);
-}
-
-static void on_closed(void *arg, const struct err *why)
-{
-    struct smtp_call_state *s = arg;
-    if (s->dialogue.state == SMTP_CONNECT && s->addr_at < s->addrs_count) {
-        tcp_free(s->tcp);
-        s->tcp = NULL;
-        try_next(s);
-        return;
-    }
-    fail_delivery(s, why);
-}
-
-static void try_next(struct smtp_call_state *s)
+/* Tries the addresses in the resolver's order. The last failure is reported. */
+static void connect_next(struct smtp_call_state *s)
 {
     const struct tcp_options o = {
-        .events = { .opened = on_opened, .data = on_data, .closed = on_closed },
+        .events = { .opened = on_connected, .closed = on_connect_failed },
         .arg = s,
         .deadline = MONO_NEVER, /* The delivery has its own deadline. */
-        .tls = s->call->job->implicit_tls ? s->tls : NULL,
-        .server_name = s->call->job->host,
     };
+    tcp_free(s->tcp);
     s->tcp = tcp_connect(s->client->loop, &s->addrs[s->addr_at++], &o);
 }
 
@@ -190,65 +241,188 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
     if (count == 0) {
         struct err why = *err;
         err_wrap(&why, "dial tcp");
-        fail_delivery(s, &why);
+        fail_to_connect(s, &why);
         return;
     }
+
     s->addrs_count = count < ARRAY_LEN(s->addrs) ? count : ARRAY_LEN(s->addrs);
     for (size_t i = 0; i < s->addrs_count; i++)
         s->addrs[i] = addrs[i];
-    try_next(s);
+    connect_next(s);
 }
 
-static void on_deadline(void *arg)
+/* Returns the job's TLS settings, or NULL if it does not use TLS. */
+static const struct http_tls_config *tls_config_of(const struct smtp_job *job)
 {
-    struct smtp_call_state *s = arg;
-    struct err err;
-    err_set(&err, ERR_TIMEOUT, "context deadline exceeded");
-    fail_delivery(s, &err);
+    static const struct http_tls_config defaults;
+    if (!job->implicit_tls && !job->require_tls)
+        return NULL;
+    return job->tls ? job->tls : &defaults;
+}
+
+static bool lacks_system_authorities(const struct smtp_client *c,
+                                     const struct http_tls_config *config)
+{
+    return !c->system_authorities && tls_client_needs_system_authorities(config);
+}
+
+static bool load_tls(struct smtp_call_state *s, const struct http_tls_config *config,
+                     struct err *err)
+{
+    struct smtp_client *c = s->client;
+    struct tls_client_texts texts;
+    struct str pem;
+    if (lacks_system_authorities(c, config)) {
+        if (!file_set_get(s->tls_files, tls_system_authorities.path, &pem, err))
+            return false;
+        c->system_authorities = tls_trust_new(pem);
+    }
+
+    if (tls_client_texts_get(config, s->tls_files, &texts, err))
+        s->transfer.tls = tls_client_new(config, &texts, c->system_authorities, err);
+    return s->transfer.tls != NULL;
 }
 
 static void start_lookup(void *arg)
 {
     struct smtp_call_state *s = arg;
-    if (!s->call->job->implicit_tls || load_tls(s))
-        s->lookup =
-            dns_resolve(s->client->dns, s->call->job->host, s->port, s->ends, on_resolved, s);
+    const struct http_tls_config *config = tls_config_of(&s->job);
+    struct smtp_result r = { 0 };
+    if (config && !load_tls(s, config, &r.err)) {
+        /* A configuration error is not retryable, but a file that hangs may recover. */
+        r.retry = r.err.code == ERR_TIMEOUT;
+        finish_delivery(s, &r);
+        return;
+    }
+
+    file_set_free(s->tls_files);
+    s->tls_files = NULL;
+    s->lookup = dns_resolve(s->client->dns, s->job.host, s->port, s->ends, on_resolved, s);
+}
+
+/* Renders the message, and reads the certificate files, which may have changed. */
+static void start_delivery(struct smtp_call_state *s)
+{
+    struct smtp_job *job = &s->job;
+    struct smtp_result r = { 0 };
+    uint64_t port;
+    if (!num_parse_u64(job->port, 10, &port) || port > UINT16_MAX) {
+        err_set(&r.err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(job->port));
+        fail_to_connect(s, &r.err);
+        return;
+    }
+    if ((job->render && !job->render(job->render_arg, job, &r.err)) ||
+        !smtp_check_envelope(job, &r.err)) {
+        finish_delivery(s, &r);
+        return;
+    }
+
+    s->port = (uint16_t)port;
+    smtp_write_message(&s->message, job->message);
+    job->message = buf_view(&s->message);
+    s->transfer.use_secret = job->auth_password.n == 0;
+
+    const struct http_tls_config *config = tls_config_of(job);
+    struct file_source sources[TLS_CLIENT_SOURCES + 1] = { 0 };
+    if (config)
+        tls_client_sources(config, sources);
+    if (config && lacks_system_authorities(s->client, config))
+        sources[TLS_CLIENT_SOURCES] = tls_system_authorities;
+
+    s->tls_files = file_set_read(s->client->loop, sources, ARRAY_LEN(sources), start_lookup, s);
+    if (!s->tls_files)
+        start_lookup(s);
+}
+
+/* ---- Queues ---- */
+
+/* Returns the host with the fewest sessions among those that may start one, or NULL. */
+static struct smarthost *next_host(const struct smtp_client *c)
+{
+    struct smarthost *best = NULL;
+    size_t cursor = 0;
+    for (struct smarthost *h; (h = map_next(&c->hosts, &cursor)) != NULL;)
+        if (!TAILQ_EMPTY(&h->queue) && (!best || h->sessions < best->sessions))
+            best = h;
+
+    bool has_room = best && best->sessions < SMTP_SESSIONS_PER_HOST_MAX &&
+                    (c->sessions < c->sessions_max || best->sessions == 0);
+    return has_room ? best : NULL;
+}
+
+/* Starts one delivery in each loop iteration, because rendering can take milliseconds. */
+static void start_next_delivery(void *arg)
+{
+    struct smtp_client *c = arg;
+    struct smarthost *h = next_host(c);
+    if (!h)
+        return;
+
+    struct smtp_call_state *s = TAILQ_FIRST(&h->queue);
+    TAILQ_REMOVE(&h->queue, s, in_queue);
+    s->queued = false;
+    h->sessions++;
+    c->sessions++;
+    loop_timer_in(c->loop, &c->start_timer, 0);
+    start_delivery(s);
+}
+
+static void enqueue(struct smtp_call_state *s)
+{
+    struct smtp_client *c = s->client;
+    struct buf key = { 0 };
+    buf_printf(&key, "%.*s %.*s", STR_ARG(s->job.host), STR_ARG(s->job.port));
+
+    s->host = map_get(&c->hosts, buf_view(&key));
+    if (s->host) {
+        buf_deinit(&key);
+    } else {
+        s->host = MEM_NEW(struct smarthost);
+        s->host->key = key;
+        TAILQ_INIT(&s->host->queue);
+        map_put(&c->hosts, buf_view(&key), s->host);
+    }
+
+    s->queued = true;
+    TAILQ_INSERT_TAIL(&s->host->queue, s, in_queue);
+    loop_timer_in(c->loop, &c->start_timer, 0);
+}
+
+/* ---- The client ---- */
+
+struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns)
+{
+    struct smtp_client *c = MEM_NEW(struct smtp_client);
+    uint64_t affordable = fd_limit_get() / DESCRIPTOR_SHARE / SESSION_DESCRIPTORS;
+    libcurl_start();
+    c->loop = l;
+    c->dns = dns;
+    c->sessions_max = affordable < SMTP_SESSIONS_MAX ? (size_t)affordable : SMTP_SESSIONS_MAX;
+    c->start_timer = (struct loop_timer){ .fire = start_next_delivery, .arg = c };
+    return c;
 }
 
 void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
 {
     ASSERT(!call->state);
     struct smtp_call_state *s = MEM_NEW(struct smtp_call_state);
-    uint64_t port;
     s->client = c;
     s->call = call;
     call->state = s;
     LIST_INSERT_HEAD(&c->calls, s, link);
-    s->deadline = (struct loop_timer){ .fire = on_deadline, .arg = s };
-    s->later = (struct loop_timer){ .fire = on_later, .arg = s };
-    smtp_dialogue_init(&s->dialogue, call->job);
-    s->ends = MONO_NEVER;
 
+    s->job = *call->job;
+    s->transfer = (struct smtp_transfer){ .job = &s->job, .fd = -1 };
+    s->deadline = (struct loop_timer){ .fire = on_deadline, .arg = s };
+    s->later = (struct loop_timer){ .fire = report_result, .arg = s };
+    s->session_ended = (struct loop_call){ .run = on_session_ended, .arg = s };
+
+    s->ends = MONO_NEVER;
     if (call->timeout_ms > 0) {
         s->ends = mono_add(clock_mono(), call->timeout_ms);
         loop_timer_at(c->loop, &s->deadline, s->ends);
     }
-
-    if (!num_parse_u64(call->job->port, 10, &port) || port > 65535) {
-        struct err err;
-        err_set(&err, ERR_INVALID, "dial tcp: address %.*s: invalid port",
-                STR_ARG(call->job->port));
-        fail_delivery(s, &err);
-        return;
-    }
-    s->port = (uint16_t)port;
-
-    struct file_source sources[TLS_CLIENT_SOURCES] = { 0 };
-    if (call->job->implicit_tls || call->job->require_tls)
-        tls_client_sources(tls_config_of(s), sources);
-    s->tls_files = file_set_read(c->loop, sources, TLS_CLIENT_SOURCES, start_lookup, s);
-    if (!s->tls_files)
-        start_lookup(s);
+    enqueue(s);
 }
 
 void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call)
@@ -266,5 +440,9 @@ void smtp_client_free(struct smtp_client *c)
         return;
     while (!LIST_EMPTY(&c->calls))
         state_free(LIST_FIRST(&c->calls));
+
+    loop_timer_stop(c->loop, &c->start_timer);
+    map_deinit(&c->hosts);
+    tls_trust_release(c->system_authorities);
     mem_free(c);
 }

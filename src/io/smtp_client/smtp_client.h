@@ -1,5 +1,5 @@
-/* Sends email by running the SMTP state machine of io/smtp/smtp.h over TCP and TLS. Call these
- * functions on the loop's thread. */
+/* Sends email with libcurl. Call these functions on the loop's thread, which also runs the
+ * callbacks of a call and of its job. */
 #ifndef TOCSIN_IO_SMTP_CLIENT_SMTP_CLIENT_H
 #define TOCSIN_IO_SMTP_CLIENT_SMTP_CLIENT_H
 
@@ -11,6 +11,10 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+
+/* Further deliveries to a smarthost wait for a session, and that time counts toward their timeout.
+ * A smarthost without a session may exceed the total. */
+enum { SMTP_SESSIONS_PER_HOST_MAX = 64, SMTP_SESSIONS_MAX = 512 };
 
 struct smtp_client;
 struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns);
@@ -30,6 +34,8 @@ struct smtp_call {
 
 /* Starts a delivery. done is never called synchronously. */
 void smtp_client_send(struct smtp_client *c, struct smtp_call *call);
+
+/* Ends a delivery without calling done. Does nothing if the delivery is not in progress. */
 void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call);
 
 #endif

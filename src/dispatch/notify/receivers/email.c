@@ -1,7 +1,7 @@
 /* Email integration: sends one message to all recipients.
  *
- * io/smtp/smtp.h implements the SMTP session. This file sets up its job and renders the message
- * once the session is authenticated. Nothing is sent if an address or header fails to render.
+ * io/smtp_client/smtp_client.h delivers the message. This file sets up its job and renders the
+ * message when the delivery starts. Nothing is sent if an address or header fails to render.
  *
  * Integrations have no random source, so the message ID and the MIME boundary are derived with
  * SHA-256 from the group, the integration and the time. */

@@ -46,9 +46,6 @@ static void hmacs_match_published_vectors(void **state)
 {
     (void)state;
     uint8_t out[SHA256_BYTES];
-    /* RFC 2195: CRAM-MD5's example */
-    hmac_md5(STR("tanstaaftanstaaf"), STR("<1896.697170952@postoffice.reston.mci.net>"), out);
-    assert_string_equal(hex_of(out, MD5_BYTES), "b913a602c7eda7a495b4e6e7334d3890");
     hmac_sha256(STR("key"), STR("The quick brown fox jumps over the lazy dog"), out);
     assert_string_equal(hex_of(out, SHA256_BYTES),
                         "f7bc83f430538424b13298e6aa6fb143ef4d59a14946175997479dbc2d1a3cd8");

@@ -450,25 +450,19 @@ static void disjoint_tls_versions_fail_handshake(void **state)
     certs_free(&c);
 }
 
-static void tcp_connection_can_change_to_tls(void **state)
+static void detached_socket_stays_connected(void **state)
 {
     (void)state;
-    struct certs c;
     struct fixture f;
-    struct err err;
-    certs_make(&c);
     start(&f);
-    struct tls_client *client =
-        tls_client_load(&(struct http_tls_config){ .ca = cert_pem(&c.ca) }, fs_posix(), &err);
-    assert_non_null(client);
     connect_fixture(&f, MONO_NEVER, "");
     wait_for(&f, f.a.opened && f.b.tcp);
-    tcp_start_tls(f.a.tcp, client, STR("srv.test"));
-    wait_for(&f, f.b.got.n > 5);
-    assert_int_equal(f.b.got.p[0], 22); /* a handshake record */
-    tls_client_release(client);
+    int fd = tcp_detach(f.a.tcp);
+    f.a.tcp = NULL;
+    assert_int_equal(write(fd, "hello", 5), 5);
+    wait_for(&f, f.b.got.n == 5);
+    close(fd);
     stop(&f);
-    certs_free(&c);
 }
 
 static void tls_file_with_invalid_content_is_rejected(void **state)
@@ -547,7 +541,7 @@ int main(void)
         cmocka_unit_test(expired_certificate_is_rejected_unless_insecure),
         cmocka_unit_test(tls_client_certificates_are_requested_and_verified),
         cmocka_unit_test(disjoint_tls_versions_fail_handshake),
-        cmocka_unit_test(tcp_connection_can_change_to_tls),
+        cmocka_unit_test(detached_socket_stays_connected),
         cmocka_unit_test(tls_file_with_invalid_content_is_rejected),
         cmocka_unit_test(tls_handshake_succeeds_with_chosen_ciphers_and_curves),
     };

@@ -19,7 +19,7 @@ struct mail_server {
     uint16_t port;
     struct thread thread;
     struct tls_server *tls;
-    bool implicit, offers_starttls;
+    bool implicit, offers_starttls, ignores_quit;
     const char *final;
     struct buf got; /* all lines */
     struct tls_session *session;
@@ -95,11 +95,15 @@ static bool answer_line(struct mail_server *s, struct str line, bool *data)
         say(s, "220 go\r\n");
         return server_handshake(s);
     } else if (str_starts(line, STR("AUTH"))) {
+        say(s, "334 \r\n");
+    } else if (str_eq(line, STR("AHUAcA=="))) {
         say(s, "235 ok\r\n");
     } else if (str_starts(line, STR("DATA"))) {
         *data = true;
         say(s, "354 go\r\n");
     } else if (str_starts(line, STR("QUIT"))) {
+        if (s->ignores_quit)
+            return true;
         say(s, "221 bye\r\n");
         return false;
     } else {
@@ -208,7 +212,7 @@ static void email_is_delivered_in_clear_text(void **state)
     thread_join(&s.thread);
     assert_non_null(strstr(
         s.got.p,
-        "AUTH PLAIN AHUAcA==\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@y>\r\nDATA\r\nSubject: hi\r\n"));
+        "AUTH PLAIN\r\nAHUAcA==\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@y>\r\nDATA\r\nSubject: hi\r\n"));
     server_stop(&s);
 }
 
@@ -289,7 +293,7 @@ static void unresponsive_smtp_server_times_out(void **state)
     int fd = listen_any(&port);
     struct delivery d = { 0 };
     deliver(&d, port, 50);
-    assert_string_equal(d.result.err.text, "create SMTP client: context deadline exceeded");
+    assert_string_equal(d.result.err.text, "send email: context deadline exceeded");
     close(fd);
 }
 
@@ -300,9 +304,80 @@ static void smtp_reply_to_final_dot_determines_result(void **state)
     server_start(&s);
     struct delivery d = { 0 };
     deliver(&d, s.port, 0);
-    assert_string_equal(d.result.err.text, "delivery failure: 452 full");
+    assert_non_null(strstr(d.result.err.text, "the server replied: 452 full"));
+    assert_true(d.result.retry);
     assert_false(d.result.delivered);
     server_stop(&s);
+}
+
+static void accepted_email_is_delivered_although_quit_hangs(void **state)
+{
+    (void)state;
+    struct mail_server s = { .ignores_quit = true };
+    server_start(&s);
+    struct delivery d = { 0 };
+    deliver(&d, s.port, 3000);
+    assert_true(d.result.delivered);
+    server_stop(&s);
+}
+
+/* The server receives the message and never replies. libcurl blocks in that state, so this also
+ * shows that it does not run on the loop. */
+static void missing_reply_to_final_dot_times_out(void **state)
+{
+    (void)state;
+    struct mail_server s = { .final = "" };
+    server_start(&s);
+    struct delivery d = { 0 };
+    deliver(&d, s.port, 500);
+    assert_string_equal(d.result.err.text, "send email: context deadline exceeded");
+    assert_true(d.result.retry);
+    server_stop(&s);
+}
+
+static void hanging_smarthost_delays_only_its_own_email(void **state)
+{
+    (void)state;
+    static const struct str to = STR_INIT("b@y");
+    static struct delivery all[SMTP_SESSIONS_PER_HOST_MAX + 10];
+    struct delivery *last = &all[ARRAY_LEN(all) - 1];
+    struct mail_server working = { 0 };
+    uint16_t hanging_port;
+    int hanging = listen_any(&hanging_port);
+    server_start(&working);
+
+    struct loop *l = loop_new("send");
+    struct dns *dns = dns_new(l);
+    struct smtp_client *c = smtp_client_new(l, dns);
+    for (struct delivery *d = all; d <= last; d++) {
+        snprintf(d->port, sizeof d->port, "%u",
+                 (unsigned)(d == last ? working.port : hanging_port));
+        d->job = (struct smtp_job){ .host = STR("127.0.0.1"),
+                                    .port = str_c(d->port),
+                                    .from = to,
+                                    .to = &to,
+                                    .to_count = 1,
+                                    .message = STR("body") };
+        d->call = (struct smtp_call){ .job = &d->job, .done = on_done, .arg = d };
+        smtp_client_send(c, &d->call);
+    }
+
+    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
+    while (!last->done) {
+        assert_true(test_now_ms() < end);
+        loop_run_once(l, 100);
+    }
+    assert_true(last->result.delivered);
+
+    /* Cancelling ends sessions and queued deliveries without a callback. */
+    smtp_client_cancel(c, &all[0].call);
+    smtp_client_free(c);
+    for (struct delivery *d = all; d < last; d++)
+        assert_false(d->done);
+    dns_free(dns);
+    loop_free(l);
+    close(hanging);
+    server_stop(&working);
 }
 
 int main(void)
@@ -313,6 +388,9 @@ int main(void)
         cmocka_unit_test(smtp_connection_failures_name_their_cause),
         cmocka_unit_test(unresponsive_smtp_server_times_out),
         cmocka_unit_test(smtp_reply_to_final_dot_determines_result),
+        cmocka_unit_test(accepted_email_is_delivered_although_quit_hangs),
+        cmocka_unit_test(missing_reply_to_final_dot_times_out),
+        cmocka_unit_test(hanging_smarthost_delays_only_its_own_email),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
