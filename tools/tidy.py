@@ -90,7 +90,7 @@ def tracked(*patterns):
     command = ["git", "ls-files", "-z", "-c", "-o", "--exclude-standard", *patterns]
     out = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     return sorted(
-        p for p in out.decode().split("\0") if p and os.path.exists(os.path.join(ROOT, p))
+        p for p in out.decode().split("\0") if p and os.path.isfile(os.path.join(ROOT, p))
     )
 
 

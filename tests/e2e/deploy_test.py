@@ -15,6 +15,7 @@ import socket
 import subprocess
 
 import pytest
+import yaml
 
 from harness import (
     BIN,
@@ -25,6 +26,7 @@ from harness import (
     Server,
     call,
     free_port,
+    require_kustomize,
     require_program,
     run,
     scratch,
@@ -49,79 +51,12 @@ KINDS = {
 IMAGE_BYTES_MAX = 25_500_000  # OpenSSL accounts for 5.4 MB.
 
 
-# A parser for the YAML that kustomize writes: block style; plain, quoted or literal scalars; and
-# empty collections in flow style.
-
-
-def scalar(text):
-    text = text.strip()
-    if text in ("{}", "[]"):
-        return {} if text == "{}" else []
-    if text[:1] == '"':
-        return bytes(text[1:-1], "utf-8").decode("unicode_escape")
-    if text[:1] == "'":
-        return text[1:-1].replace("''", "'")
-    if text in ("true", "false"):
-        return text == "true"
-    return int(text) if re.fullmatch(r"-?\d+", text) else text
-
-
-class Reader:
-    def __init__(self, text):
-        self.lines = [(len(l) - len(l.lstrip()), l.strip(), l) for l in text.split("\n")]
-        self.at = 0
-
-    def peek(self):
-        while self.at < len(self.lines) and not self.lines[self.at][1]:
-            self.at += 1
-        return self.lines[self.at] if self.at < len(self.lines) else (-1, "", "")
-
-    def value(self, rest, indent):
-        if rest in ("|", "|-"):
-            kept = []
-            while self.at < len(self.lines) and (
-                not self.lines[self.at][1] or self.lines[self.at][0] > indent
-            ):
-                kept.append(self.lines[self.at][2][indent + 2 :])
-                self.at += 1
-            return "\n".join(kept).rstrip("\n") + ("\n" if rest == "|" else "")
-        if rest:
-            return scalar(rest)
-        depth, text, _ = self.peek()
-        return (
-            self.block(depth)
-            if depth > indent or (depth == indent and text.startswith("-"))
-            else None
-        )
-
-    def block(self, indent):
-        if self.peek()[1].startswith("- ") or self.peek()[1] == "-":
-            return self.sequence(indent)
-        found = {}
-        while self.peek()[0] == indent and not self.peek()[1].startswith("- "):
-            key, rest = re.match(r'("[^"]*"|[^:]+):(?:\s+(.*))?$', self.peek()[1]).groups()
-            self.at += 1
-            found[scalar(key)] = self.value(rest or "", indent)
-        return found
-
-    def sequence(self, indent):
-        found = []
-        while self.peek()[0] == indent and self.peek()[1].startswith("-"):
-            text = self.peek()[1][1:].strip()
-            if re.match(r"[\w./-]+:(\s|$)", text):
-                self.lines[self.at] = (indent + 2, text, self.lines[self.at][2])
-                found.append(self.block(indent + 2))
-            else:
-                self.at += 1
-                found.append(self.value(text, indent))
-        return found
-
-
 @functools.cache
 def with_keys():
     """Returns a copy of the manifests with a generated secret, as an operator would have."""
     copy = os.path.join(scratch(), "kubernetes")
     shutil.copytree(KUBERNETES, copy)
+    shutil.copytree(os.path.join(DEPLOY, "mixin"), os.path.join(os.path.dirname(copy), "mixin"))
     for _ in range(2):  # The second run keeps the secret.
         assert run([os.path.join(copy, "generate-keys")])[0] == 0
     return copy
@@ -137,14 +72,14 @@ def keys_of(documents):
     return directory
 
 
+@functools.cache
 def rendered(variant):
-    if not shutil.which("kubectl"):
-        return None
+    require_kustomize()
     code, out, err = run(
         ["kubectl", "kustomize", os.path.join(with_keys(), variant)], env={"HOME": scratch()}
     )
-    assert code == 0, f"{variant}: {err}"
-    return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
+    assert (code, err) == (0, ""), variant  # A deprecated field causes a warning.
+    return list(yaml.safe_load_all(out))
 
 
 def only(documents, kind, name=None):
@@ -156,8 +91,6 @@ def only(documents, kind, name=None):
 def for_each_variant(check):
     for variant in VARIANTS:
         documents = rendered(variant)
-        if documents is None:
-            skip_missing("kubectl")
         try:
             check(variant, documents)
         except (AssertionError, KeyError, TypeError) as e:

@@ -25,6 +25,7 @@ from harness import (
     Server,
     call,
     free_port,
+    require_kustomize,
     run,
     scratch,
     skip_missing,
@@ -46,15 +47,6 @@ NOT_RUN = {
     "docker build -f deploy/Dockerfile -t tocsin .": "takes minutes; image_test does it with podman",
     "docker build -f deploy/Dockerfile --target prometheus -t tocsin:prometheus .": "as above",
     "docker build -f deploy/Dockerfile --target debug -t tocsin:debug .": "as above",
-    **{
-        "helm install alerts deploy/helm/tocsin --set image.repository=registry.example.com/tocsin"
-        + shape: "no Kubernetes here; helm_test starts what it renders"
-        for shape in (
-            "",
-            " --values deploy/helm/shapes/both.yaml",
-            " --values deploy/helm/shapes/bucket.yaml",
-        )
-    },
     "tocsin-takeover prometheus-alertmanager": "would change the machine; systemd_test does it in systems that it boots",
     "tocsin-takeover --back prometheus-alertmanager": "as above",
     "systemctl enable --now tocsin": "as above",
@@ -113,9 +105,11 @@ def run_page(path, then=""):
         != 0
     ):
         pytest.skip("network namespaces need root")
-    for program in ("prometheus", "prometheus-alertmanager", "kubectl", "htpasswd"):
+    for program in ("prometheus", "prometheus-alertmanager", "htpasswd"):
         if re.search(rf"\b{program} ", "".join(blocks(path, "sh"))) and not shutil.which(program):
             skip_missing(program)
+    if "kubectl " in "".join(blocks(path, "sh")):
+        require_kustomize()
     script = (
         "set -euo pipefail\nset -m\n"
         + "\n".join(blocks(path, "sh"))

@@ -68,6 +68,13 @@ def require_program(name):
     return shutil.which(name) or shutil.which(UPSTREAM_NAMES.get(name, name)) or skip_missing(name)
 
 
+def require_kustomize():
+    """Skips the test unless kubectl includes kustomize 5 or later, which the overlays need."""
+    version = run([require_program("kubectl"), "version", "--client"], env={"HOME": scratch()})[1]
+    if "Kustomize Version: v" not in version or "Kustomize Version: v4." in version:
+        skip_missing("kubectl 1.27 or later")
+
+
 def command_line(argv):
     """Converts the arguments to strings, and replaces the name of a peer program by its path."""
     program, *arguments = map(str, argv)

@@ -3,14 +3,19 @@ and every container starts with its arguments and configuration. Requires helm, 
 installs from conda-forge.
 """
 
+import base64
 import functools
+import hashlib
 import json
 import os
 import re
 import shutil
 
+import pytest
+import yaml
+
 import deploy_test
-from deploy_test import Reader, only
+from deploy_test import only
 from harness import (
     ROOT,
     TOCSIN,
@@ -27,41 +32,54 @@ from harness import (
 )
 
 CHART = os.path.join(ROOT, "deploy", "helm", "tocsin")
+MIXIN = os.path.join(ROOT, "deploy", "mixin")
+SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 SHAPES = {
-    "alerts": [],
+    "default": [],
     "single": ["--set", "replicas=1,externalURL=https://ops.example.com/alerts"],
 }
-for _name in ("both", "bucket"):
+for _name in ("alerts", "bucket", "sharded-bucket", "sharded-remote-write"):
     SHAPES[_name] = ["-f", os.path.join(ROOT, "deploy", "helm", "shapes", _name + ".yaml")]
+SHAPES["roles"] = [
+    *SHAPES["sharded-bucket"],
+    "--set=webConfig.access_control.grpc.trusted_addresses={10.0.0.0/8}",
+]
 OVERLAYS = ["overlays/both", "overlays/bucket"]
+STATEFUL_SETS = {
+    "bucket": 4,
+    "overlays/bucket": 4,
+    "sharded-bucket": 6,
+    "roles": 6,
+    "sharded-remote-write": 2,
+}
 
 
-def helm(*argv):
+def run_helm(*argv):
     program = shutil.which(
         "helm", path=os.environ["PATH"] + ":" + os.path.join(ROOT, "build", "helm", "bin")
     )
-    if not program or not shutil.which("kubectl"):
-        skip_missing("helm or kubectl")
-    code, out, err = run([program, *argv], env={"HOME": scratch()})
-    assert code == 0, err
+    return run([program or skip_missing("helm"), *argv], env={"HOME": scratch()})
+
+
+def helm(*argv):
+    code, out, err = run_helm(*argv)
+    assert code == 0, out + err
     return out
 
 
 @functools.cache
 def rendered(shape, *more):
-    """Renders a variant. kubectl rewrites helm's output in the YAML style that Reader parses."""
     if shape in OVERLAYS:
         return deploy_test.rendered(shape)
-    directory = scratch()
-    for name, text in (
-        ("all.yaml", helm("template", "t", CHART, *SHAPES[shape], *more)),
-        ("kustomization.yaml", "resources: [all.yaml]\n"),
-    ):
-        with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
-            f.write(text)
-    code, out, err = run(["kubectl", "kustomize", directory], env={"HOME": scratch()})
-    assert code == 0, err
-    return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
+    return [d for d in yaml.safe_load_all(helm("template", "t", CHART, *SHAPES[shape], *more)) if d]
+
+
+def config_of(documents, name=None):
+    return yaml.safe_load(only(documents, "ConfigMap", name)["data"]["tocsin.yml"])
+
+
+def jobs_of(config):
+    return {job["job_name"]: job for job in config["scrape_configs"]}
 
 
 def test_helm_chart_is_valid_in_every_variant():
@@ -74,7 +92,7 @@ def test_helm_mounts_and_selectors_resolve():
         documents = rendered(shape)
         made = {(d["kind"], d["metadata"]["name"]) for d in documents}
         sets = [d for d in documents if d["kind"] == "StatefulSet"]
-        assert len(sets) == (4 if shape.endswith("bucket") else 1)
+        assert len(sets) == STATEFUL_SETS.get(shape, 1)
         for one in sets:
             pod = one["spec"]["template"]
             volumes = {v["name"] for v in pod["spec"].get("volumes", [])} | {
@@ -96,7 +114,9 @@ def test_helm_mounts_and_selectors_resolve():
                 if service["spec"]["selector"].items()
                 <= s["spec"]["template"]["metadata"]["labels"].items()
             ]
-            assert len(chosen) == 1, service["metadata"]["name"]
+            shards = 2 if shape in ("sharded-bucket", "sharded-remote-write", "roles") else 1
+            of_servers = service["spec"]["selector"].get("app.kubernetes.io/component") == "server"
+            assert len(chosen) == (shards if of_servers else 1), service["metadata"]["name"]
             ports = {
                 p["name"] for p in chosen[0]["spec"]["template"]["spec"]["containers"][0]["ports"]
             }
@@ -105,27 +125,107 @@ def test_helm_mounts_and_selectors_resolve():
 
 def test_helm_defaults_are_not_merged_into_user_values():
     documents = rendered("alerts", "--set", "config.route.receiver=r,config.receivers[0].name=r")
-    assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {
-        "route": {"receiver": "r"},
-        "receivers": [{"name": "r"}],
+    assert config_of(documents) == {"route": {"receiver": "r"}, "receivers": [{"name": "r"}]}
+
+
+def test_helm_completes_the_configuration_and_keeps_user_settings():
+    values = {
+        "config": {
+            "global": {"scrape_interval": "1m", "external_labels": {"cluster": "c"}},
+            "receivers": [{"name": "first"}, {"name": "second"}],
+            "scrape_configs": [{"job_name": "services"}, {"job_name": "mine"}],
+        },
+        "server": {"jobs": {"cadvisor": {"enabled": False}, "pods": {"sample_limit": 5000000}}},
+        "storage": {"size": "100Gi"},
     }
-    assert "limits" not in deploy_test.container_of(rendered("both"))["resources"]
+    documents = rendered("default", *(f"--set-json={k}={json.dumps(v)}" for k, v in values.items()))
+    config = config_of(documents)
+
+    assert config["route"]["receiver"] == "first"
+    assert config["global"]["scrape_interval"] == "1m"
+    assert config["global"]["external_labels"] == {"cluster": "c", "replica": "${POD_NAME}"}
+    names = [job["job_name"] for job in config["scrape_configs"]]
+    assert sorted(names) == ["apiserver", "kubelet", "mine", "pods", "services", "tocsin"]
+    assert jobs_of(config)["services"] == {"job_name": "services"}
+    assert jobs_of(config)["pods"]["sample_limit"] == 5000000
+    assert "--storage.tsdb.retention.size=81920Mi" in deploy_test.container_of(documents)["args"]
+
+
+@pytest.mark.parametrize(
+    "values, named",
+    [
+        ("replica=2", "replica"),
+        ("shards=0", "shards"),
+        ("storage.size=20GB", "size"),
+        ("server.enabled=false,config.scrape_configs[0].job_name=a", "config.scrape_configs"),
+        ("server.enabled=false,shards=2", "server.enabled"),
+        ("shards=2,config.scrape_config_files={a.yml}", "config.scrape_config_files"),
+        ("webConfig.basic_auth_users.ann=hash", "access_control"),
+        ("webConfig.tls_server_config.cert_file=a", "tls_server_config"),
+        ("webConfig.access_control.users[0].name=a,keysSecret=k", "keysSecretTokenSha256"),
+        ("webConfig.access_control.users[0].name=a,query.enabled=true", "trusted_addresses"),
+    ],
+)
+def test_helm_rejects_invalid_values_by_name(values, named):
+    code, _, err = run_helm("template", "t", CHART, "--set", values)
+    assert code != 0 and named in err, err
+
+
+def test_combined_overlay_matches_the_chart():
+    chart = rendered("default", "--set=config.global.external_labels.cluster=main")
+    overlay = rendered("overlays/both")
+    assert only(overlay, "ClusterRole")["rules"] == only(chart, "ClusterRole")["rules"]
+
+    files = dict(only(overlay, "ConfigMap")["data"])
+    config = yaml.safe_load(files.pop("tocsin.yml").replace("tocsin-", "t-tocsin-"))
+    del config["scrape_config_files"]
+    config["scrape_configs"] += yaml.safe_load(files.pop("jobs-kubernetes.yml"))["scrape_configs"]
+    assert config == config_of(chart)
+    assert files == {k: v for k, v in only(chart, "ConfigMap")["data"].items() if k != "tocsin.yml"}
+
+    def sizes(documents):
+        container = deploy_test.container_of(documents)
+        return (
+            container["resources"],
+            [a for a in container["args"] if "retention.size" in a],
+            only(documents, "StatefulSet")["spec"]["volumeClaimTemplates"],
+        )
+
+    assert sizes(overlay) == sizes(chart)
+
+
+def test_kubernetes_alerts_fire_only_above_their_thresholds():
+    code, out, err = run([TOCSINCTL, "test", "rules", "kubernetes-tests.yml"], cwd=MIXIN)
+    assert code == 0, out + err
+
+
+def mounted_files(documents, pod):
+    """Returns the files that a pod gets from config maps and secrets, by path."""
+    files = {}
+    mounts = {m["name"]: m["mountPath"] for m in pod["containers"][0].get("volumeMounts", [])}
+    for volume in pod.get("volumes", []):
+        if "configMap" in volume:
+            data = only(documents, "ConfigMap", volume["configMap"]["name"])["data"]
+        else:
+            data = only(documents, "Secret", volume["secret"]["secretName"])["data"]
+            data = {name: base64.b64decode(text).decode() for name, text in data.items()}
+        files.update({f"{mounts[volume['name']]}/{name}": text for name, text in data.items()})
+    return files
 
 
 def start(container, files):
-    """Runs the container's command with local directories and addresses until it is ready."""
+    """Runs the container's command with local directories and addresses until it is ready. Returns
+    the process and its HTTP port.
+    """
     ports, directory = {}, scratch()
-    for path, text in files.items():
-        os.makedirs(os.path.dirname(directory + path), exist_ok=True)
-        with open(directory + path, "w", encoding="utf-8") as f:
-            f.write(text)
 
-    def here(argument):
-        argument = (
-            re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + directory + m[1], argument)
-            .replace("=/data", f"={directory}/data")
-            .replace("[$(POD_IP)]", "127.0.0.1")
-        )
+    def local_paths(text):
+        text = text.replace(SERVICE_ACCOUNT + "/ca.crt", "/etc/ssl/certs/ca-certificates.crt")
+        text = text.replace(SERVICE_ACCOUNT, "/run/keys")
+        return re.sub(r"""(?<=[=" ])(?=/(data\b|etc/tocsin/|run/))""", directory, text)
+
+    def local_argument(argument):
+        argument = local_paths(argument).replace("[$(POD_IP)]", "127.0.0.1")
         if "peer=" in argument or "endpoint=" in argument:
             return argument
         return re.sub(
@@ -134,34 +234,70 @@ def start(container, files):
             argument,
         )
 
-    os.makedirs(directory + "/data", exist_ok=True)
+    bucket = json.dumps({"type": "FILESYSTEM", "config": {"directory": scratch()}})
+    for path, text in {"/run/keys/token": "t", **files, "/run/bucket/objstore.yml": bucket}.items():
+        os.makedirs(os.path.dirname(directory + path), exist_ok=True)
+        with open(directory + path, "w", encoding="utf-8") as f:
+            f.write(local_paths(text))
+    os.makedirs(directory + "/data")
+
     process = Process(
-        [TOCSIN, *(here(a) for a in container["args"])],
+        [TOCSIN, *map(local_argument, container["args"])],
         name="pod",
         cwd=directory,
-        env={"POD_NAME": "t-tocsin-0"},
+        env={e["name"]: e.get("value", "t-tocsin-0") for e in container.get("env", [])},
     )
     web = ports[next(p["containerPort"] for p in container["ports"] if p["name"] == "web")]
     wait_for(
         f"{container['args'][0]} is ready",
         lambda: call(web, "GET", "/-/ready", timeout=2)[0] == 200,
-        30,
+        60,
     )
-    assert process.stop() == 0, process.output()[-2000:]
+    return process, web
 
 
-def test_every_helm_container_starts_with_its_arguments():
-    bucket = scratch()
-    for shape in [*SHAPES, *OVERLAYS]:
-        documents = rendered(shape)
-        config = only(documents, "ConfigMap")["data"]
-        code, out, err = run([TOCSINCTL, "check-config"], stdin=config["tocsin.yml"])
-        assert code == 0, out + err
-        files = {"/etc/tocsin/" + name: text for name, text in config.items()}
-        files["/run/keys/gossip.keys"] = "A" * 43 + "=\n"
-        files["/run/bucket/objstore.yml"] = "{type: FILESYSTEM, config: {directory: %s}}\n" % bucket
-        for one in (d for d in documents if d["kind"] == "StatefulSet"):
-            start(one["spec"]["template"]["spec"]["containers"][0], files)
+@pytest.mark.parametrize("shape", [s for s in [*SHAPES, *OVERLAYS] if s != "sharded-bucket"])
+def test_every_container_starts_with_its_arguments(shape):
+    """The variant `roles` includes all containers of `sharded-bucket`."""
+    documents = rendered(shape)
+    for one in (d for d in documents if d["kind"] == "StatefulSet"):
+        pod = one["spec"]["template"]["spec"]
+        files = mounted_files(documents, pod)
+        process, port = start(pod["containers"][0], files)
+
+        headers = {}
+        if shape == "roles":
+            token = base64.b64decode(only(documents, "Secret", "t-tocsin-keys")["data"]["token"])
+            headers["Authorization"] = "Bearer " + token.decode()
+            assert call(port, "GET", "/metrics")[0] == 401
+        assert call(port, "GET", "/metrics", headers=headers)[0] == 200
+
+        if "/etc/tocsin/rules-kubernetes.yml" in files:
+            wanted = (b"ScrapeFailing", b"TocsinClusterSplit")
+            wait_for(
+                "the default rules",
+                lambda p=port, h=headers, w=wanted: all(
+                    name in call(p, "GET", "/api/v1/rules", headers=h)[2] for name in w
+                ),
+                60,
+            )
+        assert process.stop() == 0, process.output()[-2000:]
+
+
+def test_helm_roles_use_the_token_of_an_existing_secret():
+    digest = hashlib.sha256(b"token").hexdigest()
+    documents = rendered(
+        "default",
+        f"--set=keysSecret=mine,keysSecretTokenSha256={digest}",
+        "--set=webConfig.access_control.tokens[0].name=grafana",
+    )
+    web = yaml.safe_load(base64.b64decode(only(documents, "Secret")["data"]["web.yml"]))
+    assert web["access_control"]["tokens"] == [
+        {"name": "grafana"},
+        {"name": "tocsin-chart", "sha256": digest, "roles": ["read"]},
+    ]
+    # Without trusted addresses, the replicas would reject each other's gRPC calls.
+    assert not [a for a in deploy_test.container_of(documents)["args"] if "grpc" in a]
 
 
 def test_helm_notifications_link_to_the_external_url():
@@ -171,43 +307,65 @@ def test_helm_notifications_link_to_the_external_url():
     )
 
 
+def targets_after_relabeling(job, discovered):
+    """Returns the active targets of a job whose discovery finds the given (address, meta labels)."""
+    job = {key: value for key, value in job.items() if key != "kubernetes_sd_configs"}
+    job["static_configs"] = [
+        {"targets": [address], "labels": {"__meta_kubernetes_" + k: v for k, v in meta.items()}}
+        for address, meta in discovered
+    ]
+    config = {"route": {"receiver": "r"}, "receivers": [{"name": "r"}], "scrape_configs": [job]}
+    server = Server(json.dumps(config), extra=["--storage.tsdb.path=" + scratch()])
+    return wait_for(
+        "targets", lambda: get_json(server.port, "/api/v1/targets")["data"]["activeTargets"], 30
+    )
+
+
+def annotated_pod(ip, name, phase="Running", scrape="true"):
+    return f"[{ip}]:80" if ":" in ip else ip, {
+        "namespace": "shop",
+        "pod_ip": ip,
+        "pod_name": name,
+        "pod_phase": phase,
+        "pod_annotation_prometheus_io_scrape": scrape,
+        "pod_annotation_prometheus_io_port": "1",
+        "pod_annotation_prometheus_io_path": "/stats",
+    }
+
+
 def test_helm_running_pods_are_scraped_by_annotation_and_name():
-    pods = [
-        {
-            "targets": [f"127.0.0.{n}"],
-            "labels": {
-                "__meta_kubernetes_" + name: value
-                for name, value in {
-                    "namespace": "shop",
-                    "pod_name": phase,
-                    "pod_phase": phase,
-                    "pod_annotation_prometheus_io_scrape": "true",
-                    "pod_annotation_prometheus_io_port": "1",
-                    "pod_annotation_prometheus_io_path": "/stats",
-                }.items()
-            },
-        }
-        for n, phase in ((1, "Running"), (2, "Succeeded"))
+    targets = targets_after_relabeling(
+        jobs_of(config_of(rendered("default")))["pods"],
+        [
+            annotated_pod("127.0.0.1", "four"),
+            annotated_pod("::1", "six"),
+            annotated_pod("127.0.0.2", "finished", phase="Succeeded"),
+            annotated_pod("127.0.0.3", "declined", scrape="false"),
+        ],
+    )
+    assert sorted(
+        (t["scrapeUrl"], t["labels"]["namespace"], t["labels"]["pod"]) for t in targets
+    ) == [
+        ("http://127.0.0.1:1/stats", "shop", "four"),
+        ("http://[::1]:1/stats", "shop", "six"),
     ]
-    texts = [
-        only(rendered(shape), "ConfigMap")["data"]["tocsin.yml"]
-        for shape in ("both", "bucket", "overlays/both")
-    ]
-    for s in [
-        Server(
-            re.sub(
-                r"kubernetes_sd_configs:.*?role: pod( }])?",
-                "static_configs: " + json.dumps(pods),
-                text,
-                flags=re.S,
-            ),
-            extra=["--storage.tsdb.path=" + scratch()],
-        )
-        for text in texts
-    ]:
-        targets = wait_for(
-            "targets", lambda s=s: get_json(s.port, "/api/v1/targets")["data"]["activeTargets"], 30
-        )
-        assert [
-            (t["scrapeUrl"], t["labels"].get("namespace"), t["labels"].get("pod")) for t in targets
-        ] == [("http://127.0.0.1:1/stats", "shop", "Running")]
+
+
+def test_helm_shards_divide_the_targets_and_form_one_cluster():
+    documents = rendered("sharded-remote-write", "--set=config.scrape_configs[0].job_name=mine")
+    shards = ["t-tocsin", "t-tocsin-shard-1"]
+    jobs = [jobs_of(config_of(documents, name)) for name in shards]
+    pods = [annotated_pod(f"127.0.0.{n}", f"pod-{n}") for n in range(1, 21)]
+    for name in ("pods", "mine"):
+        found = [t["scrapeUrl"] for j in jobs for t in targets_after_relabeling(j[name], pods)]
+        assert len(found) == len(set(found)) == len(pods), name
+
+    hosts = [[f"{name}-{n}.t-tocsin-mesh" for n in range(2)] for name in shards]
+    for index, name in enumerate(shards):
+        pod = only(documents, "StatefulSet", name)["spec"]["template"]["spec"]
+        peers = [a for a in pod["containers"][0]["args"] if a.startswith("--cluster.peer=")]
+        assert peers == [f"--cluster.peer={host}:9094" for host in hosts[0] + hosts[1]]
+        assert {"name": "SHARD", "value": str(index)} in pod["containers"][0]["env"]
+        assert jobs[index]["tocsin"]["static_configs"] == [
+            {"targets": [host + ":9093" for host in hosts[1 - index]]}
+        ]

@@ -59,7 +59,7 @@ def test_http_server_passes_its_tests_on_debian_13():
     tracked = run(["git", "-C", ROOT, "ls-files"])[1].splitlines()
     for name in tracked:
         os.makedirs(os.path.dirname(f"{system.root}/src/{name}"), exist_ok=True)
-        shutil.copy(os.path.join(ROOT, name), f"{system.root}/src/{name}")
+        shutil.copy(os.path.join(ROOT, name), f"{system.root}/src/{name}", follow_symlinks=False)
     system.must("/src/dev", "setup", "build")
 
     programs = [

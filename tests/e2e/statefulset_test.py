@@ -48,8 +48,6 @@ class Workload:
 
 def of_the_manifests():
     documents = rendered("base")
-    if documents is None:
-        skip_missing("kubectl")
     stateful, container = only(documents, "StatefulSet"), container_of(documents)
     mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
     return Workload(

@@ -1,34 +1,10 @@
-# Extends both.yaml with object storage for data beyond the local retention, and one querier.
-replicas: 2
-server: { enabled: true, retention: 3d }
+# Adds object storage for data beyond the local retention, with a store gateway, a compactor and queriers.
+server: { retention: 3d }
 storage: { size: 50Gi }
-resources:
-  requests: { cpu: 100m, memory: 512Mi }
 bucket:
   config:
     type: S3
     config: { bucket: samples, endpoint: s3.example.com, access_key: "", secret_key: "" }
 config:
   global:
-    scrape_interval: 30s
-    external_labels: { cluster: main, replica: "${POD_NAME}" }
-  rule_files: [rules-*.yml]
-  alerting: # the same alert from two replicas is deduplicated
-    alert_relabel_configs: [{ regex: replica, action: labeldrop }]
-  scrape_configs:
-    - job_name: pods
-      kubernetes_sd_configs: [{ role: pod }]
-      relabel_configs:
-        - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep }
-        - { source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '(.+?)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__ }
-        - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__ }
-        - { source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop } # Finished pods are not targets.
-        - { source_labels: [__meta_kubernetes_namespace], target_label: namespace }
-        - { source_labels: [__meta_kubernetes_pod_name], target_label: pod }
-  route: { receiver: default, group_by: [alertname, cluster] }
-  receivers: [{ name: default }]
-files:
-  rules-up.yml: |
-    groups:
-      - name: up
-        rules: [{ alert: Down, expr: up == 0, for: 5m }]
+    external_labels: { cluster: main }

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tocsin
-description: A highly available alert cluster, with Prometheus's store and Thanos's roles built in
+description: Highly available monitoring and alerting, compatible with Prometheus, Alertmanager and Thanos
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

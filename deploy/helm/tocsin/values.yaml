@@ -1,36 +1,51 @@
+# docs/install/helm.md explains these values with examples.
+
 image:
   repository: tocsin
   tag: "" # Defaults to the chart's appVersion.
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# A value of 1 disables clustering.
+# The number of replicas in each shard. A single pod runs without clustering.
 replicas: 3
 
-# The contents of alertmanager.yml. Add sections of prometheus.yml and set `server.enabled` to run
-# both components. If it is empty, no notifications are sent. There is no default, because Helm
-# would merge it into your configuration.
+# The number of replica sets among which the targets are divided. All pods form one alerting
+# cluster. A rule in `files` sees only the targets of one shard.
+shards: 1
+
+# Sections of alertmanager.yml and prometheus.yml. Without `receivers`, no notifications are sent.
+# Without `route`, all alerts go to the first receiver. The chart adds its jobs, rule files and
+# external labels. There is no default here, because Helm would merge it into your configuration.
 config: {}
-# Additional files by name, such as templates and rules. Refer to them by relative path.
+# Additional files by name, such as templates. Refer to them by relative path. The server loads
+# those named rules-*.yml as rule files.
 files: {}
 # Secrets to mount below /run/secrets/NAME, for *_file settings.
 secrets: []
 extraArgs: []
 
+# The web configuration of all pods. An `access_control` section enables authentication. The chart
+# then leaves the probes open and adds a token for its own requests.
+webConfig: {}
+
 # The URL of the web UI, used for links in notifications. The default is the pod's name, which
 # browsers cannot resolve. An ingress must strip the URL's path.
 externalURL: ""
 
-# An existing secret with gossip.keys, for rendering without cluster access (GitOps). If it is
-# empty, the chart generates one at the first installation.
+# The name of an existing secret with the key `gossip.keys`, for rendering without cluster access
+# (GitOps). If it is empty, the chart generates one at the first installation.
 keysSecret: ""
+# With both keysSecret and authentication, that secret also needs the key `token`, and this value is
+# the SHA-256 hash of the token.
+keysSecretTokenSha256: ""
 
-# There is no default limit, because Helm would merge it into your values, and a limit suitable for
-# alerting alone would kill a replica that stores samples.
+# The server derives its memory budgets from the limit. 2Gi is enough for about 450,000 series.
 resources:
-  requests: { cpu: 10m, memory: 32Mi }
+  requests: { cpu: 100m, memory: 512Mi }
+  limits: { memory: 2Gi }
+# Kubernetes cannot change the volumes of an existing StatefulSet.
 storage:
-  size: 1Gi
+  size: 20Gi
   className: ""
 service:
   type: ClusterIP
@@ -39,18 +54,51 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 
-# The Prometheus component, which scrapes, stores and queries samples.
+# The Prometheus component, which scrapes, stores and queries samples and evaluates rules.
 server:
-  enabled: false
+  enabled: true
   retention: 15d
-  discovery: true # Permits listing pods, services, endpoints, ingresses and nodes, for kubernetes_sd_configs
+  retentionSize: "" # Defaults to 80% of storage.size.
+  # The external label that holds the pod's name. Alerts do not have it.
+  replicaLabel: replica
+  # Creates a cluster role for kubernetes_sd_configs and for the metrics of Kubernetes itself.
+  # Without it, only the job `tocsin` remains.
+  discovery: true
+  # The default jobs. Any other key of an entry replaces that field of the scrape configuration.
+  jobs:
+    apiserver: { enabled: true }
+    kubelet: { enabled: true }
+    cadvisor: { enabled: true }
+    pods: { enabled: true }
+    services: { enabled: true }
+    tocsin: { enabled: true }
+  # The default rules, from deploy/mixin.
+  rules:
+    kubernetes: true
+    tocsin: true
 
 # Object storage (objstore.yml). Servers upload their blocks, and the chart also deploys a store
-# gateway, a querier and a compactor.
+# gateway, a compactor and the queriers.
 bucket:
   config: {}
   retention: { raw: 30d, fiveMinutes: 60d, hour: 365d }
   cacheSize: 10Gi
   compactSize: 50Gi
+  resources:
+    requests: { cpu: 10m, memory: 128Mi }
+
+# Queriers merge the data of all shards and the bucket. A bucket or a ruler also enables them.
+query:
+  enabled: false
+  replicas: 2
+  resources:
+    requests: { cpu: 10m, memory: 128Mi }
+
+# Rulers evaluate rules through the queriers, so these rules see all shards. The chart deploys them
+# if `files` has a rule file.
+ruler:
+  files: {}
+  replicas: 2
+  storageSize: 5Gi
   resources:
     requests: { cpu: 10m, memory: 128Mi }

@@ -1,5 +1,4 @@
-# Each file contains its own labels and selectors, so that `kubectl apply -f` and every version of
-# kustomize give the same result. (Debian's kubectl includes kustomize 2.0.)
+# Each file contains its own labels and selectors, so that it can be read without kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

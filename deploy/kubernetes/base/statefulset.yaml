@@ -8,6 +8,7 @@ spec:
   serviceName: tocsin-mesh
   replicas: 3
   podManagementPolicy: Parallel
+  minReadySeconds: 10 # A new replica waits for gossip to settle before it notifies.
   selector:
     matchLabels:
       app.kubernetes.io/name: tocsin
@@ -68,12 +69,14 @@ spec:
             path: /-/healthy
             port: web
           failureThreshold: 10
+          timeoutSeconds: 5
         readinessProbe:
           httpGet:
             path: /-/ready
             port: web
           initialDelaySeconds: 1
           periodSeconds: 5
+          timeoutSeconds: 5
         resources:
           requests:
             cpu: 10m

@@ -1,61 +1,67 @@
 {{- $name := include "tocsin.name" . }}
 {{- $selector := include "tocsin.selector" (dict "root" . "component" "server") }}
 {{- $labels := include "tocsin.labels" (dict "root" . "component" "server") }}
-{{- $mesh := gt (int .Values.replicas) 1 }}
-{{- $server := or .Values.server.enabled (not (empty .Values.bucket.config)) }}
-{{- $grpc := or (and $server $mesh) (not (empty .Values.bucket.config)) }}
+{{- $hosts := include "tocsin.hosts" . | splitList " " }}
+{{- $mesh := gt (len $hosts) 1 }}
+{{- $server := .Values.server.enabled }}
+{{- $fillGaps := and $server (gt (int .Values.replicas) 1) (include "tocsin.grpcPermitted" .) }}
+{{- $grpc := or $fillGaps (include "tocsin.hasQuery" .) }}
 {{- $discovery := and $server .Values.server.discovery }}
+{{- /* The remaining fifth of the volume is for compaction and the alerting data. */}}
+{{- $retentionMi := div (mul (include "tocsin.bytes" .Values.storage.size) 4) (mul 5 1048576) }}
+{{- range $shard := until (int .Values.shards) }}
+{{- $scope := dict "root" $ "component" "server" "shard" $shard }}
+{{- $shardName := include "tocsin.shardName" $scope }}
+{{- $shardSelector := include "tocsin.selector" $scope }}
+{{- $shardLabels := include "tocsin.labels" $scope }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
-  labels: {{- $labels | nindent 4 }}
+  name: {{ $shardName }}
+  labels: {{- $shardLabels | nindent 4 }}
 spec:
   serviceName: {{ $name }}-mesh
-  replicas: {{ .Values.replicas }}
+  replicas: {{ $.Values.replicas }}
   podManagementPolicy: Parallel
+  minReadySeconds: 10 # A new replica waits for gossip to settle before it notifies.
   selector:
-    matchLabels: {{- $selector | nindent 6 }}
+    matchLabels: {{- $shardSelector | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
+      labels: {{- $shardLabels | nindent 8 }}
       annotations:
-        checksum/config: {{ toJson (list .Values.config .Values.files .Values.bucket.config) | sha256sum }} # A change restarts the pods.
-        {{- with .Values.podAnnotations }}
+        # A change restarts the pods. They read other changes to the web configuration while they run.
+        checksum/config: {{ list (include "tocsin.files" $scope) $.Values.bucket.config (include "tocsin.hasRoles" $) | toJson | sha256sum }}
+        {{- with $.Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: {{ $discovery }}
       terminationGracePeriodSeconds: {{ if $server }}300{{ else }}60{{ end }}
-      securityContext: {{- include "tocsin.podSecurity" . | nindent 8 }}
-      {{- include "tocsin.placement" . | nindent 6 }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - weight: 100
-            podAffinityTerm:
-              topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- $selector | nindent 18 }}
+      securityContext: {{- include "tocsin.podSecurity" $ | nindent 8 }}
+      {{- include "tocsin.placement" $ | nindent 6 }}
+      affinity: {{- include "tocsin.antiAffinity" $shardSelector | nindent 8 }}
       containers:
       - name: tocsin
-        image: {{ include "tocsin.image" . }}
-        imagePullPolicy: {{ .Values.image.pullPolicy }}
+        image: {{ include "tocsin.image" $ }}
+        imagePullPolicy: {{ $.Values.image.pullPolicy }}
         command: [/usr/bin/tocsin]
         args:
         - --config.file=/etc/tocsin/tocsin.yml
         - --storage.path=/data/alerts
         - --web.listen-address=:9093
-        {{- with .Values.externalURL }}
+        - --web.config.file=/run/web/web.yml
+        {{- with $.Values.externalURL }}
         - {{ printf "--web.external-url=%s" . | quote }}
         - --web.route-prefix=/ # Probes and clients use no path prefix.
         {{- end }}
         {{- if $mesh }}
         - --cluster.listen-address=[$(POD_IP)]:9094
         - --cluster.advertise-address=[$(POD_IP)]:9094
-        {{- range $i := until (int .Values.replicas) }}
-        - --cluster.peer={{ $name }}-{{ $i }}.{{ $name }}-mesh:9094
+        {{- range $hosts }}
+        - --cluster.peer={{ . }}:9094
         {{- end }}
         - --cluster.reconnect-timeout=5m
         - --cluster.secret-key-file=/run/keys/gossip.keys
@@ -64,25 +70,28 @@ spec:
         {{- end }}
         {{- if $server }}
         - --storage.tsdb.path=/data/samples
-        - --storage.tsdb.retention.time={{ .Values.server.retention }}
+        - --storage.tsdb.retention.time={{ $.Values.server.retention }}
+        - --storage.tsdb.retention.size={{ $.Values.server.retentionSize | default (printf "%dMi" $retentionMi) }}
         {{- end }}
-        {{- if .Values.bucket.config }}
+        {{- if $.Values.bucket.config }}
         - --objstore.config-file=/run/bucket/objstore.yml
         {{- end }}
         {{- if $grpc }}
         - --grpc-address=0.0.0.0:10901
         {{- end }}
-        {{- if and $server $mesh }}
-        - --query.replica-label=replica # Peers fill the gaps of a replica that was down.
+        {{- if $fillGaps }}
+        - --query.replica-label={{ $.Values.server.replicaLabel }} # Peers fill the gaps of a replica that was down.
         {{- end }}
-        {{- range .Values.extraArgs }}
+        {{- range $.Values.extraArgs }}
         - {{ . | quote }}
         {{- end }}
         env:
         - name: POD_IP
           valueFrom: { fieldRef: { fieldPath: status.podIP } }
-        - name: POD_NAME # For external_labels, such as replica: ${POD_NAME}
+        - name: POD_NAME # external_labels can refer to ${POD_NAME} and ${SHARD}.
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
+        - name: SHARD
+          value: {{ $shard | quote }}
         ports:
         - { name: web, containerPort: 9093 }
         - { name: mesh-tcp, containerPort: 9094, protocol: TCP }
@@ -90,35 +99,51 @@ spec:
         {{- if $grpc }}
         - { name: grpc, containerPort: 10901 }
         {{- end }}
-        {{- include "tocsin.probes" . | nindent 8 }}
-        resources: {{- toYaml .Values.resources | nindent 10 }}
-        securityContext: {{- include "tocsin.containerSecurity" . | nindent 10 }}
+        {{- include "tocsin.probes" $ | nindent 8 }}
+        resources: {{- toYaml $.Values.resources | nindent 10 }}
+        securityContext: {{- include "tocsin.containerSecurity" $ | nindent 10 }}
         volumeMounts:
         - { name: config, mountPath: /etc/tocsin }
         - { name: keys, mountPath: /run/keys, readOnly: true }
+        - { name: web, mountPath: /run/web, readOnly: true }
         - { name: data, mountPath: /data }
-        {{- if .Values.bucket.config }}
+        {{- if $.Values.bucket.config }}
         - { name: bucket, mountPath: /run/bucket, readOnly: true }
         {{- end }}
-        {{- range $i, $_ := .Values.secrets }}
+        {{- range $i, $_ := $.Values.secrets }}
         - { name: secret-{{ $i }}, mountPath: /run/secrets/{{ . }}, readOnly: true }
         {{- end }}
       volumes:
       - name: config
-        configMap: { name: {{ $name }} }
+        configMap: { name: {{ $shardName }} }
       - name: keys
-        secret: { secretName: {{ include "tocsin.keys" . }}, defaultMode: 288 }
-      {{- if .Values.bucket.config }}
+        secret: { secretName: {{ include "tocsin.keys" $ }}, defaultMode: 288 }
+      - name: web
+        secret: { secretName: {{ $name }}-web, defaultMode: 288 }
+      {{- if $.Values.bucket.config }}
       - name: bucket
         secret: { secretName: {{ $name }}-bucket, defaultMode: 288 }
       {{- end }}
-      {{- range $i, $_ := .Values.secrets }}
+      {{- range $i, $_ := $.Values.secrets }}
       - name: secret-{{ $i }}
         secret: { secretName: {{ . }}, defaultMode: 288 }
       {{- end }}
   volumeClaimTemplates:
   - metadata: { name: data }
-    spec: {{- include "tocsin.claim" (dict "root" . "size" .Values.storage.size) | nindent 6 }}
+    spec: {{- include "tocsin.claim" (dict "root" $ "name" $shardName "size" $.Values.storage.size "value" "storage.size") | nindent 6 }}
+{{- if gt (int $.Values.replicas) 1 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $shardName }}
+  labels: {{- $shardLabels | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- $shardSelector | nindent 6 }}
+{{- end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -149,9 +174,20 @@ spec:
   - { name: web, port: 9093, targetPort: web }
   - { name: mesh-tcp, port: 9094, targetPort: mesh-tcp, protocol: TCP }
   - { name: mesh-udp, port: 9094, targetPort: mesh-udp, protocol: UDP }
-  {{- if .Values.bucket.config }}
+{{- if include "tocsin.hasQuery" . }}
+---
+# Lists only the ready replicas, for the queriers.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-grpc
+  labels: {{- $labels | nindent 4 }}
+spec:
+  selector: {{- $selector | nindent 4 }}
+  clusterIP: None
+  ports:
   - { name: grpc, port: 10901, targetPort: grpc }
-  {{- end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -159,20 +195,9 @@ metadata:
   name: {{ $name }}
   labels: {{- $labels | nindent 4 }}
 automountServiceAccountToken: false
-{{- if $mesh }}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {{- $labels | nindent 4 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {{- $selector | nindent 6 }}
-{{- end }}
----
-# Only replicas may reach the gossip port. The other ports are open to the whole cluster.
+# Only pods of this release may reach the gossip and gRPC ports. The web ports are open to the whole cluster.
+{{- $release := include "tocsin.selector" (dict "root" .) }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -180,52 +205,16 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- $selector | nindent 6 }}
+    matchLabels: {{- $release | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
   - from:
     - podSelector:
-        matchLabels: {{- $selector | nindent 10 }}
+        matchLabels: {{- $release | nindent 10 }}
     ports:
     - { port: 9094, protocol: TCP }
     - { port: 9094, protocol: UDP }
-    {{- if $grpc }}
     - { port: 10901, protocol: TCP }
-    {{- end }}
   - ports:
     - { port: 9093, protocol: TCP }
-    {{- if .Values.bucket.config }}
-    - { port: 10901, protocol: TCP }
-    {{- end }}
-{{- if $discovery }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: {{ .Release.Namespace }}-{{ $name }}
-  labels: {{- $labels | nindent 4 }}
-rules:
-- apiGroups: [""]
-  resources: [nodes, services, endpoints, pods]
-  verbs: [get, list, watch]
-- apiGroups: [""]
-  resources: [nodes/metrics]
-  verbs: [get]
-- apiGroups: [discovery.k8s.io]
-  resources: [endpointslices]
-  verbs: [get, list, watch]
-- apiGroups: [networking.k8s.io]
-  resources: [ingresses]
-  verbs: [get, list, watch]
-- nonResourceURLs: [/metrics, /metrics/cadvisor]
-  verbs: [get]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: {{ .Release.Namespace }}-{{ $name }}
-  labels: {{- $labels | nindent 4 }}
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Release.Namespace }}-{{ $name }} }
-subjects:
-- { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
-{{- end }}
+    - { port: 10902, protocol: TCP }

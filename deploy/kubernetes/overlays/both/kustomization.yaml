@@ -1,19 +1,19 @@
 # Runs both components. Each replica scrapes, stores samples and evaluates rules, and the cluster
-# deduplicates notifications.
+# deduplicates notifications. The jobs, rules and limits are the defaults of the Helm chart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: monitoring
-bases:
-- ../../base
 resources:
+- ../../base
 - discovery.yaml
+components:
+- ../../../mixin
 configMapGenerator:
 - name: tocsin-config
-  behavior: replace
+  behavior: merge
   files:
   - tocsin.yml
-  - rules-up.yml
-patchesJson6902:
+patches:
 - target: { group: apps, version: v1, kind: StatefulSet, name: tocsin }
   path: statefulset.yaml
 - target: { group: networking.k8s.io, version: v1, kind: NetworkPolicy, name: tocsin }

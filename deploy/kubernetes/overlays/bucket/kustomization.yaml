@@ -3,16 +3,20 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: monitoring
-bases:
-- ../both
 resources:
+- ../both
 - store.yaml
 - compact.yaml
 - query.yaml
+configMapGenerator:
+- name: tocsin-config
+  behavior: merge
+  files:
+  - jobs-components.yml
 secretGenerator:
 - name: tocsin-bucket
   files:
   - objstore.yml
-patchesJson6902:
+patches:
 - target: { group: apps, version: v1, kind: StatefulSet, name: tocsin }
   path: statefulset.yaml

@@ -2,7 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: monitoring
-bases:
+resources:
 - ../../base
-patchesStrategicMerge:
-- statefulset.yaml
+patches:
+- path: statefulset.yaml

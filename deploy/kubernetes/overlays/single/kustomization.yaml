@@ -1,7 +1,7 @@
 # One replica without clustering, for test environments.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-bases:
+resources:
 - ../../base
-patchesStrategicMerge:
-- statefulset.yaml
+patches:
+- path: statefulset.yaml

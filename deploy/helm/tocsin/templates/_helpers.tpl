@@ -1,0 +1,138 @@
+{{- define "tocsin.name" -}}
+{{- if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 40 | trimSuffix "-" }}{{ else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 40 | trimSuffix "-" }}{{ end }}
+{{- end }}
+
+{{- /* The StatefulSet of a shard. Shard 0 has no suffix, so it keeps its volumes when shards are added. */}}
+{{- define "tocsin.shardName" -}}
+{{ include "tocsin.name" .root }}{{ if .shard }}-shard-{{ .shard }}{{ end }}
+{{- end }}
+
+{{- /* The host names of a shard's replicas, separated by spaces. */}}
+{{- define "tocsin.shardHosts" -}}
+{{- $hosts := list }}
+{{- range until (int .root.Values.replicas) }}
+{{- $hosts = append $hosts (printf "%s-%d.%s-mesh" (include "tocsin.shardName" $) . (include "tocsin.name" $.root)) }}
+{{- end }}
+{{- join " " $hosts }}
+{{- end }}
+
+{{- /* The host names of the replicas of all shards, separated by spaces. */}}
+{{- define "tocsin.hosts" -}}
+{{- range until (int .Values.shards) }}{{ if . }} {{ end }}{{ include "tocsin.shardHosts" (dict "root" $ "shard" .) }}{{ end }}
+{{- end }}
+
+{{- /* Selects the pods of the release. The optional keys `component` and `shard` narrow the selection. */}}
+{{- define "tocsin.selector" -}}
+app.kubernetes.io/name: {{ .root.Chart.Name }}
+app.kubernetes.io/instance: {{ .root.Release.Name }}
+{{- with .component }}
+app.kubernetes.io/component: {{ . }}
+{{- end }}
+{{- if hasKey . "shard" }}
+tocsin/shard: {{ .shard | quote }}
+{{- end }}
+{{- end }}
+
+{{- define "tocsin.labels" -}}
+{{ include "tocsin.selector" . }}
+app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .root.Release.Service }}
+{{- end }}
+
+{{- define "tocsin.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{- define "tocsin.keys" -}}
+{{ .Values.keysSecret | default (printf "%s-keys" (include "tocsin.name" .)) }}
+{{- end }}
+
+{{- /* The next three templates are conditions. Each gives "true" or the empty string. */}}
+{{- define "tocsin.hasRoles" -}}
+{{ if hasKey .Values.webConfig "access_control" }}true{{ end }}
+{{- end }}
+
+{{- define "tocsin.hasQuery" -}}
+{{ if or .Values.query.enabled .Values.bucket.config .Values.ruler.files }}true{{ end }}
+{{- end }}
+
+{{- /* With roles, the gRPC port accepts replicas and queriers only from trusted addresses. */}}
+{{- define "tocsin.grpcPermitted" -}}
+{{ if or (not (include "tocsin.hasRoles" .)) (dig "grpc" "trusted_addresses" list (.Values.webConfig.access_control | default dict)) }}true{{ end }}
+{{- end }}
+
+{{- /* Converts a size that values.schema.json permits to bytes. */}}
+{{- define "tocsin.bytes" -}}
+{{- $units := dict "M" 1000000 "G" 1000000000 "T" 1000000000000 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- mul (regexFind "^[0-9]+" .) (get $units (regexFind "[A-Za-z]+$" .)) }}
+{{- end }}
+
+{{- define "tocsin.podSecurity" -}}
+runAsNonRoot: true
+runAsUser: 65534
+runAsGroup: 65534
+fsGroup: 65534
+seccompProfile: { type: RuntimeDefault }
+{{- end }}
+
+{{- define "tocsin.containerSecurity" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities: { drop: [ALL] }
+{{- end }}
+
+{{- define "tocsin.probes" -}}
+livenessProbe:
+  httpGet: { path: /-/healthy, port: web }
+  failureThreshold: 10
+  timeoutSeconds: 5
+readinessProbe:
+  httpGet: { path: /-/ready, port: web }
+  initialDelaySeconds: 1
+  periodSeconds: 5
+  timeoutSeconds: 5
+{{- end }}
+
+{{- /*
+The volume claim of the StatefulSet `name`. Kubernetes rejects a change to it, but only after Helm
+has replaced the configuration. The comparison with the running StatefulSet stops the upgrade earlier.
+*/}}
+{{- define "tocsin.claim" -}}
+{{- $class := .root.Values.storage.className }}
+{{- with lookup "apps/v1" "StatefulSet" .root.Release.Namespace .name }}
+{{- $old := (first .spec.volumeClaimTemplates).spec }}
+{{- $oldSize := $old.resources.requests.storage }}
+{{- $oldClass := $old.storageClassName | default "" }}
+{{- if or (ne (include "tocsin.bytes" $oldSize) (include "tocsin.bytes" $.size)) (ne $oldClass $class) }}
+{{- fail (printf "%s, storage.className: the StatefulSet %s has volumes of %s and class %q, which cannot change to %s and class %q. Nothing was changed. Keep the old values, or see \"Change the volume size\" in docs/install/helm.md." $.value $.name $oldSize $oldClass $.size $class) }}
+{{- end }}
+{{- end -}}
+accessModes: [ReadWriteOnce]
+{{- with $class }}
+storageClassName: {{ . }}
+{{- end }}
+resources: { requests: { storage: {{ .size }} } }
+{{- end }}
+
+{{- /* Prefers a separate node for each pod that the given selector matches. */}}
+{{- define "tocsin.antiAffinity" -}}
+podAntiAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+  - weight: 100
+    podAffinityTerm:
+      topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels: {{- . | nindent 10 }}
+{{- end }}
+
+{{- define "tocsin.placement" -}}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,33 @@
+{{- /* Rejects combinations of values that values.schema.json cannot describe. This file creates no object. */}}
+{{- $web := .Values.webConfig }}
+
+{{- if not .Values.server.enabled }}
+{{- range list "scrape_configs" "scrape_config_files" "rule_files" "alerting" "remote_write" "remote_read" "otlp" "storage" }}
+{{- if hasKey $.Values.config . }}
+{{- fail (printf "config.%s needs server.enabled=true." .) }}
+{{- end }}
+{{- end }}
+{{- if or (gt (int .Values.shards) 1) (include "tocsin.hasQuery" .) }}
+{{- fail "shards, bucket, query and ruler need server.enabled=true." }}
+{{- end }}
+{{- end }}
+
+{{- if and (gt (int .Values.shards) 1) .Values.config.scrape_config_files }}
+{{- fail "config.scrape_config_files cannot be divided among shards. Move the jobs to config.scrape_configs." }}
+{{- end }}
+{{- if hasKey .Values.files "tocsin.yml" }}
+{{- fail "files must not contain tocsin.yml. Put the configuration into the value config." }}
+{{- end }}
+
+{{- if $web.tls_server_config }}
+{{- fail "webConfig.tls_server_config is not supported, because the chart's probes and jobs use HTTP. Terminate TLS at an ingress." }}
+{{- end }}
+{{- if and $web.basic_auth_users (not (include "tocsin.hasRoles" .)) }}
+{{- fail "webConfig.basic_auth_users needs webConfig.access_control.users, which gives each user its roles." }}
+{{- end }}
+{{- if and (include "tocsin.hasRoles" .) .Values.keysSecret (not .Values.keysSecretTokenSha256) }}
+{{- fail "keysSecretTokenSha256 is required when keysSecret and webConfig.access_control are both set." }}
+{{- end }}
+{{- if and (include "tocsin.hasQuery" .) (not (include "tocsin.grpcPermitted" .)) }}
+{{- fail "webConfig.access_control.grpc.trusted_addresses must list the pod network, or the queriers cannot read from the servers." }}
+{{- end }}
