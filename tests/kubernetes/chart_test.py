@@ -1,0 +1,226 @@
+"""Tests the Helm chart on a real Kubernetes cluster. Run it with ./dev test --kubernetes.
+
+The cluster needs a default storage class. Expected values come from docs/install/helm.md.
+"""
+
+import collections
+import hashlib
+import time
+
+import pytest
+
+from release_lib import CommandError, wait_for
+
+WEBHOOK = {"name": "webhook", "webhook_configs": [{"url": "http://client:8080/cgi-bin/notify"}]}
+
+# Each alert of the stream is a group of its own, and the flood is not delivered.
+FAST_ROUTE = {
+    "receivers": [WEBHOOK, {"name": "discard"}],
+    "route": {
+        "receiver": "webhook",
+        "group_by": ["alertname", "id"],
+        "group_wait": "5s",
+        "routes": [{"matchers": ['alertname="Flood"'], "receiver": "discard"}],
+    },
+}
+
+
+def wait_for_duplicates(release):
+    """Waits until the last replica would have sent its copy. Each waits 15 s longer than the previous one."""
+    time.sleep(15 * len(release.hosts()))
+
+
+def restarts(release):
+    return [pod["status"]["containerStatuses"][0]["restartCount"] for pod in release.servers()]
+
+
+def create_silence(release, address):
+    silence = {
+        "matchers": [{"name": "alertname", "value": "Silenced", "isRegex": False}],
+        "startsAt": "2020-01-01T00:00:00Z",
+        "endsAt": "2100-01-01T00:00:00Z",
+        "createdBy": "test",
+        "comment": "This silence must survive.",
+    }
+    response = wait_for("a silence", lambda: release.request(address, "/api/v2/silences", silence))
+    return response["silenceID"]
+
+
+def wait_for_silence(release, silence_id):
+    for host in release.hosts():
+        wait_for(
+            f"the silence on {host}",
+            lambda host=host: release.request(host + ":9093", "/api/v2/silence/" + silence_id),
+        )
+
+
+def test_default_installation_scrapes_everything_and_notifies_once(release):
+    release.deploy({"config": {"receivers": [WEBHOOK]}})
+    release.helm("test", "tocsin")
+
+    # Annotated pods in other namespaces of the cluster are not this test's concern.
+    up = f'up{{namespace=~"|{release.namespace}"}}'
+    jobs = {"apiserver", "kubelet", "cadvisor", "pods", "services", "tocsin"}
+    assert len(release.hosts()) == 3
+    for address in (host + ":9093" for host in release.hosts()):
+        wait_for(
+            f"every default target is up on {address}",
+            lambda a=address: (
+                {s["job"] for s in release.query(a, f"min by (job) ({up}) == 1")} == jobs
+            ),
+        )
+        groups = release.request(address, "/api/v1/rules")["data"]["groups"]
+        assert not [r["name"] for g in groups for r in g["rules"] if r["health"] == "err"]
+
+    # The default rules find their metrics. Only some storage drivers report the use of volumes.
+    for expression in (
+        'apiserver_request_total{job="apiserver"}',
+        'container_start_time_seconds{job="cadvisor", container="shop"}',
+        'container_memory_working_set_bytes{container="tocsin"} / container_spec_memory_limit_bytes',
+        'container_memory_working_set_bytes{id="/"} and on (node) machine_memory_bytes',
+    ):
+        wait_for(expression, lambda e=expression: release.query("tocsin:9093", f"count({e})"))
+
+    def failing():
+        alerts = release.notified("ScrapeFailing")
+        return [(a["job"], a["pod"]) for a in alerts if a.get("namespace") == release.namespace]
+
+    release.shell("rm /tmp/pod.txt", pod="shop")
+    wait_for("the notification", failing)
+    wait_for_duplicates(release)
+    assert failing() == [("pods", "shop")]
+    assert restarts(release) == [0, 0, 0]
+
+
+def test_rollout_rollback_and_pod_deletion_notify_each_alert_once(release):
+    release.deploy({"config": FAST_ROUTE})
+    release.helm("test", "tocsin")
+    silence_id = create_silence(release, "tocsin:9093")
+    release.shell(f"/srv/cgi-bin/stream {' '.join(release.hosts())} </dev/null >/dev/null 2>&1 &")
+
+    def pod_ids():
+        return {pod["metadata"]["uid"] for pod in release.servers()}
+
+    def accepted():
+        return set(release.shell("cat /tmp/accepted").split())
+
+    def notified():
+        return collections.Counter(alert["id"] for alert in release.notified("Stream"))
+
+    before = pod_ids()
+    release.deploy({"config": {**FAST_ROUTE, "global": {"scrape_interval": "45s"}}})
+    assert not before & pod_ids()
+
+    before = pod_ids()
+    release.helm("rollback", "tocsin", "1")
+    release.wait_for_rollout()
+    assert not before & pod_ids()
+
+    release.kubectl("delete", "pod", "tocsin-0")
+    release.wait_for_rollout()
+
+    expected = accepted()
+    wait_for("a notification for each alert", lambda: expected <= set(notified()))
+    wait_for_duplicates(release)
+    assert len(expected) > 20
+    assert {key: count for key, count in notified().items() if count > 1} == {}
+    print(f"{len(expected)} alerts were notified once each.")
+
+    # Replicas that start together may notify before they find each other, so duplicates are permitted.
+    release.kubectl("delete", "pod", "tocsin-0", "tocsin-1", "tocsin-2")
+    release.wait_for_rollout()
+    expected = accepted()
+    wait_for("alerts are accepted again", lambda: accepted() - expected)
+    release.shell("touch /tmp/stop; until [ -e /tmp/stopped ]; do sleep 1; done")
+    wait_for("a notification for each alert", lambda: accepted() <= set(notified()))
+    wait_for_silence(release, silence_id)
+
+
+def test_enabling_scraping_works_or_changes_nothing(release):
+    values = {"replicas": 1, "config": FAST_ROUTE}
+    release.deploy(values, shape="alerts")
+    silence_id = create_silence(release, "tocsin:9093")
+
+    def versions():
+        objects = release.get("configmaps,secrets,statefulsets")["items"]
+        return {(o["kind"], o["metadata"]["name"]): o.get("data") or o.get("spec") for o in objects}
+
+    before = versions()
+    with pytest.raises(CommandError, match="storage.size.*volumes of 1Gi"):
+        release.deploy(values)
+    assert versions() == before
+
+    release.deploy({**values, "storage": {"size": "1Gi"}})
+    release.helm("test", "tocsin")
+    assert release.shell("ls /data/samples/wal", pod="tocsin-0")
+    wait_for_silence(release, silence_id)
+
+    # This is the documented way to change the size.
+    release.kubectl("delete", "statefulset", "tocsin", "--cascade=orphan")
+    release.deploy(values)
+    release.helm("test", "tocsin")
+    wait_for_silence(release, silence_id)
+
+
+def test_alert_flood_beyond_the_memory_limit_kills_no_replica(release):
+    release.deploy(
+        {"config": FAST_ROUTE, "resources": {"limits": {"memory": "48Mi"}}}, shape="alerts"
+    )
+    release.helm("test", "tocsin")
+    release.shell("/srv/cgi-bin/flood " + " ".join(release.hosts()))
+    assert restarts(release) == [0, 0, 0]
+    kept = release.shell(
+        "wget -q -O - http://tocsin:9093/metrics | grep '^alertmanager_alerts{.*active'"
+    )
+    assert 1000 < float(kept.split()[-1]) < 51200
+
+    # The replicas must also be able to restore what they stored.
+    release.kubectl("delete", "pod", "tocsin-0", "tocsin-1", "tocsin-2")
+    release.wait_for_rollout()
+    release.helm("test", "tocsin")
+    release.request("tocsin:9093", "/api/v2/alerts", [{"labels": {"alertname": "AfterFlood"}}])
+    wait_for("the notification", lambda: release.notified("AfterFlood"))
+    assert restarts(release) == [0, 0, 0]
+
+
+def test_shards_with_roles_scrape_each_target_once_and_notify_a_global_rule_once(release):
+    token = "test-" + release.namespace
+    digest = hashlib.sha256(token.encode()).hexdigest()
+    access_control = {
+        "tokens": [{"name": "test", "sha256": digest, "roles": ["read"]}],
+        "grpc": {"trusted_addresses": ["0.0.0.0/0", "::/0"]},
+    }
+    # Only a query across both shards finds all four replicas.
+    rules = (
+        """groups: [{name: g, rules: [{alert: Global, expr: 'count(up{job="tocsin"}) == 4'}]}]"""
+    )
+    release.deploy(
+        {
+            "shards": 2,
+            "replicas": 2,
+            "config": FAST_ROUTE,
+            "webConfig": {"access_control": access_control},
+            # The pods do not share this directory, but the test ends before a block is uploaded.
+            "bucket": {"config": {"type": "FILESYSTEM", "config": {"directory": "/data/bucket"}}},
+            "ruler": {"files": {"global.yml": rules}},
+        }
+    )
+    release.helm("test", "tocsin")
+
+    for address in ("tocsin:9093", "tocsin-query:10902"):
+        with pytest.raises(CommandError, match="401"):
+            release.query(address, "up")
+    release.token = token
+
+    def targets():
+        found = release.query("tocsin-query:10902", f'up{{namespace=~"|{release.namespace}"}} == 1')
+        jobs = collections.Counter(series["job"] for series in found)
+        return len(jobs) == 7 and (jobs["tocsin"], jobs["tocsin-components"]) == (4, 6) and found
+
+    found = wait_for("every job in the querier", targets)
+    assert len({(series["job"], series["instance"]) for series in found}) == len(found)
+    assert {series["shard"] for series in found} == {"0", "1"}
+
+    wait_for("the notification", lambda: release.notified("Global"))
+    wait_for_duplicates(release)
+    assert len(release.notified("Global")) == 1
