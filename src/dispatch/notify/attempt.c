@@ -203,12 +203,16 @@ static bool is_response(const struct notify_result *res)
 }
 
 /* Returns true if an attempt that got no response waited long enough to count as stalled. The flush
- * deadline or the integration's timeout can end an attempt before the stall timer fires. */
+ * deadline or the integration's timeout can end an attempt before the stall timer fires.
+ *
+ * A whole peer timeout always counts. Otherwise, after one slow response, this replica could hold the
+ * lease for every flush without ever stalling, and a stalled coordinator would keep offering it. */
 static bool ended_stalled(const struct notifier *nt, const struct delivery *r, double took_ms)
 {
+    const int64_t timeout_ms = stall_timeout_ms(nt);
+    const int64_t limit_ms = health_response_limit_ms(notify_health_get(r));
     return r->attempt.ended_in != ATTEMPT_QUEUED && !r->attempt.suspended &&
-           took_ms >= (double)stall_timeout_ms(nt) / 4 &&
-           took_ms >= (double)health_response_limit_ms(notify_health_get(r));
+           took_ms >= (double)notify_clamp(limit_ms, timeout_ms / 4, timeout_ms);
 }
 
 void notify_attempt_end(struct stage_call *c, struct delivery *r, const struct notify_result *res)

@@ -2023,9 +2023,10 @@ static void slow_attempt_without_response_counts_as_stalled(void **state)
         double usual_s, took_s;
         bool begun, paused, hung;
     } cases[] = {
-        { 0, 3.75, true, false, true }, { 0, 3.749, true, false, false },
-        { 0, 10, false, false, false }, { 0, 10, true, true, false },
-        { 2, 8, true, false, false },   { 2, 8.005, true, false, true },
+        { 0, 3.75, true, false, true },     { 0, 3.749, true, false, false },
+        { 0, 10, false, false, false },     { 0, 10, true, true, false },
+        { 2, 8, true, false, false },       { 2, 8.005, true, false, true },
+        { 10, 14.999, true, false, false }, { 10, 15, true, false, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture w;
