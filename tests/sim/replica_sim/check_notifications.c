@@ -161,7 +161,7 @@ static void accept_message(struct sim *s, struct message *m)
 {
     struct group_facts *g = &s->oracle->groups[m->group];
     g->crossed = !knowledge_is_current(&g->log, m->sender) &&
-                 faults_since(s, ~0u, g->last.sent_ms - REPAIR_MS);
+                 (s->scenario.plain || faults_since(s, ~0u, g->last.sent_ms - REPAIR_MS));
     m->number = ++g->log.version;
     g->log.broadcast = true;
     g->overlapped = g->in_flight++ > 0;

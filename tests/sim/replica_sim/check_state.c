@@ -52,9 +52,13 @@ static bool knows_firing(const struct sim *s, const struct node *n, const struct
 }
 
 /* A replica that lacks an old resolution can get the firing alert from a peer that missed it too.
- * It then fetches the resolution in the next round. */
+ * After a suspension, it can also find the alert in its sockets. It then fetches the resolution in the
+ * next round. */
 static bool may_get_stale_copy(const struct sim *s, const struct node *n, const struct fact *f)
 {
+    const bool resumed = n->awake_ms > n->started_ms && s->now_ms < n->awake_ms + REPAIR_MS;
+    if (resumed && !f->at[n->index].first_hand)
+        return true;
     if (!f->at[n->index].on_demand)
         return false;
     FOR_EACH_NODE (s, other) {

@@ -81,6 +81,11 @@ void oracle_report_received(struct sim *s, struct node *n, size_t source, const 
     knowledge_learn(s, &f->fact, n);
     f->fact.at[n->index].ends_at = r->ends_at;
 
+    /* A source whose clock was set back shortens every copy of its report. */
+    f->first_ends_at = earlier(f->first_ends_at, r->ends_at);
+    for (size_t i = 0; i < NODES_MAX; i++)
+        f->fact.at[i].ends_at = earlier(f->fact.at[i].ends_at, r->ends_at);
+
     if (r->state >= REPORT_PENDING) {
         alert->last_firing_ms = s->now_ms;
         alert->latest_starts_at = later(alert->latest_starts_at, r->starts_at);
