@@ -17,6 +17,9 @@ static const uintptr_t UNPUBLISHED = 1;
 /* Two scrapes can have finished after this many evaluations. */
 static const uintptr_t WARM_UP_EVALUATIONS = 2;
 
+/* The records of replicas that departed before the last so many simply expire. */
+enum { DEPARTED_MAX = 16 };
+
 struct group {
     uint64_t id;
     struct map64 members;
@@ -32,6 +35,9 @@ struct rule_groups {
     struct map64 configured; /* The set of configured IDs. It is valid if is_configured is set. */
     bool is_configured;
     bool settled; /* See struct alert_publication. */
+
+    uint64_t departed[DEPARTED_MAX]; /* A ring of replica IDs, in which 0 is an empty entry. */
+    size_t departed_next;
 };
 
 struct rule_groups *rule_groups_new(struct alert_store *alerts)
@@ -57,6 +63,19 @@ void rule_groups_free(struct rule_groups *index)
     map64_deinit(&index->groups);
     map64_deinit(&index->configured);
     mem_free(index);
+}
+
+void rule_groups_replica_present(struct rule_groups *index, uint64_t replica_id)
+{
+    for (size_t i = 0; i < DEPARTED_MAX; i++)
+        if (index->departed[i] == replica_id)
+            index->departed[i] = 0;
+}
+
+void rule_groups_replica_departed(struct rule_groups *index, uint64_t replica_id)
+{
+    rule_groups_replica_present(index, replica_id);
+    index->departed[index->departed_next++ % DEPARTED_MAX] = replica_id;
 }
 
 /* Returns a group and creates it if necessary, or returns NULL at the limit. */
@@ -153,10 +172,24 @@ static bool must_resolve(const struct rule_groups *index, const struct group *g,
     return index->settled && is_held_by(s, g, now);
 }
 
-static void list_add(struct alert_list *list, fingerprint fp, uint64_t group)
+static void list_add(struct alert_list *list, struct alert_list_entry entry)
 {
     MEM_RESERVE(list->v, list->capacity, list->n + 1);
-    list->v[list->n++] = (struct alert_list_entry){ fp, group };
+    list->v[list->n++] = entry;
+}
+
+/* Appends the firing records of departed replicas that a later resolution contradicts. */
+static void add_departed(const struct rule_groups *index, const struct group *g,
+                         const struct alert_slot *s, struct alert_list *ended)
+{
+    for (size_t i = 0; i < DEPARTED_MAX; i++) {
+        if (!index->departed[i])
+            continue;
+        const uint64_t source = alert_source_of_group(index->departed[i], g->id);
+        const struct alert_source *r = alert_sources_find(s->sources, source);
+        if (r && !r->version.resolved && is_resolved_after(s, r))
+            list_add(ended, (struct alert_list_entry){ s->fp, g->id, source });
+    }
 }
 
 enum sweep { SWEEP_NOTHING, SWEEP_REMOVED, SWEEP_UNPUBLISHED };
@@ -176,9 +209,11 @@ static void sweep(struct rule_groups *index, struct group *g, struct wire_time n
         const bool is_certain =
             which == SWEEP_UNPUBLISHED && (index->settled || (uintptr_t)serial >= g->run_serial);
         if (!s)
-            list_add(&closed, fp, g->id);
+            list_add(&closed, (struct alert_list_entry){ .fp = fp });
         else if (which != SWEEP_NOTHING && must_resolve(index, g, s, now, is_certain))
-            list_add(ended, fp, g->id);
+            list_add(ended, (struct alert_list_entry){ .fp = fp, .group = g->id });
+        if (s && which != SWEEP_NOTHING)
+            add_departed(index, g, s, ended);
     }
 
     for (size_t i = 0; i < closed.n; i++)

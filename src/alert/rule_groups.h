@@ -13,6 +13,9 @@
  * a group that is no longer configured end when they expire, as they do with Prometheus, or
  * when another source resolves them.
  *
+ * The record of a replica that has left the cluster ends earlier, once another source has resolved
+ * the alert. If that replica was only cut off, its next evaluation supersedes this resolution.
+ *
  * The index is derived from the records and is neither persisted nor replicated. It must be used on
  * the alert thread. */
 #ifndef TOCSIN_ALERT_RULE_GROUPS_H
@@ -40,6 +43,7 @@ struct alert_list {
     struct alert_list_entry {
         fingerprint fp;
         uint64_t group;
+        uint64_t source; /* The record of a departed replica, or 0 for this replica's record. */
     } *v;
     size_t n, capacity;
 };
@@ -49,6 +53,10 @@ struct rule_groups;
 /* Creates an empty index. The store must outlive it. rule_groups_free() accepts NULL. */
 struct rule_groups *rule_groups_new(struct alert_store *alerts);
 void rule_groups_free(struct rule_groups *index);
+
+/* Report that the replica with this ID has left the cluster or failed, and that it is a member. */
+void rule_groups_replica_departed(struct rule_groups *index, uint64_t replica_id);
+void rule_groups_replica_present(struct rule_groups *index, uint64_t replica_id);
 
 /* Indexes a listed alert whose records have changed. */
 void rule_groups_track(struct rule_groups *index, const struct alert_slot *s);

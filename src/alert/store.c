@@ -771,7 +771,7 @@ void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
 static bool is_backlog(const struct alert_store *st, struct wire_time now,
                        const struct alert_spec *spec)
 {
-    return spec->source &&
+    return spec->source && !spec->group &&
            llabs(wire_time_to_ms(now) - wire_time_to_ms(st->resumed_at)) < BACKLOG_MS;
 }
 
@@ -780,7 +780,7 @@ static bool is_backlog(const struct alert_store *st, struct wire_time now,
 static bool is_delayed(const struct alert_store *st, struct wire_time now,
                        const struct alert_spec *spec, const struct alert_source *own)
 {
-    if (!spec->source || !own)
+    if (!spec->source || spec->group || !own)
         return false;
     const struct alert_version *v = &own->version;
     if (is_backlog(st, now, spec) && wire_time_to_ms(spec->starts_at) <= v->episode &&
@@ -874,9 +874,9 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot)
 {
     ASSERT(!wire_time_is_zero(spec->ends_at));
-    ASSERT(!spec->source || !spec->group);
     const fingerprint fp = labels_fingerprint(spec->labels);
-    const uint64_t source = spec->group ? alert_store_local_source(st, spec->group) : spec->source;
+    const uint64_t source =
+        spec->group && !spec->source ? alert_store_local_source(st, spec->group) : spec->source;
     const bool resolves = wire_time_cmp(spec->ends_at, now) <= 0;
 
     struct alert_slot *s = alert_store_get(st, fp);

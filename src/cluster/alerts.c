@@ -117,7 +117,7 @@ static void apply_slice(struct alert_engine *engine, struct engine_time now,
 
 /* ---- Rule groups ---- */
 
-/* Resolves alerts on behalf of this replica's rule groups, and frees the list. */
+/* Resolves alerts on behalf of the rule groups of this or a departed replica, and frees the list. */
 static void resolve_ended(struct alert_engine *engine, struct engine_time now,
                           struct alert_list *ended)
 {
@@ -129,7 +129,8 @@ static void resolve_ended(struct alert_engine *engine, struct engine_time now,
         arena_reset(arena);
 
         for (; at < ended->n && n < ARRAY_LEN(slice); at++, n++) {
-            const struct alert *v = alert_store_get(engine->alerts, ended->v[at].fp)->value;
+            const struct alert_list_entry *entry = &ended->v[at];
+            const struct alert *v = alert_store_get(engine->alerts, entry->fp)->value;
             struct alert_spec *spec = ARENA_NEW(arena, struct alert_spec);
             *spec = (struct alert_spec){
                 .labels = alert_labels(v, arena),
@@ -139,7 +140,8 @@ static void resolve_ended(struct alert_engine *engine, struct engine_time now,
                 .starts_offset_s = v->starts_offset_s,
                 .ends_at = now.wall,
                 .updated_at = now.wall,
-                .group = ended->v[at].group,
+                .source = entry->source,
+                .group = entry->group,
             };
             values[n] = alert_retain(v); /* The update replaces the value that spec borrows from. */
             slice[n] = (struct dispatch_alert){ .spec = spec };

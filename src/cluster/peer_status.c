@@ -5,8 +5,9 @@
  * 2. Length-prefixed strings: name, address, version and the current problem.
  * 3. A byte that is written as 0 and ignored.
  * 4. The phase as a length-prefixed string.
+ * 5. The replica ID as a varint.
  *
- * Parts 3 and 4 are optional, and anything after them is ignored. */
+ * Parts 3 to 5 are optional, and anything after them is ignored. */
 #include "cluster/peer_status.h"
 
 #include "base/mem.h"
@@ -58,6 +59,7 @@ void peer_status_encode(struct buf *out, const struct replica_status *n, wall_ms
     encode_text(out, n->problem);
     buf_byte(out, 0);
     encode_text(out, n->phase);
+    uvarint_write(out, n->replica_id);
 }
 
 static bool decode_text(struct str *s, struct str *text)
@@ -88,7 +90,14 @@ static bool decode_status(struct str s, struct replica_status *n, wall_ms *clock
     s = str_from(s, s.n ? 1 : 0);
     if (!decode_text(&s, &n->phase))
         n->phase = STR_EMPTY;
+    else if (!uvarint_take(&s, &n->replica_id))
+        n->replica_id = 0;
     return ok;
+}
+
+bool peer_status_decode(struct str message, struct replica_status *status)
+{
+    return decode_status(message, status, &(wall_ms){ 0 }, &(bool){ false });
 }
 
 struct peer_status_table *peer_status_table_new(int64_t missing_ms)

@@ -234,9 +234,10 @@ struct replica_status {
     uint64_t config;   /* A hash of its configuration. */
     uint64_t silences; /* A hash of its unexpired silences. */
     uint64_t silences_count, alerts_count;
-    int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
-    struct str problem; /* The reason why it would reject a new silence, or empty. */
-    struct str phase;   /* See replica_phase_name(). It is empty if the peer does not report it. */
+    int64_t clock_ms;    /* How far its clock is ahead of the local clock. */
+    struct str problem;  /* The reason why it would reject a new silence, or empty. */
+    struct str phase;    /* See replica_phase_name(). It is empty if the peer does not report it. */
+    uint64_t replica_id; /* See alert_store_replica_id(). It is 0 if the peer does not report it. */
 };
 
 /* Returns the status of this replica, the members and the missing peers, sorted by name. The array

@@ -115,6 +115,7 @@ struct tocsin_member {
     struct gossip_meta meta; /* As of the last view in which the peer was a member. */
     bool shares_alerts;      /* Anti-entropy runs with the peer. */
     bool differs;            /* The log has reported that the peer's delivery hash differs. */
+    uint64_t replica_id;     /* From its last status message, or 0. */
 };
 
 /* Returns true if the deadline has been reached at the time of the current step. */

@@ -83,6 +83,10 @@ void replica_member_changed(struct replica *r, const struct replica_message *m)
         map_put(&r->tocsin, buf_view(&known->name), known);
     }
     known->up = m->up;
+    if (known->replica_id && m->up)
+        rule_groups_replica_present(r->engine->rule_groups, known->replica_id);
+    else if (known->replica_id)
+        rule_groups_replica_departed(r->engine->rule_groups, known->replica_id);
     set_sharing(r, known, false); /* The view that follows decides for a new member. */
 }
 

@@ -36,6 +36,7 @@ static struct replica_status local_status(struct replica *r, struct wire_time no
         .alerts_count = alert_store_count(alert_engine_alerts(r->engine)),
         .problem = alert_engine_disk_error(r->engine),
         .phase = replica_phase_name(r->startup.phase),
+        .replica_id = alert_store_replica_id(alert_engine_alerts(r->engine)),
     };
     count_silences(r, now, &status);
     for (size_t i = 0; i < r->view.members_count; i++)
@@ -91,6 +92,16 @@ void replica_status_receive(struct replica *r, struct str bytes)
 {
     peer_status_receive(r->peer_status, r->now.mono, r->o.name, bytes);
     (void)measure_skew_ms(r);
+
+    struct replica_status status;
+    struct tocsin_member *from =
+        peer_status_decode(bytes, &status) ? map_get(&r->tocsin, status.name) : NULL;
+    if (from && from->up) {
+        if (from->replica_id && from->replica_id != status.replica_id) /* It has lost its disk. */
+            rule_groups_replica_departed(r->engine->rule_groups, from->replica_id);
+        from->replica_id = status.replica_id;
+        rule_groups_replica_present(r->engine->rule_groups, status.replica_id);
+    }
 }
 
 /* ---- Schedule ---- */

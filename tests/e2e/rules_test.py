@@ -148,8 +148,9 @@ def test_replica_without_data_does_not_resolve_peers_alert():
     wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
-def test_departed_replica_delays_resolution_only_until_its_reports_expire():
-    """The replica is the source of two records, because it also posts its alerts over HTTP."""
+@pytest.mark.parametrize("posts", [False, True])
+def test_departed_replica_delays_resolution_only_as_an_http_client(posts):
+    """The record of its rule would last four minutes. One that it has posted must expire."""
     sink, gossip = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, gossip)
@@ -158,11 +159,14 @@ def test_departed_replica_delays_resolution_only_until_its_reports_expire():
         sink,
         [*flags, f"--cluster.peer={gossip}"],
         f"127.0.0.1:{free_port()}",
-        notifies=stays,
+        notifies=stays if posts else None,
+        resend="2s" if posts else "1m",
     )
     wait_for(
-        "whom to tell",
-        lambda: get_json(goes.port, "/api/v1/alertmanagers")["data"]["activeAlertmanagers"],
+        "the discovery of the peer",
+        lambda: (
+            not posts or get_json(goes.port, "/api/v1/alertmanagers")["data"]["activeAlertmanagers"]
+        ),
         30,
     )
     stays.page.value = goes.page.value = 75

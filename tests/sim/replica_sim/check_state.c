@@ -21,6 +21,7 @@ void oracle_start(struct sim *s)
     struct oracle *o = s->oracle = ARENA_NEW(&s->arena, struct oracle);
     for (size_t a = 0; a < ALERTS; a++) {
         o->alerts[a].last_firing_ms = LONG_AGO;
+        o->alerts[a].last_resolved_ms = LONG_AGO;
         o->alerts[a].unopposed_ms = NEVER;
         o->received[a] = (struct received_alert){ LONG_AGO, LONG_AGO, LONG_AGO, LONG_AGO };
     }
@@ -85,6 +86,16 @@ static bool has_expired(const struct sim *s, const struct node *n, wall_ms ends_
     return ends_at == 0 || (ends_at + MARGIN_MS < node_clock(s, n) && !in_grace);
 }
 
+/* The peers of a replica that seems to have failed end its record once another source has resolved
+ * the alert. That can last until the record would have expired. */
+static bool may_be_overruled(const struct sim *s, size_t alert, size_t source)
+{
+    const int64_t since_ms = s->now_ms - 4 * s->scenario.resend_ms - REPAIR_MS;
+    return source >= SOURCE_RULES && s->oracle->alerts[alert].last_resolved_ms > since_ms &&
+           (s->oracle->unresponsive_ms[source - SOURCE_RULES] > since_ms ||
+            faults_since(s, NETWORK_FAULTS, since_ms));
+}
+
 /* An alert fires while any source reports it as firing. The updates of an anonymous client are ordered
  * only by the clocks of the replicas, so an earlier resolution may win if those are wrong. */
 static bool must_fire(const struct sim *s, const struct node *n, size_t alert)
@@ -94,7 +105,8 @@ static bool must_fire(const struct sim *s, const struct node *n, size_t alert)
         return false;
 
     for (uint32_t rest = s->alerts[alert].sources; rest; rest &= rest - 1)
-        if (knows_firing(s, n, &s->oracle->alerts[alert].sources[__builtin_ctz(rest)]))
+        if (knows_firing(s, n, &s->oracle->alerts[alert].sources[__builtin_ctz(rest)]) &&
+            !may_be_overruled(s, alert, (size_t)__builtin_ctz(rest)))
             return true;
     return false;
 }
@@ -132,7 +144,8 @@ static bool may_inhibit(const struct sim *s, const struct node *n, size_t inhibi
 
     for (uint32_t rest = s->alerts[inhibitor].sources; rest; rest &= rest - 1) {
         const struct source_fact *f = &facts->sources[__builtin_ctz(rest)];
-        if (f->was_firing && f->changed_ms > facts->last_firing_ms && knows_resolved(s, n, f))
+        if (f->was_firing && f->changed_ms > facts->last_firing_ms && knows_resolved(s, n, f) &&
+            !may_be_overruled(s, inhibitor, (size_t)__builtin_ctz(rest)))
             return false;
     }
 

@@ -93,6 +93,7 @@ void oracle_report_received(struct sim *s, struct node *n, size_t source, const 
             alert->unopposed_ms = earlier(alert->unopposed_ms, s->now_ms);
     } else {
         alert->unopposed_ms = NEVER;
+        alert->last_resolved_ms = s->now_ms;
     }
     FOR_EACH_NODE (s, other) {
         struct expectation *e = &s->oracle->expected[other->index][r->alert];

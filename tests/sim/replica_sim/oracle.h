@@ -91,6 +91,7 @@ struct alert_facts {
     struct source_fact sources[SOURCES];
     wall_ms orphan_ends_at;   /* The latest end time from rules whose replica has lost its disk. */
     int64_t last_firing_ms;   /* When a replica last received a pending or firing report. */
+    int64_t last_resolved_ms; /* When a replica last received a report of its end. */
     int64_t unopposed_ms;     /* Since when it has fired without any report of its end, or NEVER. */
     wall_ms latest_starts_at; /* The latest start time of any report. */
 };

@@ -2,6 +2,8 @@
  * rejected. The expected behaviour is that of docs/formats/alerts.md. */
 #include "unit/cluster/engine_fixture.h"
 
+#include "cluster/engine_int.h"
+
 enum { GROUP = 5, OTHER_GROUP = 7, PEER_SOURCE = 99, LIFETIME_MS = 4000 };
 
 /* The state of the rule engine. */
@@ -130,6 +132,46 @@ static void record_of_another_replica_is_resolved_once_it_expires(void **state)
     end(&w);
 }
 
+static void merge_record_of_peer(struct fixture *w, uint64_t replica_id, struct wire_time updated)
+{
+    struct alert_spec *theirs = alert_of(w, "0", HOUR_MS);
+    theirs->group = GROUP;
+    theirs->source = alert_source_of_group(replica_id, GROUP);
+    theirs->updated_at = updated;
+    merge_alert(w, theirs);
+}
+
+static void departed_replica_does_not_delay_a_resolution(void **state)
+{
+    (void)state;
+    struct fixture w;
+    begin(&w);
+    const struct wire_time reported = now(&w).wall;
+    merge_record_of_peer(&w, 11, reported);
+    rule_groups_replica_departed(w.k->rule_groups, 11);
+    publish(&w, GROUP, 0, 0, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_FIRING); /* No source has resolved it. */
+
+    rule_groups_replica_present(w.k->rule_groups, 11);
+    publish(&w, GROUP, 1, 0, true);
+    run(&w, 1000, true);
+    for (int i = 0; i < 2; i++)
+        publish(&w, GROUP, 0, 0, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
+
+    rule_groups_replica_departed(w.k->rule_groups, 11);
+    publish(&w, GROUP, 0, 0, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
+
+    /* The replica was only cut off. Only a report after the resolution counts. */
+    merge_record_of_peer(&w, 11, wire_time_add_ms(reported, 1));
+    assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
+    run(&w, 1000, true);
+    merge_record_of_peer(&w, 11, now(&w).wall);
+    assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
+    end(&w);
+}
+
 static void alerts_of_removed_group_resolve_when_they_expire(void **state)
 {
     (void)state;
@@ -204,6 +246,7 @@ int main(void)
         cmocka_unit_test(absence_needs_further_evidence_until_rules_have_settled),
         cmocka_unit_test(restarted_replica_resolves_records_of_its_predecessor),
         cmocka_unit_test(record_of_another_replica_is_resolved_once_it_expires),
+        cmocka_unit_test(departed_replica_does_not_delay_a_resolution),
         cmocka_unit_test(alerts_of_removed_group_resolve_when_they_expire),
         cmocka_unit_test(tombstone_survives_restart_and_resolves_alert_of_peer),
         cmocka_unit_test(rejected_alert_is_not_fetched_until_the_next_gc),
