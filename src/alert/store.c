@@ -814,6 +814,23 @@ static struct alert_spec merge_range(const struct alert *value, struct wire_time
     return alert_spec_merge(&stored, fresh, now);
 }
 
+/* Returns the value with the earliest start among the one that is shown and those of the replicas on
+ * which the rule group fires. Each replica mostly shows its own, so that one is not enough. */
+static const struct alert *earliest_value(const struct alert_slot *s, uint64_t group,
+                                          struct wire_time now)
+{
+    const struct alert *earliest = s->value;
+    const bool may_be_overruled = s->sources->v[0].version.source == 0;
+    for (size_t i = 0; group && !may_be_overruled && i < s->sources->n; i++) {
+        const struct alert_source *r = &s->sources->v[i];
+        if (r->version.group == group && !r->version.resolved &&
+            wire_time_cmp(r->version.ends_at, now) > 0 &&
+            wire_time_cmp(r->value->starts_at, earliest->starts_at) < 0)
+            earliest = r->value;
+    }
+    return earliest;
+}
+
 /* Returns the content and the times of the record that an update creates. The end is merged with
  * the source's own record. The start is merged with the whole alert, so that it stays the same
  * while sources come and go. */
@@ -829,12 +846,13 @@ static struct alert_spec merged_spec(const struct alert_slot *s, const struct al
     if (LIKELY(own && s->sources->n == 1 && !spec->group))
         return merged;
 
-    const struct alert_spec whole = merge_range(s->value, s->ends_at, s->timeout, spec, now);
+    const struct alert *earliest = earliest_value(s, spec->group, now);
+    const struct alert_spec whole = merge_range(earliest, s->ends_at, s->timeout, spec, now);
     const bool was_held = spec->group && alert_slot_state(s, now) == ALERT_UNCONFIRMED;
     if (spec->pending ||
-        wire_time_cmp(was_held ? s->value->starts_at : whole.starts_at, merged.starts_at) < 0) {
-        merged.starts_at = s->value->starts_at;
-        merged.starts_offset_s = s->value->starts_offset_s;
+        wire_time_cmp(was_held ? earliest->starts_at : whole.starts_at, merged.starts_at) < 0) {
+        merged.starts_at = earliest->starts_at;
+        merged.starts_offset_s = earliest->starts_offset_s;
     }
     return merged;
 }

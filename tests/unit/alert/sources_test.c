@@ -314,6 +314,20 @@ static void start_time_stays_while_sources_change(void **state)
     alert_store_free(st);
 }
 
+static void rule_adopts_earlier_start_of_a_record_that_is_not_shown(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    struct alert_spec own = rule_spec(5, 100);
+    own.starts_at = at(2);
+    put(st, own);
+    peer_rule(st, 6, 4, 100);
+    own.updated_at = at(7);
+    put(st, own);
+    assert_int_equal(slot(st)->value->starts_at.s, at(0).s);
+    alert_store_free(st);
+}
+
 static void sender_is_not_the_source_that_a_full_set_drops(void **state)
 {
     (void)state;
@@ -431,6 +445,7 @@ int main(void)
         cmocka_unit_test(rule_resolution_stays_when_the_clock_is_set_back),
         cmocka_unit_test(pending_extends_but_never_starts_an_alert),
         cmocka_unit_test(start_time_stays_while_sources_change),
+        cmocka_unit_test(rule_adopts_earlier_start_of_a_record_that_is_not_shown),
         cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
         cmocka_unit_test(renewal_is_saved_after_a_third_of_the_lifetime),
         cmocka_unit_test(hash_ignores_renewals_but_not_state_or_content),
