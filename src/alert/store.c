@@ -961,7 +961,9 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
 
 bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s)
 {
-    return wire_time_to_ms(s->updated_at) < st->restored_at;
+    /* Only rule groups are certain to report again after a suspension. */
+    return wire_time_to_ms(s->updated_at) < st->restored_at ||
+           (s->held_until && wire_time_cmp(s->updated_at, st->resumed_at) < 0);
 }
 
 struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now)

@@ -166,7 +166,8 @@ void alert_store_clock_set_back(struct alert_store *st, struct wire_time now);
 #define ALERT_LONG_GAP_MS 30000
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
 
-/* Returns true if the alert has not been updated since this process started. */
+/* Returns true if the alert has not been updated since this process started or, for an alert of a
+ * rule group, since it resumed from a suspension. */
 bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s);
 
 /* Returns the time to persist in ALERT_RECORD_SAVED. This is `now`, or the previous process's time
