@@ -771,7 +771,7 @@ void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
 static bool is_backlog(const struct alert_store *st, struct wire_time now,
                        const struct alert_spec *spec)
 {
-    return spec->source &&
+    return spec->source && !spec->group &&
            llabs(wire_time_to_ms(now) - wire_time_to_ms(st->resumed_at)) < BACKLOG_MS;
 }
 
@@ -780,7 +780,7 @@ static bool is_backlog(const struct alert_store *st, struct wire_time now,
 static bool is_delayed(const struct alert_store *st, struct wire_time now,
                        const struct alert_spec *spec, const struct alert_source *own)
 {
-    if (!spec->source || !own)
+    if (!spec->source || spec->group || !own)
         return false;
     const struct alert_version *v = &own->version;
     if (is_backlog(st, now, spec) && wire_time_to_ms(spec->starts_at) <= v->episode &&
@@ -814,6 +814,23 @@ static struct alert_spec merge_range(const struct alert *value, struct wire_time
     return alert_spec_merge(&stored, fresh, now);
 }
 
+/* Returns the value with the earliest start among the one that is shown and those of the replicas on
+ * which the rule group fires. Each replica mostly shows its own, so that one is not enough. */
+static const struct alert *earliest_value(const struct alert_slot *s, uint64_t group,
+                                          struct wire_time now)
+{
+    const struct alert *earliest = s->value;
+    const bool may_be_overruled = s->sources->v[0].version.source == 0;
+    for (size_t i = 0; group && !may_be_overruled && i < s->sources->n; i++) {
+        const struct alert_source *r = &s->sources->v[i];
+        if (r->version.group == group && !r->version.resolved &&
+            wire_time_cmp(r->version.ends_at, now) > 0 &&
+            wire_time_cmp(r->value->starts_at, earliest->starts_at) < 0)
+            earliest = r->value;
+    }
+    return earliest;
+}
+
 /* Returns the content and the times of the record that an update creates. The end is merged with
  * the source's own record. The start is merged with the whole alert, so that it stays the same
  * while sources come and go. */
@@ -829,12 +846,13 @@ static struct alert_spec merged_spec(const struct alert_slot *s, const struct al
     if (LIKELY(own && s->sources->n == 1 && !spec->group))
         return merged;
 
-    const struct alert_spec whole = merge_range(s->value, s->ends_at, s->timeout, spec, now);
+    const struct alert *earliest = earliest_value(s, spec->group, now);
+    const struct alert_spec whole = merge_range(earliest, s->ends_at, s->timeout, spec, now);
     const bool was_held = spec->group && alert_slot_state(s, now) == ALERT_UNCONFIRMED;
     if (spec->pending ||
-        wire_time_cmp(was_held ? s->value->starts_at : whole.starts_at, merged.starts_at) < 0) {
-        merged.starts_at = s->value->starts_at;
-        merged.starts_offset_s = s->value->starts_offset_s;
+        wire_time_cmp(was_held ? earliest->starts_at : whole.starts_at, merged.starts_at) < 0) {
+        merged.starts_at = earliest->starts_at;
+        merged.starts_offset_s = earliest->starts_offset_s;
     }
     return merged;
 }
@@ -874,9 +892,9 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot)
 {
     ASSERT(!wire_time_is_zero(spec->ends_at));
-    ASSERT(!spec->source || !spec->group);
     const fingerprint fp = labels_fingerprint(spec->labels);
-    const uint64_t source = spec->group ? alert_store_local_source(st, spec->group) : spec->source;
+    const uint64_t source =
+        spec->group && !spec->source ? alert_store_local_source(st, spec->group) : spec->source;
     const bool resolves = wire_time_cmp(spec->ends_at, now) <= 0;
 
     struct alert_slot *s = alert_store_get(st, fp);
@@ -943,7 +961,9 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
 
 bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s)
 {
-    return wire_time_to_ms(s->updated_at) < st->restored_at;
+    /* Only rule groups are certain to report again after a suspension. */
+    return wire_time_to_ms(s->updated_at) < st->restored_at ||
+           (s->held_until && wire_time_cmp(s->updated_at, st->resumed_at) < 0);
 }
 
 struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now)
