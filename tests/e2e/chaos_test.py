@@ -687,7 +687,10 @@ def play(seconds, seed, faults, flags=()):
             for b in node.blocks()
             if not any(b in path for _, path, _ in fault.corrupted)
         }
-        last = max(a.end for a in load.alerts + fault.outages + fault.faults)
+        # A replica whose clock was ahead has samples from the future and rejects older ones. Its
+        # rules can therefore keep an alert firing until the clock has caught up.
+        ends = [a.end for a in load.alerts + fault.outages]
+        last = max(ends + [f.end + max(f.skew, 0) for f in fault.faults])
         time.sleep(max(0.0, last - time.time()) + 2 * fixture.peer_timeout + GROUP_INTERVAL + SOON)
         load.ending = True
         result = check_outcome(load, fault, fixture.sink.notified)
