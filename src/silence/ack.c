@@ -78,6 +78,22 @@ static bool parse_fingerprint(struct str alerts, size_t i, fingerprint *fp)
            num_parse_u64(str_sub(alerts, i * ITEM_BYTES, FINGERPRINT_TEXT), 16, fp);
 }
 
+bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now, int64_t max_age_ms,
+                         struct err *err)
+{
+    enum { SKEW_MS = 60000 }; /* The record may come from a replica whose clock is ahead. */
+    struct wire_time created_at, expires_at;
+    if (!rfc3339_parse(labels_get(spec->annotations, STR(ANNOTATION_CREATED)), &created_at, NULL) ||
+        !rfc3339_parse(labels_get(spec->annotations, STR(ANNOTATION_EXPIRES)), &expires_at, NULL))
+        return true;
+
+    if (wire_time_cmp(created_at, wire_time_add_ms(now, SKEW_MS)) > 0)
+        return err_set(err, ERR_INVALID, "annotation " ANNOTATION_CREATED " is in the future");
+    return wire_time_cmp(expires_at, wire_time_add_ms(created_at, max_age_ms)) <= 0 ||
+           err_set(err, ERR_INVALID,
+                   "annotation " ANNOTATION_EXPIRES " is later than --alerts.ack-max-age permits");
+}
+
 bool ack_decode(const struct silence *silence, struct ack *ack)
 {
     struct str alerts = labels_get(silence->annotations, STR(ANNOTATION_ALERTS));

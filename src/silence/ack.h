@@ -52,6 +52,11 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
  * false if it is an ordinary silence or if its annotations are malformed. */
 MUST_CHECK bool ack_decode(const struct silence *silence, struct ack *ack);
 
+/* Checks a silence that a client submits, such as an imported one. If it is an acknowledgement, it
+ * must not be created after now or expire more than max_age_ms later. Fails with ERR_INVALID. */
+MUST_CHECK bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now,
+                                    int64_t max_age_ms, struct err *err);
+
 /* Returns the fingerprint at position i, which must be less than ack->alerts_count. */
 fingerprint ack_fingerprint(const struct ack *ack, size_t i);
 

@@ -253,6 +253,13 @@ def test_unusual_request_headers_are_parsed_as_in_go():
             )
 
 
+def test_redirect_that_is_too_long_gets_a_response():
+    server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
+    assert send_request(server.port, "GET", "/a//" + "a" * 50_000, {})[0] == 307
+    for path in ("a" * 120_000, '"' * 60_000):
+        assert send_request(server.port, "GET", "/a//" + path, {})[0] == 414
+
+
 def test_long_http_headers_get_a_response_on_a_reused_connection():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     bystanders = [

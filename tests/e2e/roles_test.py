@@ -571,6 +571,41 @@ def test_identity_is_the_author_and_every_action_is_audited():
     assert "token-of" not in service.output() and "hunter2" not in service.output()
 
 
+def test_padding_does_not_hide_matchers_from_the_audit_log():
+    service = Service(with_tokens())
+    body = silence({"a": "\x01" * 3000 + "ü" * 2000, "z": "last"}, comment="\x01" * 5000)
+    assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == 200
+    assert service.status("POST", "/-/reload", bearer("read")) == 403
+
+    wait_for("the last record", lambda: service.records(1)[-1].get("status") == 403, DEADLINE)
+    first, *rest, _ = service.records(3)
+    assert first["truncated"] == "matchers,comment"
+    for field, end in (("matchers", "ü" * 2000 + '",z="last"}'), ("comment", "\x01" * 5000)):
+        parts = [r["text"] for r in rest if (r["field"], r["record"]) == (field, first["record"])]
+        assert (first[field] + "".join(parts)).endswith(end)
+
+
+def test_silence_cannot_pose_as_an_unlimited_acknowledgement():
+    service = Service(with_tokens())
+    for created, expires, status in ((-10, 60, 200), (3600, 3700, 400), (0, 1e8, 400)):
+        times = {"ack_created_at": created, "ack_expires_at": expires}
+        annotations = {name: rfc3339(time.time() + offset) for name, offset in times.items()}
+        body = {**silence({"a": "b"}), "annotations": {"ack_alerts": "0" * 16, **annotations}}
+        assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == status
+
+
+def test_settings_without_effect_cause_a_warning():
+    for text, warning in (
+        ("audit_log: true\n---\naccess_control: {}\n", "Only the first YAML document"),
+        ("tls_server_config: {min_version: TLS13}\n", "plain HTTP"),
+    ):
+        code, out, err = run(
+            [TOCSINCTL, "check", "web-config", replace_file(scratch() + "/w", text)]
+        )
+        assert code == 0 and warning in out + err
+        assert warning in Service(text).output()
+
+
 def test_silence_policy_applies_to_new_and_changed_silences():
     policy = {"max_duration": "1d", "required_matchers": ["alertname"]}
     service = Service(with_tokens(silence_policy=policy))

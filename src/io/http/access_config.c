@@ -358,7 +358,8 @@ static bool is_origin(struct str text)
     for (size_t i = 0; i < host.n; i++)
         if (!ascii_is_alnum(host.p[i]) && str_find_byte(STR("-._:[]"), host.p[i]) == STR_NPOS)
             return false;
-    return separator > 0 && host.n > 0;
+    const char *default_port = str_starts(text, STR("https:")) ? ":443" : ":80";
+    return separator > 0 && host.n > 0 && !str_ends(host, str_c(default_port));
 }
 
 /* Returns the line of a top-level value. */
@@ -387,7 +388,7 @@ bool access_config_check(struct web_config *config, const struct yaml_node *root
         if (!is_origin(policy->allowed_origins.v[i]))
             return err_set(err, ERR_INVALID,
                            "line %u: allowed_origins: %s must be * or have the form "
-                           "scheme://host[:port], without a path",
+                           "scheme://host[:port], without a path or the default port",
                            line_of(root, STR("allowed_origins")),
                            bind_quote(policy->allowed_origins.v[i]).text);
 

@@ -322,6 +322,10 @@ static bool parse_file(struct arena *a, struct str text, struct notices *notices
                        WEB_CONFIG_BYTES_MAX);
     if (!yaml_parse(doc, text, err))
         return false;
+    if (doc->has_more_documents)
+        notice_add(notices, NOTICE_WARNING, 1, NULL, 0,
+                   "Only the first YAML document is used. All settings after the separator --- are "
+                   "ignored");
     *root = doc->root;
     return bind_document(&b, type, doc->root, out, err);
 }
@@ -361,6 +365,19 @@ static void copy_server_tls(struct arena *a, struct web_tls_config *c)
     copy_list(a, &c->curve_preferences);
 }
 
+/* Upstream accepts these files too, so they are not errors. */
+static void warn_about_unused_tls(const struct web_config *c, const struct yaml_node *root,
+                                  struct notices *notices)
+{
+    const struct yaml_node *tls = yaml_get(root, STR("tls_server_config"));
+    if (tls && tls->kind == YAML_MAPPING && tls->n > 0 && !c->tls_enabled)
+        notice_add(notices, NOTICE_WARNING, tls->line, NULL, 0,
+                   "tls_server_config has no certificate, so the server uses plain HTTP");
+    else if (tls && c->tls.client_allowed_sans.n > 0 && c->tls.client_auth_type.n == 0)
+        notice_add(notices, NOTICE_WARNING, tls->line, NULL, 0,
+                   "client_allowed_sans has no effect without client_auth_type");
+}
+
 bool web_config_parse(struct arena *a, struct str text, struct str base, struct notices *notices,
                       struct web_config *out, struct err *err)
 {
@@ -375,6 +392,7 @@ bool web_config_parse(struct arena *a, struct str text, struct str base, struct 
          access_config_check(out, root, notices, err);
 
     if (ok) {
+        warn_about_unused_tls(out, root, notices);
         copy_server_tls(a, &out->tls);
         copy_map(a, &out->http.headers);
         copy_map(a, &out->users);

@@ -560,6 +560,20 @@ static enum MHD_Result queue(struct MHD_Connection *mhd, struct conn *c, int sta
     return ok;
 }
 
+/* A redirect repeats the URL, possibly escaped. The library closes the connection if the response
+ * headers do not fit into its buffer beside the request, which leaves half of the limit for them. */
+static void replace_oversized_redirect(struct exchange *x)
+{
+    struct http_response *res = &x->pub.response;
+    const struct str location = http_header_get(res->headers, res->headers_count, STR("Location"));
+    if (location.n <= x->server->config.limits.header_bytes_max / 2)
+        return;
+    res->headers_count = 0;
+    buf_reset(&res->body);
+    http_response_text(res, 414, STR("text/plain; charset=utf-8"),
+                       STR("The URL is too long for a redirect.\n"));
+}
+
 static enum MHD_Result send_response(struct exchange *x)
 {
     struct http_response *res = &x->pub.response;
@@ -567,6 +581,7 @@ static enum MHD_Result send_response(struct exchange *x)
     x->stage = STAGE_RESPONDED;
     if (x->reject && x->server->config.rejected)
         x->server->config.rejected(x->server->config.arg, &x->pub);
+    replace_oversized_redirect(x);
     if (x->add_headers)
         basic_auth_add_headers(x->auth, res);
 

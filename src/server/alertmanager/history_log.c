@@ -309,7 +309,8 @@ static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack,
                     enum history_kind kind)
 {
     struct buf text = { 0 }, list = { 0 };
-    buf_printf(&text, "by %.*s", STR_ARG(ack->silence->created_by));
+    buf_printf(&text, kind == HISTORY_SILENCED ? "by %.*s" : "(created by %.*s)",
+               STR_ARG(ack->silence->created_by));
     if (ack->silence->comment.n)
         buf_printf(&text, ": %.*s", STR_ARG(ack->silence->comment));
     if (kind == HISTORY_SILENCED) {
@@ -344,8 +345,13 @@ void history_log_silence(struct history_log *l, wall_ms now, const struct silenc
         return;
     }
 
-    buf_printf(&text, "%sby %.*s: %.*s", c->kind == SILENCE_UPDATED ? "changed " : "",
-               STR_ARG(s->created_by), STR_ARG(s->comment));
+    /* A silence does not record who expired it. Only the audit log does. */
+    const char *verb = c->kind == SILENCE_UPDATED ? "changed " : "";
+    if (c->kind == SILENCE_EXPIRED_NOW)
+        buf_printf(&text, "(created by %.*s)", STR_ARG(s->created_by));
+    else
+        buf_printf(&text, "%sby %.*s", verb, STR_ARG(s->created_by));
+    buf_printf(&text, ": %.*s", STR_ARG(s->comment));
     for (size_t i = 0; s->sets_count && i < s->sets[0].n; i++) {
         const struct matcher *m = &s->sets[0].v[i];
         struct str op = match_op_text(m->op);

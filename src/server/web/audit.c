@@ -1,6 +1,7 @@
 /* Formats audit records. The logger escapes all values, so a client cannot forge a record or a field.
- * It also omits fields that do not fit into a line. The fields that identify the client therefore
- * come first, and the values that the client controls come last. */
+ * It also omits fields that do not fit into a line. A value that the client controls is therefore
+ * cut to a length at which all fields fit even when escaped. If the action succeeded, the rest of
+ * the value follows in further records, so that a client cannot hide what it did behind padding. */
 #include "server/web/audit.h"
 
 #include "base/log.h"
@@ -11,7 +12,9 @@ METRIC_GLOBAL(COUNTER, written, "tocsin_audit_records_total", "Audit records tha
 METRIC_GLOBAL(COUNTER, suppressed, "tocsin_audit_records_suppressed_total",
               "Audit records of unauthenticated requests that exceeded the rate limit.");
 
-enum { TEXT_BYTES_MAX = 512, FIELDS_MAX = 16 + API_AUDIT_DETAILS_MAX };
+enum { PART_BYTES = 384, CONTINUATION_BYTES = 2048, FIELDS_MAX = 16 + API_AUDIT_DETAILS_MAX };
+
+static _Atomic int64_t last_record_number;
 
 bool audit_is_required(const struct access *access, enum access_role role)
 {
@@ -36,13 +39,13 @@ static struct str outcome_of(int status)
     return status < 500 ? STR("rejected") : STR("failed");
 }
 
-/* Returns the start of an error response, or an empty string if it is compressed. */
+/* Returns the text of an error response, or an empty string if it is compressed. */
 static struct str reason_of(const struct http_response *res)
 {
     if (res->status < 400 ||
         http_header_get(res->headers, res->headers_count, STR("Content-Encoding")).n)
         return STR_EMPTY;
-    return str_trim(str_sub(buf_view(&res->body), 0, TEXT_BYTES_MAX));
+    return str_trim(buf_view(&res->body));
 }
 
 /* Returns the series selectors of the request, separated by spaces. */
@@ -58,11 +61,62 @@ static struct str selectors_of(const struct api_call *call)
     return arena_str_take(call->req->arena, &text);
 }
 
-static void add_if_set(struct log_field *fields, size_t *count, const char *key, struct str value)
+/* The fields of one record, and the parts of their values that did not fit. */
+struct record {
+    struct log_field fields[FIELDS_MAX];
+    size_t count;
+    struct api_audit_detail rests[FIELDS_MAX];
+    size_t rests_count;
+};
+
+/* Removes up to max_bytes from the start of *text and returns them, without splitting a character. */
+static struct str take_part(struct str *text, size_t max_bytes)
 {
-    ASSERT(*count < FIELDS_MAX);
+    size_t n = text->n < max_bytes ? text->n : max_bytes;
+    while (n < text->n && n > max_bytes - 3 && ((uint8_t)text->p[n] & 0xC0) == 0x80)
+        n--;
+    const struct str part = str_sub(*text, 0, n);
+    *text = str_from(*text, n);
+    return part;
+}
+
+static void add_if_set(struct record *r, const char *key, struct str value)
+{
+    ASSERT(r->count < FIELDS_MAX);
     if (value.n)
-        fields[(*count)++] = LOG_STR(key, value);
+        r->fields[r->count++] = LOG_STR(key, take_part(&value, PART_BYTES));
+    if (value.n)
+        r->rests[r->rests_count++] = (struct api_audit_detail){ key, value };
+}
+
+static void write_rest(int64_t number, struct api_audit_detail rest)
+{
+    while (rest.value.n) {
+        const struct log_field fields[] = {
+            LOG_STR("component", STR("audit")),
+            LOG_INT("record", number),
+            LOG_STR("field", str_c(rest.key)),
+            LOG_STR("text", take_part(&rest.value, CONTINUATION_BYTES)),
+        };
+        log_write(LOG_INFO, __FILE__, __LINE__, "Audit record continued", fields,
+                  ARRAY_LEN(fields));
+    }
+}
+
+static void write_record(struct record *r, struct arena *arena, bool succeeded)
+{
+    const int64_t number = r->rests_count ? atomic_fetch_add(&last_record_number, 1) + 1 : 0;
+    if (r->rests_count) {
+        struct buf keys = { 0 };
+        for (size_t i = 0; i < r->rests_count; i++)
+            buf_printf(&keys, "%s%s", i ? "," : "", r->rests[i].key);
+        r->fields[r->count++] = LOG_STR("truncated", arena_str_take(arena, &keys));
+        r->fields[r->count++] = LOG_INT("record", number);
+    }
+
+    log_write(LOG_INFO, __FILE__, __LINE__, "Audit record", r->fields, r->count);
+    for (size_t i = 0; succeeded && i < r->rests_count; i++)
+        write_rest(number, r->rests[i]);
 }
 
 void audit_write(struct audit_log *log, const struct api_call *call, struct str route)
@@ -75,31 +129,33 @@ void audit_write(struct audit_log *log, const struct api_call *call, struct str 
         return;
     }
 
-    struct log_field fields[FIELDS_MAX] = {
-        LOG_STR("component", STR("audit")),
-        LOG_STR("outcome", outcome_of(call->res->status)),
-        LOG_INT("status", call->res->status),
-        LOG_STR("user", call->user.n ? call->user : identity->name),
-        LOG_STR("auth", access_method_name(identity->method)),
-        LOG_STR("client", call->req->peer),
-        LOG_STR("method", call->req->method),
-        LOG_STR("route", route),
-        LOG_STR("path", str_sub(call->req->path, 0, TEXT_BYTES_MAX)),
+    struct record r = {
+        .fields = {
+            LOG_STR("component", STR("audit")),
+            LOG_STR("outcome", outcome_of(call->res->status)),
+            LOG_INT("status", call->res->status),
+            LOG_STR("user", call->user.n ? call->user : identity->name),
+            LOG_STR("auth", access_method_name(identity->method)),
+            LOG_STR("client", call->req->peer),
+            LOG_STR("method", call->req->method),
+            LOG_STR("route", route),
+        },
+        .count = 8,
     };
-    size_t count = 9;
-    add_if_set(fields, &count, "reason", reason_of(call->res));
+    add_if_set(&r, "path", call->req->path);
+    add_if_set(&r, "reason", reason_of(call->res));
 
-    /* The latest detail is the result, such as the ID of a new silence, which must not be omitted. */
+    /* The latest detail is the result, such as the ID of a new silence. */
     for (size_t i = call->audit_details_count; i-- > 0;)
-        add_if_set(fields, &count, call->audit_details[i].key, call->audit_details[i].value);
+        add_if_set(&r, call->audit_details[i].key, call->audit_details[i].value);
 
     /* These are the parameters of delete_series, whose handler may run in another process. */
-    add_if_set(fields, &count, "start",
-               str_sub(http_param_get(&call->params, STR("start")), 0, TEXT_BYTES_MAX));
-    add_if_set(fields, &count, "end",
-               str_sub(http_param_get(&call->params, STR("end")), 0, TEXT_BYTES_MAX));
-    add_if_set(fields, &count, "selectors", selectors_of(call));
+    if (str_ends(route, STR("/delete_series"))) {
+        add_if_set(&r, "start", http_param_get(&call->params, STR("start")));
+        add_if_set(&r, "end", http_param_get(&call->params, STR("end")));
+        add_if_set(&r, "selectors", selectors_of(call));
+    }
 
-    log_write(LOG_INFO, __FILE__, __LINE__, "Audit record", fields, count);
+    write_record(&r, call->req->arena, call->res->status < 300);
     counter_add_shared(&written, 1);
 }

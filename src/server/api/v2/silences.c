@@ -7,6 +7,7 @@
 #include "model/matcher_json.h"
 #include "server/api/silence_decode.h"
 #include "server/api/silence_policy.h"
+#include "silence/ack.h"
 
 #define CHUNK_BYTES (48 * 1024)
 
@@ -216,6 +217,7 @@ void api_post_silences(struct api_call *c)
     if (c->audited_route.n)
         audit_silence(c, spec);
     if (!silence_check_times(spec, c->now, &err) ||
+        !ack_check_submitted(spec, c->now, c->api->ack_max_age_ms, &err) ||
         (policy && !silence_policy_check(&policy->silences, spec, c->now, &err))) {
         api_respond_string(c, 400, err_text(&err));
         return;

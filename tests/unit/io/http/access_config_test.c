@@ -39,6 +39,7 @@ static void mistake_is_rejected_with_its_line_and_field(void **state)
           "g]}}",
           "groups_header must be" },
         { "allowed_origins: ['https://a/']", "line 1: allowed_origins: \"https://a/\" must be" },
+        { "allowed_origins: ['https://a:443']", "the default port" },
         { "allowed_origins: ['null']", "allowed_origins" },
         { "allowed_origins: ['https://*.example.com']", "allowed_origins" },
         { "silence_policy: {required_matchers: [team=db]}", "\"team=db\" must be a label name" },
