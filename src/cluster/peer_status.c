@@ -5,7 +5,7 @@
  * 2. Length-prefixed strings: name, address, version and the current problem.
  * 3. A byte that is written as 0 and ignored.
  * 4. The phase as a length-prefixed string.
- * 5. The replica ID as a varint.
+ * 5. Varints: the replica ID, the hash and the number of rules, and reload_failed.
  *
  * Parts 3 to 5 are optional, and anything after them is ignored. */
 #include "cluster/peer_status.h"
@@ -60,11 +60,24 @@ void peer_status_encode(struct buf *out, const struct replica_status *n, wall_ms
     buf_byte(out, 0);
     encode_text(out, n->phase);
     uvarint_write(out, n->replica_id);
+    uvarint_write(out, n->rules.hash);
+    uvarint_write(out, n->rules.count);
+    uvarint_write(out, n->reload_failed);
 }
 
 static bool decode_text(struct str *s, struct str *text)
 {
     return uvarint_take_str(s, text) && text->n <= TEXT_MAX;
+}
+
+/* Decodes the varints after the phase. A field that is missing stays 0. */
+static void decode_optional_numbers(struct str s, struct replica_status *n)
+{
+    uint64_t reload_failed = 0, value;
+    uint64_t *const fields[] = { &n->replica_id, &n->rules.hash, &n->rules.count, &reload_failed };
+    for (size_t i = 0; i < ARRAY_LEN(fields) && uvarint_take(&s, &value); i++)
+        *fields[i] = value;
+    n->reload_failed = reload_failed != 0;
 }
 
 static bool decode_status(struct str s, struct replica_status *n, wall_ms *clock, bool *leaving)
@@ -88,10 +101,10 @@ static bool decode_status(struct str s, struct replica_status *n, wall_ms *clock
               decode_text(&s, &n->version) && decode_text(&s, &n->problem) && n->name.n;
 
     s = str_from(s, s.n ? 1 : 0);
-    if (!decode_text(&s, &n->phase))
+    if (decode_text(&s, &n->phase))
+        decode_optional_numbers(s, n);
+    else
         n->phase = STR_EMPTY;
-    else if (!uvarint_take(&s, &n->replica_id))
-        n->replica_id = 0;
     return ok;
 }
 

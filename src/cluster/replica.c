@@ -305,6 +305,14 @@ static void on_event(struct replica *r, const struct replica_event *ev)
         replica_status_changed(r);
         dispatch(r, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = ev->config });
         break;
+    case REPLICA_RELOADED:
+        r->reload_failed = ev->reload_failed;
+        replica_status_changed(r);
+        break;
+    case REPLICA_RULES:
+        r->rules = ev->rules;
+        replica_status_changed(r);
+        break;
     case REPLICA_REQUEST:
         alert_engine_submit(r->engine, r->now, ev->request);
         break;

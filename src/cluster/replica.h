@@ -115,6 +115,8 @@ enum replica_event_kind {
     /* Activates `config`, which must stay valid until the replica is freed or dispatch_loaded() is
      * true for a later one. */
     REPLICA_CONFIG,
+    REPLICA_RELOADED,   /* A reload has ended. Peers are sent `reload_failed`. */
+    REPLICA_RULES,      /* The loaded rules have changed. Peers are sent `rules`. */
     REPLICA_REQUEST,    /* The write `request`. ENGINE_EFFECT_RESPONSE returns it. */
     REPLICA_RESULT,     /* The `result` of a notification attempt. */
     REPLICA_DISK_DONE,  /* engine_job_step() has finished `job`. */
@@ -122,6 +124,12 @@ enum replica_event_kind {
     REPLICA_QUIESCE,    /* Announces the departure and stops flushing. Attempts may still finish. */
     REPLICA_STOP,       /* Rejects further requests and writes the final snapshot. */
     REPLICA_CLOSE,      /* Completes the pending requests. Must be the last event. */
+};
+
+/* Summarizes the recording and alerting rules that a replica has loaded. Both fields are 0 if it has
+ * no Prometheus component or has not loaded its rules yet. */
+struct replica_rules {
+    uint64_t hash, count;
 };
 
 /* An input to replica_step(). The kind determines which field is used. Unless noted above, the data
@@ -133,6 +141,8 @@ struct replica_event {
     struct engine_request *request;
     const struct notify_result *result;
     struct engine_job *job;
+    bool reload_failed;
+    struct replica_rules rules;
 };
 
 /* ---- Effects ---- */
@@ -234,6 +244,9 @@ struct replica_status {
     uint64_t config;   /* A hash of its configuration. */
     uint64_t silences; /* A hash of its unexpired silences. */
     uint64_t silences_count, alerts_count;
+    struct replica_rules rules;
+    bool reload_failed; /* It rejected the configuration at its last reload. */
+
     int64_t clock_ms;    /* How far its clock is ahead of the local clock. */
     struct str problem;  /* The reason why it would reject a new silence, or empty. */
     struct str phase;    /* See replica_phase_name(). It is empty if the peer does not report it. */

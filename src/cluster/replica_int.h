@@ -103,6 +103,8 @@ struct replica {
     /* Owned by replica_status.c. */
     struct peer_status_table *peer_status;
     uint64_t config_hash;
+    struct replica_rules rules;
+    bool reload_failed;
     mono_ms status_at; /* The next regular broadcast, or MONO_NEVER while there are none. */
     mono_ms early_status_at;
     unsigned skewed_rounds; /* The number of consecutive regular rounds that found clock skew. */

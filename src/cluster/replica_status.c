@@ -33,6 +33,8 @@ static struct replica_status local_status(struct replica *r, struct wire_time no
         .tocsin = true,
         .version = r->o.version,
         .config = r->config_hash,
+        .rules = r->rules,
+        .reload_failed = r->reload_failed,
         .alerts_count = alert_store_count(alert_engine_alerts(r->engine)),
         .problem = alert_engine_disk_error(r->engine),
         .phase = replica_phase_name(r->startup.phase),

@@ -403,6 +403,17 @@ void alert_thread_configure(struct alert_thread *t, const struct dispatch_config
     (void)post(t, m);
 }
 
+void alert_thread_report_reload(struct alert_thread *t, bool failed)
+{
+    (void)post_event(t,
+                     (struct replica_event){ .kind = REPLICA_RELOADED, .reload_failed = failed });
+}
+
+void alert_thread_report_rules(struct alert_thread *t, struct replica_rules rules)
+{
+    (void)post_event(t, (struct replica_event){ .kind = REPLICA_RULES, .rules = rules });
+}
+
 bool alert_thread_is_ready(struct alert_thread *t)
 {
     return post_event(t, (struct replica_event){ .kind = REPLICA_PROBE_DISK });

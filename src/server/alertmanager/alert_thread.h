@@ -35,6 +35,10 @@ MUST_CHECK struct alert_thread *alert_thread_start(const struct process *p,
 void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config,
                             void (*applied)(void *arg), void *arg);
 
+/* Report the result of a reload and the loaded rules, which the cluster status includes. */
+void alert_thread_report_reload(struct alert_thread *t, bool failed);
+void alert_thread_report_rules(struct alert_thread *t, struct replica_rules rules);
+
 /* Submits an API request. Its done callback reports the result, which is ERR_UNAVAILABLE if the
  * inbox is full or closed. */
 void alert_thread_submit(struct alert_thread *t, struct api_op *q);

@@ -191,6 +191,9 @@ static void get_nodes(struct alert_thread *t, struct engine_time now, struct api
                                       .silences = v[i].silences,
                                       .silences_count = v[i].silences_count,
                                       .alerts_count = v[i].alerts_count,
+                                      .rules = v[i].rules.hash,
+                                      .rules_count = v[i].rules.count,
+                                      .reload_failed = v[i].reload_failed,
                                       .clock_ms = v[i].clock_ms,
                                       .problem = v[i].problem,
                                       .phase = v[i].phase };

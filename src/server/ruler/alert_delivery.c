@@ -8,6 +8,7 @@
  * rules resend its alerts later. */
 #include "server/ruler/alert_delivery.h"
 
+#include "base/crypto/hash.h"
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -224,6 +225,55 @@ void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list 
         ids[i] = group_id(rule_group_file(groups->v[i]), rule_group_name(groups->v[i]));
     link->set_groups(link->arg, ids, groups->n);
     mem_free(ids);
+}
+
+/* Collects the definition of one rule group as text, and counts the rules of all groups. */
+struct rules_digest {
+    struct buf text;
+    uint64_t count;
+};
+
+static void digest_group(void *arg, const struct rule_group_view *g)
+{
+    struct rules_digest *digest = arg;
+    buf_reset(&digest->text);
+    buf_str(&digest->text, g->name);
+    buf_le64(&digest->text, (uint64_t)g->interval_ms);
+    buf_le64(&digest->text, g->limit);
+}
+
+static void digest_rule(void *arg, const struct rule_view *r)
+{
+    struct rules_digest *digest = arg;
+    const uint64_t fields[] = { r->is_alert,
+                                hash_xxh64(r->name),
+                                hash_xxh64(r->query),
+                                labels_fingerprint(r->labels),
+                                labels_fingerprint(r->annotations),
+                                (uint64_t)r->for_ms,
+                                (uint64_t)r->keep_firing_ms };
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++)
+        buf_le64(&digest->text, fields[i]);
+    digest->count++;
+}
+
+void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_list *groups)
+{
+    const struct alerting_link *link = d->process->alerting;
+    if (!link)
+        return;
+
+    struct rules_digest digest = { 0 };
+    const struct rule_reader reader = { .arg = &digest,
+                                        .group = digest_group,
+                                        .rule = digest_rule };
+    uint64_t sum = 0;
+    for (size_t i = 0; i < groups->n; i++) {
+        rule_group_read(groups->v[i], &reader);
+        sum += hash_xxh64(buf_view(&digest.text));
+    }
+    link->set_rules(link->arg, sum | 1, digest.count);
+    buf_deinit(&digest.text);
 }
 
 /* ---- discovered Alertmanagers ---- */

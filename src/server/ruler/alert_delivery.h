@@ -47,6 +47,11 @@ void alert_evaluation_end(struct alert_evaluation *e, bool complete);
  * alerts of removed groups. May be called on any thread. */
 void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups);
 
+/* Reports a hash of the loaded rules and their number to the Alertmanager component, if there is one,
+ * so that replicas can be compared. The hash does not depend on the names or the order of the rule
+ * files. It may be called on any thread. */
+void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_list *groups);
+
 /* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
  * thread. */
 void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out);

@@ -392,6 +392,8 @@ static void apply_groups(struct rules_thread *r)
     rule_list_release(old);
     config_release(before);
 
+    if (r->o.delivery)
+        alert_delivery_report_rules(r->o.delivery, r->list);
     if (r->o.delivery && !r->has_skipped_files)
         alert_delivery_set_groups(r->o.delivery, r->list);
 }

@@ -259,6 +259,14 @@ static void set_groups(void *arg, const uint64_t *groups, size_t n)
     send_message(arg, MESSAGE_GROUPS, &message);
 }
 
+static void set_rules(void *arg, uint64_t hash, uint64_t count)
+{
+    struct buf message = { 0 };
+    pb_write_u64(&message, 1, hash);
+    pb_write_u64(&message, 2, count);
+    send_message(arg, MESSAGE_RULES, &message);
+}
+
 static void broadcast(void *arg, struct str key, struct str bytes)
 {
     struct buf message = { 0 };
@@ -452,6 +460,7 @@ bool parent_link_start(struct runtime *runtime, struct process *process, int cha
                                            .publish = publish,
                                            .evaluated = end_evaluation,
                                            .set_groups = set_groups,
+                                           .set_rules = set_rules,
                                            .broadcast = broadcast,
                                            .replicas = list_replicas,
                                            .set_conditions = set_conditions };

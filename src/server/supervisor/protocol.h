@@ -51,6 +51,7 @@ enum message_type {
     MESSAGE_FAILURE_NOTED, /* empty */
     MESSAGE_ALERTS,        /* See protocol_alerts_begin(). */
     MESSAGE_GROUPS,        /* The ID of each configured rule group, as 8 little-endian bytes. */
+    MESSAGE_RULES,         /* 1 hash, 2 count: see alerting_link.set_rules */
     MESSAGE_STATUS,        /* See protocol_conditions_write(). */
     MESSAGE_DRAINED,       /* empty: the child has sent its last alerts */
 

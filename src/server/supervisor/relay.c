@@ -137,6 +137,13 @@ void relay_groups(struct supervisor *s)
     submit_publication(s, r, s->groups.n);
 }
 
+void relay_rules(struct supervisor *s, struct str message)
+{
+    struct pb_field f[3];
+    if (!s->detached && pb_last_fields(message, f, ARRAY_LEN(f)))
+        alertmanager_report_rules(s->o.alerts, pb_u64(&f[1]), pb_u64(&f[2]));
+}
+
 /* ---- gossip ---- */
 
 struct gossip_message {

@@ -338,6 +338,8 @@ static void receive(void *arg, enum message_type type, struct str payload)
         buf_str(&s->groups, payload);
         c->has_groups = true;
         relay_groups(s);
+    } else if (type == MESSAGE_RULES) {
+        relay_rules(s, payload);
     } else if (type == MESSAGE_STATUS) {
         mutex_lock(&s->status_lock);
         buf_deinit(&s->conditions);

@@ -153,6 +153,9 @@ void relay_alerts(struct supervisor *s, struct str message);
 
 /* Passes the configured rule groups on, if the child has reported them. */
 void relay_groups(struct supervisor *s);
+
+/* Passes a MESSAGE_RULES to the alert thread. */
+void relay_rules(struct supervisor *s, struct str message);
 void relay_gossip_from_child(struct supervisor *s, struct str message);
 
 /* Sends the list of replicas to the child. */

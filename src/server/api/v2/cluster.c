@@ -1,14 +1,29 @@
-/* GET /api/v2/tocsin/cluster returns the status and the problems of each replica. Configurations
- * and silences are compared with the majority, so every replica reports the same outlier. */
+/* GET /api/v2/tocsin/cluster returns the status and the problems of each replica. Configurations,
+ * rules and silences are compared with the majority, so every replica reports the same outlier. */
 #include "base/json/writer.h"
 #include "server/api/api.h"
 
 #define CLOCK_OFFSET_MAX_MS 2000  /* A smaller offset may be network latency. */
 #define STATUS_STALE_MS     45000 /* Three status message intervals. */
 
-/* Returns the most common value among the live replicas that send their status. On a tie, this
- * replica's value wins. */
-static uint64_t majority_value(const struct api_op *q, uint64_t (*of)(const struct api_node *n))
+/* The hashes that most replicas report. */
+struct majority {
+    uint64_t config, rules, silences;
+};
+
+static bool is_reporting(const struct api_node *n)
+{
+    return n->tocsin && n->up;
+}
+
+static bool is_reporting_rules(const struct api_node *n)
+{
+    return is_reporting(n) && n->rules;
+}
+
+/* Returns the most common value among the replicas that vote. On a tie, this replica's value wins. */
+static uint64_t majority_value(const struct api_op *q, bool (*votes)(const struct api_node *n),
+                               uint64_t (*of)(const struct api_node *n))
 {
     uint64_t best = 0;
     size_t most = 0;
@@ -16,13 +31,18 @@ static uint64_t majority_value(const struct api_op *q, uint64_t (*of)(const stru
         const struct api_node *n = &q->nodes[i];
         size_t same = 0;
         for (size_t k = 0; k < q->nodes_count; k++)
-            same += q->nodes[k].tocsin && q->nodes[k].up && of(&q->nodes[k]) == of(n);
-        if (n->tocsin && n->up && (same > most || (same == most && n->self))) {
+            same += votes(&q->nodes[k]) && of(&q->nodes[k]) == of(n);
+        if (votes(n) && (same > most || (same == most && n->self))) {
             most = same;
             best = of(n);
         }
     }
     return best;
+}
+
+static uint64_t rules_of(const struct api_node *n)
+{
+    return n->rules;
 }
 
 static uint64_t config_of(const struct api_node *n)
@@ -83,19 +103,23 @@ static struct str sharing_problem(const struct api_op *q, const struct api_node 
 
 /* Writes the problems of a replica. Returns true if there is at least one. */
 static bool write_problems(struct json_writer *w, const struct api_op *q, const struct api_node *n,
-                           uint64_t config, uint64_t silences)
+                           const struct majority *majority)
 {
     struct arena *a = q->arena;
     const struct api_peer *peer = find_peer(q, n);
-    bool has_status = n->up && n->tocsin, any = false;
+    bool has_status = is_reporting(n), any = false;
     const struct str problems[] = {
         n->up ? STR_EMPTY : STR("is unreachable"),
         has_status && n->last_seen_age_ms > STATUS_STALE_MS
             ? arena_printf(a, "has not sent its status for %lld s",
                            (long long)(n->last_seen_age_ms / 1000))
             : STR_EMPTY,
-        has_status && n->config != config ? STR("has a different configuration") : STR_EMPTY,
-        has_status && n->silences != silences ? STR("has different silences") : STR_EMPTY,
+        has_status && n->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
+        has_status && n->config != majority->config ? STR("has a different configuration")
+                                                    : STR_EMPTY,
+        is_reporting_rules(n) && n->rules != majority->rules ? STR("has different rules")
+                                                             : STR_EMPTY,
+        has_status && n->silences != majority->silences ? STR("has different silences") : STR_EMPTY,
         has_status ? sharing_problem(q, n) : STR_EMPTY,
         peer && peer->tcp_fallback ? STR("does not respond to UDP, so messages are sent over TCP")
                                    : STR_EMPTY,
@@ -119,7 +143,7 @@ static bool write_problems(struct json_writer *w, const struct api_op *q, const 
 }
 
 static bool write_node(struct json_writer *w, const struct api_op *q, const struct api_node *n,
-                       uint64_t config, uint64_t silences)
+                       const struct majority *majority)
 {
     const struct api_peer *peer = find_peer(q, n);
     jw_object(w);
@@ -146,13 +170,17 @@ static bool write_node(struct json_writer *w, const struct api_op *q, const stru
             jw_kv(w, STR("phase"), n->phase);
         jw_kv(w, STR("configuration"),
               arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
+        if (n->reload_failed)
+            jw_kv_bool(w, STR("reloadFailed"), true);
+        if (n->rules)
+            jw_kv_u64(w, STR("rules"), n->rules_count);
         jw_kv_u64(w, STR("silences"), n->silences_count);
         jw_kv_u64(w, STR("alerts"), n->alerts_count);
         jw_kv_f64(w, STR("clockOffsetSeconds"), (double)n->clock_ms / 1000);
         jw_kv_f64(w, STR("lastSeenAgeSeconds"), (double)n->last_seen_age_ms / 1000);
     }
 
-    bool any = write_problems(w, q, n, config, silences);
+    bool any = write_problems(w, q, n, majority);
     jw_object_end(w);
     return any;
 }
@@ -165,13 +193,15 @@ static void on_nodes(struct api_op *q)
     if (!api_op_ok(q, 503, NULL))
         return;
 
-    uint64_t config = majority_value(q, config_of), silences = majority_value(q, silences_of);
+    const struct majority majority = { .config = majority_value(q, is_reporting, config_of),
+                                       .rules = majority_value(q, is_reporting_rules, rules_of),
+                                       .silences = majority_value(q, is_reporting, silences_of) };
     api_body_begin(c, &w);
     jw_object(&w);
     jw_kv(&w, STR("status"), q->cluster.status);
     jw_key_array(&w, STR("replicas"));
     for (size_t i = 0; i < q->nodes_count; i++)
-        consistent &= !write_node(&w, q, &q->nodes[i], config, silences);
+        consistent &= !write_node(&w, q, &q->nodes[i], &majority);
     jw_array_end(&w);
     jw_kv_bool(&w, STR("consistent"), consistent);
     jw_object_end(&w);

@@ -306,7 +306,8 @@ static void logged(void)
                                   !scenario_has("without") };
 }
 
-/* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=] [--problem=] */
+/* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=] [--problem=]
+ * [--rules=HASH] [--reload-failed] */
 static void node(void)
 {
     w.nodes = mem_realloc(w.nodes, (w.nodes_count + 1) * sizeof *w.nodes);
@@ -322,6 +323,9 @@ static void node(void)
                            .silences = (uint64_t)scenario_number("silences", 20),
                            .silences_count = 3,
                            .alerts_count = 4,
+                           .rules = (uint64_t)scenario_number("rules", 0),
+                           .rules_count = 5,
+                           .reload_failed = scenario_has("reload-failed"),
                            .clock_ms = scenario_span("clock", 5),
                            .problem = scenario_option("problem") };
 }
