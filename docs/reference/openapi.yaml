@@ -170,6 +170,8 @@ paths:
       summary: Count the alerts that a silence with these matchers would mute.
       parameters:
       - $ref: "#/components/parameters/requiredFilter"
+      - {name: replaces, in: query, description: The ID of a silence that is being edited. It is treated as expired., schema: {type: string}}
+      - {name: silenced, in: query, description: Include the alerts that are already silenced in `groups`., schema: {type: boolean, default: true}}
       responses:
         "200":
           description: The counts.
@@ -352,7 +354,8 @@ components:
               count: {type: integer}
               active: {type: integer}
               severities: {$ref: "#/components/schemas/Strings"}
-              exampleLabels: {type: array, maxItems: 3, items: {$ref: "#/components/schemas/Labels"}}
+              annotations: {$ref: "#/components/schemas/Labels", description: The annotations that all alerts of this name share.}
+              examples: {type: array, maxItems: 3, items: {$ref: "#/components/schemas/Alert"}}
 
     Event:
       type: object
@@ -419,6 +422,8 @@ components:
         version: {type: string}
         phase: {type: string, enum: [starting, syncing, active], description: Only an active replica sends notifications.}
         configuration: {type: string, description: The hash of the alerting configuration.}
+        reloadFailed: {type: boolean, description: Present and true if the last reload failed.}
+        rules: {type: integer, description: The number of loaded rules. It is absent without the Prometheus component.}
         silences: {type: integer}
         alerts: {type: integer}
         clockOffsetSeconds: {type: number}

@@ -201,6 +201,11 @@ class Browser:
     def text(self):
         return self.driver.execute_script("return document.body.innerText")
 
+    def texts(self, css):
+        """Returns the text of each element that matches, with its white space collapsed."""
+        script = "return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)"
+        return [" ".join(text.split()) for text in self.driver.execute_script(script, css)]
+
     def see(self, *texts, deadline=20):
         def all_there():
             text = self.text()

@@ -377,35 +377,34 @@ def server_with_mixed_group():
     return server
 
 
-def texts_of(b, css):
-    return [
-        " ".join(text.split())
-        for text in b.driver.execute_script(
-            "return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)", css
-        )
-    ]
-
-
 @in_browser
 def test_ui_group_of_different_alerts_shows_shared_annotations(w, b):
     server = server_with_mixed_group()
     for phone in False, True:
         b.phone(phone)
         b.load(server.port, "#/alerts")
-        b.see("VolumeFillingUp", "persistentvolumeclaim: data-0", "pod: cart-1, cart-2", "Group by")
-        assert texts_of(b, ".names .cell") == [
+        b.see(
+            "VolumeFillingUp",
+            "persistentvolumeclaim=data-0",
+            "pod=cart-1",
+            "pod=cart-2",
+            "Group by",
+        )
+        assert b.texts(".about .cell") == [
             "ErrorBudgetBurn",
             "PodCrashLooping",
             "VolumeFillingUp",
         ]
-        assert texts_of(b, ".names .count") == ["1", "2", "1"]
-        assert texts_of(b, ".summary a") == ["dashboard↗"]
-        assert "Summary of" not in b.text()
+        assert b.texts(".names .count") == ["1", "2", "1"]
+        assert b.texts(".row > .summary")[0] == "dashboard↗"
+        assert b.texts(".about .summary") == [
+            f"Summary of {name}. runbook↗" for name in b.texts(".about .cell")
+        ]
         b.shot(f"mixed group phone {phone}")
 
         b.press("button.name", "shop")
         b.see("Summary of ErrorBudgetBurn.", "PodCrashLooping affects cart-2.")
-        assert "critical" in texts_of(b, ".members tbody tr")[0]
+        assert "critical" in b.texts(".members tbody tr")[0]
         assert "uid" not in b.text()
         assert b.driver.execute_script(
             "return document.documentElement.scrollWidth <= document.documentElement.clientWidth"

@@ -1,20 +1,18 @@
 /* The entry point of the web UI: the header, navigation, keyboard shortcuts and table of pages.
  * Large pages are loaded on demand. */
 import { type ComponentType, render } from "preact";
-import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
+import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { get, get1, isStarting, useLive } from "./api";
-import { Empty, Loaded } from "./parts";
+import { Banner, ClusterIndicator, useCluster } from "./health";
+import { Empty, Loaded, Loading } from "./parts";
 import { AlertPage } from "./pages/alert";
 import { AlertsPage } from "./pages/alerts";
-import { RoutesPage } from "./pages/routes";
 import { NewSilencePage, SilencePage, SilencesPage } from "./pages/silence";
-import { ConfigPage, FlagsPage } from "./pages/config";
-import { StatusPage, StatusTabs, TsdbPage, replicaName } from "./pages/status";
-import { AlertmanagersPage, DiscoveryPage, TargetsPage } from "./pages/targets";
+import { StatusPage, StatusTabs, TsdbPage } from "./pages/status";
 import { WhyPage } from "./pages/why";
 import { MaySilence } from "./roles";
 import { type Place, go, usePlace } from "./router";
-import type { Cluster, Session } from "./types";
+import type { Session } from "./types";
 import { switchZone, zone } from "./time";
 
 interface Page {
@@ -24,11 +22,21 @@ interface Page {
   under?: string;
   silences?: true; // the page needs the silence role
 }
+
+/* Shows a page that is a named export of a module that is loaded on demand. */
+const onDemand =
+  (load: () => Promise<ComponentType<{ place: Place; session: Session }>>): Page["show"] =>
+  (p) => <Later load={async () => ({ default: await load() })} {...p} />;
+
 const PAGES: Record<string, Page> = {
   alerts: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
   alert: { title: "Alert", under: "Alerts", half: "alerts", show: (p) => <AlertPage {...p} /> },
   group: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
-  routes: { title: "Routes", half: "alerts", show: (p) => <RoutesPage {...p} /> },
+  routes: {
+    title: "Routes",
+    half: "alerts",
+    show: onDemand(async () => (await import("./pages/routes")).RoutesPage),
+  },
   silences: { title: "Silences", half: "alerts", show: (p) => <SilencesPage {...p} /> },
   silence: {
     title: "Silence",
@@ -66,23 +74,35 @@ const PAGES: Record<string, Page> = {
     half: "metrics",
     show: (p) => <Later load={() => import("./pages/rules")} {...p} />,
   },
-  targets: { title: "Targets", half: "metrics", show: (p) => <TargetsPage {...p} /> },
+  targets: {
+    title: "Targets",
+    half: "metrics",
+    show: onDemand(async () => (await import("./pages/targets")).TargetsPage),
+  },
   discovery: {
     title: "Service discovery",
     under: "Targets",
     half: "metrics",
-    show: (p) => <DiscoveryPage {...p} />,
+    show: onDemand(async () => (await import("./pages/targets")).DiscoveryPage),
   },
   alertmanagers: {
     title: "Alertmanagers",
     under: "Status",
     half: "metrics",
-    show: () => <AlertmanagersPage />,
+    show: onDemand(async () => (await import("./pages/targets")).AlertmanagersPage),
   },
   tsdb: { title: "TSDB", under: "Status", half: "metrics", show: () => <TsdbPage /> },
   status: { title: "Status", show: (p) => <StatusPage {...p} /> },
-  config: { title: "Configuration", under: "Status", show: (p) => <ConfigPage {...p} /> },
-  flags: { title: "Flags", under: "Status", show: (p) => <FlagsPage {...p} /> },
+  config: {
+    title: "Configuration",
+    under: "Status",
+    show: onDemand(async () => (await import("./pages/config")).ConfigPage),
+  },
+  flags: {
+    title: "Flags",
+    under: "Status",
+    show: onDemand(async () => (await import("./pages/config")).FlagsPage),
+  },
   help: { title: "Shortcuts", show: () => <HelpPage /> },
 };
 const SECTION = {
@@ -157,7 +177,7 @@ function Later<P extends { place: Place }>({
       ),
     [],
   );
-  return Page ? <Page.C {...(rest as unknown as P)} /> : null;
+  return Page ? <Page.C {...(rest as unknown as P)} /> : <Loading />;
 }
 
 function useKeys() {
@@ -165,7 +185,7 @@ function useKeys() {
     let gone = 0;
     const pressed = (e: KeyboardEvent) => {
       const typing = (e.target as Element).closest?.(
-        "input, textarea, select, dialog, .editor, nav.open",
+        "input, textarea, select, dialog, .editor, nav.open, .menu.open",
       );
       if (typing || e.ctrlKey || e.metaKey || e.altKey || localStorage.getItem("keys") === "off")
         return;
@@ -211,48 +231,6 @@ function Theme() {
     >
       {theme === "dark" ? "☾" : theme === "light" ? "☀" : "◐"}
     </button>
-  );
-}
-
-/* Shows the cluster's health in the header, and names a replica that is unreachable or
- * inconsistent. */
-function Replicas() {
-  const { data, error } = useLive(
-    (signal) => get<Cluster>("api/v2/tocsin/cluster", signal),
-    "cluster",
-    5_000,
-  );
-  /* A new silence takes a moment to replicate, so a difference in silences is reported only if
-   * two consecutive responses show it. */
-  const looks = useRef<(Cluster | undefined)[]>([]);
-  if (looks.current[0] !== data) looks.current = [data, looks.current[0]];
-  if (error)
-    return (
-      <span class="pill trouble">
-        <span aria-hidden="true">✖</span> Server unreachable
-      </span>
-    );
-  if (!data || (data.consistent && data.replicas.length < 2)) return null;
-  const odd = data.replicas.filter((r) => r.problems.length);
-  if (
-    odd.length &&
-    looks.current[1]?.consistent &&
-    odd.every((r) => r.problems.join() === "has different silences")
-  )
-    return (
-      <a class="pill" href="#/status">
-        Replicas are syncing
-      </a>
-    );
-  return odd.length ? (
-    <a class="pill trouble" href="#/status">
-      <span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].problems[0]}
-      {odd.length > 1 && `, ${odd.length - 1} more`}
-    </a>
-  ) : (
-    <a class="pill" href="#/status">
-      <span aria-hidden="true">●</span> {data.replicas.length} replicas in sync
-    </a>
   );
 }
 
@@ -317,6 +295,31 @@ function Menu({ session, current }: { session: Session | undefined; current: str
   );
 }
 
+/* The header and the banner below it. They poll the cluster status without redrawing the page. */
+function Header({ session, page }: { session: Session | undefined; page: Page }) {
+  const cluster = useCluster(session);
+  return (
+    <>
+      <header>
+        <a class="brand" href={session?.alerts === false ? "query" : "#/alerts"}>
+          tocsin
+        </a>
+        <Menu session={session} current={page.under ?? page.title} />
+        <span class="user">
+          <ClusterIndicator cluster={cluster} />
+          {session?.user}
+          <button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>
+            {zone()}
+          </button>
+          <Theme />
+        </span>
+        <h1 class="page-title">{page.title}</h1>
+      </header>
+      {session && <Banner session={session} cluster={cluster.data} />}
+    </>
+  );
+}
+
 function App() {
   const place = usePlace();
   const live = useLive(
@@ -367,21 +370,7 @@ function App() {
       >
         Skip to content
       </a>
-      <header>
-        <a class="brand" href={session?.alerts === false ? "query" : "#/alerts"}>
-          tocsin
-        </a>
-        <Menu session={session} current={page.under ?? page.title} />
-        <span class="user">
-          {session?.alerts && <Replicas />}
-          {session?.user}
-          <button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>
-            {zone()}
-          </button>
-          <Theme />
-        </span>
-        <h1 class="page-title">{page.title}</h1>
-      </header>
+      <Header session={session} page={page} />
       <main id="main" tabIndex={-1}>
         {session && (page.under ?? page.title) === "Status" && (
           <StatusTabs session={session} current={page.title} />

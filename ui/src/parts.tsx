@@ -25,15 +25,17 @@ export function Loaded<T>({
         </p>
       )}
       {data === undefined ? (
-        !error && <Bars />
+        !error && <Loading />
       ) : (
         <div class={error ? "stale" : undefined}>{children(data)}</div>
       )}
     </>
   );
 }
-const Bars = () => (
-  <div class="bars" aria-busy="true" aria-label="Loading">
+
+/* A placeholder for content that is being loaded. It appears after a short delay. */
+export const Loading = () => (
+  <div class="bars" role="status" aria-busy="true" aria-label="Loading">
     <i />
     <i />
     <i />
@@ -165,14 +167,18 @@ export function AnnotationLinks({ annotations }: { annotations: Labels }) {
 }
 export const summaryOf = (a: Labels) => a.summary ?? a.message ?? a.description ?? a.title ?? "";
 
+/* Maps the value of a severity label to one of three styles. */
+export const severityStyle = (severity: string) =>
+  /crit|page|error|emerg|high/i.test(severity)
+    ? "critical"
+    : /warn|medium/i.test(severity)
+      ? "warning"
+      : "info";
+
 /* Shows the severity as text, a shape and a color, so that it does not depend on color alone. */
 export function Severity({ labels }: { labels: Labels }) {
   const s = labels.severity ?? "";
-  const kind = /crit|page|error|emerg|high/i.test(s)
-    ? "critical"
-    : /warn|medium/i.test(s)
-      ? "warning"
-      : "info";
+  const kind = severityStyle(s);
   return (
     <span class={`severity ${kind}`}>
       <span aria-hidden="true">{kind === "critical" ? "▲" : kind === "warning" ? "◆" : "●"}</span>

@@ -55,7 +55,8 @@ export interface AlertName {
   count: number;
   active: number;
   severities: string[];
-  exampleLabels: Labels[];
+  annotations: Labels; // the annotations that all alerts of this name share
+  examples: Alert[];
 }
 export type Acks = Record<
   string,
@@ -108,6 +109,8 @@ export interface Replica {
   problems: string[]; // descriptions; empty if the replica is healthy
   version?: string; // this and the following fields are absent for an Alertmanager peer
   configuration?: string;
+  reloadFailed?: boolean;
+  rules?: number; // absent without the Prometheus component
   silences?: number;
   alerts?: number;
   clockOffsetSeconds?: number;
@@ -164,7 +167,9 @@ export interface Rule {
 export interface RuleGroup {
   name: string;
   file: string;
-  interval: number;
+  interval: number; // in seconds, like evaluationTime
+  evaluationTime: number;
+  lastEvaluation: string;
   rules: Rule[];
 }
 

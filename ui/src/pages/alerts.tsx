@@ -1,6 +1,7 @@
 /* The alert list, to which notifications link. It has the filters and one row per group (group.tsx). */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { get, useLive, useOwn } from "../api";
+import { HiddenLabels, HiddenLabelsMenu, useHiddenLabels } from "../hidden_labels";
 import {
   equals,
   filterOf,
@@ -23,6 +24,7 @@ import {
   fetchLastNotifications,
   highestSeverity,
   severityRank,
+  titleOf,
   useLastNotifications,
 } from "./group";
 import { SilenceSheet } from "./silence";
@@ -40,8 +42,20 @@ const on = (place: Place, state: keyof States) =>
     : place.page === "group" || state === "active" || state === "acknowledged";
 
 const SOON_MS = 15 * 60_000;
+
+/* The orders of the list, by the value of the `sort` parameter. */
+type Compare = (a: Group, b: Group) => number;
 const rank = (g: Group) =>
   (g.states.active ? 0 : 100) + severityRank(highestSeverity(g.severities));
+const newestFirst: Compare = (a, b) => b.since.localeCompare(a.since);
+const ORDERS: Record<string, [string, Compare]> = {
+  severity: ["Severity", (a, b) => rank(a) - rank(b)],
+  newest: ["Newest", newestFirst],
+  oldest: ["Oldest", (a, b) => newestFirst(b, a)],
+  count: ["Most alerts", (a, b) => b.count - a.count],
+  name: ["Name", (a, b) => sortName(a).localeCompare(sortName(b), "en", { numeric: true })],
+};
+const sortName = (g: Group) => [titleOf(g), ...Object.values(g.labels)].join(" ");
 
 /* Returns the matchers to suggest in the filter, ordered by their number of alerts. */
 function hintsOf(groups: Group[]): string[] {
@@ -71,6 +85,8 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const receiver = place.params.get("receiver") ?? "";
   const custom = place.params.has("customGrouping") || place.params.has("group");
   const by = custom ? (place.params.get("group") ?? "").split(",").filter(Boolean) : null;
+  const order = Object.keys(ORDERS).find((o) => o === place.params.get("sort")) ?? "severity";
+  const [hiddenLabels, hideLabels] = useHiddenLabels();
   const [sheet, silence] = useState<Matcher[] | null>(null);
   /* The group that the user expanded. The choice is ignored when a link selects another
    * receiver. */
@@ -99,9 +115,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const onlyLost = place.params.has("undelivered");
   const groups = (live.data?.groups ?? [])
     .filter((g) => (!onlyLost || lossOf(g)) && (!place.arg || g.id === place.arg))
-    .sort(
-      (a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since) || a.id.localeCompare(b.id),
-    );
+    .sort((a, b) => ORDERS[order][1](a, b) || newestFirst(a, b) || a.id.localeCompare(b.id));
   const day = useDay(by ? [] : groups.map((g) => g.id));
   /* A notification's link names only the receiver. Expand the group of that receiver's last
    * notification, and keep it expanded across refreshes. */
@@ -180,40 +194,53 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
             </button>
           )}
         </div>
-        <label>
-          Receiver{" "}
-          <select
-            value={receiver}
-            onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}
-          >
-            <option value="">All</option>
-            {(live.data?.receivers ?? []).map((r) => (
-              <option value={quoteRegex(r)}>{r}</option>
-            ))}
-            {receiver && !receiverName && <option value={receiver}>{receiver}</option>}
-          </select>
-        </label>
-        <label>
-          Group by{" "}
-          <input
-            size={12}
-            placeholder="route default"
-            value={by?.join(",") ?? ""}
-            onChange={(e) =>
-              go(
-                withParams(place, {
-                  group: e.currentTarget.value || null,
-                  customGrouping: e.currentTarget.value ? "true" : null,
-                }),
-              )
-            }
+        <div class="options">
+          <label class="option">
+            Receiver{" "}
+            <select
+              value={receiver}
+              onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}
+            >
+              <option value="">All</option>
+              {(live.data?.receivers ?? []).map((r) => (
+                <option value={quoteRegex(r)}>{r}</option>
+              ))}
+              {receiver && !receiverName && <option value={receiver}>{receiver}</option>}
+            </select>
+          </label>
+          <label class="option">
+            Group by{" "}
+            <input
+              size={10}
+              placeholder="route"
+              value={by?.join(",") ?? ""}
+              onChange={(e) =>
+                go(
+                  withParams(place, {
+                    group: e.currentTarget.value || null,
+                    customGrouping: e.currentTarget.value ? "true" : null,
+                  }),
+                )
+              }
+            />
+          </label>
+          <label class="option">
+            Sort{" "}
+            <select
+              value={order}
+              onChange={(e) => go(withParams(place, { sort: e.currentTarget.value }))}
+            >
+              {Object.entries(ORDERS).map(([value, [title]]) => (
+                <option value={value}>{title}</option>
+              ))}
+            </select>
+          </label>
+          <HiddenLabelsMenu
+            groups={live.data?.groups ?? []}
+            hidden={hiddenLabels}
+            set={hideLabels}
           />
-        </label>
-        {live.at > 0 && (
-          <span class="dim as-of">
-            Updated <Time at={live.at} seconds />
-          </span>
-        )}
+        </div>
       </div>
       {updateButton}
       {gone && (
@@ -227,27 +254,32 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
         {(d) => {
           const hidden = STATES.filter(([s]) => !on(place, s) && d.totals[s]);
           return groups.length ? (
-            <ul class="rows">
-              <Paged items={rows} size={50}>
-                {(g) => (
-                  <GroupRow
-                    key={g.id}
-                    g={g}
-                    last={lossOf(g) ?? sent?.find((e) => belongsTo(e, g))}
-                    hours={day[g.id]}
-                    filter={filter.matchers}
-                    acks={d.acks}
-                    open={opened === g.id}
-                    pick={pick}
-                    query={groupParams}
-                    toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })}
-                    silence={silence}
-                    session={session}
-                    reload={live.again}
-                  />
-                )}
-              </Paged>
-            </ul>
+            <HiddenLabels.Provider value={hiddenLabels}>
+              <ul class="rows groups">
+                <Paged items={rows} size={50}>
+                  {(g) => (
+                    <GroupRow
+                      key={g.id}
+                      g={g}
+                      last={lossOf(g) ?? sent?.find((e) => belongsTo(e, g))}
+                      hours={day[g.id]}
+                      filter={filter.matchers}
+                      acks={d.acks}
+                      open={opened === g.id}
+                      pick={pick}
+                      query={groupParams}
+                      toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })}
+                      silence={silence}
+                      session={session}
+                      reload={live.again}
+                    />
+                  )}
+                </Paged>
+              </ul>
+              <p class="dim updated">
+                Updated <Time at={live.at} seconds />
+              </p>
+            </HiddenLabels.Provider>
           ) : hidden.length ? (
             <Empty>
               Not shown: {hidden.map(([s, , word]) => `${d.totals[s]} ${word}`).join(", ")}.{" "}

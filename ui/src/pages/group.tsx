@@ -1,29 +1,34 @@
 /* One row of the alert list: an alert group, and its alerts when it is expanded.
  *
  * A route may group by any labels, so a group can contain unrelated alerts. The row therefore lists
- * every alert name with its count, and shows a label or an annotation as the group's only if all
- * alerts share it. The server computes those summaries; the alerts are loaded on expansion. */
-import { useState } from "preact/hooks";
+ * every alert name with its severity, count, summary and first alerts. It shows an annotation for a
+ * group or a name only if all of those alerts share it. The server computes these summaries, and the
+ * other alerts are loaded on expansion. */
+import { useContext, useState } from "preact/hooks";
 import { get, useLive, useOwn } from "../api";
+import { HiddenLabels } from "../hidden_labels";
 import { equals, fromLabels, showMatcher } from "../matchers";
 import {
   AnnotationLinks,
   DayBars,
   LabelList,
   Loaded,
+  Paged,
   Severity,
   Text,
   Time,
   alertsCount,
+  severityStyle,
   summaryOf,
   useDay,
 } from "../parts";
 import { IfMaySilence } from "../roles";
 import { ALL_STATES, alertsLink, labelsLink } from "../router";
-import { now } from "../time";
+import { now, span } from "../time";
 import type {
   Acks,
   Alert,
+  AlertName,
   Event,
   Group,
   GroupAlerts,
@@ -37,6 +42,7 @@ import { ACK_ALERTS_MAX, AckButton, AlertAckButton, UnackButton } from "./ack";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
 
 const PAGE = 200,
+  NAMES_PAGE = 20,
   MEMBERS_MAX = 2000;
 const TEXT_MAX = 200; // The alert's own page has the full text.
 const shorten = (text: string) => (text.length > TEXT_MAX ? text.slice(0, TEXT_MAX) + "…" : text);
@@ -102,51 +108,123 @@ function fetchAlerts({ g, query }: GroupProps, overrides: Labels, signal: AbortS
   return get<GroupAlerts>("api/v2/tocsin/alerts?" + params, signal);
 }
 
-/* Names the objects that `count` alerts are about, given the labels of some of them. Omits a label that is in `shown`. */
-function AffectedObjects({
-  examples,
-  count,
-  shown,
-}: {
-  examples: Labels[];
-  count: number;
-  shown: Labels;
-}) {
-  const name = objectLabel(examples[0]);
-  if (!name || shown[name]) return null;
-  const values = [...new Set(examples.map((labels) => labels[name]).filter(Boolean))];
+/* Returns the alert name if all alerts share it, and otherwise the group's labels. */
+export const titleOf = (g: Group) =>
+  g.labels.alertname ??
+  g.common.alertname ??
+  (Object.entries(g.labels)
+    .map(([name, value]) => `${name}=${value}`)
+    .join(", ") ||
+    "Ungrouped");
+
+/* Returns the names of an alert's labels that its row does not already show, with the affected object
+ * first. */
+function labelNames(alert: Alert, g: Group, hidden: string[]): string[] {
+  const labels = Object.fromEntries(
+    Object.entries(alert.labels).filter(
+      ([name]) =>
+        !Object.hasOwn(g.labels, name) && !["alertname", "severity", ...hidden].includes(name),
+    ),
+  );
+  const object = objectLabel(labels);
+  return [...new Set([...(object ? [object] : []), ...Object.keys(labels)])];
+}
+
+const withoutShared = (annotations: Labels, g: Group): Labels =>
+  Object.fromEntries(
+    Object.entries(annotations).filter(([name]) => !Object.hasOwn(g.annotations, name)),
+  );
+
+function Summary({ annotations }: { annotations: Labels }) {
+  const summary = summaryOf(annotations);
   return (
-    <span class="objects">
-      {name}: {values.join(", ")}
-      {count > examples.length && ", …"}
-    </span>
+    <div class="summary">
+      {summary && <Text text={shorten(summary) + " "} />}
+      <AnnotationLinks annotations={annotations} />
+    </div>
   );
 }
 
-function AlertNames({ g, pick }: GroupProps) {
-  const rank = (severities: string[]) => severityRank(highestSeverity(severities));
+/* Lists the first alerts of one name, each as a link to its page. A line has the affected object and
+ * the labels that distinguish the alert from the others of its name or, if there are none, of its
+ * group. `annotations` are those that all `count` alerts share. */
+function FirstAlerts({
+  g,
+  of: { examples, count, annotations },
+  expand,
+}: {
+  g: Group;
+  of: { examples: Alert[]; count: number; annotations: Labels };
+  expand: () => void;
+}) {
+  const hidden = useContext(HiddenLabels);
+  const distinguishes = (name: string) =>
+    count > 1
+      ? examples.some((a) => a.labels[name] !== examples[0].labels[name])
+      : g.count === 1 || Object.hasOwn(g.varying, name);
+
+  const line = (a: Alert, i: number) => {
+    const names = labelNames(a, g, hidden).filter(
+      (name, k) => distinguishes(name) || (k === 0 && OBJECT_LABELS.includes(name)),
+    );
+    const summary = summaryOf(a.annotations) !== summaryOf(annotations) && summaryOf(a.annotations);
+    const { silencedBy, inhibitedBy } = a.status;
+    const state = silencedBy.length ? "silenced" : inhibitedBy.length ? "inhibited" : "";
+    const age = now() - Date.parse(a.startsAt);
+    return (
+      <li key={a.fingerprint}>
+        <a href={`#/alert/${a.fingerprint}`}>
+          {names.map((name, k) => (
+            <>
+              {name}={k ? shorten(a.labels[name]) : <b>{shorten(a.labels[name])}</b>}
+              {"\u2003"}
+            </>
+          ))}
+          {summary ? shorten(summary) : !names.length && "Details"}
+        </a>
+        {i === examples.length - 1 && count > examples.length && (
+          <button class="cell" onClick={expand}>
+            +{count - examples.length} more
+          </button>
+        )}
+        <span class="age" title={`Started at ${a.startsAt}`}>
+          {state && state + " · "}
+          {span(age)}
+        </span>
+      </li>
+    );
+  };
+  return <ul class="first">{examples.map(line)}</ul>;
+}
+
+function AlertNames({ g, pick, expand }: GroupProps & { expand: () => void }) {
+  const rank = (n: AlertName) => severityRank(highestSeverity(n.severities));
   const names = [...g.alertNames!].sort(
-    (a, b) =>
-      rank(a.severities) - rank(b.severities) || b.count - a.count || a.name.localeCompare(b.name),
+    (a, b) => rank(a) - rank(b) || b.count - a.count || a.name.localeCompare(b.name),
   );
   const omitted = g.varying.alertname - names.length;
   return (
     <ul class="names">
-      {names.map((n) => (
-        <li class={n.active ? "" : "handled"}>
-          <Severity labels={{ severity: highestSeverity(n.severities) }} />
-          <button
-            class="cell"
-            title="Filter by this alert name"
-            onClick={(e) => pick("alertname", n.name, e.altKey)}
-          >
-            {n.name || "(no name)"}
-          </button>
-          <span class="count">{n.count}</span>
-          <AffectedObjects examples={n.exampleLabels} count={n.count} shown={g.labels} />
-        </li>
-      ))}
-      {omitted > 0 && <li class="dim">and {omitted} more alert names</li>}
+      <Paged items={names} size={NAMES_PAGE}>
+        {(n) => (
+          <li key={n.name} class={n.active ? "entry" : "entry handled"}>
+            <Severity labels={{ severity: highestSeverity(n.severities) }} />
+            <div class="about">
+              <button
+                class="cell"
+                title="Filter by this alert name"
+                onClick={(e) => pick("alertname", n.name, e.altKey)}
+              >
+                {n.name || "(no name)"}
+              </button>{" "}
+              <span class="count">{n.count}</span>
+              <Summary annotations={withoutShared(n.annotations, g)} />
+            </div>
+            <FirstAlerts g={g} of={n} expand={expand} />
+          </li>
+        )}
+      </Paged>
+      {omitted > 0 && <li class="entry dim">and {omitted} more alert names</li>}
     </ul>
   );
 }
@@ -169,13 +247,7 @@ export function GroupRow({
 }) {
   const { g, query, session, pick, silence, reload } = props;
   const shared: Labels = { ...g.common, ...g.labels };
-  const title =
-    shared.alertname ??
-    (Object.entries(g.labels)
-      .map(([name, value]) => `${name}=${value}`)
-      .join(", ") ||
-      "Ungrouped");
-  const summary = summaryOf(g.annotations);
+  const severity = highestSeverity(g.severities);
 
   /* The group labels alone would also silence alerts with the same labels on other routes. */
   const matchers = [...fromLabels(shared), ...filter.filter((m) => !Object.hasOwn(shared, m.name))];
@@ -194,10 +266,12 @@ export function GroupRow({
   const loadUnacknowledged = (signal: AbortSignal) =>
     fetchAlerts(props, { acknowledged: "false", limit: String(ACK_ALERTS_MAX) }, signal);
   return (
-    <li class={`row ${g.states.active ? "" : "handled"} ${open ? "open" : ""}`}>
+    <li
+      class={`row ${severityStyle(severity)} ${g.states.active ? "" : "handled"} ${open ? "open" : ""}`}
+    >
       <div class="head">
         <button class="name" aria-expanded={open} onClick={toggle}>
-          <Severity labels={{ severity: highestSeverity(g.severities) }} /> <b>{title}</b>
+          {!g.alertNames && <Severity labels={{ severity }} />} <b>{titleOf(g)}</b>
         </button>
         {shared.alertname && (
           <LabelList labels={g.labels} pick={pick} skip={["alertname", "severity"]} />
@@ -239,22 +313,15 @@ export function GroupRow({
           Why
         </a>
       </span>
-      <div class="summary">
-        {summary && (
-          <>
-            <Text text={shorten(summary)} />{" "}
-          </>
-        )}
-        <AnnotationLinks annotations={g.annotations} />
-        {!open && !g.alertNames && (
-          <AffectedObjects
-            examples={g.examples.map((a) => a.labels)}
-            count={g.count}
-            shown={g.labels}
-          />
-        )}
-      </div>
-      {g.alertNames && <AlertNames {...props} />}
+      {g.alertNames || open ? (
+        <Summary annotations={g.annotations} />
+      ) : (
+        <div class="entry">
+          <Summary annotations={g.annotations} />
+          <FirstAlerts g={g} of={g} expand={toggle} />
+        </div>
+      )}
+      {g.alertNames && !open && <AlertNames {...props} expand={toggle} />}
       {acknowledged > 0 && (
         <div class="acked">
           ◐ {acknowledged < g.count && acknowledged + " "}acknowledged by {authors}
@@ -271,15 +338,14 @@ export function GroupRow({
 }
 
 /* The labels that distinguish an alert within its group, with the affected object first. */
-function ownLabels(alert: Alert, g: Group): Labels {
-  const names = [objectLabel(alert.labels) ?? "", ...Object.keys(alert.labels)].filter(
-    (name) => Object.hasOwn(g.varying, name) && !["alertname", "severity", "uid"].includes(name),
-  );
+function ownLabels(alert: Alert, g: Group, hidden: string[]): Labels {
+  const names = labelNames(alert, g, hidden).filter((name) => Object.hasOwn(g.varying, name));
   return Object.fromEntries(names.map((name) => [name, alert.labels[name]]));
 }
 
 function ExpandedGroup(props: GroupProps) {
   const { g, query, session, pick, silence, reload } = props;
+  const hidden = useContext(HiddenLabels);
   const [limit, setLimit] = useState(PAGE);
   const live = useLive(
     (signal) => fetchAlerts(props, { limit: String(limit) }, signal),
@@ -299,9 +365,7 @@ function ExpandedGroup(props: GroupProps) {
   const description = g.annotations.description;
 
   const row = (a: Alert, { acks, acknowledgedBy }: GroupAlerts) => {
-    const own = Object.fromEntries(
-      Object.entries(a.annotations).filter(([name]) => !Object.hasOwn(g.annotations, name)),
-    );
+    const own = withoutShared(a.annotations, g);
     const texts = [...new Set([summaryOf(own), own.description].filter(Boolean))];
     const ackId = acknowledgedBy[a.fingerprint],
       inhibited = mutes?.[a.fingerprint];
@@ -313,12 +377,12 @@ function ExpandedGroup(props: GroupProps) {
         <td class="own">
           <div class="labels">
             {g.alertNames && <b>{a.labels.alertname}</b>}
-            <LabelList labels={ownLabels(a, g)} pick={pick} />
+            <LabelList labels={ownLabels(a, g, hidden)} pick={pick} />
           </div>
-          {texts.map((text) => (
-            <>
+          {texts.map((text, i) => (
+            <span class={i ? "dim" : undefined}>
               <Text text={shorten(text)} />{" "}
-            </>
+            </span>
           ))}
           <AnnotationLinks annotations={own} />
         </td>
@@ -364,7 +428,11 @@ function ExpandedGroup(props: GroupProps) {
   };
   return (
     <div class="inside">
-      <LabelList labels={g.alertNames ? { ...g.labels, ...g.common } : g.common} pick={pick} />
+      <LabelList
+        labels={g.alertNames ? { ...g.labels, ...g.common } : g.common}
+        pick={pick}
+        skip={hidden}
+      />
       {description && description !== summaryOf(g.annotations) && (
         <p class="description">
           <Text text={description} />

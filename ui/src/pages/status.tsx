@@ -51,8 +51,8 @@ function Replicas() {
                 `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas in sync`}, ${c.status}.`
               ) : (
                 <span class="trouble">
-                  {c.replicas.filter((r) => r.problems.length).length} of {c.replicas.length}{" "}
-                  replicas are inconsistent or unreachable.
+                  Replicas with a problem: {c.replicas.filter((r) => r.problems.length).length} of{" "}
+                  {c.replicas.length}.
                 </span>
               )}
             </p>
@@ -64,6 +64,7 @@ function Replicas() {
                     <th>name or address</th>
                     <th>version</th>
                     <th>configuration</th>
+                    <th>rules</th>
                     <th>silences</th>
                     <th>alerts</th>
                     <th>clock offset</th>
@@ -107,6 +108,7 @@ function ReplicaRow({ r }: { r: Replica }) {
           <td>
             <code>{r.configuration?.slice(-6)}</code>
           </td>
+          <td>{r.rules ?? "–"}</td>
           <td>{r.silences}</td>
           <td>{r.alerts}</td>
           <td>
@@ -115,7 +117,7 @@ function ReplicaRow({ r }: { r: Replica }) {
           <td>{r.self ? "now" : `${span((r.lastSeenAgeSeconds ?? 0) * 1000)} ago`}</td>
         </>
       ) : (
-        <td colSpan={6} class="dim">
+        <td colSpan={7} class="dim">
           Alertmanager peer (no details available)
         </td>
       )}

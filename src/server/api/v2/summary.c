@@ -7,7 +7,7 @@
  * - GET groups?filter=&search=&by= returns, for each group, the counts by state, the common labels
  *   and the number of values of the other labels.
  * - GET alerts?group=ID&limit= returns the alerts of one group in the format of GET /alerts.
- * - GET match?filter= counts the alerts that a silence with these matchers would mute now.
+ * - GET match?filter=&replaces= counts the alerts that a silence with these matchers would mute now.
  *
  * A group is an aggregation group of a route or, with `by`, the set of alerts with equal values for
  * those labels. Its ID is a hash of its identity, so links to it stay valid. */
@@ -61,6 +61,7 @@ struct summary {
     size_t by_count;
     bool custom;
     uint64_t wanted_group, wanted_alert; /* A value of 0 selects all. */
+    struct str ignored_silence; /* The ID of a silence that is treated as expired, or empty. */
     int64_t limit;
     struct sum_group *groups;
     size_t groups_count, groups_capacity;
@@ -76,8 +77,9 @@ static const struct ack *ack_of(const struct summary *s, const struct dispatch_a
 static enum state state_of(const struct summary *s, const struct dispatch_alert_row *row,
                            const struct dispatch_group_row *group)
 {
-    if (row->silenced_by_count)
-        return SILENCED;
+    for (size_t i = 0; i < row->silenced_by_count; i++)
+        if (!str_eq(row->silenced_by[i], s->ignored_silence))
+            return SILENCED;
     return ack_of(s, row)                   ? ACKNOWLEDGED
            : row->inhibited                 ? INHIBITED
            : group && group->muted_by_count ? MUTED
@@ -322,8 +324,9 @@ static void write_severities(struct summary *s, const struct sum_group *g)
     map_deinit(&seen);
 }
 
-/* Splits a group by alert name and writes, for each name, the count, the severities and the labels of a few alerts. Writes nothing
- * if the alerts all have the same name. Names after the first NAMES_MAX are left out; `varying` has their total number. */
+/* Splits a group by alert name and writes a summary and a few alerts for each name. Writes nothing if
+ * the alerts all have the same name. Names after the first NAMES_MAX are left out; `varying` has
+ * their total number. */
 static void write_alert_names(struct summary *s, const struct sum_group *g)
 {
     struct json_writer *w = &s->l.json;
@@ -351,12 +354,8 @@ static void write_alert_names(struct summary *s, const struct sum_group *g)
             jw_kv_u64(w, STR("count"), part->alerts_count);
             jw_kv_u64(w, STR("active"), part->states[ACTIVE]);
             write_severities(s, part);
-            jw_key_array(w, STR("exampleLabels"));
-            for (size_t i = 0; i < part->alerts_count && i < EXAMPLES; i++) {
-                arena_reset(&s->l.labels);
-                labels_write_json(w, alert_labels(rows[part->alerts[i]].alert, &s->l.labels));
-            }
-            jw_array_end(w);
+            write_shared(s, part, true, "annotations", NULL);
+            write_alerts(s, part, "examples", EXAMPLES);
             jw_object_end(w);
         }
         jw_array_end(w);
@@ -640,6 +639,7 @@ void api_get_match(struct api_call *c)
     struct summary *s = ARENA_NEW(c->req->arena, struct summary);
     s->custom = true;
     s->by[s->by_count++] = STR("alertname");
+    s->ignored_silence = http_param_get(&c->params, STR("replaces"));
     if (http_param_has(&c->params, STR("filter")))
         start_request(c, s, write_match_response);
     else

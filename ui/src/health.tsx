@@ -1,0 +1,104 @@
+/* Shows the health of the server itself on every page: an indicator in the header, and a banner for
+ * faults that make the rest of the page misleading, such as a configuration that was not loaded. */
+import type { ComponentChildren } from "preact";
+import { useRef } from "preact/hooks";
+import { type Live, get1, useLive, useOwn } from "./api";
+import { replicaName } from "./pages/status";
+import { Severity, summaryOf } from "./parts";
+import { alertsLink } from "./router";
+import type { Cluster, Groups, Session } from "./types";
+
+/* Selects the built-in alerts and those of tocsin's monitoring mixin. */
+const SERVER_ALERTS = 'alertname=~"Tocsin.+"';
+const SERVER_ALERTS_MAX = 3;
+
+export const useCluster = (session: Session | undefined) =>
+  useOwn<Cluster>(session?.alerts ? "cluster" : null, 5_000);
+
+/* Names a replica that has a problem, or reports that there is none. */
+export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<Cluster> }) {
+  /* A new silence takes a moment to replicate, so a difference in silences is reported only if
+   * two consecutive responses show it. */
+  const responses = useRef<(Cluster | undefined)[]>([]);
+  if (responses.current[0] !== data) responses.current = [data, responses.current[0]];
+  if (error)
+    return (
+      <span class="pill trouble">
+        <span aria-hidden="true">✖</span> Server unreachable
+      </span>
+    );
+  if (!data || (data.consistent && data.replicas.length < 2)) return null;
+  const odd = data.replicas.filter((r) => r.problems.length);
+  if (
+    odd.length &&
+    responses.current[1]?.consistent &&
+    odd.every((r) => r.problems.join() === "has different silences")
+  )
+    return (
+      <a class="pill" href="#/status">
+        Replicas are syncing
+      </a>
+    );
+  return odd.length ? (
+    <a class="pill trouble" href="#/status">
+      <span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].problems[0]}
+      {odd.length > 1 && `, ${odd.length - 1} more`}
+    </a>
+  ) : (
+    <a class="pill" href="#/status">
+      <span aria-hidden="true">●</span> {data.replicas.length} replicas in sync
+    </a>
+  );
+}
+
+const Notice = ({ severity, children }: { severity: string; children: ComponentChildren }) => (
+  <p>
+    <Severity labels={{ severity }} /> <span>{children}</span>
+  </p>
+);
+
+/* Reports failed reloads on any replica, and the server's own alerts unless they are silenced. */
+export function Banner({ session, cluster }: { session: Session; cluster: Cluster | undefined }) {
+  /* Without the Alertmanager component, the server has no cluster status and stores no alerts. */
+  const runtime = useLive(
+    session.alerts
+      ? null
+      : (signal) => get1<{ reloadConfigSuccess: boolean }>("status/runtimeinfo", signal),
+    "reload",
+  ).data?.data;
+  const params = new URLSearchParams({ filter: SERVER_ALERTS, by: "alertname", silenced: "false" });
+  const groups =
+    useOwn<Groups>(session.alerts ? "groups?" + params : null, 30_000).data?.groups ?? [];
+
+  const failed = cluster?.replicas.filter((r) => r.up && r.reloadFailed) ?? [];
+  const isCritical = (severities: string[]) => Number(severities.includes("critical"));
+  const alerts = [...groups].sort((a, b) => isCritical(b.severities) - isCritical(a.severities));
+  return (
+    <aside class="banner" aria-label="Server problems" aria-live="polite">
+      {(failed.length > 0 || runtime?.reloadConfigSuccess === false) && (
+        <Notice severity="error">
+          <b>
+            The last configuration reload failed
+            {cluster && cluster.replicas.length > 1 && ` on ${failed.map(replicaName).join(", ")}`}.
+          </b>{" "}
+          The previous configuration is still active. The server log has the error.
+        </Notice>
+      )}
+      {alerts.slice(0, SERVER_ALERTS_MAX).map(({ labels, severities, examples: [alert] }) => (
+        <Notice severity={isCritical(severities) ? "critical" : (severities[0] ?? "")}>
+          <a href={`#/alert/${alert.fingerprint}`}>
+            <b>{labels.alertname}</b>
+          </a>{" "}
+          {summaryOf(alert.annotations).slice(0, 200)}
+        </Notice>
+      ))}
+      {alerts.length > SERVER_ALERTS_MAX && (
+        <p>
+          <a href={alertsLink(`{${SERVER_ALERTS}}`, "&inhibited=true&muted=true")}>
+            Show all {alerts.length} alerts about tocsin
+          </a>
+        </p>
+      )}
+    </aside>
+  );
+}
