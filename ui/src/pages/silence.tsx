@@ -30,11 +30,70 @@ import type { Match, Matcher, Mutes, Session, Silence } from "../types";
 import { AckDetails, isAck } from "./ack";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
+const PREVIEW_NAMES = 5;
 const NO_COMMENT = "silenced from the web UI";
 
 const inShell = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
 const commandOf = (ms: Matcher[], duration: string, comment: string, later: number) =>
   `tocsinctl silence add -d ${inShell(duration)} -c ${inShell(comment || NO_COMMENT)}${later > now() ? ` --start=${full(later)}` : ""} ${ms.map((m) => inShell(showMatcher(m))).join(" ")}`;
+
+/* Counts the alerts that the matchers would mute, by name. The alerts of the silence that is being
+ * edited do not count as already silenced. */
+function Preview({ matchers, replaces }: { matchers: Matcher[]; replaces: string | undefined }) {
+  const params = filterParams(matchers);
+  params.set("silenced", "false");
+  if (replaces) params.set("replaces", replaces);
+  const { data, error } = useOwn<Match>(matchers.length ? "match?" + params : null, 0);
+  const total =
+    useOwn<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0].subtreeAlerts ??
+    Infinity;
+  const [showAll, setShowAll] = useState(false);
+
+  const names = [...(data?.groups ?? [])].sort(
+    (a, b) => b.count - a.count || a.name.localeCompare(b.name),
+  );
+  const shown = showAll ? names : names.slice(0, PREVIEW_NAMES);
+  return (
+    <div aria-live="polite" class="preview">
+      {data ? (
+        <>
+          <b class={data.count || data.alreadySilenced ? "" : "trouble"}>
+            {data.count ? `Mutes now: ${alertsCount(data.count)}` : "Mutes nothing now"}
+          </b>
+          {data.alreadySilenced > 0 && (
+            <span class="dim"> + {data.alreadySilenced} already silenced</span>
+          )}
+          {!matchers.some((m) => m.isEqual && !m.isRegex) && (
+            <b class="trouble"> · Broad: no label is matched exactly</b>
+          )}
+          {names.length > 1 && data.count > total / 2 && (
+            <b class="trouble"> · Broad: more than half of all alerts</b>
+          )}
+          <div class="labels">
+            {shown.map((n) => (
+              <span class="label">
+                {n.name || "(no name)"} × {n.count}
+              </span>
+            ))}
+            {names.length > shown.length && (
+              <button type="button" onClick={() => setShowAll(true)}>
+                and {names.length - shown.length} more
+              </button>
+            )}
+          </div>
+        </>
+      ) : (
+        <span class="dim" aria-busy={!error && matchers.length > 0}>
+          {error
+            ? `The preview failed: ${error.message}`
+            : matchers.length
+              ? "Counting the matching alerts…"
+              : "Add a matcher to see which alerts it mutes."}
+        </span>
+      )}
+    </div>
+  );
+}
 
 export function SilenceForm({
   start,
@@ -56,13 +115,8 @@ export function SilenceForm({
   const [author, by] = useState(session.user ?? start.author ?? old?.createdBy ?? remembered());
   const [comment, setComment] = useState(start.comment ?? old?.comment ?? "");
   const [error, fail] = useState("");
-  const [muted, preview] = useState<Match | Error | null>(null);
   const ticked = matchers.filter((m) => m.used).map(({ used: _, ...m }) => m);
   const used = matchers.length > start.matchers.length ? eitherValue(ticked) : ticked; // matchers from a link are not merged
-  const key = JSON.stringify(used);
-  const all =
-    useOwn<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0].subtreeAlerts ??
-    Infinity;
   const ms = parseSpan(duration);
   const [later, postpone] = useState(
     old?.status.state === "pending" ? Date.parse(old.startsAt) : 0,
@@ -75,22 +129,6 @@ export function SilenceForm({
     duration === firstDuration &&
     (old.status.state === "active" || later === Date.parse(old.startsAt));
   const end = () => (sameEnd ? Date.parse(old.endsAt) : Math.max(later, now()) + (ms ?? 0));
-
-  useEffect(() => {
-    const abort = new AbortController();
-    const timer = setTimeout(() => {
-      if (!used.length) return preview(null);
-      const matchParams = filterParams(used);
-      get<Match>("api/v2/tocsin/match?" + matchParams, abort.signal).then(
-        preview,
-        (e: Error) => abort.signal.aborted || preview(e),
-      );
-    }, 120);
-    return () => {
-      clearTimeout(timer);
-      abort.abort();
-    };
-  }, [key]);
 
   const addTyped = () => {
     const f = parseFilter(text);
@@ -123,34 +161,7 @@ export function SilenceForm({
         act(save);
       }}
     >
-      <div aria-live="polite" class="preview">
-        {muted instanceof Error ? (
-          <span class="dim">no preview: {muted.message}</span>
-        ) : (
-          muted && (
-            <>
-              <b class={muted.count ? "" : "trouble"}>
-                {muted.count ? `Mutes now: ${alertsCount(muted.count)}` : "Mutes nothing now"}
-              </b>
-              {muted.alreadySilenced > 0 && (
-                <span class="dim"> + {muted.alreadySilenced} already silenced</span>
-              )}
-              {!used.some((m) => m.isEqual && !m.isRegex) && (
-                <b class="trouble"> · Broad: no label is matched exactly</b>
-              )}
-              {muted.groups.length > 1 && muted.count > all / 2 && (
-                <b class="trouble"> · Broad: more than half of all alerts</b>
-              )}
-              {muted.groups.slice(0, 5).map((g) => (
-                <span class="dim">
-                  {" "}
-                  · {g.name} {g.count}
-                </span>
-              ))}
-            </>
-          )
-        )}
-      </div>
+      <Preview matchers={used} replaces={old?.id} />
       <fieldset>
         <legend>Matchers</legend>
         {matchers.map((m, i) => (
