@@ -1,10 +1,11 @@
-/* The Rules page. Failing, firing and pending rules are listed first. A rule's alerts are loaded
+/* The Rules page. It lists the rule groups with their timing, and the rules of each in the order of
+ * evaluation. Groups with failing, firing or pending rules come first. A rule's alerts are loaded
  * when it is expanded. */
 import { useState } from "preact/hooks";
 import { get1, useLive } from "../api";
-import { Empty, Graph, LabelList, Loaded, Paged, Search, Text, Time } from "../parts";
+import { Empty, Graph, LabelList, Loaded, Paged, Search, Severity, Text, Time } from "../parts";
 import { type Place, go, labelsLink, queryLink, withParams } from "../router";
-import { span } from "../time";
+import { exactSpan, span } from "../time";
 import type { Rule, RuleGroup, Series, Session } from "../types";
 
 const SHAPE: Record<string, string> = {
@@ -18,6 +19,22 @@ const stateOf = (r: Rule) =>
   r.health === "err" ? "err" : (r.state ?? (r.health === "unknown" ? "unknown" : "inactive"));
 const isActive = (r: Rule) => r.state === "firing" || r.state === "pending";
 const ORDER = ["err", "firing", "pending", "unknown", "inactive"];
+const stateName = (state: string) => (state === "err" ? "failing" : state);
+const urgency = (rules: Rule[]) =>
+  rules.reduce((least, r) => Math.min(least, ORDER.indexOf(stateOf(r))), ORDER.length);
+
+/* If the page lists more rules than this, groups that need no attention start collapsed. */
+const EXPANDED_RULES_MAX = 40;
+
+/* The API reports the year 1 for a rule or group that has not been evaluated. */
+const Evaluation = ({ of }: { of: Rule | RuleGroup }) =>
+  Date.parse(of.lastEvaluation) > 0 ? (
+    <>
+      took {(of.evaluationTime * 1000).toFixed(1)} ms, <Time at={of.lastEvaluation} ago />
+    </>
+  ) : (
+    <>not evaluated yet</>
+  );
 
 export default function RulesPage({ place, session }: { place: Place; session: Session }) {
   const words = (place.params.get("search") ?? "").toLowerCase();
@@ -60,30 +77,31 @@ export default function RulesPage({ place, session }: { place: Place; session: S
             }
           >
             <span aria-hidden="true">{SHAPE[s]}</span>{" "}
-            {rules.filter((r) => stateOf(r.rule) === s).length} {s === "err" ? "failing" : s}
+            {live.data ? rules.filter((r) => stateOf(r.rule) === s).length : "–"} {stateName(s)}
           </button>
         ))}
-        <Search place={place} hint="name, expression, file" />
+        <Search place={place} hint="name, expression, group, file" />
       </div>
       <Loaded live={live}>
-        {() => {
-          const some = rules
-            .filter(has)
-            .sort((a, b) => ORDER.indexOf(stateOf(a.rule)) - ORDER.indexOf(stateOf(b.rule)));
-          return some.length ? (
-            <ul class="rows">
-              <Paged items={some}>
-                {({ rule, group }) => (
-                  <RuleRow
-                    key={[group.file, group.name, group.rules.indexOf(rule)].join()}
-                    rule={rule}
-                    group={group}
-                    count={countOf(rule)}
-                    session={session}
-                  />
-                )}
-              </Paged>
-            </ul>
+        {({ data }) => {
+          const sections = data.groups
+            .map((group) => ({ group, shown: group.rules.filter((rule) => has({ rule, group })) }))
+            .filter(({ shown }) => shown.length)
+            .sort((a, b) => urgency(a.shown) - urgency(b.shown));
+          const isShort = sections.flatMap((s) => s.shown).length <= EXPANDED_RULES_MAX;
+          return sections.length ? (
+            <Paged items={sections} as="div">
+              {({ group, shown }) => (
+                <GroupSection
+                  key={JSON.stringify([group.file, group.name])}
+                  group={group}
+                  shown={shown}
+                  startsOpen={isShort || urgency(shown) <= ORDER.indexOf("pending")}
+                  countOf={countOf}
+                  session={session}
+                />
+              )}
+            </Paged>
           ) : (
             <Empty>
               {rules.length ? "No rule matches." : "No rules are loaded. Check rule_files."}
@@ -92,6 +110,68 @@ export default function RulesPage({ place, session }: { place: Place; session: S
         }}
       </Loaded>
     </>
+  );
+}
+
+function GroupSection({
+  group,
+  shown,
+  startsOpen,
+  countOf,
+  session,
+}: {
+  group: RuleGroup;
+  shown: Rule[];
+  startsOpen: boolean; // applies until the user expands or collapses the group
+  countOf: (rule: Rule) => number;
+  session: Session;
+}) {
+  const [choice, choose] = useState<boolean>();
+  const open = choice ?? startsOpen;
+  return (
+    <section class="rule-group">
+      <div class="head">
+        <h2>
+          <button class="name" aria-expanded={open} onClick={() => choose(!open)}>
+            {group.name}
+          </button>
+        </h2>
+        <span class="dim" title={group.file}>
+          {group.file.split("/").pop()}
+        </span>
+        {ORDER.map((state) => {
+          const count = group.rules.filter((r) => stateOf(r) === state).length;
+          return (
+            count > 0 && (
+              <span class={`health ${state}`}>
+                <span aria-hidden="true">{SHAPE[state]}</span> {count} {stateName(state)}
+              </span>
+            )
+          );
+        })}
+        <span class="dim timing">
+          {group.evaluationTime > group.interval && (
+            <b class="trouble">slower than its interval: </b>
+          )}
+          every {exactSpan(group.interval * 1000)}, <Evaluation of={group} />
+        </span>
+      </div>
+      {open && (
+        <ul class="rows">
+          <Paged items={shown}>
+            {(rule) => (
+              <RuleRow
+                key={group.rules.indexOf(rule)}
+                rule={rule}
+                group={group}
+                count={countOf(rule)}
+                session={session}
+              />
+            )}
+          </Paged>
+        </ul>
+      )}
+    </section>
   );
 }
 
@@ -129,20 +209,22 @@ function RuleRow({
   return (
     <li class="row">
       <div class="head">
-        <button class="name" aria-expanded={open} onClick={() => toggle(!open)}>
-          <span class={`health ${state}`} title={state}>
-            {SHAPE[state]}
-          </span>{" "}
-          <b>{rule.name}</b>
-        </button>
-        <code class="cut">{rule.query}</code>
-        {!!rule.duration && <span class="dim">for {span(rule.duration * 1000)}</span>}
-        {alerts.length + count > 0 && <span class="count">{alerts.length || count}</span>}
-        <span class="dim">
-          {(rule.evaluationTime * 1000).toFixed(1)} ms, <Time at={rule.lastEvaluation} ago />
+        <span class="title">
+          <button class="name" aria-expanded={open} onClick={() => toggle(!open)}>
+            <span class={`health ${state}`} title={state}>
+              {SHAPE[state]}
+            </span>{" "}
+            <b>{rule.name}</b>
+          </button>
+          {alerts.length + count > 0 && <span class="count">{alerts.length || count}</span>}
         </span>
-        <span class="dim">
-          {group.file.split("/").pop()} › {group.name}
+        <span class={rule.state === "firing" ? "settings" : "settings handled"}>
+          {rule.labels?.severity && <Severity labels={rule.labels} />}
+          {!!rule.duration && <span class="dim">for {span(rule.duration * 1000)}</span>}
+        </span>
+        <code class="cut">{rule.query}</code>
+        <span class="dim timing">
+          <Evaluation of={rule} />
         </span>
       </div>
       {rule.lastError && <div class="trouble">{rule.lastError}</div>}
