@@ -1,8 +1,9 @@
 /* Draws time series with uPlot, using the theme's colors, a 24-hour time axis, and gaps for
  * missing samples. */
 import uPlot from "uplot";
-import { drawHeat, heatOf } from "./heat";
+import { type Heat, drawHeat, heatOf } from "./heat";
 import { clock, shifted } from "./time";
+import { type Tip, tooltip } from "./tooltip";
 import type { Exemplar, Series } from "./types";
 
 const COLOURS = [
@@ -109,6 +110,42 @@ function short(n: number | null, digits: number): string {
   return Number((n / 1000 ** thousands).toPrecision(digits)) + " kMGTPE"[thousands].trim();
 }
 
+/* Describes the heatmap cell under the cursor. */
+function cellAt(u: uPlot, heat: Heat, step: number): Tip | undefined {
+  const x = u.posToVal(u.cursor.left!, "x"),
+    y = u.posToVal(u.cursor.top!, "y");
+  const cell = heat.cells.find(
+    ([at, low, high]) => at <= x && x < at + step && low < y && y <= high,
+  );
+  return (
+    cell && {
+      at: cell[0],
+      value: cell[3],
+      labels: { bucket: `${short(cell[1], 3)} – ${short(cell[2], 3)}` },
+    }
+  );
+}
+
+/* Describes the sample that is drawn nearest to the cursor. `rows` has the unstacked values. */
+function sampleAt(u: uPlot, lines: Series[], rows: (number | null)[][]): Tip | undefined {
+  let nearest: Tip | undefined,
+    least = Infinity;
+  rows.forEach((row, i) => {
+    const k = u.cursor.idxs?.[i + 1] ?? u.cursor.idx;
+    if (k == null || row[k] === null || !u.series[i + 1].show) return;
+    const distance = Math.abs(u.valToPos(u.data[i + 1][k]!, "y") - u.cursor.top!);
+    if (distance >= least) return;
+    least = distance;
+    nearest = {
+      at: u.data[0][k],
+      value: row[k],
+      labels: lines[i].metric,
+      color: COLOURS[i % COLOURS.length],
+    };
+  });
+  return nearest;
+}
+
 export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
   const start = d.from / 1000,
     count = Math.floor((d.to - d.from) / 1000 / d.step) + 1;
@@ -136,7 +173,9 @@ export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
     {
       width: host.clientWidth || 600,
       height: d.height ?? Math.max(220, Math.min(420, innerHeight / 2)),
+      plugins: [tooltip((u) => (heat && cellAt(u, heat, d.step)) ?? sampleAt(u, lines, rows))],
       cursor: {
+        hover: { skip: [null, undefined], prox: 12 }, // snap to a sample beside a gap
         drag: { x: true, y: false, setScale: false },
         sync: {
           key: "panels",
@@ -180,7 +219,7 @@ export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
           width: 1.5,
           spanGaps: false,
           value: (_u: uPlot, _v: number, _s: number, k: number | null) =>
-            rows[i][k ?? count - 1] ?? "–",
+            short(rows[i][k ?? count - 1] ?? null, 4) || "–",
           points: { show: false, filter: () => loneSamples(drawn[i]) },
           fill: stacked ? COLOURS[i % COLOURS.length] + "40" : undefined,
         })),

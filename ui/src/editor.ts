@@ -128,6 +128,10 @@ export function edit(host: HTMLElement, text: string, run: (text: string) => voi
       if (to !== view.state.doc.toString())
         view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: to } });
     },
+    insert: (text: string) => {
+      view.dispatch(view.state.replaceSelection(text));
+      view.focus();
+    },
     get: () => view.state.doc.toString(),
     destroy: () => view.destroy(),
   };

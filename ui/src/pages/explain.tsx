@@ -1,5 +1,6 @@
 /* Shows the syntax tree of an expression with the number of series at each node. If a query
- * returns nothing, the tree shows where the series are dropped. */
+ * returns nothing, the tree shows where the series are dropped. If it fails, the tree shows the
+ * error at the node that causes it. */
 import { post1, useLive } from "../api";
 import { showMatcher } from "../matchers";
 import { Loaded } from "../parts";
@@ -117,18 +118,19 @@ function textOf(n: Node): string {
         : head;
 }
 
-function useCount(expr: string | false, at: number | null): number | undefined {
+/* Counts the series of an expression. The count and the error are undefined until it is evaluated. */
+function useCount(expr: string | false, at: number | null): { count?: number; error?: Error } {
   const params = {
     query: `count(${expr})`,
     timeout: "10s",
     ...(at && { time: String(at / 1000) }),
   };
-  const response = useLive(
+  const { data: response, error } = useLive(
     expr ? (signal) => post1<{ result: Series[] }>("query", params, signal) : null,
     JSON.stringify(params),
     0,
-  ).data;
-  return response && Number(response.data.result[0]?.value?.[1] ?? 0);
+  );
+  return { count: response && Number(response.data.result[0]?.value?.[1] ?? 0), error };
 }
 
 /* Renders a node and its children. `partner` is the text to append after `unless` to find the
@@ -137,8 +139,8 @@ function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: stri
   while (n.type === "parenExpr") n = n.expr!;
   const text =
     hasSeries(n) && isSpelled(n) && (n.range ? `last_over_time(${textOf(n)})` : textOf(n));
-  const count = useCount(text, at),
-    alone = useCount(text && !!partner && `(${text}) unless${partner}`, at);
+  const { count, error } = useCount(text, at),
+    alone = useCount(text && !!partner && `(${text}) unless${partner}`, at).count;
   const parts = partsOf(n),
     pairs =
       !!text &&
@@ -154,7 +156,14 @@ function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: stri
         {KINDS[n.type] && count !== undefined && ", "}
       </span>
       {count !== undefined && <span class={count ? "dim" : "trouble"}>{count} series</span>}
+      {text && count === undefined && !error && (
+        <span class="dim" aria-busy="true">
+          {" "}
+          counting…
+        </span>
+      )}
       {!!alone && <span class="warn">, {alone} without a match on the other side</span>}
+      {error && <div class="trouble failure">{error.message}</div>}
       {parts.length > 0 && (
         <ul>
           {parts.map((part, i) => (

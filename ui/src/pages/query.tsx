@@ -3,11 +3,12 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type ApiResponse, post1 } from "../api";
 import { areBuckets } from "../heat";
-import { Copy, Empty, LabelList, Outside, Time } from "../parts";
+import { Copy, Empty, LabelList, Loading, Outside, Time } from "../parts";
 import { type Place, go } from "../router";
 import { exactSpan, fromField, now, parseSpan, toField } from "../time";
 import type { Exemplar, Histogram, QueryResult, Series } from "../types";
 import { Explain } from "./explain";
+import { MetricsExplorer } from "./explorer";
 
 interface Panel {
   expr: string;
@@ -129,6 +130,63 @@ export default function QueryPage({ place }: { place: Place }) {
   );
 }
 
+/* The result of one run of a panel's query. It has either a response or an error. */
+interface Outcome {
+  response?: ApiResponse<QueryResult>;
+  error?: string;
+  exemplars?: Exemplar[];
+  end: number; // the evaluation time, in Unix milliseconds
+  seconds: number;
+}
+
+/* Runs a panel's query whenever its parameters or `turn` change. The outcome of an earlier run is
+ * never returned, so a result cannot appear below an expression that did not produce it. */
+function useQuery(p: Panel, step: number, turn: number) {
+  const isWanted = !!p.expr.trim() && p.tab !== "explain";
+  const key = JSON.stringify([p.expr, p.tab, p.range, p.end, step, p.exemplars, turn]);
+  const [last, setLast] = useState<Outcome & { key: string }>();
+  const cancel = useRef(() => {});
+  useEffect(() => {
+    setLast(undefined);
+    if (!isWanted) return;
+    const abort = new AbortController(),
+      began = performance.now(),
+      end = p.end ?? now();
+    const finish = (result: Partial<Outcome>) =>
+      abort.signal.aborted ||
+      setLast({ key, end, seconds: (performance.now() - began) / 1000, ...result });
+    cancel.current = () => {
+      finish({ error: "The query was canceled." });
+      abort.abort();
+    };
+
+    const range = { query: p.expr, start: String((end - p.range) / 1000), end: String(end / 1000) };
+    const response =
+      p.tab === "graph"
+        ? post1<QueryResult>("query_range", { ...range, step: String(step) }, abort.signal)
+        : post1<QueryResult>(
+            "query",
+            { query: p.expr, time: range.end, limit: "10000" },
+            abort.signal,
+          );
+    /* The graph is still useful if the exemplars cannot be loaded. */
+    const exemplars =
+      p.tab === "graph" && p.exemplars
+        ? post1<{ exemplars: Exemplar[] }[]>("query_exemplars", range, abort.signal).then(
+            (a) => a.data.flatMap((s) => s.exemplars).slice(0, EXEMPLARS_MAX),
+            () => [],
+          )
+        : [];
+    Promise.all([response, exemplars]).then(
+      ([response, exemplars]) => finish({ response, exemplars }),
+      (e: Error) => finish({ error: e.message }),
+    );
+    return () => abort.abort();
+  }, [key]);
+  const outcome = last?.key === key ? last : undefined;
+  return { outcome, isRunning: isWanted && !outcome, cancel: () => cancel.current() };
+}
+
 function QueryPanel({
   p,
   set,
@@ -138,56 +196,14 @@ function QueryPanel({
   set: (to: Partial<Panel>) => void;
   remove?: () => void;
 }) {
-  const [response, put] = useState<ApiResponse<QueryResult> | null>(null);
-  const [exemplars, show] = useState<Exemplar[]>([]);
-  const [error, fail] = useState("");
-  const [took, time] = useState(0);
   const [turn, again] = useState(0);
-  const end = p.end ?? now();
+  const [formatError, setFormatError] = useState("");
+  useEffect(() => setFormatError(""), [p.expr, turn]);
   const step = p.step ?? Math.max(1, Math.floor(p.range / 1000 / POINTS[p.density]));
-  const key = JSON.stringify([p, turn]);
-  useEffect(() => {
-    if (!p.expr.trim() || p.tab === "explain") return;
-    const abort = new AbortController();
-    const began = performance.now();
-    const pending =
-      p.tab === "graph"
-        ? post1<QueryResult>(
-            "query_range",
-            {
-              query: p.expr,
-              start: String((end - p.range) / 1000),
-              end: String(end / 1000),
-              step: String(step),
-            },
-            abort.signal,
-          )
-        : post1<QueryResult>(
-            "query",
-            { query: p.expr, time: String(end / 1000), limit: "10000" },
-            abort.signal,
-          );
-    pending
-      .then(
-        (a) => {
-          put(a);
-          fail("");
-        },
-        (e: Error) => abort.signal.aborted || (fail(e.message), put(null)),
-      )
-      .finally(() => time(performance.now() - began));
-    show([]);
-    if (p.tab === "graph" && p.exemplars)
-      post1<{ exemplars: Exemplar[] }[]>(
-        "query_exemplars",
-        { query: p.expr, start: String((end - p.range) / 1000), end: String(end / 1000) },
-        abort.signal,
-      ).then(
-        (a) => show(a.data.flatMap((s) => s.exemplars).slice(0, EXEMPLARS_MAX)),
-        () => undefined,
-      );
-    return () => abort.abort();
-  }, [key]);
+  const { outcome, isRunning, cancel } = useQuery(p, step, turn);
+  const response = outcome?.response,
+    error = outcome?.error || formatError,
+    end = outcome?.end ?? p.end ?? now();
   const run = (expr: string) => {
     if (expr.trim())
       localStorage.setItem(
@@ -228,7 +244,7 @@ function QueryPanel({
           onClick={() =>
             post1<string>("format_query", { query: p.expr }).then(
               (a) => set({ expr: a.data }),
-              (e: Error) => fail(e.message),
+              (e: Error) => setFormatError(e.message),
             )
           }
         >
@@ -249,9 +265,9 @@ function QueryPanel({
           ))}
         </select>
         {remove && <button onClick={remove}>Remove</button>}
-        {response && p.tab !== "explain" && (
+        {outcome && response && (
           <span class="dim as-of">
-            {(took / 1000).toFixed(2)} s · {count} series
+            {outcome.seconds.toFixed(2)} s · {count} series
           </span>
         )}
       </div>
@@ -351,8 +367,15 @@ function QueryPanel({
       ))}
       {p.tab === "explain" ? (
         <Explain expr={p.expr} at={p.end} />
-      ) : !p.expr ? (
-        <Empty>Type an expression and press Enter.</Empty>
+      ) : !p.expr.trim() ? (
+        <Empty>Type an expression and press Enter, or choose one of the metrics.</Empty>
+      ) : isRunning ? (
+        <div class={`running ${p.tab}`}>
+          <p class="dim">
+            Running the query… <button onClick={cancel}>Cancel</button>
+          </p>
+          <Loading />
+        </div>
       ) : (
         result &&
         (p.tab === "graph" ? (
@@ -361,7 +384,7 @@ function QueryPanel({
               series={result.result as Series[]}
               mode={mode}
               least={p.least}
-              exemplars={exemplars}
+              exemplars={outcome!.exemplars!}
               from={end - p.range}
               to={end}
               step={step}
@@ -381,9 +404,11 @@ function Expression({ value, run }: { value: string; run: (expr: string) => void
   const host = useRef<HTMLDivElement>(null);
   const [text, type] = useState(value);
   const [ready, set] = useState(false);
+  const [exploring, setExploring] = useState(false);
   const editor = useRef<{
     set: (text: string) => void;
     get: () => string;
+    insert: (text: string) => void;
     destroy: () => void;
   } | null>(null);
   const latest = useRef(run);
@@ -404,31 +429,45 @@ function Expression({ value, run }: { value: string; run: (expr: string) => void
       editor.current?.destroy();
     };
   }, []);
+
+  /* A selector is run at once if it is the whole expression. */
+  const insert = (selector: string) => {
+    const wasEmpty = !(editor.current?.get() ?? text).trim();
+    if (editor.current) editor.current.insert(selector);
+    else type(text + selector);
+    if (wasEmpty) run(selector);
+  };
   return (
-    <form
-      class="expression"
-      onSubmit={(e) => {
-        e.preventDefault();
-        run(editor.current?.get() ?? text);
-      }}
-    >
-      <div ref={host} class="editor" hidden={!ready} />
-      {!ready && (
-        <textarea
-          aria-label="Expression"
-          rows={1}
-          value={text}
-          onInput={(e) => type(e.currentTarget.value)}
-          onKeyDown={(e) => {
-            if (e.key === "Enter" && !e.shiftKey) {
-              e.preventDefault();
-              run(text);
-            }
-          }}
-        />
-      )}
-      <button class="primary">Run</button>
-    </form>
+    <>
+      <form
+        class="expression"
+        onSubmit={(e) => {
+          e.preventDefault();
+          run(editor.current?.get() ?? text);
+        }}
+      >
+        <div ref={host} class="editor" hidden={!ready} />
+        {!ready && (
+          <textarea
+            aria-label="Expression"
+            rows={1}
+            value={text}
+            onInput={(e) => type(e.currentTarget.value)}
+            onKeyDown={(e) => {
+              if (e.key === "Enter" && !e.shiftKey) {
+                e.preventDefault();
+                run(text);
+              }
+            }}
+          />
+        )}
+        <button type="button" onClick={() => setExploring(true)}>
+          Metrics
+        </button>
+        <button class="primary">Run</button>
+      </form>
+      {exploring && <MetricsExplorer insert={insert} close={() => setExploring(false)} />}
+    </>
   );
 }
 
