@@ -1,0 +1,342 @@
+"""Tests that the web UI shows the true state of alerts, queries and the server, and that this state
+can be found among 200 alerts that are grouped by namespace. Every test runs at desktop and at phone
+width, and checks its view with axe-core. The expected values follow from ui_alerts.py and from the
+configuration below.
+"""
+
+import urllib.parse
+
+from tsdb_lib import write
+from ui_alerts import KINDS, NAMESPACES, cluster_alerts
+from ui_lib import *
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.select import Select
+
+quote = urllib.parse.quote
+ROUTE = """
+global: {resolve_timeout: 1h}
+route: {receiver: team, group_by: [namespace]}
+receivers: [{name: team}]
+"""
+METRICS = "rule_files: [rules.yml]\n"
+RULE_GROUPS = """
+groups:
+- name: healthy
+  interval: 1s
+  rules:
+%s
+- name: broken
+  interval: 2s
+  rules:
+  - {record: first, expr: vector(1)}
+  - {record: ambiguous, expr: 'depth / on (x) depth'}
+""" % "\n".join(f"  - {{alert: Calm{i}, expr: depth < 0}}" for i in range(40))
+
+# Makes the page's POST requests, which are its queries, wait until release() is called.
+HOLD_QUERIES = """
+const real = fetch, released = new Promise((resolve) => (window.release = resolve));
+window.fetch = async (url, options) => (options.method && (await released), real(url, options));
+"""
+
+
+def write_file(directory, name, text):
+    with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
+        f.write(text)
+
+
+def start_server(config, rules=RULE_GROUPS, extra=(), cluster=""):
+    """Starts a server that outlives the test. It does not wait for the server to become ready."""
+
+    class SharedServer(Server):
+        shared = True
+
+    directory = scratch()
+    write_file(directory, "rules.yml", rules)
+    flags = ["--web.enable-lifecycle", *extra]
+    if METRICS in config:
+        flags.append(f"--storage.tsdb.path={directory}/tsdb")
+    return SharedServer(config, directory, cluster=cluster, extra=flags, wait=False)
+
+
+def reload(server, config):
+    write_file(server.directory, "config.yml", config)
+    return call(server.port, "POST", "/-/reload")[0]
+
+
+@pytest.fixture(scope="module")
+def replicas():
+    gossip = [f"127.0.0.1:{free_port()}" for _ in range(2)]
+    flags = [
+        f"--cluster.peer={gossip[0]}",
+        "--cluster.settle-timeout=1s",
+        "--web.enable-remote-write-receiver",
+        "--query.lookback-delta=1d",  # The samples below stay current however long the tests take.
+    ]
+    servers = [
+        start_server(
+            ROUTE + METRICS, cluster=address, extra=[*flags, f"--cluster.peer-name={name}"]
+        )
+        for name, address in zip(("node-a", "node-b"), gossip)
+    ]
+    for server in servers:
+        server.wait_ready(60)
+    if b'id="app"' not in call(servers[0].port, "GET", "/")[2]:
+        skip_missing("npm or esbuild, which build the web UI")
+
+    post_alerts(servers[0].port, *cluster_alerts())
+    now = int(time.time() * 1000)
+    samples = lambda value: [(now - 60_000 * ago, value) for ago in range(50, -1, -1)]
+    write(
+        servers[0].port,
+        [
+            ({"__name__": "depth", "queue": "mail"}, samples(0.1 + 0.2)),
+            ({"__name__": "depth", "queue": "video"}, samples(900.0)),
+        ],
+    )
+    yield servers
+    for server in servers:
+        server.kill()
+
+
+@pytest.fixture(scope="module")
+def browser():
+    return Browser()
+
+
+@pytest.fixture(params=["desktop", "phone"])
+def b(browser, request):
+    browser.phone(request.param == "phone")
+    return browser
+
+
+@pytest.fixture
+def port(replicas):
+    return replicas[0].port
+
+
+def assert_usable(b):
+    assert not b.violations()
+    assert b.driver.execute_script(
+        "return document.documentElement.scrollWidth <= document.documentElement.clientWidth"
+    )
+
+
+def test_groups_show_every_name_and_their_first_alerts_without_a_click(b, port):
+    b.load(port, "#/alerts")
+    b.see("200 firing", *KINDS, *(summary for _, _, summary in KINDS.values()))
+    lines = b.texts(".first li")
+    assert len(lines) == sum(min(3, n) for _, names in NAMESPACES.values() for n in names.values())
+    assert re.fullmatch(r"deployment=checkout-api \d+m", lines[0])
+    assert b.texts(".entry .severity")[:3] == ["▲ critical", "◆ warning", "● info"]
+    assert_usable(b)
+
+    b.press(".first button", "+15 more")
+    wait_for("the whole group", lambda: len(b.texts(".members tbody tr")) == 28, 20)
+    b.press(".first a", "data-database-1")
+    b.see("This affects data-database-1")
+
+
+def test_groups_are_sorted_as_chosen(b, port):
+    def namespaces():
+        return [re.search(r"namespace=(\S+)", text)[1] for text in b.texts(".row > .head")]
+
+    b.load(port, "#/alerts")
+    b.see("200 firing")
+    assert namespaces()[:4] == ["checkout", "database", "kube-system", "orders"]
+    by_age = sorted(NAMESPACES, key=lambda name: NAMESPACES[name][0])
+    for order, first in (
+        ("newest", by_age),
+        ("oldest", by_age[::-1]),
+        ("count", ["staging", "checkout", "orders", "payments"]),
+        ("name", ["ingress", "batch", "checkout", "database"]),  # The first two have one name.
+    ):
+        Select(b.find(".option:has([value=oldest]) select")).select_by_value(order)
+        wait_for(order, lambda first=first: namespaces()[: len(first)] == first, 20, 0.05)
+        assert f"sort={order}" in b.driver.current_url
+
+
+def test_hidden_label_is_remembered_and_still_used_in_a_silence(b, port):
+    b.load(port, "#/alerts?filter=alertname%3DPostgresReplicationLag")
+    b.see("node=worker-", "job=kube-state-metrics")
+    assert "uid=" not in b.text()
+    b.click("button", "Hide labels")
+    for name in ("node", "job"):
+        b.click(".menu label", name)
+    assert_usable(b)
+
+    b.driver.refresh()
+    b.see("pod=database-api")
+    assert "node=" not in b.text() and "job=" not in b.text()
+    b.press(".members button", "Silence")
+    b.see("node = worker-", "job = kube-state-metrics")
+
+    b.load(port, "#/alerts")
+    b.see("pod=checkout-")
+    assert not [line for line in b.texts(".first li") if "node=" in line]
+    b.driver.execute_script("localStorage.clear()")
+
+
+def test_silence_preview_lists_the_largest_names_and_offers_the_rest(b, port):
+    expected = [f"{name} × {count}" for name, count in NAMESPACES["staging"][1].items()]
+    b.load(port, "#/silences/new?filter=namespace%3Dstaging")
+    b.see("Mutes now: 41 alerts", "and 2 more")
+    assert b.texts(".preview .label") == expected[:5]
+    assert_usable(b)
+    b.click(".preview button")
+    b.see(expected[-1])
+    assert b.texts(".preview .label") == expected
+
+
+def test_edited_silence_counts_its_own_alerts_as_muted(b, port):
+    edited = post_silence(port, silence({"namespace": "checkout"}))
+    other = post_silence(port, silence({"namespace": "checkout", "severity": "info"}))
+    try:
+        b.load(port, f"#/silences/{edited}/edit")
+        b.see("Mutes now: 19 alerts + 9 already silenced")
+        assert b.texts(".preview .label") == ["PodCrashLooping × 18", "CheckoutErrorRateHigh × 1"]
+    finally:
+        for id in (edited, other):
+            call(port, "DELETE", f"/api/v2/silence/{id}")
+
+
+def test_running_query_hides_the_old_result_and_can_be_canceled(b, port):
+    b.load(port, "query?g0.expr=" + quote("vector(100 + 11)"))
+    b.see("111", "1 series")
+    b.driver.execute_script(HOLD_QUERIES)
+    b.click(".editor:not([hidden])")
+    webdriver.ActionChains(b.driver).send_keys(Keys.END + " * 2" + Keys.ENTER).perform()
+    b.see("Running the query")
+    assert "111" not in b.text() and "1 series" not in b.text()
+    assert_usable(b)
+
+    b.click("button", "Cancel")
+    b.see("The query was canceled.")
+    b.driver.execute_script("release()")
+    b.click("button", "Run")
+    b.see("222", "1 series")
+
+
+def test_explanation_shows_an_error_at_the_node_that_causes_it(b, port):
+    b.load(port, "query?g0.tab=explain&g0.expr=" + quote("sum(depth / on (x) depth)"))
+    b.see("2 series", "found duplicate series")
+    wait_for("all counts", lambda: "counting" not in b.text(), 20, 0.05)
+    assert b.text().count("found duplicate series") == 1
+    assert b.text().index("/ on (x)") < b.text().index("found duplicate series")
+    assert_usable(b)
+
+
+def test_graph_tooltip_describes_the_nearest_sample(b, port):
+    b.load(port, "query?g0.tab=graph&g0.range_input=30m&g0.expr=depth")
+    plot = b.find(".u-over")
+    b.driver.execute_script("arguments[0].scrollIntoView({block: 'center'})", plot)
+    for offset, value, queue in ((-40, "900", "video"), (40, "0.3", "mail")):
+        webdriver.ActionChains(b.driver, 0).move_to_element_with_offset(plot, 0, offset).perform()
+        box = b.find("[role=tooltip]", f"queue={queue}").rect
+        assert b.texts("[role=tooltip] b") == [value, "depth"]
+        assert 0 <= box["x"] <= b.driver.execute_script("return innerWidth") - box["width"]
+    assert "0.30000" not in b.text()
+    assert_usable(b)
+
+
+def test_metrics_explorer_builds_and_runs_a_selector(b, port):
+    b.load(port, "query")
+    b.find(".editor:not([hidden])")
+    b.click(".expression button", "Metrics")
+    b.find(".metric", "first")
+    b.find("dialog input").send_keys("EPT")
+    wait_for("the search", lambda: b.texts(".metric .cell") == ["depth"], 20, 0.05)
+    assert_usable(b)
+
+    b.click(".metric .cell")
+    b.click("dialog button", "video")
+    b.see('depth{queue="video"}', "The metric has 2 series.")
+    assert_usable(b)
+    b.click("dialog button", "Insert")
+    b.see("900", "1 series")
+
+
+def test_rules_are_listed_by_group_with_problems_first(b, port):
+    b.load(port, "rules")
+    b.see("found duplicate series", "every 2s, took", "every 1s, took", "40 inactive")
+    assert b.texts(".rule-group h2") == ["broken", "healthy"]
+    assert b.texts(".row .name b") == ["first", "ambiguous"]
+    assert_usable(b)
+    b.click("h2 button", "healthy")
+    b.see("Calm39")
+    b.load(port, "rules?search=calm39")
+    b.see("Calm39")
+
+
+def test_banner_names_the_replicas_whose_reload_failed(b, replicas):
+    assert [reload(server, ROUTE + METRICS + "typo: 1") for server in replicas] == [500, 500]
+    b.load(replicas[0].port, "targets")
+    b.see("The last configuration reload failed on node-a, node-b.")
+    assert "in sync" not in b.text()
+    assert_usable(b)
+
+    assert reload(replicas[0], ROUTE + METRICS) == 200
+    b.refresh()
+    b.see("The last configuration reload failed on node-b.")
+    assert reload(replicas[1], ROUTE + METRICS) == 200
+    wait_for("no banner", lambda: b.refresh() or b.texts(".banner") == [""], 30)
+
+
+@pytest.fixture(scope="module", params=[ROUTE, METRICS], ids=["alertmanager", "prometheus"])
+def one_component(request):
+    server = start_server(request.param)
+    server.wait_ready(60)
+    assert reload(server, request.param + "typo: 1") == 500
+    yield server
+    server.kill()
+
+
+def test_banner_reports_a_failed_reload_with_one_component(b, one_component):
+    b.load(one_component.port, "flags")
+    b.see("The last configuration reload failed.")
+
+
+@pytest.fixture(scope="module")
+def with_invalid_rules():
+    server = start_server(ROUTE + METRICS, rules="groups: 7")
+    server.wait_ready(60)
+    wait_for("the built-in alert", lambda: get_json(server.port, "/api/v2/alerts"), 60)
+    yield server
+    server.kill()
+
+
+def test_banner_shows_a_built_in_alert_until_it_is_silenced(b, with_invalid_rules):
+    port = with_invalid_rules.port
+    b.load(port, "query")
+    b.find(".banner", "TocsinRuleFileSkipped An invalid rule file was skipped")
+    assert_usable(b)
+
+    id = post_silence(port, silence({"alertname": "TocsinRuleFileSkipped"}))
+    b.load(port, "#/alerts?filter=alertname%3DTocsinRuleFileSkipped")
+    b.see("Not shown: 1 silenced")
+    assert "TocsinRuleFileSkipped" not in b.texts(".banner")[0]
+    call(port, "DELETE", f"/api/v2/silence/{id}")
+
+
+@pytest.mark.parametrize(
+    "rules, count",
+    [("", 0), (RULE_GROUPS.replace("vector(1)", "vector(2)"), 42)],
+    ids=["emptied", "edited"],
+)
+def test_replica_with_different_rules_is_reported(browser, replicas, rules, count):
+    def status():
+        return get_json(replicas[0].port, "/api/v2/tocsin/cluster")
+
+    wait_for("equal replicas", lambda: status()["consistent"], 30)
+    write_file(replicas[1].directory, "rules.yml", rules)
+    assert reload(replicas[1], ROUTE + METRICS) == 200
+    wait_for("the difference", lambda: not status()["consistent"], 30)
+    assert [(r["rules"], r["problems"]) for r in status()["replicas"]] == [
+        (42, []),
+        (count, ["has different rules"]),
+    ]
+    browser.phone(not rules)
+    browser.load(replicas[0].port, "status")
+    browser.see("node-b has different rules")
+
+    write_file(replicas[1].directory, "rules.yml", RULE_GROUPS)
+    assert reload(replicas[1], ROUTE + METRICS) == 200
