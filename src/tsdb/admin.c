@@ -2,6 +2,7 @@
  */
 #include "tsdb/db_int.h"
 
+#include "base/log.h"
 #include "base/stopwatch.h"
 #include "tsdb/block/compact.h"
 
@@ -172,6 +173,19 @@ static bool link_files(struct fs *fs, struct str from, struct str to, struct err
     return ok && fs->sync_dir(fs, to, err);
 }
 
+/* Creates dir and links all blocks into it. The caller holds the work lock. */
+static bool snapshot_blocks(struct tsdb *db, struct str dir, struct err *err)
+{
+    struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
+    bool ok = fs_mkdir_all(db->fs, dir, err);
+    for (size_t i = 0; ok && i < l.n; i++)
+        ok = link_files(db->fs, buf_view(&l.v[i]->dir.text),
+                        PATH("%.*s/%s", STR_ARG(dir), l.v[i]->meta.ulid.text), err) ||
+             err_wrap(err, "error snapshotting block");
+    block_list_release(&l);
+    return ok;
+}
+
 static bool snapshot_head(struct tsdb *db, wall_ms now, struct str dir, struct err *err)
 {
     struct head *h = &db->head;
@@ -201,18 +215,33 @@ static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf
     struct str snapshot_dir = PATH("%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
                                    STR_ARG(str_from(buf_view(name), from)));
 
-    struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
-    bool ok = fs_mkdir_all(db->fs, snapshot_dir, err);
-    for (size_t i = 0; ok && i < l.n; i++)
-        ok = link_files(db->fs, buf_view(&l.v[i]->dir.text),
-                        PATH("%.*s/%s", STR_ARG(snapshot_dir), l.v[i]->meta.ulid.text), err) ||
-             err_wrap(err, "error snapshotting block");
-    ok = ok && (skip_head || snapshot_head(db, now, snapshot_dir, err));
-
-    block_list_release(&l);
+    bool ok = snapshot_blocks(db, snapshot_dir, err) &&
+              (skip_head || snapshot_head(db, now, snapshot_dir, err));
     mutex_unlock(&db->work);
     if (!ok)
         buf_truncate(name, from);
+    return ok;
+}
+
+/* The directory is named like an unfinished block, which both tocsin and Prometheus remove at
+ * startup. A crash during a backup therefore cannot keep deleted blocks on the disk. */
+static bool temporary_snapshot(struct storage *st, wall_ms now, struct fs **fs, struct buf *dir,
+                               struct err *err)
+{
+    struct tsdb *db = container_of(st, struct tsdb, base);
+    if (db->o.read_only)
+        return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
+
+    mutex_lock(&db->work);
+    const struct ulid id = tsdb_new_ulid(db, now);
+    buf_printf(dir, "%.*s/%s" SUFFIX_CREATION, STR_ARG(tsdb_dir(db)), id.text);
+    bool ok = snapshot_blocks(db, buf_view(dir), err) && snapshot_head(db, now, buf_view(dir), err);
+    mutex_unlock(&db->work);
+
+    struct err left = { 0 };
+    if (!ok && !fs_remove_tree(db->fs, buf_view(dir), &left))
+        log_warn("Failed to remove an incomplete snapshot", LOG_ERR(&left));
+    *fs = db->fs;
     return ok;
 }
 
@@ -345,6 +374,7 @@ const struct storage_admin_ops tsdb_admin_ops = {
     .delete_series = delete_series,
     .clean = clean_tombstones,
     .snapshot = snapshot,
+    .temporary_snapshot = temporary_snapshot,
     .status = status,
     .block_metas = block_metas,
 };

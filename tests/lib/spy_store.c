@@ -411,8 +411,11 @@ static struct strs spy_metas(struct storage *st, struct arena *a)
 
 struct storage *spy_store_begin(void)
 {
-    static const struct storage_admin_ops admin = { spy_delete, spy_clean, spy_snapshot, spy_status,
-                                                    spy_metas };
+    static const struct storage_admin_ops admin = { .delete_series = spy_delete,
+                                                    .clean = spy_clean,
+                                                    .snapshot = spy_snapshot,
+                                                    .status = spy_status,
+                                                    .block_metas = spy_metas };
     static const struct storage_ops ops = { spy_querier, spy_appender, spy_start_time, &admin };
     memset(&spy, 0, sizeof spy);
     spy.base.ops = &ops;

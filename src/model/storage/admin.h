@@ -8,6 +8,8 @@
 
 #include "model/storage/storage.h"
 
+struct fs;
+
 struct storage_count {
     struct str name;
     uint64_t value;
@@ -32,6 +34,8 @@ struct storage_admin_ops {
     bool (*clean)(struct storage *st, wall_ms now, struct err *err);
     bool (*snapshot)(struct storage *st, wall_ms now, bool skip_head, struct buf *name,
                      struct err *err);
+    bool (*temporary_snapshot)(struct storage *st, wall_ms now, struct fs **fs, struct buf *dir,
+                               struct err *err);
     void (*status)(struct storage *st, size_t limit, struct arena *a, struct storage_status *out);
     struct strs (*block_metas)(struct storage *st, struct arena *a);
 };
@@ -56,6 +60,16 @@ static inline MUST_CHECK bool storage_snapshot(struct storage *st, wall_ms now, 
                                                struct buf *name, struct err *err)
 {
     return st->ops->admin->snapshot(st, now, skip_head, name, err);
+}
+
+/* Creates a snapshot that includes the in-memory data, in a directory that the next start of the
+ * store would remove. On success, *fs and the empty buffer `dir` receive its location, and the caller
+ * must remove it. On failure, no directory remains. The caller always frees `dir`. */
+static inline MUST_CHECK bool storage_temporary_snapshot(struct storage *st, wall_ms now,
+                                                         struct fs **fs, struct buf *dir,
+                                                         struct err *err)
+{
+    return st->ops->admin->temporary_snapshot(st, now, fs, dir, err);
 }
 
 /* Computes the statistics of the in-memory data. The lists are allocated in the arena. */
