@@ -101,6 +101,7 @@ nav:
   - formats/tsdb.md
   - formats/remote-write.md
   - formats/bucket.md
+  - formats/backup.md
 - Internals:
   - internals/replication.md
   - internals/gossip.md

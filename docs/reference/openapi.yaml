@@ -88,6 +88,21 @@ paths:
             application/json:
               schema: {type: string}
 
+  /backup:
+    post:
+      summary: Download a backup of the silences, the notification log and the alert history.
+      responses:
+        "200":
+          description: A tar file with a manifest and checksums.
+          content:
+            application/x-tar:
+              schema: {type: string}
+        "503":
+          description: Two backups are already in progress, or the server is shutting down.
+          content:
+            text/plain:
+              schema: {type: string}
+
   /cluster:
     get:
       summary: Compare the replicas.

@@ -25,6 +25,9 @@
 /* With several servers, one that does not return its status within this time is skipped. */
 #define STATUS_MS 3000
 
+#define DOWNLOAD_CHECK_MS    100
+#define ERROR_BODY_BYTES_MAX ((size_t)512)
+
 struct server {
     struct str base;          /* scheme://host/prefix, without a trailing slash. */
     struct str authorization; /* The header value built from the URL's credentials. */
@@ -161,9 +164,9 @@ static struct ctl_client *make_client(struct ctl *c)
     return cl;
 }
 
-/* Starts a request that times out at the client's deadline. */
-static struct ctl_request *start_request(struct ctl *c, const char *method, struct str url,
-                                         struct str body, struct str content_type)
+/* Creates a request that times out at the client's deadline, without sending it. */
+static struct pending *prepare_request(struct ctl *c, const char *method, struct str url,
+                                       struct str body, struct str content_type)
 {
     struct ctl_client *cl = c->client;
     struct pending *p = ARENA_NEW(c->arena, struct pending);
@@ -190,8 +193,14 @@ static struct ctl_request *start_request(struct ctl *c, const char *method, stru
                                   .response_bytes_max = API_RESPONSE_BYTES_MAX,
                                   .done = call_done,
                                   .arg = p };
+    return p;
+}
 
-    http_client_send(cl->http, &p->call);
+static struct ctl_request *start_request(struct ctl *c, const char *method, struct str url,
+                                         struct str body, struct str content_type)
+{
+    struct pending *p = prepare_request(c, method, url, body, content_type);
+    http_client_send(c->client->http, &p->call);
     return &p->pub;
 }
 
@@ -315,6 +324,76 @@ struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str 
 void ctl_api_wait(struct ctl *c)
 {
     loop_run(c->client->loop);
+}
+
+/* The state of ctl_download(). */
+struct transfer {
+    struct ctl *c;
+    const struct ctl_download *download;
+    struct buf start; /* The start of the body, for the text of an error response. */
+    struct err err;   /* The first error. */
+    bool done;
+};
+
+static bool transfer_receive(void *arg, struct str bytes)
+{
+    struct transfer *t = arg;
+    buf_str(&t->start, str_sub(bytes, 0, ERROR_BODY_BYTES_MAX - t->start.n));
+    bool ok = t->download->receive(t->download->arg, bytes, &t->err);
+    ctl_client_reset_deadline(t->c); /* The time that the callback took is not a pause. */
+    return ok;
+}
+
+static void transfer_done(void *arg, const struct http_result *r)
+{
+    struct transfer *t = arg;
+    if (r->status >= 300)
+        err_set(&t->err, ERR_INVALID, "POST %.*s: status %d: %.*s", STR_ARG(t->download->path),
+                r->status, STR_ARG(str_trim(buf_view(&t->start))));
+    else if (t->err.code == ERR_NONE)
+        t->err = r->err;
+    t->done = true;
+    loop_stop(t->c->client->loop);
+}
+
+static void wake_up(void *loop)
+{
+    loop_stop(loop);
+}
+
+bool ctl_download(struct ctl *c, const struct ctl_download *download)
+{
+    struct ctl_client *cl = c->client;
+    struct transfer t = { .c = c, .download = download };
+    struct loop_timer timer = { .fire = wake_up, .arg = cl->loop };
+    const struct str url =
+        arena_printf(c->arena, "%.*s%.*s", STR_ARG(cl->current.base), STR_ARG(download->path));
+
+    struct http_call *call = &prepare_request(c, "POST", url, STR_EMPTY, STR_EMPTY)->call;
+    call->timeout_ms = 0;
+    call->on_body_chunk = transfer_receive;
+    call->done = transfer_done;
+    call->arg = &t;
+
+    const mono_ms first_byte_at = mono_add(clock_mono(), download->first_byte_ms);
+    ctl_client_reset_deadline(c);
+    if (mono_before(cl->deadline, first_byte_at))
+        cl->deadline = first_byte_at;
+
+    http_client_send(cl->http, call);
+    loop_timer_every(cl->loop, &timer, DOWNLOAD_CHECK_MS);
+    while (!t.done && !*download->cancelled && mono_before(clock_mono(), cl->deadline))
+        loop_run(cl->loop);
+    loop_timer_stop(cl->loop, &timer);
+    buf_deinit(&t.start);
+
+    if (t.done)
+        return t.err.code == ERR_NONE || err_copy(&c->err, &t.err);
+    http_client_cancel(cl->http, call);
+    if (*download->cancelled)
+        return err_set(&c->err, ERR_CANCELLED, "interrupted by a signal");
+    return err_set(&c->err, ERR_TIMEOUT, "POST %.*s: timed out waiting for data from the server",
+                   STR_ARG(download->path));
 }
 
 struct str ctl_server_url(struct ctl *c, struct str url)

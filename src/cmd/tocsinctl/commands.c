@@ -500,6 +500,38 @@ static const struct command token_commands[] = {
     },
 };
 
+/* ---- backup and restore ---- */
+
+#define NO_PROGRESS F(BOOL, quiet, "quiet", 'q', "false", "Print neither progress nor a summary.")
+
+static const struct flag backup_flags[] = {
+    F(BOOL, backup_tsdb, "tsdb", 0, "false",
+      "Include the samples. The server must run with --web.enable-admin-api."),
+    NO_PROGRESS,
+};
+static const struct command_arg backup_args[] = {
+    ARG(backup_file, "file", false, "Archive to write, or - for standard output.",
+        .required = true),
+};
+static const struct flag restore_flags[] = {
+    F(STR, storage_path, "storage.path", 0, NULL,
+      "Directory for silences, the notification log and the history. The default is "
+      "--storage.tsdb.path.",
+      .placeholder = "DIR"),
+    F(STR, tsdb_path, "storage.tsdb.path", 0, NULL,
+      "Directory for the samples. The default is --storage.path.", .placeholder = "DIR"),
+    F(STR, ruler_path, "ruler.path", 0, NULL, "Directory for the rule groups of the ruler API.",
+      .placeholder = "DIR"),
+    F(STRS, skipped_parts, "skip", 0, NULL,
+      "Part of the backup to leave out: alerting, rules or tsdb. Repeatable.",
+      .placeholder = "PART"),
+    F(BOOL, verify_only, "verify-only", 0, "false", "Check the archive and write nothing."),
+    NO_PROGRESS,
+};
+static const struct command_arg restore_args[] = {
+    ARG(backup_file, "file", false, "Archive to read, or - for standard input.", .required = true),
+};
+
 /* ---- top level ---- */
 
 static const struct command commands[] = {
@@ -567,6 +599,35 @@ static const struct command commands[] = {
         .is_extension = true,
         .help = "Create credentials for the HTTP API.",
         .examples = "% token create prometheus --role=send",
+    },
+    {
+        .name = "backup",
+        .run = ctl_backup,
+        .is_extension = true,
+        FLAGS(backup_flags),
+        ARGS(backup_args),
+        .help = "Save the data of a running server in an archive.\n\n"
+                "The archive is a tar file with the silences, acknowledgements, notification log, "
+                "history and ruler API groups. The command needs the admin role. It replaces the "
+                "file only when the new archive is complete. --timeout limits pauses in the "
+                "transfer, not its duration. With -o json it prints the manifest.",
+        .examples = "% backup tocsin.tar\n"
+                    "% backup --tsdb tocsin.tar",
+    },
+    {
+        .name = "restore",
+        .run = ctl_restore,
+        .is_extension = true,
+        FLAGS(restore_flags),
+        ARGS(restore_args),
+        .help =
+            "Unpack a backup into empty data directories.\n\n"
+            "Run the command as the user of the server, and then start the server with the same "
+            "directories. If the archive is corrupt or a directory is not empty, the command "
+            "fails and changes nothing. It does not contact a server. With -o json it prints "
+            "the manifest.",
+        .examples = "% restore tocsin.tar --storage.path=data --ruler.path=data/rules\n"
+                    "% restore tocsin.tar --verify-only",
     },
 };
 

@@ -23,6 +23,7 @@
 #include "model/gotime.h"
 #include "model/matcher.h"
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -77,6 +78,9 @@ struct ctl_flags {
     bool bucket_unmark;
     struct str token_name;
     struct str_list roles;
+    struct str backup_file, storage_path, ruler_path;
+    struct str_list skipped_parts;
+    bool backup_tsdb, verify_only;
 
     /* Flags of promtool's subcommands. */
     struct str tsdb_path, format, match, pattern, input, output_dir;
@@ -224,6 +228,24 @@ MUST_CHECK bool ctl_response_check(const struct ctl_response *response, const ch
 MUST_CHECK bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
                            const char *path_pattern, const char *operation, struct str *response);
 
+/* A POST request whose response is processed in chunks. */
+struct ctl_download {
+    struct str path; /* The path and query below the server's URL. */
+
+    /* The longest wait for the first byte, if that is longer than --timeout. */
+    int64_t first_byte_ms;
+    const atomic_bool *cancelled; /* The download fails soon after this becomes true. */
+
+    /* Receives each chunk of the body. It may block. To abort, it sets err and returns false. */
+    bool (*receive)(void *arg, struct str bytes, struct err *err);
+    void *arg;
+};
+
+/* Performs a download from the current server, and returns true if the status is 200 and the body is
+ * complete. --timeout limits each pause instead of the whole transfer. The status is known only at
+ * the end, so `receive` may see the body of an error response. The client must be connected. */
+MUST_CHECK bool ctl_download(struct ctl *c, const struct ctl_download *download);
+
 /* Requests /api/v2/status, reads the given members, and returns the whole response in *body. */
 MUST_CHECK bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body);
 
@@ -356,6 +378,8 @@ int ctl_listen(struct ctl *c);
 int ctl_bucket_ls(struct ctl *c);
 int ctl_bucket_mark(struct ctl *c);
 int ctl_token_create(struct ctl *c);
+int ctl_backup(struct ctl *c);
+int ctl_restore(struct ctl *c);
 int ctl_template_render(struct ctl *c);
 int ctl_tsdb_list(struct ctl *c);
 int ctl_tsdb_dump(struct ctl *c);

@@ -130,6 +130,32 @@ static void get_silence(struct alert_thread *t, struct api_op *q)
     respond(q, s != NULL);
 }
 
+/* A request for the notification log, and the position of its next slice. */
+struct nflog_request {
+    struct api_op *op;
+    uint64_t cursor;
+};
+
+/* Serves a struct nflog_request. It requeues itself after each slice. */
+static void encode_nflog(struct alert_thread *t, void *arg)
+{
+    enum { SLICE_BYTES = 256 * 1024 };
+    struct nflog_request *r = arg;
+    const struct replicated_state log = nflog_replica(alert_engine_nflog(t->engine));
+
+    if (!log.encode(log.state, &r->cursor, SLICE_BYTES, &r->op->nflog))
+        respond(r->op, true);
+    else if (!alert_thread_call(t, encode_nflog, r))
+        alert_thread_respond_unavailable(r->op);
+}
+
+static void get_nflog(struct alert_thread *t, struct api_op *q)
+{
+    struct nflog_request *r = ARENA_NEW(q->arena, struct nflog_request);
+    r->op = q;
+    encode_nflog(t, r);
+}
+
 static struct api_peer peer_of(struct arena *a, const struct replica_member *m)
 {
     /* A newer peer can announce capabilities that have no name in this build. */
@@ -271,6 +297,9 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         for (size_t i = 0; i < q->alert_routes_count; i++)
             fill_notification_state(t, now, q->alert_routes[i]);
         respond_with_view(t, q);
+        return;
+    case API_NFLOG:
+        get_nflog(t, q);
         return;
     case API_COLLECT:
         alert_engine_update_gauges(t->engine, now);

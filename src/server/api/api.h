@@ -19,6 +19,7 @@
 #include "server/api/backend.h"
 #include "server/api/error.h"
 
+#include <stdatomic.h>
 #include <stdbool.h>
 
 struct api_v1;
@@ -119,6 +120,7 @@ struct api {
                   void (*done)(void *call, struct str body));
     void *fetch_arg;
     struct api_stats stats;
+    atomic_int backups_running;
 };
 
 /* Handles a request below /api/v2. path is the normalized remainder, such as "/alerts". Every
@@ -232,6 +234,7 @@ void api_get_routes(struct api_call *c);
 void api_get_mutes(struct api_call *c);
 void api_get_activity(struct api_call *c);
 void api_get_why(struct api_call *c);
+void api_post_backup(struct api_call *c); /* In backup.c. */
 void api_get_cluster(struct api_call *c);
 
 #endif

@@ -11,6 +11,7 @@
 #include "alert/alert.h"
 #include "alert/history/history.h"
 #include "base/arena.h"
+#include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "dispatch/dispatch.h"
@@ -33,6 +34,7 @@ enum api_op_type {
     /* out: cluster, and nodes with this replica and all live or failed peers, by name. */
     API_NODES,
     API_HISTORY, /* out: history; in and out: alert_routes. */
+    API_NFLOG,   /* out: nflog */
     API_COLLECT, /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
 };
@@ -124,6 +126,7 @@ struct api_op {
     const struct api_node *nodes;
     size_t nodes_count;
     struct history_view *history;
+    struct buf nflog; /* The log in the format of its snapshot. The handler always frees it. */
     struct api_alert_route **alert_routes;
     size_t alert_routes_count;
 

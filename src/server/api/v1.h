@@ -27,9 +27,9 @@
 enum api_v1_others { API_V1_RULES, API_V1_ALERTS, API_V1_TARGETS, API_V1_METADATA };
 
 /* A request to the ruler configuration API. An empty group selects the whole namespace, and an
- * empty namespace selects all rules. */
+ * empty namespace selects all rules. RULER_EXPORT returns the contents of the file `groups`. */
 struct api_v1_ruler_request {
-    enum { RULER_READ, RULER_SET, RULER_DELETE } what;
+    enum { RULER_READ, RULER_SET, RULER_DELETE, RULER_EXPORT } what;
     struct str space, group;
     struct str body; /* For RULER_SET: the rule group as YAML. */
 };
@@ -86,6 +86,7 @@ struct api_v1 {
     bool is_agent;        /* Agent mode has no data to query. */
     bool receive_enabled; /* --web.enable-remote-write-receiver */
     bool admin_enabled;   /* --web.enable-admin-api */
+    atomic_int backups_running;
     struct receiver *receiver;
 
     /* The memory for the remote write and OTLP requests that are being processed. It is unlimited

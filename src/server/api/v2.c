@@ -177,6 +177,7 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, 0 },
     { { "GET", "/tocsin/cluster" }, api_get_cluster, ACCESS_READ, 0 },
+    { { "POST", "/tocsin/backup" }, api_post_backup, ACCESS_ADMIN, 0 },
 };
 
 static bool cors_method_allowed(struct str method)

@@ -307,6 +307,9 @@ bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request
     mutex_lock(&r->lock);
     if (q->what == RULER_READ) {
         ok = read_groups(r, q, out, err);
+    } else if (q->what == RULER_EXPORT) {
+        api_groups_write(&r->groups, out);
+        ok = true;
     } else {
         ok = q->what == RULER_SET ? set_group(r, q, &updates, err)
                                   : delete_groups(r, q, &updates, err);

@@ -94,6 +94,8 @@ enum {
           V1_SERVER | V1_OWN, "Removes deleted samples from disk", "")                             \
     ROUTE("POST,PUT", "/admin/tsdb/snapshot", v1_snapshot, ACCESS_ADMIN, V1_SERVER | V1_OWN,       \
           "Creates a TSDB snapshot", "skip_head")                                                  \
+    ROUTE("POST", "/admin/backup", v1_backup, ACCESS_ADMIN, V1_OWN | V1_FULL,                      \
+          "A backup archive of the ruler API groups and the TSDB", "tsdb")                         \
     ROUTE("POST", "/write", v1_write, ACCESS_SEND, V1_OWN | V1_NO_CORS, "Remote write", "")        \
     ROUTE("POST", "/push", v1_write, ACCESS_SEND, V1_OWN | V1_NO_CORS,                             \
           "Remote write, at the path of Cortex and Mimir", "")                                     \

@@ -129,6 +129,7 @@ static bool respond(struct api_op *q)
         for (size_t i = 0; i < q->alert_routes_count; i++)
             look_up(q->alert_routes[i]);
         break;
+    case API_NFLOG:
     case API_COLLECT:
     case API_RELOAD:
         fail();
