@@ -262,7 +262,7 @@ static void query_statistics_are_encoded_as_requested(void **state)
         struct promql_result *r = result(PROMQL_VECTOR, 0);
         struct api_v1_job *j = begin();
         r->stats =
-            (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, cases[i].per_step, 3, 100000, 30000 };
+            (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, 0, cases[i].per_step, 3, 100000, 30000 };
         j->stats = str_c(cases[i].requested);
         j->queued_s = 0.5;
         v1_respond_result(&w.call, r);
