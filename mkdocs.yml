@@ -59,6 +59,7 @@ nav:
   - guides/grafana.md
   - guides/remote-write.md
   - guides/long-term-storage.md
+  - guides/expensive-queries.md
   - guides/troubleshooting.md
   - guides/runbooks.md
 - Concepts:

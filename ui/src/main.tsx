@@ -92,6 +92,12 @@ const PAGES: Record<string, Page> = {
     show: onDemand(async () => (await import("./pages/targets")).AlertmanagersPage),
   },
   tsdb: { title: "TSDB", under: "Status", half: "metrics", show: () => <TsdbPage /> },
+  queries: {
+    title: "Queries",
+    under: "Status",
+    half: "metrics",
+    show: (p) => <Later load={() => import("./pages/queries")} {...p} />,
+  },
   status: { title: "Status", show: (p) => <StatusPage {...p} /> },
   config: {
     title: "Configuration",

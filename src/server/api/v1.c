@@ -62,7 +62,7 @@ static void others_handle(struct api_call *c)
 bool v1_is_served(const struct api_v1 *v, unsigned flags)
 {
     const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) |
-                            (v->replay ? 0 : V1_FULL);
+                            (v->replay ? 0 : V1_FULL) | (v->monitor ? 0 : V1_MONITOR);
     return !(flags & absent);
 }
 

@@ -78,6 +78,9 @@ struct api_v1 {
     struct promql_budget budget;
     struct result_cache *cache; /* Optional. It belongs to the owner of this struct. */
 
+    /* The active and the most expensive queries (query_monitor.h). Optional and borrowed. */
+    struct query_monitor *monitor;
+
     /* The global evaluation_interval, which is the default subquery step; 0: 1m. A reload updates
      * it. */
     _Atomic int64_t interval_ms;

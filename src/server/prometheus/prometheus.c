@@ -469,6 +469,7 @@ static bool start_queries(struct prometheus *p, struct err *err)
                                           .registry = p->process->registry };
     p->queries.log =
         query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
+    p->api.monitor = query_log_monitor(p->queries.log);
     p->api.run = api_queries_run;
     p->api.run_arg = &p->queries;
 

@@ -1,4 +1,4 @@
-/* Runs the jobs of the v1 API in the query pools and records them in the query log. It may be
+/* Runs the jobs of the v1 API in the query pools and records them in the query log and the query monitor. It may be
  * called on any thread. */
 #ifndef TOCSIN_SERVER_QUERY_API_QUERIES_H
 #define TOCSIN_SERVER_QUERY_API_QUERIES_H

@@ -25,6 +25,7 @@ struct query_log {
     struct mutex lock; /* Protects `file`. It is never held together with another lock. */
     struct fs_file *file;
     struct query_log_stats stats;
+    struct query_monitor *monitor;
 };
 
 static const double duration_quantiles[] = { 0.5, 0.9, 0.99 };
@@ -65,6 +66,7 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
     struct query_log *l = MEM_NEW(struct query_log);
     struct err err = { 0 };
     l->fs = fs;
+    l->monitor = query_monitor_new((uint64_t)clock_mono_ns() ^ (uint64_t)clock_wall_ms() << 20);
     mutex_init(&l->lock);
 
     /* The slots beyond QUERIES_RUNNING_MAX are for rules. */
@@ -84,9 +86,15 @@ void query_log_free(struct query_log *l)
         return;
     query_log_set_file(l, NULL);
     active_query_tracker_close(l->active);
+    query_monitor_free(l->monitor);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &l->stats);
     mutex_deinit(&l->lock);
     mem_free(l);
+}
+
+struct query_monitor *query_log_monitor(const struct query_log *l)
+{
+    return l->monitor;
 }
 
 bool query_log_open(struct query_log *l, struct str path, struct fs_file **file, struct err *err)
@@ -131,10 +139,10 @@ static void write_line(struct buf *line, const struct query_ran *q)
     jw_kv(&w, STR("msg"), STR("promql query logged"));
 
     jw_key_object(&w, STR("params"));
-    write_instant(&w, "end", q->end_ms);
-    jw_kv(&w, STR("query"), q->query);
-    write_instant(&w, "start", q->start_ms);
-    jw_kv_i64(&w, STR("step"), q->step_ms / 1000);
+    write_instant(&w, "end", q->description.end_ms);
+    jw_kv(&w, STR("query"), q->description.expression);
+    write_instant(&w, "start", q->description.start_ms);
+    jw_kv_i64(&w, STR("step"), q->description.step_ms / 1000);
     jw_object_end(&w);
 
     if (q->failed)
@@ -163,6 +171,15 @@ void query_log_end(struct query_log *l, size_t slot, const struct query_ran *q)
     measure(&l->stats, "prepare_time", q->stats->prepare_s);
     measure(&l->stats, "inner_eval", q->stats->inner_s);
     measure(&l->stats, "result_sort", q->stats->sort_s);
+
+    const struct finished_query finished = {
+        .description = q->description,
+        .costs = { [QUERY_COST_SECONDS] = q->running_s,
+                   [QUERY_COST_MEMORY_BYTES] = (double)q->stats->memory_peak_bytes,
+                   [QUERY_COST_SAMPLES] = (double)q->stats->samples_total },
+        .error = q->failed ? err_text(q->failed) : STR_EMPTY,
+    };
+    query_monitor_record(l->monitor, &finished, clock_wall_ms());
 
     if (gauge_get(&l->stats.enabled) == 0)
         return;

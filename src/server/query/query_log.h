@@ -1,7 +1,7 @@
-/* Records PromQL queries in the query log, if one is configured, and in the engine's metrics. A
- * running query also has an entry in queries.active, so that the next process can report which
- * queries were running during a crash. This corresponds to Prometheus's promql/query_logger.go and
- * QueryLogger.
+/* Records PromQL queries in the query log, if one is configured, in the engine's metrics and in the
+ * rankings of the query monitor. A running query also has an entry in queries.active, so that the
+ * next process can report which queries were running during a crash. This corresponds to
+ * Prometheus's promql/query_logger.go and QueryLogger.
  *
  * Creating, freeing and switching files must happen on the main thread. The other functions may be
  * called on any thread. */
@@ -12,6 +12,7 @@
 #include "base/json/writer.h"
 #include "base/metric.h"
 #include "promql/promql.h"
+#include "server/api/query_monitor.h"
 
 struct query_log;
 
@@ -22,6 +23,9 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
 
 /* l may be NULL. */
 void query_log_free(struct query_log *l);
+
+/* Returns the query monitor, which belongs to the log. */
+struct query_monitor *query_log_monitor(const struct query_log *l);
 
 /* Opens a file for appending, without using it yet. A relative path starts at the working
  * directory. An empty path sets *file to NULL. */
@@ -39,18 +43,17 @@ size_t query_log_begin(struct query_log *l, struct str query);
 
 /* Describes a finished query. */
 struct query_ran {
-    struct str query;
-    int64_t start_ms, end_ms, step_ms;
+    struct query_description description;
     const struct err *failed;         /* NULL on success. */
     const struct promql_stats *stats; /* Without per-step statistics. */
-    double queued_s;
+    double queued_s, running_s;       /* Unlike `stats`, these are also known after a failure. */
     void *arg;
 
     /* Writes one JSON member that identifies the client or rule group. */
     void (*origin)(void *arg, struct json_writer *w);
 };
 
-/* Frees the slot, updates the metrics and writes the log entry. */
+/* Frees the slot, updates the metrics and the rankings, and writes the log entry. */
 void query_log_end(struct query_log *l, size_t slot, const struct query_ran *q);
 
 #endif

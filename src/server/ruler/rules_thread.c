@@ -10,6 +10,7 @@
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/stopwatch.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
@@ -72,10 +73,15 @@ static rule_time now_ns(void)
 
 /* ---- on a query thread ---- */
 
+/* Measures the rule query that the current thread runs. The rules of one evaluation may run on
+ * several threads at once, but each query begins and is reported on the same thread. */
+static _Thread_local struct stopwatch query_stopwatch;
+
 static size_t query_begins(void *arg, struct str query)
 {
     struct evaluation *t = arg;
     query_job_renew(&t->job);
+    query_stopwatch = stopwatch_start();
     return query_log_begin(t->rules->o.queries->log, query);
 }
 
@@ -99,9 +105,16 @@ static void report(void *arg, const struct rule_report *r)
                  LOG_ERR(r->err));
         return;
     }
-    const struct query_ran ran = { .query = r->query,
-                                   .start_ms = r->at,
-                                   .end_ms = r->at,
+
+    const double running_s = stopwatch_seconds(query_stopwatch);
+    const struct query_description description = { .expression = r->query,
+                                                   .rule_group = r->group,
+                                                   .start_ms = r->at,
+                                                   .end_ms = r->at,
+                                                   .started_ms = clock_wall_ms() -
+                                                                 (int64_t)(running_s * 1000) };
+    const struct query_ran ran = { .description = description,
+                                   .running_s = running_s,
                                    .failed = r->err,
                                    .stats = r->stats ? r->stats : &none,
                                    .arg = (void *)(uintptr_t)r,

@@ -193,6 +193,7 @@ void role_web_init(struct role_web *w, struct role_context *context, const struc
 
     w->api.flags = flag_values(context->arena, flags, context->options, &w->api.flags_count);
     w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);
+    w->api.monitor = query_log_monitor(w->queries.log);
 
     w->router = (struct web){ .v1 = &w->api,
                               .control = &w->control,

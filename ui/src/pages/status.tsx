@@ -12,6 +12,7 @@ export function StatusTabs({ session, current }: { session: Session; current: st
     Configuration: "config",
     Flags: "flags",
     ...(session.metrics && { TSDB: "tsdb-status", Alertmanagers: "alertmanager-discovery" }),
+    ...(session.metrics && { Queries: "#/queries" }),
     "Server metrics": "metrics",
   };
   return (

@@ -11,7 +11,8 @@ enum {
     V1_RULER = 16, /* Served only if the ruler configuration API is enabled. */
     /* Not served by the Thanos roles, which neither scrape nor report WAL replay. */
     V1_FULL = 32,
-    V1_NO_CORS = 64, /* Sends no CORS headers. */
+    V1_NO_CORS = 64,  /* Sends no CORS headers. */
+    V1_MONITOR = 128, /* Served only if the process has a query monitor. */
 };
 
 /* Each entry is ROUTE(methods, path, handler, role, flags, summary, parameters). openapi.c uses the last
@@ -81,6 +82,10 @@ enum {
           "Progress of the WAL replay", "")                                                        \
     ROUTE("GET", "/status/self_metrics", v1_self_metrics, ACCESS_READ, 0,                          \
           "The server's own metrics", "metric_name_pattern")                                       \
+    ROUTE("GET", "/status/queries", v1_status_queries, ACCESS_READ, V1_SERVER | V1_MONITOR,        \
+          "Active and most expensive queries", "")                                                 \
+    ROUTE("DELETE", "/status/queries/:id", v1_cancel_query, ACCESS_ADMIN, V1_SERVER | V1_MONITOR,  \
+          "Cancels an active query", "")                                                           \
     ROUTE("GET", "/features", v1_features, ACCESS_READ, V1_FULL, "Supported features", "")         \
     ROUTE("GET", "/openapi.yaml", v1_openapi, ACCESS_READ, V1_NO_CORS, "This OpenAPI document",    \
           "")                                                                                      \

@@ -1,0 +1,133 @@
+"""Tests the lists of active and expensive queries, and cancellation, in combined mode and on a
+querier. The expected values follow from the queries that each test sends.
+"""
+
+import concurrent.futures
+import json
+import pathlib
+import signal
+import urllib.parse
+
+from compact_test import START
+from global_view_test import gateway, querier_of
+from harness import Server, call, get_json, scratch, wait_for
+
+DEADLINE = 60
+PATH = "/api/v1/status/queries"
+
+# This query sorts 604,800 values at each of 10,000 steps. It takes minutes but needs little memory.
+SLOW = "quantile_over_time(0.5, sin(vector(time()))[7d:1s])"
+SLOW_REQUEST = "/api/v1/query_range?" + urllib.parse.urlencode(
+    {"query": SLOW, "start": 100_000, "end": 110_000, "step": 1}
+)
+
+RULES = "groups: [{name: g, interval: 1s, rules: [{record: r, expr: vector(7)}]}]"
+CONFIG = "route: {receiver: x}\nreceivers: [{name: x}]\nrule_files: [rules.yml]\n"
+WEB_CONFIG = """
+access_control:
+  proxy:
+    trusted_addresses: [127.0.0.1]
+    user_header: X-User
+    default_roles: [read]
+    users: [{name: root, roles: [admin]}]
+unauthenticated_probes: true
+"""
+READER, ADMIN = {"X-User": "reader"}, {"X-User": "root"}
+
+
+def start_server():
+    """Starts a server in combined mode that runs one query at a time."""
+    directory = pathlib.Path(scratch())
+    (directory / "rules.yml").write_text(RULES)
+    (directory / "web.yml").write_text(WEB_CONFIG)
+    flags = [
+        f"--storage.tsdb.path={directory}/tsdb",
+        f"--web.config.file={directory}/web.yml",
+        "--query.max-concurrency=1",
+        "--query.timeout=10m",
+    ]
+    server = Server(CONFIG, storage=str(directory), extra=flags, wait=False)
+    server.wait_ready(DEADLINE)
+    wait_for("the API", lambda: call(server.port, "GET", PATH, None, READER)[0] == 200, DEADLINE)
+    return server
+
+
+def queries(server):
+    return json.loads(call(server.port, "GET", PATH, None, READER)[2])["data"]
+
+
+def send(server, path=SLOW_REQUEST):
+    """Sends a request in the background and returns a future of its response."""
+    pool = concurrent.futures.ThreadPoolExecutor(1)
+    response = pool.submit(call, server.port, "GET", path, None, READER, 3 * DEADLINE)
+    pool.shutdown(wait=False)
+    return response
+
+
+def wait_for_states(server, *states):
+    wait_for(
+        f"queries in the states {states}",
+        lambda: tuple(q["state"] for q in queries(server)["active"]) == states,
+        DEADLINE,
+    )
+    return queries(server)["active"]
+
+
+def cancel(server, query, user=ADMIN):
+    return call(server.port, "DELETE", f"{PATH}/{query['id']}", None, user)[0]
+
+
+def test_admin_cancels_queued_and_running_queries():
+    server = start_server()
+    first = send(server)
+    wait_for_states(server, "running")
+    second = send(server, "/api/v1/query?query=1")
+    running, queued = wait_for_states(server, "running", "queued")
+    assert (running["query"], running["client"], queued["query"]) == (SLOW, "127.0.0.1", "1")
+    assert (running["start"], running["end"], running["step"]) == (100_000, 110_000, 1)
+
+    assert cancel(server, running, READER) == 403
+    assert cancel(server, queued) == 204
+    assert second.result()[0] == 503
+    wait_for_states(server, "running")
+
+    assert cancel(server, running) == 204
+    assert first.result()[0] == 499
+    wait_for_states(server)
+    assert cancel(server, running) == 404
+
+    (entry,) = [q for q in queries(server)["byDuration"] if q["query"] == SLOW]
+    assert "canceled" in entry["error"] and entry["durationSeconds"] > 0
+    assert server.stop() == 0, server.output()
+
+
+def test_rankings_include_requests_and_rules():
+    server = start_server()
+    large = "sum_over_time(vector(time())[1d:1s])"
+    for expression in ("vector(1)", large, large):
+        path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
+        assert send(server, path).result()[0] == 200
+
+    def ranked():
+        return sorted((q["query"], q.get("ruleGroup")) for q in queries(server)["byDuration"])
+
+    expected = [(large, None), ("vector(1)", None), ("vector(7)", "g")]
+    wait_for("one entry for each expression", lambda: ranked() == expected, DEADLINE)
+    largest = queries(server)["byMemory"][0]
+    assert largest["query"] == large and largest["peakMemoryBytes"] >= 86_400 * 8
+
+
+def test_querier_cancels_a_query_that_waits_for_a_store():
+    store = gateway()
+    querier = querier_of(store)
+    path = f"/api/v1/query?query=m&time={START}"
+    series = get_json(querier.port, path)["data"]["result"]
+    assert queries(querier)["bySamples"][0]["samples"] == len(series)
+
+    store.signal(signal.SIGSTOP)
+    response = send(querier, path)
+    (running,) = wait_for_states(querier, "running")
+    assert cancel(querier, running) == 204
+    assert response.result()[0] == 499
+    store.signal(signal.SIGCONT)
+    assert querier.stop() == 0, querier.output()

@@ -1,0 +1,38 @@
+"""Tests the Queries page of the web UI in a real browser."""
+
+from active_queries_test import READER, SLOW, send, start_server, wait_for_states
+from harness import call, skip_missing
+from ui_lib import Browser
+
+
+def test_only_an_admin_can_cancel_a_query_on_the_queries_page():
+    server = start_server()
+    if b'id="app"' not in call(server.port, "GET", "/", None, READER)[2]:
+        skip_missing("npm or esbuild, which build the web UI")
+    browser = Browser()
+    browser.driver.execute_cdp_cmd("Network.enable", {})
+
+    def open_page_as(user):
+        browser.driver.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": {"X-User": user}})
+        browser.load(server.port, "status")
+        browser.press(".tabs a", "Queries")
+
+    open_page_as("reader")
+    browser.see("No query is running.", "vector(7)", "from rule group g")
+    response = send(server)
+    wait_for_states(server, "running")
+    assert "Cancel" not in browser.find("#active-queries", SLOW).text
+
+    open_page_as("root")
+    browser.find("#active-queries", SLOW)
+    browser.shot("queries")
+    browser.press("#active-queries button", "Cancel")
+    assert response.result()[0] == 499
+    browser.see("No query is running.")
+    assert "canceled" in browser.find("#expensive-queries .row", SLOW).text
+    assert browser.violations() == []
+
+    # The memory use of a failed query is unknown, so this ranking omits it.
+    browser.press("#expensive-queries button", "Memory")
+    browser.find("#expensive-queries [aria-pressed=true]", "Memory")
+    assert SLOW not in browser.text()
