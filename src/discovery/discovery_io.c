@@ -46,6 +46,7 @@ struct discovery {
     struct dns *dns;
     struct loop_timer update_timer;
     char host[256];
+    struct k8s_watch *kubernetes_watches;
     struct discovery_stats *own_stats; /* NULL if the caller supplied the metrics. */
 };
 
@@ -134,6 +135,7 @@ static void start_http(struct transfer *f)
         .timeout_ms = a->timeout_ms,
         .response_bytes_max = SD_RESPONSE_BYTES_MAX,
         .endless = a->streamed,
+        .accept_gzip = a->accept_gzip,
         .fail_if_truncated = true,
         .body_into = a->streamed ? NULL : &a->response.body,
         .on_body_chunk = a->streamed ? http_body_chunk : NULL,
@@ -299,6 +301,16 @@ static void arm(struct discovery *d, struct loop_timer *timer, mono_ms at)
         loop_timer_at(d->options.loop, timer, at);
 }
 
+/* Applies the effects that an event of m had on other mechanisms. */
+static void apply_effects_on_others(struct mechanism *m)
+{
+    for (struct mechanism *other; (other = m->affected) != NULL;) {
+        m->affected = other->next_affected;
+        other->is_affected = false;
+        apply_effects(other->provider);
+    }
+}
+
 /* Applies the effects of an event: ends cancelled requests, starts new ones in creation order, arms
  * the wake-up timer and reports changes to the manager. */
 static void apply_effects(struct provider *p)
@@ -324,6 +336,7 @@ static void apply_effects(struct provider *p)
         manager_provider_updated(&r->d->manager, p, m->now);
         arm(r->d, &r->d->update_timer, manager_deadline(&r->d->manager));
     }
+    apply_effects_on_others(m);
 }
 
 static void wake(void *arg)
@@ -343,6 +356,7 @@ static void start_provider(struct discovery *d, struct provider *p)
     *r = (struct runner){ .d = d, .p = p, .timer = { .fire = wake, .arg = r } };
     p->driver = r;
     p->started = true;
+    p->m->provider = p;
 
     struct mechanism *m = prepare_event(p);
     m->type->start(m);
@@ -353,8 +367,9 @@ static void stop_provider(struct discovery *d, struct provider *p)
 {
     struct runner *r = p->driver;
     if (r) {
-        mechanism_stop(p->m);
+        mechanism_stop(prepare_event(p));
         free_cancelled_requests(p);
+        apply_effects_on_others(p->m);
         ASSERT(LIST_EMPTY(&r->transfers));
         loop_timer_stop(d->options.loop, &r->timer);
         mem_free(r);
@@ -390,6 +405,7 @@ struct discovery *discovery_new(const struct discovery_options *options)
                                  .environ = (const char *const *)environ,
                                  .host_name = str_c(d->host),
                                  .stats = d->options.stats,
+                                 .kubernetes_watches = &d->kubernetes_watches,
                                  .seed = (uint64_t)clock_mono_ns() };
     manager_init(&d->manager, &env, str_c(options->purpose),
                  options->settle_ms ? options->settle_ms : SETTLE_MS_DEFAULT);

@@ -44,32 +44,11 @@ void manager_init(struct manager *m, const struct mechanism_env *env, struct str
 }
 
 /* ---- Comparing configurations ---- */
-static bool node_eq(const struct yaml_node *a, const struct yaml_node *b)
-{
-    if (a == b)
-        return true;
-    if (a->kind != b->kind || a->n != b->n || !str_eq(a->text, b->text))
-        return false;
-
-    bool eq = true;
-    for (size_t i = 0; eq && i < a->n; i++) {
-        if (a->kind != YAML_MAPPING) {
-            eq = node_eq(a->items[i], b->items[i]);
-            continue;
-        }
-        const struct yaml_node *other = node_eq(a->pairs[i].key, b->pairs[i].key)
-                                            ? b->pairs[i].value
-                                            : yaml_get(b, a->pairs[i].key->text);
-        eq = other && node_eq(a->pairs[i].value, other);
-    }
-    return eq;
-}
-
 static struct provider *find_provider(struct manager *m, const struct discovery_walk *w)
 {
     for (struct provider *p = m->providers; p; p = p->next)
         if (p->m->kind == w->kind && str_eq(p->m->config->base_dir, w->config->base_dir) &&
-            node_eq(p->m->config->written, w->config->written))
+            mechanism_yaml_eq(p->m->config->written, w->config->written))
             return p;
     return NULL;
 }

@@ -132,6 +132,41 @@ void mechanism_free(struct mechanism *m)
     mem_free(m);
 }
 
+/* ---- Sharing ---- */
+
+void mechanism_affect(struct mechanism *m, struct mechanism *other)
+{
+    if (other == m || other->is_affected)
+        return;
+
+    other->now = m->now;
+    other->wall = m->wall;
+    other->is_affected = true;
+    other->next_affected = m->affected;
+    m->affected = other;
+}
+
+bool mechanism_yaml_eq(const struct yaml_node *a, const struct yaml_node *b)
+{
+    if (a == b)
+        return true;
+    if (a->kind != b->kind || a->n != b->n || !str_eq(a->text, b->text))
+        return false;
+
+    bool eq = true;
+    for (size_t i = 0; eq && i < a->n; i++) {
+        if (a->kind != YAML_MAPPING) {
+            eq = mechanism_yaml_eq(a->items[i], b->items[i]);
+            continue;
+        }
+        const struct yaml_node *other = mechanism_yaml_eq(a->pairs[i].key, b->pairs[i].key)
+                                            ? b->pairs[i].value
+                                            : yaml_get(b, a->pairs[i].key->text);
+        eq = other && mechanism_yaml_eq(a->pairs[i].value, other);
+    }
+    return eq;
+}
+
 /* ---- Groups ---- */
 
 void mechanism_put_group(struct mechanism *m, const struct target_group *g)

@@ -74,6 +74,7 @@ struct sd_request {
     const struct http_client_config *http;
     int64_t timeout_ms; /* Zero means no timeout. */
     bool streamed;      /* The body is passed to on_data() in chunks and is not stored. */
+    bool accept_gzip;   /* The server may compress the body. The I/O driver decompresses it. */
     void *user_data;    /* Private to the creator of the request. */
     struct sd_response response;
     struct sd_request *next; /* Link in mechanism.requests or mechanism.dropped. */
@@ -116,6 +117,9 @@ struct mechanism_env { /* The environment that all mechanisms share. It outlives
     struct str host_name; /* Name of the local host. */
     struct discovery_stats *stats;
     uint64_t seed;
+
+    /* The head of the list of Kubernetes watches that providers can share. NULL disables sharing. */
+    struct k8s_watch **kubernetes_watches;
 };
 
 struct mechanism_type {
@@ -154,6 +158,11 @@ struct mechanism {
     bool received; /* Data was received, whether or not the groups changed. */
     bool partial;  /* The first result is still incomplete. */
 
+    /* The other mechanisms that have effects from the current event; see mechanism_affect(). */
+    struct mechanism *affected, *next_affected;
+    bool is_affected; /* This mechanism is in the `affected` list of another one. */
+    void *provider;   /* Private to the I/O driver. */
+
     struct map groups; /* Maps each source to its const struct target_group. */
 };
 
@@ -168,6 +177,14 @@ void mechanism_stop(struct mechanism *m);
 
 /* Frees a stopped mechanism and releases its groups. Accepts NULL. */
 void mechanism_free(struct mechanism *m);
+
+/* Prepares `other` for being changed during an event of m, which happens when both use a shared
+ * resource. It sets the clocks of `other`, and makes the I/O driver apply its effects after those of
+ * m. It does nothing if both are the same mechanism. */
+void mechanism_affect(struct mechanism *m, struct mechanism *other);
+
+/* Returns true if two parts of a configuration have the same YAML, apart from the order of keys. */
+bool mechanism_yaml_eq(const struct yaml_node *a, const struct yaml_node *b);
 
 /* Adds or replaces the group with g's source, and takes over the caller's reference. An identical
  * group causes no change. A group without targets removes the existing one. */

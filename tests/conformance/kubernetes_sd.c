@@ -4,6 +4,8 @@
 #include "discovery/kubernetes/targets.h"
 #include "lib/cases.h"
 
+#include <stdlib.h>
+
 static const struct {
     const char *list, *role;
     enum k8s_resource resource;
@@ -86,7 +88,11 @@ int main(void)
         stores.of[kinds[i].resource] = objects;
         for (size_t k = 0; k < json_array_size(list); k++) {
             struct err err = { 0 };
-            struct k8s_object *o = k8s_object_new(kinds[i].resource, json_array_get(list, k), &err);
+            char *text = json_dumps(json_array_get(list, k), JSON_INDENT(1));
+            json_t *json = k8s_parse_object(str_c(text), &err);
+            struct k8s_object *o = k8s_object_new(kinds[i].resource, json, &err);
+            json_decref(json);
+            free(text);
             if (o)
                 map_put(objects, o->key, o);
             else

@@ -279,6 +279,7 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
     if (!mechanism_read_file(w, a, path, KUBECONFIG_BYTES_MAX, &text, err))
         return false;
 
+    out->kubeconfig = text;
     bool ok = yaml_parse(&doc, text, err);
     if (ok) {
         const struct yaml_node *context = find_named_entry(
@@ -303,10 +304,36 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
 bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
                      const struct mechanism_env *w, struct k8s_client *out, struct err *err)
 {
-    *out = (struct k8s_client){ .server = c->api_server, .http = &c->common.http };
+    *out = (struct k8s_client){ .server = c->api_server, .http = &c->common.http, .config = c };
     if (c->kubeconfig_file.n ? !read_kubeconfig(a, c, w, out, err)
                              : c->api_server.n == 0 && !load_in_cluster_config(a, c, w, out, err))
         return false;
     out->server = url_without_slash(out->server);
     return true;
+}
+
+/* Returns true if b has every connection setting of a, with the same value. Every key that does not
+ * merely select objects or labels counts as a connection setting. */
+static bool has_settings_of(const struct yaml_node *a, const struct yaml_node *b)
+{
+    static const char *const selecting[] = { "role", "namespaces", "selectors", "attach_metadata",
+                                             NULL };
+    for (size_t i = 0; i < a->n; i++) {
+        const struct str key = a->pairs[i].key->text;
+        if (str_is_one_of(key, selecting))
+            continue;
+
+        const struct yaml_node *other = yaml_get(b, key);
+        if (!other || !mechanism_yaml_eq(a->pairs[i].value, other))
+            return false;
+    }
+    return true;
+}
+
+bool k8s_client_eq(const struct k8s_client *a, const struct k8s_client *b)
+{
+    const struct provider_config *x = &a->config->common, *y = &b->config->common;
+    return str_eq(a->server, b->server) && str_eq(a->kubeconfig, b->kubeconfig) &&
+           str_eq(x->base_dir, y->base_dir) && has_settings_of(x->written, y->written) &&
+           has_settings_of(y->written, x->written);
 }

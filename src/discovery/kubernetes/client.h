@@ -12,6 +12,8 @@ struct k8s_client {
     const struct http_client_config *http;
     struct k8s_plugin *plugin; /* NULL unless a kubeconfig names a credential plugin. */
     struct str own_namespace;  /* Set only if own_namespace is configured. */
+    const struct kubernetes_config *config;
+    struct str kubeconfig; /* The text of the kubeconfig file, or empty if none is used. */
 };
 
 /* Fills *out with strings that point into the arena or the configuration. Fails if the kubeconfig
@@ -20,5 +22,9 @@ struct k8s_client {
 MUST_CHECK bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
                                 const struct mechanism_env *w, struct k8s_client *out,
                                 struct err *err);
+
+/* Returns true if both clients reach the same API server with the same settings and credentials, so
+ * that the responses to one may be used for the other. */
+bool k8s_client_eq(const struct k8s_client *a, const struct k8s_client *b);
 
 #endif

@@ -276,7 +276,7 @@ static struct k8s_stores stores_of(const struct kubernetes *k, const struct scop
 {
     struct k8s_stores stores = { .attach = &config_of(k)->attach };
     for (size_t r = 0; r < K8S_RESOURCES; r++)
-        stores.of[r] = s->watches[r] ? &s->watches[r]->objects : NULL;
+        stores.of[r] = s->watches[r] ? k8s_watch_objects(s->watches[r]) : NULL;
     return stores;
 }
 
@@ -373,7 +373,7 @@ static void publish_affected(struct kubernetes *k, const struct scope *s,
                              enum k8s_resource resource, const struct k8s_object *before,
                              const struct k8s_object *now)
 {
-    const struct map *own = &s->watches[k->own]->objects;
+    const struct map *own = k8s_watch_objects(s->watches[k->own]);
     const struct k8s_object *o;
     if (!event_is_relevant(k->own, resource, before, now))
         return;
@@ -424,16 +424,21 @@ static void publish_synced(struct kubernetes *k)
         struct scope *s = &k->scopes[i];
         bool synced = !s->published;
         for (size_t r = 0; synced && r < K8S_RESOURCES; r++)
-            synced = !s->watches[r] || s->watches[r]->synced;
+            synced = !s->watches[r] || k8s_watch_is_synced(s->watches[r]);
         if (!synced)
             continue;
 
         const struct k8s_object *o;
-        for (size_t n = 0; (o = map_next(&s->watches[k->own]->objects, &n)) != NULL;)
+        for (size_t n = 0; (o = map_next(k8s_watch_objects(s->watches[k->own]), &n)) != NULL;)
             publish(k, s, o);
         s->published = true;
         k->m.received = true;
     }
+}
+
+static void on_watch_synced(struct k8s_watch *w)
+{
+    publish_synced(w->owner);
 }
 
 /* ---- Lifecycle ---- */
@@ -448,6 +453,7 @@ static struct k8s_watch *add_watch(struct kubernetes *k, enum k8s_resource resou
         .namespace = namespace,
         .selector = selector_of(config_of(k), resource),
         .changed = on_object_changed,
+        .became_synced = on_watch_synced,
         .owner = k,
     };
     return w;

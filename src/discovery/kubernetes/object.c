@@ -4,6 +4,112 @@
 #include "discovery/kubernetes/object.h"
 
 #include "base/json/tree.h"
+#include "discovery/json_filter.h"
+
+/* ---- Parsing ---- */
+
+/* The members that this file and watch.c read, for all resources together. All others are removed
+ * before parsing, so a member that is missing here appears to be absent from every object. */
+static const struct json_member metadata_members[] = {
+    { STR_INIT("name"), NULL },
+    { STR_INIT("namespace"), NULL },
+    { STR_INIT("uid"), NULL },
+    { STR_INIT("resourceVersion"), NULL },
+    { STR_INIT("labels"), NULL },
+    { STR_INIT("annotations"), NULL },
+    { STR_INIT("ownerReferences"), NULL },
+    { .members = NULL },
+};
+static const struct json_member container_members[] = {
+    { STR_INIT("name"), NULL },
+    { STR_INIT("image"), NULL },
+    { STR_INIT("ports"), NULL },
+    { .members = NULL },
+};
+static const struct json_member spec_members[] = {
+    { STR_INIT("containers"), container_members },
+    { STR_INIT("initContainers"), container_members },
+    { STR_INIT("nodeName"), NULL },
+    { STR_INIT("providerID"), NULL },
+    { STR_INIT("type"), NULL },
+    { STR_INIT("clusterIP"), NULL },
+    { STR_INIT("externalName"), NULL },
+    { STR_INIT("loadBalancerIP"), NULL },
+    { STR_INIT("ports"), NULL },
+    { STR_INIT("ipFamilyPolicy"), NULL },
+    { STR_INIT("ipFamilies"), NULL },
+    { STR_INIT("ingressClassName"), NULL },
+    { STR_INIT("tls"), NULL },
+    { STR_INIT("rules"), NULL },
+    { .members = NULL },
+};
+static const struct json_member condition_members[] = {
+    { STR_INIT("type"), NULL },
+    { STR_INIT("status"), NULL },
+    { .members = NULL },
+};
+static const struct json_member container_status_members[] = {
+    { STR_INIT("name"), NULL },
+    { STR_INIT("containerID"), NULL },
+    { .members = NULL },
+};
+static const struct json_member status_members[] = {
+    { STR_INIT("podIP"), NULL },
+    { STR_INIT("hostIP"), NULL },
+    { STR_INIT("phase"), NULL },
+    { STR_INIT("conditions"), condition_members },
+    { STR_INIT("containerStatuses"), container_status_members },
+    { STR_INIT("initContainerStatuses"), container_status_members },
+    { STR_INIT("addresses"), NULL },
+    { STR_INIT("daemonEndpoints"), NULL },
+    { STR_INIT("loadBalancer"), NULL },
+    { .members = NULL },
+};
+
+/* The last three members belong to the Status object of an ERROR event. */
+static const struct json_member object_members[] = {
+    { STR_INIT("metadata"), metadata_members },
+    { STR_INIT("spec"), spec_members },
+    { STR_INIT("status"), status_members },
+    { STR_INIT("subsets"), NULL },
+    { STR_INIT("addressType"), NULL },
+    { STR_INIT("endpoints"), NULL },
+    { STR_INIT("ports"), NULL },
+    { STR_INIT("code"), NULL },
+    { STR_INIT("reason"), NULL },
+    { STR_INIT("message"), NULL },
+    { .members = NULL },
+};
+
+/* The last four members belong to a Status object that is sent instead of an event. */
+static const struct json_member event_members[] = {
+    { STR_INIT("type"), NULL },   { STR_INIT("object"), object_members },
+    { STR_INIT("kind"), NULL },   { STR_INIT("code"), NULL },
+    { STR_INIT("reason"), NULL }, { STR_INIT("message"), NULL },
+    { .members = NULL },
+};
+
+static json_t *parse_filtered(struct str text, const struct json_member *members, struct err *err)
+{
+    /* Malformed text goes to the parser unchanged, because the parser describes the error. */
+    struct buf filtered = { 0 };
+    json_t *json =
+        js_parse(json_filter(text, members, &filtered) ? buf_view(&filtered) : text, err);
+    buf_deinit(&filtered);
+    return json;
+}
+
+json_t *k8s_parse_object(struct str text, struct err *err)
+{
+    return parse_filtered(text, object_members, err);
+}
+
+json_t *k8s_parse_event(struct str text, struct err *err)
+{
+    return parse_filtered(text, event_members, err);
+}
+
+/* ---- Common values ---- */
 
 static struct str copy_string(struct arena *a, const json_t *object, const char *key)
 {

@@ -123,4 +123,10 @@ void k8s_object_free(struct k8s_object *o);
 /* Returns "namespace/name", or the name if namespace is empty, allocated in the arena. */
 struct str k8s_key(struct arena *a, struct str namespace, struct str name);
 
+/* These functions parse the JSON text of an object and of a watch event. They omit the members that
+ * discovery does not use, such as managedFields. The caller releases the result with json_decref().
+ * On failure they return NULL and set err as js_parse() does. */
+json_t *k8s_parse_object(struct str text, struct err *err);
+json_t *k8s_parse_event(struct str text, struct err *err);
+
 #endif

@@ -1,7 +1,7 @@
 /* Implements the list and watch protocol of the Kubernetes API.
  *
  * Invariants:
- * - W1: Exactly one of these holds: a request is in flight, the watch waits for the credential
+ * - W1: For a leader, exactly one of these holds: a request is in flight, the watch waits for the credential
  *   plugin, or `retry` is the time of the next request.
  * - W2: An object that is missing from a list is deleted only when the list is complete.
  * - W3: The resource version advances only with an event that is handled, so a broken watch skips
@@ -92,6 +92,7 @@ static void send_request(struct k8s_watch *w)
     buf_deinit(&url);
     w->request->http = w->client->http;
     w->request->streamed = true;
+    w->request->accept_gzip = w->stage == K8S_LIST;
     w->request->user_data = w;
     w->request->timeout_ms =
         w->stage == K8S_WATCH ? seconds * 1000 + WATCH_GRACE_MS : LIST_TIMEOUT_MS;
@@ -114,8 +115,119 @@ static void begin_list(struct k8s_watch *w)
     buf_reset(&w->next_page);
 }
 
+/* ---- Sharing ---- */
+
+static bool can_share(const struct k8s_watch *a, const struct k8s_watch *b)
+{
+    static const struct kubernetes_selector all;
+    const struct kubernetes_selector *x = a->selector ? a->selector : &all,
+                                     *y = b->selector ? b->selector : &all;
+    return a->resource == b->resource &&
+           (!resources[a->resource].namespaced || str_eq(a->namespace, b->namespace)) &&
+           str_eq(x->label, y->label) && str_eq(x->field, y->field) &&
+           k8s_client_eq(a->client, b->client);
+}
+
+static struct k8s_watch *find_leader(const struct k8s_watch *w)
+{
+    struct k8s_watch *const *leaders = w->m->env->kubernetes_watches;
+    struct k8s_watch *leader = leaders ? *leaders : NULL;
+    while (leader && !can_share(leader, w))
+        leader = leader->next_leader;
+    return leader;
+}
+
+/* Makes w the leader of itself and of the watches that follow it in the list. */
+static void become_leader(struct k8s_watch *w)
+{
+    struct k8s_watch **leaders = w->m->env->kubernetes_watches;
+    for (struct k8s_watch *user = w; user; user = user->next_follower)
+        user->leader = w;
+    if (leaders) {
+        w->next_leader = *leaders;
+        *leaders = w;
+    }
+}
+
+/* Removes the leader w from the shared list. Its first follower, if there is one, takes over the
+ * objects and sends the next request with its own client. An incomplete list starts again. */
+static void resign(struct k8s_watch *w)
+{
+    struct k8s_watch **link = w->m->env->kubernetes_watches, *successor = w->next_follower;
+    if (link) {
+        while (*link != w)
+            link = &(*link)->next_leader;
+        *link = w->next_leader;
+    }
+    if (!successor)
+        return;
+
+    mechanism_affect(w->m, successor->m);
+    become_leader(successor);
+    successor->objects = w->objects;
+    w->objects = (struct map){ 0 };
+    successor->synced = w->synced;
+    successor->list = w->list;
+    successor->bypass_cache = w->bypass_cache;
+    successor->stage = w->stage;
+    set_text(&successor->version, buf_view(&w->version));
+    if (successor->stage == K8S_LIST)
+        begin_list(successor);
+
+    /* The request waits for a wake-up, because the same reload may stop the successor too. */
+    successor->retry = successor->m->wake = w->m->now;
+}
+
+static void stop_following(struct k8s_watch *w)
+{
+    struct k8s_watch **link = &w->leader->next_follower;
+    while (*link != w)
+        link = &(*link)->next_follower;
+    *link = w->next_follower;
+}
+
+/* Reports a change to the leader w and to its followers. */
+static void report_change(struct k8s_watch *w, const struct k8s_object *before,
+                          const struct k8s_object *now)
+{
+    for (struct k8s_watch *user = w; user; user = user->next_follower) {
+        mechanism_affect(w->m, user->m);
+        user->changed(user, before, now);
+    }
+}
+
+static void mark_synced(struct k8s_watch *w)
+{
+    w->synced = true;
+    for (struct k8s_watch *user = w; user; user = user->next_follower) {
+        mechanism_affect(w->m, user->m);
+        user->became_synced(user);
+    }
+}
+
+const struct map *k8s_watch_objects(const struct k8s_watch *w)
+{
+    return &w->leader->objects;
+}
+
+bool k8s_watch_is_synced(const struct k8s_watch *w)
+{
+    return w->leader->synced;
+}
+
+/* ---- Scheduling ---- */
+
 void k8s_watch_start(struct k8s_watch *w)
 {
+    w->leader = find_leader(w);
+    if (w->leader) {
+        w->next_follower = w->leader->next_follower;
+        w->leader->next_follower = w;
+        w->retry = w->idle_check = MONO_NEVER;
+        return;
+    }
+
+    become_leader(w);
     begin_list(w);
     send_request(w);
 }
@@ -189,7 +301,7 @@ static void store(struct k8s_watch *w, struct k8s_object *now)
 
     /* A repeated list also returns unchanged objects. */
     if (!before || !str_eq(before->version, now->version))
-        w->changed(w, before, now);
+        report_change(w, before, now);
     k8s_object_free(before);
 }
 
@@ -197,7 +309,7 @@ static void remove_object(struct k8s_watch *w, struct str key)
 {
     struct k8s_object *before = map_remove(&w->objects, key);
     if (before)
-        w->changed(w, before, NULL);
+        report_change(w, before, NULL);
     k8s_object_free(before);
 }
 
@@ -215,7 +327,7 @@ static bool handle_item(void *arg, struct str text)
 {
     struct k8s_watch *w = arg;
     struct err err = { 0 };
-    json_t *json = js_parse(text, &err);
+    json_t *json = k8s_parse_object(text, &err);
     struct k8s_object *o = json ? k8s_object_new(w->resource, json, &err) : NULL;
     json_decref(json);
     if (!o)
@@ -240,7 +352,7 @@ static bool handle_event(void *arg, struct str text)
 {
     struct k8s_watch *w = arg;
     struct err err = { 0 };
-    json_t *json = js_parse(text, &err);
+    json_t *json = k8s_parse_event(text, &err);
     if (!json)
         return reject_response(w, &err);
 
@@ -344,7 +456,8 @@ static void end_list(struct k8s_watch *w)
     w->bypass_cache = false;
     w->stage = K8S_WATCH;
     remove_unlisted(w);
-    w->synced = true;
+    if (!w->synced)
+        mark_synced(w);
     send_request(w);
 }
 
@@ -419,6 +532,11 @@ void k8s_watch_on_response(struct k8s_watch *w)
 void k8s_watch_stop(struct k8s_watch *w)
 {
     struct k8s_object *o;
+    if (w->leader == w)
+        resign(w);
+    else
+        stop_following(w);
+
     if (w->request)
         mechanism_cancel_request(w->m, w->request);
     for (size_t i = 0; (o = map_next(&w->objects, &i)) != NULL;)

@@ -8,6 +8,11 @@
  * A server that sends bookmarks does so every minute. If such a server sends nothing for three
  * minutes, the request is restarted, even if a load balancer keeps the connection open.
  *
+ * Watches of different providers share one request and one copy of the objects if they have equal
+ * clients, resources, namespaces and selectors. The first of them is the leader, which sends the
+ * requests and stores the objects. The others are followers, which only receive its callbacks. When
+ * a leader stops, a follower takes over the objects and resumes from the same resource version.
+ *
  * A watch holds at most K8S_OBJECTS_MAX objects of up to SPLIT_VALUE_BYTES_MAX bytes each. All
  * functions run on the thread of the discovery loop. */
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_WATCH_H
@@ -33,12 +38,19 @@ struct k8s_watch {
      * objects are valid during the call. */
     void (*changed)(struct k8s_watch *w, const struct k8s_object *before,
                     const struct k8s_object *now);
+
+    /* Reports that k8s_watch_is_synced() has become true. */
+    void (*became_synced)(struct k8s_watch *w);
     void *owner;
 
+    /* The remaining fields are private. */
+    struct k8s_watch *leader;        /* The watch itself if it is a leader. */
+    struct k8s_watch *next_follower; /* Links a leader and its followers, starting at the leader. */
+    struct k8s_watch *next_leader;   /* Link in mechanism_env.kubernetes_watches. */
+
+    /* A follower does not use the following fields, and both its times are MONO_NEVER. */
     struct map objects; /* Maps each key to its struct k8s_object. */
     bool synced;        /* The first list is complete. */
-
-    /* The remaining fields are private. */
     enum k8s_stage stage;
     struct sd_request *request;
     bool awaits_plugin;   /* The next request is sent when the credential plugin has finished. */
@@ -60,8 +72,15 @@ struct k8s_watch {
     int64_t backoff_ms;
 };
 
-/* Starts the first list. The caller sets the fields from m to owner and zeroes the others. */
+/* Starts the first list, or follows an equal watch. In the latter case the watch may be synced at
+ * once, without any callback. The caller sets the fields from m to owner and zeroes the others. */
 void k8s_watch_start(struct k8s_watch *w);
+
+/* Returns the map from each key to its struct k8s_object. It is valid during the current event. */
+const struct map *k8s_watch_objects(const struct k8s_watch *w);
+
+/* Returns true if the first list is complete. */
+bool k8s_watch_is_synced(const struct k8s_watch *w);
 
 /* Returns the time at which k8s_watch_wake() must be called. */
 mono_ms k8s_watch_next(const struct k8s_watch *w);
@@ -79,7 +98,7 @@ void k8s_watch_on_response(struct k8s_watch *w);
  * failed, the watch retries with backoff. */
 void k8s_watch_on_plugin_finished(struct k8s_watch *w, bool succeeded);
 
-/* Cancels the current request and frees all objects. */
+/* Cancels the current request and frees all objects, unless another watch still uses them. */
 void k8s_watch_stop(struct k8s_watch *w);
 
 #endif

@@ -124,6 +124,7 @@ struct http_call {
 
     /* Marks a long-lived stream. It may be idle, but a dead peer is detected within a minute. */
     bool endless;
+    bool accept_gzip; /* Permits a compressed body, which the client decompresses as it arrives. */
     bool any_address; /* New connections use a random one of the host's addresses. */
 
     /* Avoids reusing a connection, because libcurl resends a request that fails on a reused one. */

@@ -700,6 +700,10 @@ bool call_setup(struct http_call_state *s, struct err *err)
         curl_easy_setopt(e, CURLOPT_TCP_KEEPINTVL, (long)ENDLESS_PROBE_S);
     }
 
+    const bool gzip =
+        s->call->accept_gzip && (curl_version_info(CURLVERSION_NOW)->features & CURL_VERSION_LIBZ);
+    curl_easy_setopt(e, CURLOPT_ACCEPT_ENCODING, gzip ? "gzip" : NULL);
+
     curl_easy_setopt(e, CURLOPT_ERRORBUFFER, s->error_text);
     curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");

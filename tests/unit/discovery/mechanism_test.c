@@ -607,8 +607,9 @@ static void begin(void)
     memset(&w, 0, sizeof w);
     w.files = memfs_new();
     w.metrics = metric_registry_new();
-    w.fixture = (struct mechanism_env){ memfs_fs(w.files), w.environ, STR("here"),
-                                        discovery_stats_new(w.metrics), 1 };
+    w.fixture = (struct mechanism_env){
+        memfs_fs(w.files), w.environ, STR("here"), discovery_stats_new(w.metrics), 1, NULL
+    };
     w.stat = w.fixture.fs->stat;
     w.fixture.fs->stat = stat_with_time;
 }
