@@ -6,9 +6,13 @@
 #include "dispatch/notify/render_data.h"
 
 #include "base/json/tree.h"
+#include "base/url/url.h"
+#include "model/matcher.h"
 
 #define ALERTS_MAX 100000 /* Limit for JSON input. */
 #define LABELS_MAX 10000
+
+#define ACK_URL_ALERTS_MAX 50 /* Each takes 17 bytes of the URL. */
 
 /* ---- KV, Pairs, Pair ---- */
 
@@ -351,6 +355,49 @@ static void data_external_url(const void *self, struct tval *out)
     *out = tval_str(data_of(self)->external_url);
 }
 
+/* Appends the labels as the value of the web UI's `filter` parameter. */
+static void write_filter(struct buf *out, struct labels ls)
+{
+    struct buf filter = { 0 };
+    buf_byte(&filter, '{');
+    for (size_t i = 0; i < ls.n; i++) {
+        buf_c(&filter, i ? "," : "");
+        matcher_write(&filter, &(struct matcher){
+                                   .op = MATCH_EQ, .name = ls.v[i].name, .value = ls.v[i].value });
+    }
+    buf_byte(&filter, '}');
+    http_uri_encode(out, buf_view(&filter), false);
+    buf_deinit(&filter);
+}
+
+/* Returns the URL of the page that acknowledges the firing alerts, or an empty string if there are
+ * none. It is a method, so that the printed and JSON forms of the data stay Alertmanager's. If there are
+ * too many alerts for a link, it selects them by their common labels. */
+METHOD(data_ack_url)
+{
+    (void)args, (void)args_count, (void)err;
+    const struct render_data *d = data_of(self->v.ref.p);
+    struct buf list = { 0 }, url = { 0 };
+    size_t firing = 0;
+    for (size_t i = 0; i < d->alerts_count; i++)
+        if (str_eq(d->alerts[i]->status, STR("firing")) && ++firing <= ACK_URL_ALERTS_MAX) {
+            buf_c(&list, firing == 1 ? "&alerts=" : ",");
+            buf_str(&list, d->alerts[i]->fingerprint);
+        }
+
+    if (firing > 0) {
+        buf_printf(&url, "%.*s/#/ack?filter=", STR_ARG(d->external_url));
+        write_filter(&url, firing <= ACK_URL_ALERTS_MAX ? d->group_labels : d->common_labels);
+        buf_str(&url, firing <= ACK_URL_ALERTS_MAX ? buf_view(&list) : STR_EMPTY);
+    }
+    buf_deinit(&list);
+    *out = tval_str(arena_str_take(c->arena, &url));
+    return true;
+}
+
+static const struct tval_method data_methods[] = {
+    { STR_INIT("AckURL"), "", data_ack_url },
+};
 static const struct tval_field data_fields[] = {
     { STR_INIT("Receiver"), STR_INIT("receiver"), data_receiver,
       TVAL_TEXT(struct render_data, receiver) },
@@ -368,7 +415,9 @@ static const struct tval_class data_class = { .name = STR_INIT("*template.Data")
                                               .kind = TVAL_STRUCT,
                                               .pointer = true,
                                               .fields = data_fields,
-                                              .fields_count = ARRAY_LEN(data_fields) };
+                                              .fields_count = ARRAY_LEN(data_fields),
+                                              .methods = data_methods,
+                                              .methods_count = ARRAY_LEN(data_methods) };
 
 struct tval render_data_value(const struct render_data *d)
 {

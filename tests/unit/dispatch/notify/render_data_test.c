@@ -22,6 +22,32 @@ static void check_text(struct drive *d, const struct render_data *data, const ch
     buf_deinit(&out);
 }
 
+static void ack_url_names_the_firing_alerts_or_their_labels(void **state)
+{
+    (void)state;
+    struct drive d;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    const struct render_alert firing = { .status = STR("firing"), .fingerprint = STR("0f") },
+                              resolved = { .status = STR("resolved"), .fingerprint = STR("0e") };
+    const struct render_alert *alerts[52] = { &resolved };
+    for (size_t i = 1; i < ARRAY_LEN(alerts); i++)
+        alerts[i] = &firing;
+    const struct label group = { STR("a"), STR("x &y") }, common = { STR("b"), STR("z") };
+    struct render_data data = { .alerts = alerts,
+                                .alerts_count = 1,
+                                .group_labels = { &group, 1 },
+                                .common_labels = { &common, 1 },
+                                .external_url = STR("http://am") };
+
+    check_text(&d, &data, "{{ .AckURL }}", "");
+    data.alerts_count = 3;
+    check_text(&d, &data, "{{ .AckURL }}",
+               "http://am/#/ack?filter=%7Ba%3D%22x%20%26y%22%7D&alerts=0f,0f");
+    data.alerts_count = ARRAY_LEN(alerts);
+    check_text(&d, &data, "{{ .AckURL }}", "http://am/#/ack?filter=%7Bb%3D%22z%22%7D");
+    drive_end(&d);
+}
+
 static void notification_template_data_prints_as_in_go(void **state)
 {
     struct drive d;
@@ -398,6 +424,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(notification_template_data_prints_as_in_go),
+        cmocka_unit_test(ack_url_names_the_firing_alerts_or_their_labels),
         cmocka_unit_test(one_template_expression_handles_several_value_types),
         cmocka_unit_test(template_field_lookups_in_a_loop_count_toward_step_limit),
         cmocka_unit_test(html_template_escapes_and_text_template_does_not),
