@@ -47,6 +47,7 @@ nav:
   - guides/web-ui.md
   - guides/tocsinctl.md
   - guides/acknowledge.md
+  - guides/escalation.md
 - Operation:
   - guides/operate.md
   - guides/combined-mode.md

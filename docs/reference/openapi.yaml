@@ -54,6 +54,33 @@ paths:
                   events: {type: array, items: {$ref: "#/components/schemas/Event"}}
         "400": {$ref: "#/components/responses/Error"}
 
+  /heartbeats:
+    get:
+      summary: List the configured heartbeats and their state.
+      responses:
+        "200":
+          description: The heartbeats, in the order of the configuration.
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required: [name, state, timeoutSeconds]
+                  properties:
+                    name: {type: string}
+                    state: {type: string, enum: [waiting, ok, missed]}
+                    timeoutSeconds: {type: integer}
+                    lastReceivedAt: {$ref: "#/components/schemas/Time"}
+                    dueAt: {$ref: "#/components/schemas/Time"}
+  /heartbeats/{name}:
+    post:
+      summary: Ping a heartbeat.
+      parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200": {description: The ping is recorded.}
+        "404": {$ref: "#/components/responses/Error"}
   /acks:
     post:
       summary: Acknowledge firing alerts.

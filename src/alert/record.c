@@ -5,7 +5,7 @@
  *              text generator URL
  *    TIMES     u8 2 | { le64 fingerprint | le64 ends | le64 updated }*    (Unix nanoseconds)
  *    TIMER     u8 3 | uvarint flags (1: flushed) | text route ID | le64 labels fingerprint |
- *              time due | optional le64 configuration hash
+ *              time due | optional le64 configuration hash | optional le64 failing since
  *    SAVED     u8 4 | time at
  *    NOTIFIED  u8 5 | { le64 marker }*
  *    SUMS      u8 7 | le32 silences | le32 nflog
@@ -51,6 +51,7 @@ enum record_field {
     RECORD_FLAGS,
     RECORD_CONTENT_HASH,
     RECORD_CONTENT,
+    RECORD_FIRST_RECEIVED,
     RECORD_FIELDS
 };
 enum { FLAG_TIMEOUT = 1, FLAG_RESOLVED = 2 };
@@ -82,7 +83,8 @@ static void write_pairs(struct buf *out, size_t n, struct alert_walk w)
     }
 }
 
-static void write_source(struct buf *out, const struct alert_source *r, bool with_content)
+static void write_source(struct buf *out, const struct alert_source *r, wall_ms first_received,
+                         bool with_content)
 {
     const struct alert_version *v = &r->version;
     size_t record = pb_begin(out, SOURCES_RECORD);
@@ -113,6 +115,8 @@ static void write_source(struct buf *out, const struct alert_source *r, bool wit
         write_text(out, r->value->schema->generator_url);
         pb_end(out, content);
     }
+    if (first_received && !v->resolved)
+        pb_write_s64(out, RECORD_FIRST_RECEIVED, first_received);
     pb_end(out, record);
 }
 
@@ -144,7 +148,7 @@ void alert_record_write(struct buf *out, fingerprint fp, struct alert_sources *s
             pb_end(out, labels);
             has_labels = true;
         }
-        write_source(out, r, with_content);
+        write_source(out, r, set->first_received, with_content);
 
         if (which == ALERT_WRITE_UNSAVED) {
             r->unsaved = ALERT_SAVED;
@@ -163,8 +167,10 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
     write_text(out, t->route_id);
     buf_le64(out, t->labels);
     write_time(out, t->due);
-    if (t->config)
+    if (t->config || t->failing_since)
         buf_le64(out, t->config);
+    if (t->failing_since)
+        buf_le64(out, (uint64_t)t->failing_since);
 }
 
 void alert_record_write_saved(struct buf *out, struct wire_time at)
@@ -279,6 +285,7 @@ static bool parse_report(struct arena *a, struct str message, struct labels labe
     v->content = pb_u64(&f[RECORD_CONTENT_HASH]);
     v->timeout = pb_u64(&f[RECORD_FLAGS]) & FLAG_TIMEOUT;
     v->resolved = pb_u64(&f[RECORD_FLAGS]) & FLAG_RESOLVED;
+    report->first_received = pb_s64(&f[RECORD_FIRST_RECEIVED]);
 
     struct str rest = f[RECORD_CONTENT].bytes;
     struct alert_spec *s = &report->content;
@@ -330,6 +337,11 @@ static bool parse_timer(struct str *rest, struct alert_timer *t)
     if (rest->n >= 8) {
         t->config = get_le64(rest->p);
         *rest = str_from(*rest, 8);
+    }
+    if (rest->n >= 8) {
+        t->failing_since = (wall_ms)get_le64(rest->p);
+        *rest = str_from(*rest, 8);
+        return t->failing_since > 0 && t->failing_since / 1000 <= SECONDS_MAX;
     }
     return true;
 }

@@ -50,6 +50,9 @@ struct alert_timer {
      * group_wait. */
     bool flushed;
     uint64_t config; /* The hash of the configuration that set the timer, or 0 if it is unknown. */
+
+    /* For a fallback group, since when delivery to the primary receiver is overdue, or 0. */
+    wall_ms failing_since;
 };
 struct alert_sums { /* CRC-32C */
     uint32_t silences, nflog;

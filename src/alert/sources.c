@@ -108,6 +108,8 @@ struct alert_source *alert_sources_merge(struct alert_sources **set,
     size_t n = *set ? (*set)->n : 0;
     *set = mem_realloc(*set, sizeof **set + (n + 1) * sizeof *r);
     (*set)->n = n + 1;
+    if (n == 0)
+        (*set)->first_received = 0;
     for (r = (*set)->v + n; r > (*set)->v && r[-1].version.source > version->source; r--)
         r[0] = r[-1];
     *r = (struct alert_source){ .version = *version };

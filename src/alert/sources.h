@@ -73,6 +73,10 @@ struct alert_source {
 
 struct alert_sources {
     size_t n;
+
+    /* The earliest known time at which any replica received the current firing. Escalation counts
+     * from it. The store maintains it, and it does not affect the order or the status. */
+    wall_ms first_received;
     struct alert_source v[]; /* Sorted by source. */
 };
 
@@ -82,6 +86,7 @@ struct alert_report {
     struct alert_version version;
     bool has_content;
     struct alert_spec content;
+    wall_ms first_received; /* That of the writer's set, or 0 if it is unknown. */
 };
 
 /* Some or all records of one alert, from a peer or from the disk. */

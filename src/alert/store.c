@@ -635,18 +635,43 @@ static enum alert_change merge_record(struct alert_store *st, struct wire_time n
     return is_new || version.timeout != old.timeout ? ALERT_CHANGED : ALERT_RESENT;
 }
 
+/* Returns when a replica first received the firing that a record reports. A clock that is ahead
+ * must not postpone an escalation, so the result is not in the future. */
+static wall_ms first_received_of(const struct alert_report *report, struct wire_time now)
+{
+    const wall_ms at = report->first_received > 0 ? report->first_received
+                                                  : wire_time_to_ms(report->version.updated_at);
+    return at < wire_time_to_ms(now) ? at : wire_time_to_ms(now);
+}
+
+/* Updates first_received after a merge. Within one firing it only decreases. A start time that has
+ * moved past it reveals a new firing, even if this replica missed the resolution in between. */
+static void update_first_received(struct alert_slot *s, wall_ms reported, bool was_resolved,
+                                  struct wire_time previous_start)
+{
+    wall_ms *first = &s->sources->first_received;
+    const bool restarted = wire_time_cmp(s->value->starts_at, previous_start) > 0 &&
+                           wire_time_to_ms(s->value->starts_at) > *first;
+    if (was_resolved || restarted || *first == 0 || reported < *first)
+        *first = reported;
+}
+
 /* Merges records into a listed slot and updates everything that depends on them. */
 static enum alert_change merge_records(struct alert_store *st, struct wire_time now,
                                        struct alert_slot *s, const struct alert_update *update,
                                        enum alert_origin origin)
 {
     const bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
+    const struct wire_time previous_start = s->value->starts_at;
     enum alert_change change = ALERT_OLDER;
+    const struct alert_report *firing = NULL; /* A record that has won and is no resolution. */
 
     st->copies_bytes -= copies_cost(s->sources);
     for (size_t i = 0; i < update->reports_count; i++) {
         enum alert_change one = merge_record(st, now, s, &update->reports[i], origin);
         change = one == ALERT_OLDER || change == ALERT_CHANGED ? change : one;
+        if (one != ALERT_OLDER && !update->reports[i].version.resolved)
+            firing = &update->reports[i];
     }
     st->copies_bytes += copies_cost(s->sources);
     if (change == ALERT_OLDER)
@@ -658,6 +683,9 @@ static enum alert_change merge_records(struct alert_store *st, struct wire_time 
         if (r->unsaved == ALERT_UNSAVED_RENEWAL)
             r->unsaved = ALERT_UNSAVED_VERSION;
     }
+
+    if (firing)
+        update_first_received(s, first_received_of(firing, now), was_resolved, previous_start);
 
     st->version++;
     if (st->limit.max)

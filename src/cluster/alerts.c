@@ -115,6 +115,12 @@ static void apply_slice(struct alert_engine *engine, struct engine_time now,
     save_records(engine, origin);
 }
 
+void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
+                          const struct alert_spec *spec)
+{
+    apply_slice(engine, now, &(struct dispatch_alert){ .spec = spec }, 1, ALERT_FROM_SENDER);
+}
+
 /* ---- Rule groups ---- */
 
 /* Resolves alerts on behalf of the rule groups of this or a departed replica, and frees the list. */
@@ -214,6 +220,7 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
 
     if (publication)
         end_publication(engine, now, publication);
+    engine_heartbeats_receive(engine, now, request);
     if (first_rejected)
         report_over_budget(engine, request, first_rejected);
 

@@ -19,6 +19,13 @@ const struct metric_desc alert_engine_metrics[] = {
            "How long the journal write in progress has been waiting for the disk."),
     METRIC(COUNTER, struct alert_engine_stats, failures, "tocsin_journal_failures_total",
            "Failed writes of the journal or of a snapshot."),
+    METRIC_VEC(GAUGE, struct alert_engine_stats, heartbeat_received,
+               "tocsin_heartbeat_last_received_timestamp_seconds",
+               "Unix time at which any replica last received the heartbeat, or 0 if none has.",
+               "heartbeat"),
+    METRIC_VEC(GAUGE, struct alert_engine_stats, heartbeat_missed, "tocsin_heartbeat_missed",
+               "1 if the heartbeat has not arrived within its timeout, and 0 otherwise.",
+               "heartbeat"),
 };
 const size_t alert_engine_metrics_count = ARRAY_LEN(alert_engine_metrics);
 
@@ -116,6 +123,8 @@ void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time
     size_t from = engine->out.notify.n;
     dispatch_step(engine->dispatch, now.mono, now.wall, ev, &engine->out.notify);
     journal_dispatch_step(engine, from);
+    if (ev && ev->kind == DISPATCH_CONFIG)
+        engine_heartbeats_configure(engine, ev->config);
     if (ev && ev->kind == DISPATCH_LOW_MEMORY && !engine->gc_under_way)
         engine->gc_under_way = engine->gc_early = true;
 }
@@ -201,6 +210,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
         relieve_budget(engine, now);
     if (is_due(engine->removed_groups_at, now))
         engine_sweep_removed_groups(engine, now);
+    if (is_due(engine->heartbeats_at, now))
+        engine_heartbeats_step(engine, now);
     collect_alerts(engine, now);
     if (is_due(engine->maintenance_at, now)) {
         engine->maintenance_at = mono_add(now.mono, engine->o.maintenance_ms);
@@ -215,6 +226,7 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
         return (mono_ms){ 0 };
     mono_ms own = mono_min(engine->maintenance_at, engine->gc_at);
     own = mono_min(own, mono_min(budget_deadline(engine), engine->removed_groups_at));
+    own = mono_min(own, engine->heartbeats_at);
     return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
@@ -227,7 +239,8 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     engine->o = *options;
     engine->alerts = alert_store_new(&options->alerts);
     engine->rule_groups = rule_groups_new(engine->alerts);
-    engine->removed_groups_at = MONO_NEVER;
+    engine->removed_groups_at = engine->heartbeats_at = MONO_NEVER;
+    metric_stats_init(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
     engine->silences = silence_store_new(&options->silences);
     engine->nflog = nflog_new(options->retention_ms);
     engine->dispatch =
@@ -257,6 +270,8 @@ void alert_engine_free(struct alert_engine *engine)
         return;
     alert_engine_output_reset(engine);
     engine_merge_queue_free(engine);
+    engine_heartbeats_configure(engine, NULL);
+    metric_stats_deinit(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
 
     journal_close(engine->journal);
     if (engine->lock)
@@ -321,6 +336,7 @@ void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time 
     int64_t since_ms = mono_min(engine_oldest_job_time(engine), now.mono).ms;
     gauge_set(&engine->stats.stalled_seconds, (double)(now.mono.ms - since_ms) / 1000);
     dispatch_collect(engine->dispatch, now.wall);
+    engine_heartbeats_update_gauges(engine, now);
     silence_store_collect(engine->silences, now.wall);
 }
 

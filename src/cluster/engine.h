@@ -77,7 +77,8 @@ struct engine_request {
     const struct alert_spec *specs; /* The input of ENGINE_PUT_ALERTS. */
     size_t specs_count;
     const struct alert_publication
-        *publication;                   /* Set if the alerts come from a local rule group. */
+        *publication;     /* Set if the alerts come from a local rule group. */
+    struct str heartbeat; /* For ENGINE_PUT_ALERTS, the name of a heartbeat to ping, or empty. */
     const struct silence_spec *silence; /* The input of ENGINE_SET_SILENCE. */
     struct str id;                      /* The input of ENGINE_EXPIRE_SILENCE. */
 
@@ -175,6 +176,7 @@ struct engine_output {
 struct alert_engine_stats {
     struct gauge stalled_seconds;
     struct counter failures;
+    struct metric_vec *heartbeat_received, *heartbeat_missed;
 };
 extern const struct metric_desc alert_engine_metrics[];
 extern const size_t alert_engine_metrics_count;
@@ -270,6 +272,11 @@ struct alert_store *alert_engine_alerts(struct alert_engine *engine);
 struct silence_store *alert_engine_silences(struct alert_engine *engine);
 struct nflog *alert_engine_nflog(struct alert_engine *engine);
 struct dispatch *alert_engine_dispatch(struct alert_engine *engine);
+
+/* Returns the state of all configured heartbeats, allocated in the arena, and sets *count. */
+struct heartbeat_status *alert_engine_heartbeats(struct alert_engine *engine,
+                                                 struct engine_time now, struct arena *arena,
+                                                 size_t *count);
 
 /* Returns the callbacks through which anti-entropy reads the alerts. */
 struct alert_sync_store alert_engine_sync_store(struct alert_engine *engine);

@@ -3,6 +3,7 @@
  *
  *      engine.c          events, effects and the dispatcher
  *      alerts.c          alerts from senders, rule groups and peers
+ *      heartbeats.c      heartbeats and their alerts
  *      journal_writer.c  journal batches, waiting requests and disk failures
  *      silences.c        planning and committing silence requests
  *      merge.c           state received from peers
@@ -76,6 +77,12 @@ struct alert_engine {
     struct buf scratch_records;
     struct arena record_arena;
 
+    /* Owned by heartbeats.c. */
+    struct heartbeat *heartbeats;
+    size_t heartbeats_count;
+    struct notify_receivers *heartbeats_owner; /* Keeps their configuration alive. */
+    mono_ms heartbeats_at;                     /* When engine_heartbeats_step() is due. */
+
     /* Owned by journal_writer.c. */
     struct journal *journal;
     struct engine_job jobs[ENGINE_JOB_KINDS];
@@ -144,6 +151,10 @@ void engine_log(struct alert_engine *engine, enum log_level level, const char *t
 void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
                        struct engine_request *request);
 
+/* Stores an alert that the engine itself has created, as if a client had sent it. */
+void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
+                          const struct alert_spec *spec);
+
 /* Journals the records that alert_store_next_unsaved() names. */
 void engine_save_notified_alerts(struct alert_engine *engine);
 
@@ -152,6 +163,19 @@ void engine_sweep_removed_groups(struct alert_engine *engine, struct engine_time
 
 /* Reports that a garbage collection of alerts has ended. */
 void engine_alerts_collected(struct alert_engine *engine, struct engine_time now);
+
+/* ---- heartbeats.c ---- */
+
+/* Replaces the heartbeats with those of config, or removes them if it is NULL. */
+void engine_heartbeats_configure(struct alert_engine *engine, const struct dispatch_config *config);
+
+/* Records the heartbeats that a request pings or that its alerts match. */
+void engine_heartbeats_receive(struct alert_engine *engine, struct engine_time now,
+                               const struct engine_request *request);
+
+/* Fires, renews and resolves the HeartbeatMissed alerts. */
+void engine_heartbeats_step(struct alert_engine *engine, struct engine_time now);
+void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_time now);
 
 /* ---- journal_writer.c ---- */
 

@@ -72,6 +72,13 @@ static const int64_t STALE_SOURCES_MS = 5000;
                "subscriber=inhibitor"),                                                            \
         METRIC(GAUGE, struct dispatch_stats, acknowledged, "tocsin_alerts_acknowledged",           \
                "Number of firing alerts that an acknowledgement covers."),                         \
+        METRIC(                                                                                    \
+            COUNTER, struct dispatch_stats, escalations_sent,                                      \
+            "tocsin_escalation_notifications_total",                                               \
+            "Notifications that this replica delivered to the receiver of an escalation step."),   \
+        METRIC(COUNTER, struct dispatch_stats, fallbacks_sent,                                     \
+               "tocsin_fallback_notifications_total",                                              \
+               "Notifications that this replica delivered to a fallback receiver."),               \
         METRIC(GAUGE, struct dispatch_stats, unconfirmed, "tocsin_alerts_unconfirmed",             \
                "Alerts that expired while this process was down and are kept until their senders " \
                "have had time to repeat them.")
@@ -124,7 +131,7 @@ static void free_config_state(struct dispatch *d)
         return;
     ASSERT(d->groups_count == 0); /* Groups point into the routing tree. */
 
-    for (size_t i = 0; i < route_tree_count(d->config.routes); i++)
+    for (size_t i = 0; i < route_tree_count_all(d->config.routes); i++)
         map64_deinit(&d->by_route[i]);
     mem_free(d->by_route);
     mem_free(d->due_queues);
@@ -281,7 +288,7 @@ static void activate_config(struct dispatch *d, struct notify_out *out)
     d->router = d->next.router;
     d->next.router = NULL;
 
-    size_t routes_count = route_tree_count(d->config.routes);
+    size_t routes_count = route_tree_count_all(d->config.routes);
     d->inhibitor = inhibitor_new(d->config.rules, d->config.rules_count, d->alerts);
     gauge_set(&d->inhibit_stats.rules, (double)d->config.rules_count);
     d->by_route = mem_alloc_array(routes_count, sizeof *d->by_route);
@@ -543,7 +550,7 @@ static void load_slice(struct dispatch *d)
     }
 }
 
-static bool can_flush(const struct dispatch *d)
+bool dispatch_is_active(const struct dispatch *d)
 {
     return d->phase == PHASE_RUNNING && d->settled && !d->held && !mono_before(d->now, d->start_at);
 }
@@ -616,7 +623,7 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
     else if (d->phase == PHASE_RUNNING && d->unrouted_count)
         unrouted_slice(d);
     housekeeping(d);
-    if (can_flush(d))
+    if (dispatch_is_active(d))
         flush_slice(d);
 
     notifier_step(d->notifier, now, wall, SLICE, out);
@@ -687,7 +694,8 @@ void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
         struct restored_timer *t = MEM_NEW(struct restored_timer);
         *t = (struct restored_timer){ .due = timer->due,
                                       .flushed = timer->flushed,
-                                      .config = timer->config };
+                                      .config = timer->config,
+                                      .failing_since = timer->failing_since };
         mem_free(map64_put(&d->timers_restored, id, t));
     }
     d->previous_groups_bytes = d->timers_restored.count * ALERT_GROUP_BYTES;
@@ -702,8 +710,10 @@ bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire
         const struct group *g = d->groups[(*cursor)++];
         ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
         mono_ms tick = g->due ? g->tick : g->flush || g->failed ? now : g->timer.deadline;
-        struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms),
-                                 g->flushed, d->config.hash };
+        struct alert_timer t = {
+            g->route->id, g->fp,          wire_time_add_ms(wall, tick.ms - now.ms),
+            g->flushed,   d->config.hash, g->failing_since
+        };
 
         buf_reset(&record);
         alert_record_write_timer(&record, &t);
@@ -727,6 +737,9 @@ static void collect_by_group(struct dispatch *d, struct wire_time now)
     metric_vec_clear(d->stats.alerts);
     for (size_t i = 0; i < d->groups_count; i++) {
         ASSERT(d->groups[i]->at == i); /* G1 of group.c */
+        if (d->groups[i]->route->kind != ROUTE_CONFIGURED)
+            continue;
+
         size_t counts[ARRAY_LEN(state_names)] = { 0 };
         struct member_cursor at = { 0 };
         const struct alert_slot *s;

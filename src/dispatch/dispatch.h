@@ -31,6 +31,7 @@
 #include "alert/inhibit/inhibit.h"
 #include "alert/record.h"
 #include "alert/store.h"
+#include "dispatch/heartbeat_config.h"
 #include "dispatch/nflog/nflog.h"
 #include "dispatch/notify/pipeline.h"
 #include "dispatch/route.h"
@@ -50,13 +51,15 @@ struct dispatch_options {
     struct event_lines *events; /* Destination of recorded events, or NULL. */
 };
 
-/* The immutable parts of a configuration that the dispatcher uses. `rules` points into memory that
+/* The immutable parts of a configuration that the dispatcher uses. `rules` and `heartbeats` point into memory that
  * receivers->context owns. */
 struct dispatch_config {
     struct route_tree *routes;          /* Retained by the dispatcher. */
     struct notify_receivers *receivers; /* Retained by the dispatcher. */
     const struct inhibit_rule *rules;
     size_t rules_count;
+    const struct heartbeat_config *heartbeats; /* For the alert engine. */
+    size_t heartbeats_count;
     int64_t resolve_timeout_ms; /* Also the grace period of unconfirmed alerts. */
 
     /* Hash of the configuration text. A restart with a different hash counts as a reload. */
@@ -74,6 +77,7 @@ struct dispatch_stats {
     struct counter writes_dispatcher, writes_inhibitor;
     struct gauge unconfirmed;  /* Unconfirmed alerts. */
     struct gauge acknowledged; /* Firing alerts that an acknowledgement covers. */
+    struct counter escalations_sent, fallbacks_sent;
 };
 extern const struct metric_desc dispatch_metrics[];
 extern const size_t dispatch_metrics_count;
@@ -164,6 +168,9 @@ mono_ms dispatch_next_dedup_time(const struct dispatch *d);
 /* Returns true while the dispatcher is running and all stored alerts are routed. GET /alerts/groups
  * waits until this is first true. */
 bool dispatch_loaded(const struct dispatch *d);
+
+/* Returns true if groups may be flushed: the alerts are routed, and the replica has its peers' state. */
+bool dispatch_is_active(const struct dispatch *d);
 size_t dispatch_groups_count(const struct dispatch *d);
 
 /* Returns the next flush time of the group with these labels at route r. It is in the past while
@@ -171,6 +178,12 @@ size_t dispatch_groups_count(const struct dispatch *d);
  * an older tree. */
 mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
                             fingerprint group_labels);
+
+/* Returns from when the derived route r notifies an alert, which is in the group with these labels.
+ * That is the time of the escalation step, or the time at which the fallback takes over. Returns 0 if the
+ * alert is not firing, the primary receiver is not failing, or r belongs to an older tree. */
+wall_ms dispatch_derived_due(const struct dispatch *d, const struct route *r,
+                             fingerprint group_labels, fingerprint alert);
 
 /* Sets the history to which flushes add their findings, such as that an alert is muted or has
  * expired. h is borrowed and may be NULL. */
@@ -223,7 +236,8 @@ struct dispatch_view {
     struct notify_receivers *receivers; /* Retained. */
     struct dispatch_alert_row *alerts;  /* In no particular order. */
     size_t alerts_count;
-    struct dispatch_group_row *groups; /* In no particular order; NULL if not requested. */
+    struct dispatch_group_row *
+        groups; /* In no particular order; NULL if not requested. Groups of derived routes are omitted. */
     size_t groups_count;
     struct arena arena;
     uint64_t version;

@@ -1,4 +1,4 @@
-/* Internal structures of the dispatcher, shared by dispatch.c, group.c, view.c and
+/* Internal structures of the dispatcher, shared by dispatch.c, group.c, derived.c, view.c and
  * history_events.c. They belong to the alert thread unless noted otherwise. */
 #ifndef TOCSIN_DISPATCH_DISPATCH_INT_H
 #define TOCSIN_DISPATCH_DISPATCH_INT_H
@@ -41,6 +41,11 @@ struct group {
     struct group *next_due;
     struct str *muted_by; /* Names of time intervals, in one allocation; NULL if not muted. */
     size_t muted_by_count;
+
+    /* For the group of a derived route; see derived.c. */
+    wall_ms failing_since; /* Since when delivery to the primary is overdue, or 0. */
+    wall_ms checked_at;    /* The start of the last flush, or 0. */
+    mono_ms batch_until;   /* Alerts that reach their step before this time wait for it. */
 };
 
 /* Caches the routes of an alert and its group at each route, or NULL where it is in none. The
@@ -49,7 +54,7 @@ struct group {
 struct route_cache_entry {
     const struct route_set *set;
     union {
-        struct group *one; /* Used if set->n <= 1. */
+        struct group *one; /* Used if set->n_all <= 1. */
         struct group **many;
     } u;
     uint32_t stamp;       /* The entry is stale unless this equals dispatch.stamp. */
@@ -163,6 +168,7 @@ struct restored_timer {
     bool flushed;
     bool reload;     /* The timer comes from a reload in this process. */
     uint64_t config; /* Otherwise, the hash of the configuration it was saved with. */
+    wall_ms failing_since;
 };
 
 /* ---- group.c ---- */
@@ -173,6 +179,16 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s);
 
 /* Marks g as due for the flush scheduled at `tick`, and queues it unless a flush is in progress. */
 void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick);
+
+/* Brings the next flush of g forward to `at`, unless it is earlier already. */
+void dispatch_group_flush_by(struct dispatch *d, struct group *g, mono_ms at);
+
+/* Journals the timer of g. */
+void dispatch_group_save(struct dispatch *d, const struct group *g);
+
+/* Returns the group with these labels at route r, or NULL. r may belong to an older tree. */
+struct group *dispatch_group_find(const struct dispatch *d, const struct route *r,
+                                  fingerprint labels);
 
 /* Dequeues the next due group, or returns NULL. */
 struct group *dispatch_group_pop_due(struct dispatch *d);
@@ -198,6 +214,23 @@ void dispatch_group_identity_release(struct group_identity *h);
 struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *d,
                                                    const struct alert_slot *s);
 
+/* ---- derived.c ---- */
+
+/* Schedules the flush for a member of a derived group that has been updated, or added if is_new is set. */
+void dispatch_derived_alert_updated(struct dispatch *d, struct group *g, const struct alert_slot *s,
+                                    bool is_new);
+
+/* Schedules the following flush of a derived group whose flush is starting. Returns the number of alerts that have become due since the previous one. */
+size_t dispatch_derived_flush_started(struct dispatch *d, struct group *g,
+                                      const struct notify_alert *alerts, size_t n);
+
+/* Applies the outcome of any group's flush to its own timer and to its fallback. */
+void dispatch_derived_flush_done(struct dispatch *d, struct group *g, const struct notify_flush *f);
+
+/* The callbacks of a flush, whose argument is the dispatcher and whose owner is the group. */
+notify_select_fn dispatch_derived_select;
+notify_progress_fn dispatch_derived_progress;
+
 /* ---- view.c ---- */
 
 struct view_pool *dispatch_view_pool_new(void);
@@ -208,6 +241,9 @@ void dispatch_view_pool_release(struct view_pool *p);
 /* Adds the start of a flush of g to the history. */
 void dispatch_history_flush_due(struct dispatch *d, const struct group *g,
                                 const struct notify_alert *alerts, size_t n);
+
+/* Adds to the history that `count` alerts of a derived group have become due. */
+void dispatch_history_derived_due(struct dispatch *d, const struct group *g, size_t count);
 
 /* Adds to the history which alerts of a finished flush have resolved, are firing again or are
  * muted. */

@@ -78,9 +78,9 @@ static struct route_cache_entry *cache_entry_new(struct dispatch *d, struct aler
         m->set = d->next.matched[s->index].set;
     if (!m->set)
         m->set = router_match(d->router, alert_labels(s->value, &d->scratch));
-    m->is_many = m->set->n > 1;
+    m->is_many = m->set->n_all > 1;
     if (m->is_many)
-        m->u.many = mem_alloc_array(m->set->n, sizeof(struct group *));
+        m->u.many = mem_alloc_array(m->set->n_all, sizeof(struct group *));
     s->cache[ALERT_CACHE_DISPATCH] = m;
     return m;
 }
@@ -124,6 +124,7 @@ static bool restore_timer(struct dispatch *d, struct group *g, const struct aler
         *tick = mono_min(*tick, first_tick(d, g->route, first));
 
     g->flushed = t->flushed;
+    g->failing_since = t->failing_since;
     g->has_restored_tick = !t->reload && ahead_ms <= longest_ms;
     g->restored_tick = mono_add(d->now, ahead_ms);
     mem_free(t);
@@ -137,14 +138,23 @@ static void journal_timer(struct dispatch *d, const struct group *g, bool gone)
     ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 */
     mono_ms due = g->due ? g->tick : g->timer.deadline;
 
-    const struct alert_timer t = { g->route->id, g->fp,
-                                   gone ? WIRE_TIME_ZERO
-                                        : wire_time_add_ms(d->wall, due.ms - d->now.ms),
-                                   g->flushed, d->config.hash };
+    const struct alert_timer t = {
+        g->route->id,
+        g->fp,
+        gone ? WIRE_TIME_ZERO : wire_time_add_ms(d->wall, due.ms - d->now.ms),
+        g->flushed,
+        d->config.hash,
+        g->failing_since
+    };
 
     buf_reset(&d->text);
     alert_record_write_timer(&d->text, &t);
     alert_snapshot_add(&d->timer_records, buf_view(&d->text));
+}
+
+void dispatch_group_save(struct dispatch *d, const struct group *g)
+{
+    journal_timer(d, g, false);
 }
 
 /* Copies s to *text, advances *text and returns the copy. */
@@ -256,7 +266,8 @@ void dispatch_group_free_retired(struct dispatch *d, struct group *g)
     struct restored_timer *t = MEM_NEW(struct restored_timer);
     *t = (struct restored_timer){ .due = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms),
                                   .flushed = g->flushed,
-                                  .reload = true };
+                                  .reload = true,
+                                  .failing_since = g->failing_since };
     mem_free(map64_put(&d->timers_restored, g->id, t));
 
     struct member_cursor at = { 0 };
@@ -294,7 +305,11 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
         s->mark = ALERT_UNPROCESSED;
 
     struct group **groups = cached_groups(m);
-    for (size_t i = 0; i < m->set->n && m->groups != m->set->n; i++) {
+    for (size_t i = m->set->n; i < m->set->n_all; i++)
+        if (groups[i])
+            dispatch_derived_alert_updated(d, groups[i], s, false);
+
+    for (size_t i = 0; i < m->set->n_all && m->groups != m->set->n_all; i++) {
         if (groups[i])
             continue;
 
@@ -318,7 +333,10 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
         groups[i] = g;
 
         const struct event_group event_group = event_group_of(g);
-        events_alert_grouped(d->options.events, d->wall, &event_group, s->value, s->ends_at);
+        if (r->kind == ROUTE_CONFIGURED)
+            events_alert_grouped(d->options.events, d->wall, &event_group, s->value, s->ends_at);
+        else
+            dispatch_derived_alert_updated(d, g, s, true);
         m->groups++;
         d->version++;
     }
@@ -332,7 +350,7 @@ static void remove_member(struct dispatch *d, struct group *g, struct alert_slot
 
     struct group **at = cached_groups(m);
     for (; *at != g; at++)
-        ASSERT(at + 1 < cached_groups(m) + m->set->n); /* G2 */
+        ASSERT(at + 1 < cached_groups(m) + m->set->n_all); /* G2 */
     *at = NULL;
     m->groups--;
 
@@ -342,7 +360,8 @@ static void remove_member(struct dispatch *d, struct group *g, struct alert_slot
     d->version++;
 
     const struct event_group event_group = event_group_of(g);
-    events_alert_resolved(d->options.events, d->wall, &event_group, s->value, s->ends_at);
+    if (g->route->kind == ROUTE_CONFIGURED)
+        events_alert_resolved(d->options.events, d->wall, &event_group, s->value, s->ends_at);
     alert_store_mark_notified(d->alerts, s, g->id);
     alert_slot_release(d->alerts, s);
 }
@@ -393,13 +412,25 @@ struct group *dispatch_group_pop_due(struct dispatch *d)
     return g;
 }
 
+void dispatch_group_flush_by(struct dispatch *d, struct group *g, mono_ms at)
+{
+    if (!g->due && mono_before(at, g->timer.deadline))
+        timer_arm(&d->timers, &g->timer, at);
+}
+
+struct group *dispatch_group_find(const struct dispatch *d, const struct route *r,
+                                  fingerprint labels)
+{
+    if (d->phase != PHASE_RUNNING || r->index >= route_tree_count_all(d->config.routes) ||
+        route_tree_at(d->config.routes, r->index) != r)
+        return NULL;
+    return map64_get(&d->by_route[r->index], labels);
+}
+
 mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
                             fingerprint group_labels)
 {
-    if (d->phase != PHASE_RUNNING || r->index >= route_tree_count(d->config.routes) ||
-        route_tree_at(d->config.routes, r->index) != r)
-        return MONO_NEVER;
-    const struct group *g = map64_get(&d->by_route[r->index], group_labels);
+    const struct group *g = dispatch_group_find(d, r, group_labels);
     ASSERT(!g || g->due || timer_is_armed(&g->timer)); /* G6 */
     return !g ? MONO_NEVER : g->due || g->flush ? g->tick : g->timer.deadline;
 }
@@ -433,7 +464,10 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
     }
     ASSERT(n == g->members.count);
 
-    if (g->gained)
+    const bool is_derived = r->kind != ROUTE_CONFIGURED;
+    if (is_derived)
+        dispatch_history_derived_due(d, g, dispatch_derived_flush_started(d, g, alerts, n));
+    else if (g->gained)
         dispatch_history_flush_due(d, g, alerts, n);
     g->gained = false;
 
@@ -455,6 +489,9 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
         .tick = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms),
         .taken = d->wall,
         .inhibitor = d->inhibitor,
+        .select = is_derived ? dispatch_derived_select : NULL,
+        .progress = is_derived || r->fallback ? dispatch_derived_progress : NULL,
+        .arg = d,
     };
     g->flush = notifier_flush(d->notifier, d->now, &spec, alerts, n);
 }
@@ -495,7 +532,9 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
 
     const struct notify_alert *alerts = notify_flush_alerts(f, &n);
     ASSERT(n <= g->members.count); /* Members are removed only in this function. */
-    dispatch_history_flush_done(d, g, alerts, n);
+    if (g->route->kind == ROUTE_CONFIGURED)
+        dispatch_history_flush_done(d, g, alerts, n);
+    dispatch_derived_flush_done(d, g, f);
 
     /* After a success, remove the resolved alerts that were not updated during the flush. */
     for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {

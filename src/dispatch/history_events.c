@@ -48,6 +48,15 @@ static void add_alert_event(struct dispatch *d, const struct alert_slot *s, stru
     history_add_alert(d->history, s->value->fp, &e);
 }
 
+static void add_due_event(struct dispatch *d, const struct group *g, size_t count)
+{
+    history_add(d->history, &(struct history_event){ .kind = HISTORY_DUE,
+                                                     .at = wire_time_to_ms(d->wall),
+                                                     .group = g->identity->key,
+                                                     .receiver = g->route->receiver,
+                                                     .count = count });
+}
+
 /* A group can become due in the step that received its alerts, before they were recorded as firing,
  * so this also adds those events. */
 void dispatch_history_flush_due(struct dispatch *d, const struct group *g,
@@ -68,11 +77,13 @@ void dispatch_history_flush_due(struct dispatch *d, const struct group *g,
                                                    1000 });
     }
 
-    history_add(d->history, &(struct history_event){ .kind = HISTORY_DUE,
-                                                     .at = wire_time_to_ms(d->wall),
-                                                     .group = g->identity->key,
-                                                     .receiver = g->route->receiver,
-                                                     .count = n });
+    add_due_event(d, g, n);
+}
+
+void dispatch_history_derived_due(struct dispatch *d, const struct group *g, size_t count)
+{
+    if (d->history && count > 0)
+        add_due_event(d, g, count);
 }
 
 void dispatch_history_flush_done(struct dispatch *d, const struct group *g,

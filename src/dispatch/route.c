@@ -16,6 +16,12 @@ static const int64_t GROUP_WAIT_MS = 30 * 1000, GROUP_INTERVAL_MS = 5 * 60 * 100
                      REPEAT_INTERVAL_MS = 4 * 3600 * 1000;
 static const size_t INDEX_CHILDREN_MIN = 8; /* Fewer children are tried one by one. */
 
+/* What the key and the ID of a derived route append to those of its origin, before a label set. */
+static const struct str key_suffixes[] = {
+    [ROUTE_ESCALATION] = STR_INIT("/escalation"),
+    [ROUTE_FALLBACK] = STR_INIT("/fallback"),
+};
+
 struct compiler {
     struct route_tree *tree;
     const struct route_env *env;
@@ -161,6 +167,92 @@ static void inherit(struct route *r, const struct route *parent)
     r->labels = parent->labels;
 }
 
+/* ---- Derived routes ---- */
+
+/* Adds a copy of `origin` with another receiver. `distinction` makes its key and ID unique. Returns
+ * NULL on failure. */
+static struct route *derive(struct compiler *c, const struct route *origin, enum route_kind kind,
+                            struct str receiver, struct labels distinction)
+{
+    struct route_tree *t = c->tree;
+    if (t->n + t->derived_count >= ROUTES_MAX) {
+        err_set(c->err, ERR_LIMIT, "more than %d routes, counting escalation steps and fallbacks",
+                ROUTES_MAX);
+        return NULL;
+    }
+
+    struct route *r = ARENA_NEW(&t->arena, struct route);
+    *r = *origin;
+    r->kind = kind;
+    r->index = u32_from_size(t->n + t->derived_count);
+    r->fallback = NULL;
+    r->receiver = arena_str(&t->arena, receiver);
+    ARENA_RESERVE(&t->arena, t->derived, t->derived_capacity, t->derived_count + 1);
+    t->derived[t->derived_count++] = r;
+
+    buf_reset(&c->text);
+    buf_str(&c->text, key_suffixes[kind]);
+    labels_write(&c->text, distinction);
+    r->key = arena_concat(&t->arena, (const struct str[]){ origin->key, buf_view(&c->text) }, 2);
+    r->id = arena_concat(&t->arena, (const struct str[]){ origin->id, buf_view(&c->text) }, 2);
+    return set_receiver(c, r) ? r : NULL;
+}
+
+/* Derives a route for each receiver in the chain of fallbacks that starts at r's receiver. */
+static bool derive_fallbacks(struct compiler *c, struct route *r)
+{
+    const struct delayed_receiver *config;
+    while ((config = c->env->receivers[r->receiver_index].fallback) != NULL) {
+        const struct label from = { STR("from"), r->receiver };
+        struct route *fallback =
+            derive(c, r, ROUTE_FALLBACK, config->receiver, (struct labels){ &from, 1 });
+        if (!fallback)
+            return false;
+
+        fallback->primary = r;
+        fallback->fallback_after_ms = config->after_ms;
+        r->fallback = fallback;
+        r = fallback;
+    }
+    return true;
+}
+
+/* Derives the routes of r, with the escalation steps of `steps`. A step's key names its receiver
+ * instead of its position, so that a reload that adds or delays a step repeats no notification. */
+static bool derive_routes(struct compiler *c, struct route *r, const struct route_config *steps)
+{
+    if (!c->env->receivers)
+        return true;
+
+    const size_t first = c->tree->derived_count;
+    if (!derive_fallbacks(c, r))
+        return false;
+
+    for (size_t i = 0; i < steps->escalation_count; i++) {
+        const struct delayed_receiver *config = &steps->escalation[i];
+        size_t use = 1;
+        for (size_t k = 0; k < i; k++)
+            use += str_eq(steps->escalation[k].receiver, config->receiver);
+
+        const struct label distinction[] = { { STR("to"), config->receiver },
+                                             { STR("use"),
+                                               arena_printf(&c->tree->arena, "%zu", use) } };
+        struct route *step = derive(c, r, ROUTE_ESCALATION, config->receiver,
+                                    (struct labels){ distinction, use > 1 ? 2 : 1 });
+        if (!step)
+            return false;
+
+        step->step = u32_from_size(i + 1);
+        step->step_after_ms = config->after_ms;
+        if (!derive_fallbacks(c, step))
+            return false;
+    }
+
+    r->derived_first = u32_from_size(c->tree->n + first);
+    r->derived_count = u32_from_size(c->tree->derived_count - first);
+    return true;
+}
+
 /* ---- Children ---- */
 
 uint64_t route_child_hash(struct str name, struct str value)
@@ -260,9 +352,9 @@ static void index_children(struct compiler *c, struct route_node *node)
 }
 
 /* Compiles rc and its descendants into the next free nodes, and sets *index to the index of rc's
- * node. */
+ * node. `steps` is the route from which rc inherits its escalation. */
 static bool compile(struct compiler *c, const struct route_config *rc, const struct route *parent,
-                    size_t sibling, uint32_t *index)
+                    const struct route_config *steps, size_t sibling, uint32_t *index)
 {
     ASSERT(c->next < c->tree->n);
     struct route_node *node = &c->tree->v[c->next];
@@ -282,14 +374,16 @@ static bool compile(struct compiler *c, const struct route_config *rc, const str
     r->group_interval_ms = rc->group_interval.set ? rc->group_interval.v : r->group_interval_ms;
     r->repeat_interval_ms = rc->repeat_interval.set ? rc->repeat_interval.v : r->repeat_interval_ms;
 
+    steps = rc->escalation ? rc : steps;
     if (!set_receiver(c, r) ||
         !set_windows(c, &rc->mute_time_intervals, &r->mute, &r->mute_count) ||
-        !set_windows(c, &rc->active_time_intervals, &r->active, &r->active_count))
+        !set_windows(c, &rc->active_time_intervals, &r->active, &r->active_count) ||
+        !derive_routes(c, r, steps))
         return false;
 
     uint32_t *children = arena_alloc_array(&c->tree->arena, rc->routes_count, sizeof *children);
     for (size_t i = 0; i < rc->routes_count; i++)
-        if (!compile(c, &rc->routes[i], r, i, &children[i]))
+        if (!compile(c, &rc->routes[i], r, steps, i, &children[i]))
             return false;
     r->children = children;
     r->children_count = rc->routes_count;
@@ -321,7 +415,7 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
         map_put(&c.receivers, env->receivers[i].name, (void *)(uintptr_t)&env->receivers[i]);
 
     uint32_t index;
-    bool ok = compile(&c, root, NULL, 0, &index);
+    bool ok = compile(&c, root, NULL, root, 0, &index);
     ASSERT(!ok || c.next == n);
 
     map_deinit(&c.windows);
@@ -360,10 +454,15 @@ size_t route_tree_count(const struct route_tree *t)
     return t->n;
 }
 
+size_t route_tree_count_all(const struct route_tree *t)
+{
+    return t->n + t->derived_count;
+}
+
 const struct route *route_tree_at(const struct route_tree *t, size_t index)
 {
-    ASSERT(index < t->n);
-    return &t->v[index].route;
+    ASSERT(index < t->n + t->derived_count);
+    return index < t->n ? &t->v[index].route : t->derived[index - t->n];
 }
 
 struct labels route_group_labels(struct arena *a, const struct route *r, struct labels ls)
@@ -386,4 +485,22 @@ void route_group_key_write(struct buf *out, const struct route *r, struct labels
     buf_str(out, r->key);
     buf_byte(out, ':');
     labels_write(out, group_labels);
+}
+
+/* The last suffix outside of quoted values decides. */
+enum route_kind route_kind_of_key(struct str group_key)
+{
+    enum route_kind kind = ROUTE_CONFIGURED;
+    bool quoted = false;
+    for (size_t i = 0; i < group_key.n; i++) {
+        if (quoted && group_key.p[i] == '\\')
+            i++;
+        else if (group_key.p[i] == '"')
+            quoted = !quoted;
+        else if (!quoted && group_key.p[i] == '{')
+            for (enum route_kind k = ROUTE_ESCALATION; k <= ROUTE_FALLBACK; k++)
+                if (str_ends(str_sub(group_key, 0, i), key_suffixes[k]))
+                    kind = k;
+    }
+    return kind;
 }

@@ -22,6 +22,12 @@ struct route_config;
 
 #define ROUTES_MAX 1000000
 
+/* The tree also has a derived route for each escalation step of a configured route, and for the
+ * fallback of every route's receiver. A derived route has the settings of the configured one, with
+ * another receiver, key and ID. Its groups therefore have their own timers, log entries and leases.
+ * Derived routes are numbered after the configured ones and are not children of any route. */
+enum route_kind { ROUTE_CONFIGURED, ROUTE_ESCALATION, ROUTE_FALLBACK };
+
 struct route {
     uint32_t index; /* Preorder index in the tree; the root is 0. */
     uint32_t depth;
@@ -42,12 +48,24 @@ struct route {
     struct labels labels; /* Templates, merged over the parent's labels. */
     const struct notify_window *mute, *active;
     size_t mute_count, active_count;
+
+    enum route_kind kind;
+    uint32_t derived_first, derived_count; /* The indexes of a configured route's derived routes. */
+    const struct route
+        *fallback;               /* The route for the fallback of this route's receiver, or NULL. */
+    const struct route *primary; /* For ROUTE_FALLBACK, the route whose fallback it is. */
+    int64_t fallback_after_ms;   /* For ROUTE_FALLBACK. */
+
+    /* For an escalation step and its fallbacks, the step's number from 1 and its `after`. */
+    uint32_t step;
+    int64_t step_after_ms;
 };
 struct route_tree;
 
 /* The receivers and time intervals that routes refer to by name. */
 struct route_env {
-    const struct notify_receiver *receivers; /* If NULL, as in tools, receiver_index stays 0. */
+    const struct notify_receiver
+        *receivers; /* If NULL, as in tools, receiver_index stays 0 and no routes are derived. */
     size_t receivers_count;
     const struct notify_window *windows; /* If NULL, as in tools, intervals are not resolved. */
     size_t windows_count;
@@ -60,7 +78,10 @@ MUST_CHECK struct route_tree *route_tree_new(const struct route_config *root,
                                              const struct route_env *env, struct err *err);
 struct route_tree *route_tree_retain(struct route_tree *t);
 void route_tree_release(struct route_tree *t);
+
+/* Return the number of configured routes, and the number including the derived routes. */
 size_t route_tree_count(const struct route_tree *t);
+size_t route_tree_count_all(const struct route_tree *t);
 const struct route *route_tree_at(const struct route_tree *t, size_t index);
 
 /* Stores in out, in order, the indexes of at most max routes that match ls. Returns the total
@@ -73,10 +94,14 @@ struct labels route_group_labels(struct arena *a, const struct route *r, struct 
 /* Appends the group key, for example <route key>:{a="x", b="y"}. */
 void route_group_key_write(struct buf *out, const struct route *r, struct labels group_labels);
 
+/* Returns the kind of the route that a group key belongs to. */
+enum route_kind route_kind_of_key(struct str group_key);
+
 /* The indexes of the routes that match an alert. Alerts with the same routes share one set, which
  * lives as long as its router. */
 struct route_set {
-    size_t n;
+    size_t n;     /* The number of configured routes. */
+    size_t n_all; /* The number including their derived routes, which follow them in v. */
     uint32_t v[];
 };
 struct router;

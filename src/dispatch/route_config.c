@@ -7,6 +7,35 @@
 
 #define GROUP_BY_ALL STR("...")
 
+static const struct bind escalation_step_fields[] = {
+    BIND_SCALAR(struct delayed_receiver, after_ms, "after",
+                "Time from an alert's first notification to this step.", &duration_scalar),
+    BIND_STR(struct delayed_receiver, receiver, "receiver", "Name of the receiver to notify."),
+};
+const struct bind_type escalation_step_bind =
+    BIND_TYPE("config.EscalationStep", struct delayed_receiver, escalation_step_fields,
+              .line_offset = offsetof(struct delayed_receiver, line));
+
+static bool fallback_check(struct binding *b, void *object, struct err *err)
+{
+    const struct delayed_receiver *fallback = object;
+    (void)b;
+    if (fallback->receiver.n == 0)
+        return err_set(err, ERR_INVALID, "missing receiver in fallback");
+    return fallback->after_ms > 0 ||
+           err_set(err, ERR_INVALID, "fallback needs a positive duration in after");
+}
+
+static const struct bind fallback_fields[] = {
+    BIND_STR(struct delayed_receiver, receiver, "receiver", "Name of the receiver to notify."),
+    BIND_SCALAR(struct delayed_receiver, after_ms, "after",
+                "How long delivery may stay unsuccessful. A permanent error ends the wait.",
+                &duration_scalar),
+};
+const struct bind_type fallback_bind =
+    BIND_TYPE("config.Fallback", struct delayed_receiver, fallback_fields, .check = fallback_check,
+              .line_offset = offsetof(struct delayed_receiver, line));
+
 static const struct bind route_fields[] = {
     BIND_STR(struct route_config, receiver, "receiver", "Name of the receiver to notify.",
              .inherit = true),
@@ -40,6 +69,9 @@ static const struct bind route_fields[] = {
     BIND_STR_MAP(struct route_config, labels_map, "labels",
                  "Labels of the route, for templates; merged over the parent's.", .inherit = true,
                  .templated = true),
+    BIND_LIST(struct route_config, escalation, "escalation",
+              "Further receivers for alerts that stay unacknowledged; [] for none.",
+              &escalation_step_bind, .go_type = "[]config.EscalationStep", .inherit = true),
 };
 
 /* Validates group_by and derives group_by_labels. As in Alertmanager, a root route that is decoded
@@ -129,14 +161,44 @@ static bool name_fail(const struct route_config *r, const char *what, struct str
                       bind_quote(name).text);
 }
 
+static bool check_escalation(const struct route_config *r, route_name_known *known, const void *arg,
+                             struct err *err)
+{
+    if (r->escalation_count > ESCALATION_STEPS_MAX)
+        return err_set_at(err, ERR_INVALID, r->line, 0, "escalation has more than %d steps",
+                          ESCALATION_STEPS_MAX);
+
+    for (size_t i = 0; i < r->escalation_count; i++) {
+        const struct delayed_receiver *step = &r->escalation[i];
+        const uint32_t line = step->line ? step->line : r->line;
+        if (step->receiver.n == 0)
+            return err_set_at(err, ERR_INVALID, line, 0, "missing receiver in escalation step %zu",
+                              i + 1);
+        if (!known(arg, step->receiver))
+            return err_set_at(err, ERR_INVALID, line, 0,
+                              "undefined receiver %s used in escalation step %zu",
+                              bind_quote(step->receiver).text, i + 1);
+        if (step->after_ms <= 0)
+            return err_set_at(err, ERR_INVALID, line, 0,
+                              "escalation step %zu needs a positive duration in after", i + 1);
+        if (i > 0 && step->after_ms <= step[-1].after_ms)
+            return err_set_at(err, ERR_INVALID, line, 0,
+                              "escalation steps are out of order: after must be longer in step %zu "
+                              "than in step %zu",
+                              i + 1, i);
+    }
+    return true;
+}
+
 bool route_config_check_receivers(const struct route_config *r, route_name_known *known,
                                   const void *arg, struct err *err)
 {
     for (size_t i = 0; i < r->routes_count; i++)
         if (!route_config_check_receivers(&r->routes[i], known, arg, err))
             return false;
-    return r->receiver.n == 0 || known(arg, r->receiver) ||
-           name_fail(r, "receiver", r->receiver, err);
+    if (r->receiver.n && !known(arg, r->receiver))
+        return name_fail(r, "receiver", r->receiver, err);
+    return check_escalation(r, known, arg, err);
 }
 
 static bool check_names(const struct route_config *r, struct str_list names,

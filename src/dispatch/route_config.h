@@ -7,6 +7,17 @@
 #include "model/config_types.h"
 #include "model/labels.h"
 
+#define ESCALATION_STEPS_MAX 16
+#define FALLBACK_CHAIN_MAX   4 /* The most fallbacks that may follow one receiver. */
+
+/* A step of a route's `escalation`, or the `fallback` of a receiver. */
+struct delayed_receiver {
+    struct str receiver;
+    int64_t after_ms;
+    uint32_t line;
+};
+extern const struct bind_type escalation_step_bind, fallback_bind;
+
 struct route_config {
     struct str receiver; /* Inherited if empty. */
     uint32_t line;
@@ -30,8 +41,10 @@ struct route_config {
 
     /* Milliseconds; inherited if unset. */
     struct opt_i64 group_wait, group_interval, repeat_interval;
-    struct str_map labels_map; /* Label name to template text. */
-    struct labels labels;      /* labels_map, sorted by name. */
+    struct str_map labels_map;           /* Label name to template text. */
+    struct labels labels;                /* labels_map, sorted by name. */
+    struct delayed_receiver *escalation; /* Inherited if NULL; an empty list disables it. */
+    size_t escalation_count;
 };
 extern const struct bind_type route_config_bind;
 
@@ -39,7 +52,7 @@ extern const struct bind_type route_config_bind;
 typedef bool route_name_known(const void *arg, struct str name);
 
 /* These two functions check that the receivers and time intervals used in the tree exist, children
- * before parents. They fail with ERR_INVALID and Alertmanager's error text. */
+ * before parents. They fail with ERR_INVALID and Alertmanager's error text. The first one also validates the escalation steps. */
 MUST_CHECK bool route_config_check_receivers(const struct route_config *r, route_name_known *known,
                                              const void *arg, struct err *err);
 MUST_CHECK bool route_config_check_intervals(const struct route_config *r, route_name_known *known,

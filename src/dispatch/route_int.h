@@ -38,6 +38,8 @@ struct route_tree {
     struct arena arena;
     struct route_node *v;
     size_t n;
+    struct route **derived; /* In the arena. derived[i] has the index n + i. */
+    size_t derived_count, derived_capacity;
 };
 
 uint64_t route_child_hash(struct str name, struct str value);

@@ -162,9 +162,18 @@ const struct route_set *router_match(struct router *r, struct labels ls)
     if (s)
         return s;
 
-    s = mem_alloc(sizeof *s + key.n);
-    s->n = w.n;
+    size_t n_all = w.n;
+    for (size_t i = 0; i < w.n; i++)
+        n_all += r->tree->v[r->scratch[i]].route.derived_count;
+
+    s = mem_alloc(sizeof *s + n_all * sizeof *s->v);
+    s->n = s->n_all = w.n;
     memcpy(s->v, key.p, key.n);
+    for (size_t i = 0; i < w.n; i++) {
+        const struct route *route = &r->tree->v[s->v[i]].route;
+        for (uint32_t k = 0; k < route->derived_count; k++)
+            s->v[s->n_all++] = route->derived_first + k;
+    }
     map_put(&r->sets, str_of((const char *)s->v, key.n), s);
     return s;
 }

@@ -211,9 +211,9 @@ static void set_groups(struct view_builder *m)
     ASSERT(!c->view.groups && !c->identities);
     c->view.groups = mem_alloc_array(d->groups_count, sizeof *c->view.groups);
     c->identities = mem_alloc_array(d->groups_count, sizeof(struct group_identity *));
-    c->view.groups_count = d->groups_count;
     for (size_t i = 0; i < d->groups_count; i++)
-        set_group(m, i, d->groups[i]);
+        if (d->groups[i]->route->kind == ROUTE_CONFIGURED)
+            set_group(m, c->view.groups_count++, d->groups[i]);
 }
 
 /* ---- Views ---- */

@@ -100,7 +100,8 @@ static bool check_advertised(struct str address, struct err *err)
            err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(address));
 }
 
-static bool check_cluster(const struct options *o, struct web_access *web, struct err *err)
+static bool check_cluster(const struct config *c, const struct options *o, struct web_access *web,
+                          struct err *err)
 {
     struct gossip_io_options io = { 0 };
     if (!check_addresses("cluster.listen-address",
@@ -111,15 +112,18 @@ static bool check_cluster(const struct options *o, struct web_access *web, struc
     if (!gossip_options_fill(o, fs_posix(), &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
 
-    if (!gossip_may_share_state(&(struct process){ .options = o, .web = web }, io.authenticated))
+    const bool may_share =
+        gossip_may_share_state(&(struct process){ .options = o, .web = web }, io.authenticated);
+    if (!may_share)
         fprintf(stderr, "warning: alerts are not shared with peers, because the cluster has no "
                         "secret and the web configuration or --cluster.require-secret requires "
                         "one; set --cluster.secret-key-file or --cluster.tls-config\n");
     gossip_options_release(&io);
-    return true;
+    return may_share || compiled_config_check_without_secret(c, err);
 }
 
-static bool report_cluster(const struct options *o, struct web_access *web, struct err *err)
+static bool report_cluster(const struct config *c, const struct options *o, struct web_access *web,
+                           struct err *err)
 {
     if (o->cluster_listen_address.n == 0) {
         printf("  cluster: disabled\n");
@@ -130,7 +134,7 @@ static bool report_cluster(const struct options *o, struct web_access *web, stru
            o->cluster_tls_config.n        ? ", mutual TLS"
            : o->cluster_secret_key_file.n ? ", encrypted"
                                           : "");
-    return check_cluster(o, web, err);
+    return check_cluster(c, o, web, err);
 }
 
 /* Checks that existing data files are accessible. They often are not after the server's user has
@@ -184,7 +188,7 @@ static bool report_alertmanager(const struct config *c, const struct options *o,
     printf("  data: %.*s\n", STR_ARG(o->storage_path));
     static const char *const data_files[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
     return check_existing_files(o->storage_path, data_files, R_OK, err) &&
-           report_cluster(o, web, err);
+           report_cluster(c, o, web, err);
 }
 
 static bool report_bucket(const struct config *c, const struct options *o, struct err *err)

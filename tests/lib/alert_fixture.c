@@ -97,7 +97,7 @@ static struct notify_receiver make_receiver(struct arena *a, const struct config
                                                   .idx = u32_from_size(i),
                                                   .send_resolved = c->send_resolved };
         }
-    return (struct notify_receiver){ r->name, v, n };
+    return (struct notify_receiver){ r->name, v, n, r->fallback };
 }
 
 static size_t add_windows(struct notify_window *v, const struct named_interval_config *named,
@@ -143,6 +143,8 @@ struct dispatch_config alert_fixture_read(const char *yaml)
     return (struct dispatch_config){ .routes = tree,
                                      .receivers = &m->receivers,
                                      .rules = rules,
+                                     .heartbeats = c->heartbeats,
+                                     .heartbeats_count = c->heartbeats_count,
                                      .rules_count = c->inhibit_rules_count,
                                      .resolve_timeout_ms = 5 * 60 * 1000 };
 }

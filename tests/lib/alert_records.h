@@ -9,7 +9,7 @@
 static inline struct alert_report report_of_spec(const struct alert_spec *spec)
 {
     struct alert_report report = { alert_version_of(spec, spec->source, spec->updated_at), true,
-                                   *spec };
+                                   *spec, 0 };
     report.version.content = alert_content_hash(spec);
     return report;
 }

@@ -484,6 +484,9 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
 
     f->nt = nt;
     f->owner = spec->owner;
+    f->select = spec->select;
+    f->progress = spec->progress;
+    f->arg = spec->arg;
     f->receivers = notify_receivers_retain(spec->receivers);
     f->receiver = &spec->receivers->v[spec->receiver];
     f->group_key = arena_str(&f->arena, spec->group_key);
@@ -785,6 +788,7 @@ static void result_retry(struct stage_call *c, struct delivery *r, const struct 
 static void result_fail(struct stage_call *c, struct delivery *r, const struct notify_result *res)
 {
     ASSERT(!r->retry.waits_for); /* It left the wait list when the attempt began. */
+    notify_report_progress(r->flush, NOTIFY_PROGRESS_REJECTED);
     if (!r->flush->abandoned &&
         mono_before(r->attempt.started_at, notify_peer_wait_end(r))) { /* U5 of lease_protocol.c */
         r->retry.tries++;
@@ -860,6 +864,7 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
 
         if (!r->flush->abandoned)
             notify_breaker_succeeded(now, r);
+        notify_report_progress(r->flush, NOTIFY_PROGRESS_SENT);
         r->stage = AT_RECORD;
         delivery_step(&c, r);
     } else if (r->attempt.superseded) {

@@ -108,6 +108,14 @@ struct notify_flush {
     struct notify_flush *next, *prev; /* List of all flushes. */
     struct notify_flush *next_done;
     void *owner;
+    notify_select_fn *select; /* As in the flush's specification. */
+    notify_progress_fn *progress;
+    void *arg;
+
+    /* If `select` is set, the alerts that any log entry of the receiver listed as firing at the start
+     * of the flush, in ascending order. */
+    const uint64_t *notified;
+    size_t notified_count;
     bool begun, abandoned, over, ok;
     struct notify_receivers *receivers;
     const struct notify_receiver *receiver;
@@ -179,6 +187,7 @@ struct stage {
 };
 enum {
     AT_SETTLE,
+    AT_SELECT,
     AT_INHIBIT,
     AT_TIME,
     AT_SILENCE,
@@ -211,6 +220,14 @@ static inline struct wire_time notify_entry_time(const struct notifier *nt, stru
 {
     struct wire_time t;
     return nflog_timestamp(nt->log, key, &t) ? t : WIRE_TIME_ZERO;
+}
+
+/* Reports the progress of a delivery to the owner of its flush. */
+static inline void notify_report_progress(const struct notify_flush *f,
+                                          enum notify_progress progress)
+{
+    if (f->progress && !f->abandoned)
+        f->progress(f->arg, f->owner, progress);
 }
 
 /* Appends w to q unless it is already queued. */

@@ -5,8 +5,8 @@
  * run concurrently for each integration of the receiver; each such run is a delivery. A stage
  * passes, ends the work because nothing is left to send, or waits for a timer, a lease or a result.
  *
- *   settle -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ]
- *                                                       ^________________| retry
+ *   settle -> select -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ]
+ *                                                                 ^________________| retry
  *
  * A replica has at most one attempt per log key in flight. Send leases (dispatch/nflog/lease.h)
  * extend this to all tocsin replicas. Deduplication is repeated before every attempt.
@@ -46,10 +46,12 @@ struct notify_integration {
     bool send_resolved;
     uint64_t alerts_max; /* Maximum number of alerts per message; 0 means no limit. */
 };
+struct delayed_receiver;
 struct notify_receiver {
     struct str name;
     const struct notify_integration *v; /* Ordered by enum receiver_kind, then by idx. */
     size_t n;
+    const struct delayed_receiver *fallback; /* NULL if there is none. */
 };
 
 /* The receivers that the routes of one configuration use. They are immutable and reference counted,
@@ -239,9 +241,19 @@ struct notify_alert {
     struct alert_slot *slot; /* The flush holds a reference. */
     struct wire_time updated_at;
     enum alert_state state;
-    bool muted; /* A stage has inhibited or silenced the alert. */
+    bool muted; /* A stage has inhibited or silenced the alert, or has not selected it. */
 };
 struct notify_flush;
+
+enum notify_progress {
+    NOTIFY_PROGRESS_NEEDED, /* A delivery has something to send. This may be reported repeatedly. */
+    NOTIFY_PROGRESS_REJECTED, /* An attempt has failed with a permanent error. */
+    NOTIFY_PROGRESS_SENT,     /* An attempt has succeeded. */
+};
+
+/* Returns true if the alert is a reason to notify now. It is called before every attempt. */
+typedef bool notify_select_fn(void *arg, void *owner, const struct alert_slot *s);
+typedef void notify_progress_fn(void *arg, void *owner, enum notify_progress progress);
 
 /* Parameters of a flush. */
 struct notify_flush_spec {
@@ -259,6 +271,14 @@ struct notify_flush_spec {
     struct wire_time tick;                  /* Scheduled time of the flush. */
     struct wire_time taken;                 /* When the alert states were read. */
     struct inhibitor *inhibitor;
+
+    /* Optional callbacks, which receive `arg` and `owner`. They are not called once the flush is
+     * abandoned, and must not call the notifier. An alert that is not selected is left out, unless
+     * the receiver's last notification had it as firing. It then stays in the notifications until
+     * its resolution is sent, but causes no repeat. */
+    notify_select_fn *select;
+    notify_progress_fn *progress;
+    void *arg;
 };
 
 /* Starts a flush and copies the strings in spec. Takes ownership of `alerts`, which comes from

@@ -48,6 +48,83 @@ static enum stage_result stage_flush_series(struct stage_call *c, struct notify_
     return ready ? STAGE_PASS : STAGE_WAIT;
 }
 
+static int compare_hashes(const void *a, const void *b)
+{
+    return *(const uint64_t *)a < *(const uint64_t *)b
+               ? -1
+               : *(const uint64_t *)a > *(const uint64_t *)b;
+}
+
+/* Sets f->notified from the log entries of all integrations. */
+static void read_notified(struct stage_call *c, struct notify_flush *f)
+{
+    uint64_t *v = NULL;
+    size_t n = 0, capacity = 0;
+    for (size_t i = 0; i < f->receiver->n; i++) {
+        const struct notify_integration *integration = &f->receiver->v[i];
+        buf_reset(&c->nt->text);
+        nflog_key_write(&c->nt->text, f->group_key,
+                        &(struct nflog_receiver){ f->receiver->name, str_c(integration->name),
+                                                  integration->idx });
+
+        /* Check for the entry first, because a query that finds nothing is counted as an error. */
+        const struct str key = buf_view(&c->nt->text);
+        struct nflog_entry entry;
+        if (!nflog_timestamp(c->nt->log, key, &entry.timestamp) ||
+            !nflog_query(c->nt->log, &c->nt->scratch, key, &entry) || entry.firing_count == 0)
+            continue;
+
+        ARENA_RESERVE(&f->arena, v, capacity, n + entry.firing_count);
+        memcpy(v + n, entry.firing, entry.firing_count * sizeof *v);
+        n += entry.firing_count;
+    }
+
+    notify_sort_hashes(&c->nt->scratch, v, n);
+    f->notified = v;
+    f->notified_count = n;
+    spend_budget(c, n / 4);
+}
+
+static bool was_notified(const struct notify_flush *f, uint64_t hash)
+{
+    return f->notified_count &&
+           bsearch(&hash, f->notified, f->notified_count, sizeof hash, compare_hashes);
+}
+
+static bool is_selected(const struct notify_flush *f, const struct alert_slot *s)
+{
+    return !f->select || f->select(f->arg, f->owner, s);
+}
+
+/* Leaves an alert out of the flush unless it is selected or the receiver knows it. After crossed
+ * notifications, the receiver may know any resolved alert. */
+static void apply_selection(const struct stage_call *c, struct notify_flush *f,
+                            struct notify_alert *a)
+{
+    if (a->muted || is_selected(f, a->slot) || was_notified(f, a->slot->value->nflog_hash) ||
+        (was_notified(f, NO_ALERT) && alert_slot_state(a->slot, c->wall) == ALERT_RESOLVED))
+        return;
+    a->muted = true;
+    f->left--;
+}
+
+static enum stage_result stage_select(struct stage_call *c, struct notify_flush *f)
+{
+    if (!f->select)
+        return STAGE_PASS;
+    if (f->cursor == 0)
+        read_notified(c, f);
+
+    /* Each call advances, so that the log is read only once. */
+    do
+        apply_selection(c, f, &f->alerts[f->cursor]);
+    while (++f->cursor < f->alerts_count && *c->budget > 0 && --*c->budget > 0);
+
+    if (f->cursor < f->alerts_count)
+        return STAGE_MORE;
+    return f->left ? STAGE_PASS : STAGE_END;
+}
+
 static void mute_alert(struct notify_flush *f, struct notify_alert *a, struct counter *suppressed)
 {
     ASSERT(!a->muted && f->left > 0);
@@ -254,19 +331,22 @@ static void apply_new_silences(struct stage_call *c, struct delivery *r)
     spend_budget(c, f->alerts_count);
 }
 
+/* Leaves out the alerts that are no longer selected, for example after an acknowledgement. */
+static void apply_new_selection(struct stage_call *c, struct notify_flush *f)
+{
+    if (!f->select)
+        return;
+    for (size_t i = 0; i < f->alerts_count; i++)
+        apply_selection(c, f, &f->alerts[i]);
+    spend_budget(c, f->alerts_count / 4);
+}
+
 /* The alerts that the last notification reported as resolved, and its time. */
 struct logged_resolutions {
     struct wire_time at;
     const uint64_t *hashes; /* In ascending order. */
     size_t n;
 };
-
-static int compare_hashes(const void *a, const void *b)
-{
-    return *(const uint64_t *)a < *(const uint64_t *)b
-               ? -1
-               : *(const uint64_t *)a > *(const uint64_t *)b;
-}
 
 static bool resolution_is_logged(const struct logged_resolutions *logged,
                                  const struct alert_slot *s)
@@ -413,14 +493,14 @@ static void publish_record(struct stage_call *c)
     e->bytes = arena_str(&c->out->arena, buf_view(&c->nt->text));
 }
 
-/* Returns true if every firing alert that the delivery would send is acknowledged. */
+/* Returns true if every firing alert that the delivery would send is acknowledged or not selected. */
 static bool all_acknowledged(struct stage_call *c, const struct delivery *r)
 {
     const struct notify_flush *f = r->flush;
     const struct ack_index *acks = silencer_acks(c->nt->silencer, c->wall);
     for (size_t i = 0; i < f->alerts_count; i++) {
         const struct notify_alert *a = &f->alerts[i];
-        if (!a->muted && state_seen(r, i) == ALERT_FIRING &&
+        if (!a->muted && state_seen(r, i) == ALERT_FIRING && is_selected(f, a->slot) &&
             !ack_index_find(acks, a->slot->value, c->wall))
             return false;
         spend_budget(c, 1);
@@ -465,7 +545,8 @@ static bool skip_acknowledged_repeat(struct stage_call *c, const struct delivery
         return false;
 
     extend_entry(c, r, entry);
-    counter_add(&c->nt->stats.repeats_acknowledged, 1);
+    if (!r->flush->select)
+        counter_add(&c->nt->stats.repeats_acknowledged, 1);
     return true;
 }
 
@@ -489,6 +570,7 @@ static enum notify_reason decide(struct stage_call *c, struct delivery *r,
         r->refreshed_for = entry->timestamp;
 
     apply_new_silences(c, r);
+    apply_new_selection(c, r->flush);
     const struct logged_resolutions logged = { entry->timestamp, entry->resolved,
                                                entry->resolved_count };
     apply_logged_resolutions(c, r, &logged);
@@ -501,9 +583,12 @@ static enum notify_reason decide(struct stage_call *c, struct delivery *r,
     if (reason == NOTIFY_REASON_NONE && r->hashes->firing_count > 0 &&
         expires_before_repeat(f, entry))
         extend_entry(c, r, entry);
-    return reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry)
-               ? NOTIFY_REASON_NONE
-               : reason;
+    if (reason == NOTIFY_REASON_NONE ||
+        (reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry)))
+        return NOTIFY_REASON_NONE;
+
+    notify_report_progress(f, NOTIFY_PROGRESS_NEEDED);
+    return reason;
 }
 
 static void count_once(struct stage_call *c, struct delivery *r)
@@ -749,9 +834,14 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
 /* ---- Stage table ---- */
 
 const struct stage notify_stages[STAGES] = {
-    [AT_SETTLE].flush = stage_flush_series, [AT_INHIBIT].flush = stage_inhibit,
-    [AT_TIME].flush = stage_time,           [AT_SILENCE].flush = stage_silence,
-    [AT_HASH].flush = stage_hash,           [AT_WAIT].run = stage_wait,
-    [AT_DEDUP].run = stage_dedup,           [AT_SEND].run = stage_send,
+    [AT_SETTLE].flush = stage_flush_series,
+    [AT_SELECT].flush = stage_select,
+    [AT_INHIBIT].flush = stage_inhibit,
+    [AT_TIME].flush = stage_time,
+    [AT_SILENCE].flush = stage_silence,
+    [AT_HASH].flush = stage_hash,
+    [AT_WAIT].run = stage_wait,
+    [AT_DEDUP].run = stage_dedup,
+    [AT_SEND].run = stage_send,
     [AT_RECORD].run = stage_record,
 };

@@ -66,6 +66,10 @@ static const struct metric_desc alone_metrics[] = {
 static bool prepare_config(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct alertmanager *am = arg;
+    if (am->gossip && !gossip_thread_has_extensions(am->gossip) &&
+        !compiled_config_check_without_secret(c, err))
+        return false;
+
     const struct compiled_config_options options = { .external_url = am->process->external_url,
                                                      .hostname = am->process->hostname,
                                                      .fs = am->process->fs };

@@ -44,6 +44,7 @@ static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_r
                                         .specs = q->specs,
                                         .specs_count = q->specs_count,
                                         .publication = q->publication,
+                                        .heartbeat = q->heartbeat,
                                         .silence = &q->silence_spec,
                                         .id = q->id,
                                         .id_out = q->id_out,
@@ -237,6 +238,9 @@ static void fill_notification_state(struct alert_thread *t, struct engine_time n
                                        labels_fingerprint(path->group));
     path->next_flush =
         mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
+    if (path->route->kind != ROUTE_CONFIGURED)
+        path->due = dispatch_derived_due(alert_engine_dispatch(t->engine), path->route,
+                                         labels_fingerprint(path->group), path->fp);
 
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < path->logged_count; i++, arena_reset(&a)) {
@@ -300,6 +304,10 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         return;
     case API_NFLOG:
         get_nflog(t, q);
+        return;
+    case API_HEARTBEATS:
+        q->heartbeats = alert_engine_heartbeats(t->engine, now, q->arena, &q->heartbeats_count);
+        respond(q, true);
         return;
     case API_COLLECT:
         alert_engine_update_gauges(t->engine, now);

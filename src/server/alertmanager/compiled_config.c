@@ -69,7 +69,8 @@ static void build_receiver(struct compiled_config *g, const struct config_receiv
                                                           ? receiver_types[k]->alerts_max(config)
                                                           : 0 };
         }
-    *to = (struct notify_receiver){ .name = from->name, .v = v, .n = n };
+    *to =
+        (struct notify_receiver){ .name = from->name, .v = v, .n = n, .fallback = from->fallback };
 }
 
 /* Builds the receivers that a route refers to. */
@@ -175,6 +176,8 @@ struct compiled_config *compiled_config_new(struct config *config,
     g->dispatch.routes = g->routes;
     g->dispatch.receivers = &g->receivers;
     g->dispatch.resolve_timeout_ms = config->global.resolve_timeout_ms;
+    g->dispatch.heartbeats = config->heartbeats;
+    g->dispatch.heartbeats_count = config->heartbeats_count;
     g->dispatch.hash = (uint64_t)config->hash;
     return g;
 }
@@ -188,6 +191,23 @@ void compiled_config_release(struct compiled_config *g)
 struct compiled_config *compiled_config_of(struct notify_receivers *r)
 {
     return r->context;
+}
+
+bool compiled_config_check_without_secret(const struct config *c, struct err *err)
+{
+    if (c->heartbeats_count == 0)
+        return true;
+
+    struct str path = STR_EMPTY;
+    for (size_t i = 0; i < c->sources_count; i++)
+        if (yaml_get(c->sources[i].doc.root, STR("heartbeats")))
+            path = c->sources[i].path;
+    return err_set(
+        err, ERR_INVALID,
+        "%.*s:%u: heartbeats cannot be replicated without a gossip secret while the HTTP port "
+        "requires authentication or --cluster.require-secret is set; set "
+        "--cluster.secret-key-file, or disable clustering with --cluster.listen-address=\"\"",
+        STR_ARG(path), c->heartbeats[0].line);
 }
 
 void compiled_config_log_warnings(const struct compiled_config *g)

@@ -236,5 +236,7 @@ void api_get_activity(struct api_call *c);
 void api_get_why(struct api_call *c);
 void api_post_backup(struct api_call *c); /* In backup.c. */
 void api_get_cluster(struct api_call *c);
+void api_get_heartbeats(struct api_call *c);
+void api_post_heartbeat(struct api_call *c);
 
 #endif

@@ -23,7 +23,7 @@
 
 /* Operation types, with the fields of the operation that each one reads (in) and sets (out). */
 enum api_op_type {
-    API_PUT_ALERTS, /* in: specs */
+    API_PUT_ALERTS, /* in: specs, heartbeat */
     API_ALERTS,   /* out: a retained view without groups, or NULL before the first configuration. */
     API_GROUPS,   /* out: a retained view with groups, once the dispatcher has loaded. */
     API_SILENCES, /* out: silences, retained */
@@ -33,9 +33,10 @@ enum api_op_type {
     API_STATUS,         /* out: cluster */
     /* out: cluster, and nodes with this replica and all live or failed peers, by name. */
     API_NODES,
-    API_HISTORY, /* out: history; in and out: alert_routes. */
-    API_NFLOG,   /* out: nflog */
-    API_COLLECT, /* Updates the gauges that require a scan of the state. */
+    API_HISTORY,    /* out: history; in and out: alert_routes. */
+    API_HEARTBEATS, /* out: heartbeats */
+    API_NFLOG,      /* out: nflog */
+    API_COLLECT,    /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
 };
 
@@ -89,9 +90,11 @@ struct api_nflog_entry { /* The notification log entry for one integration of a 
 };
 struct api_alert_route { /* One alert on one of its matching routes. */
     uint64_t alert;      /* labels_nflog_hash() */
+    fingerprint fp;
     const struct route *route;
     struct labels group;
     wall_ms next_flush; /* out: 0 if the group does not exist. */
+    wall_ms due;        /* out: dispatch_derived_due(), if the route is a derived one. */
     struct api_nflog_entry *logged;
     size_t logged_count;
 };
@@ -112,6 +115,7 @@ struct api_op {
     const struct alert_spec *specs;
     size_t specs_count;
     const struct alert_publication *publication; /* Set if specs come from a local rule group. */
+    struct str heartbeat;                        /* The name of a heartbeat to ping, or empty. */
     struct str id;
     struct silence_spec silence_spec;
 
@@ -125,6 +129,8 @@ struct api_op {
     struct api_cluster cluster;
     const struct api_node *nodes;
     size_t nodes_count;
+    const struct heartbeat_status *heartbeats;
+    size_t heartbeats_count;
     struct history_view *history;
     struct buf nflog; /* The log in the format of its snapshot. The handler always frees it. */
     struct api_alert_route **alert_routes;

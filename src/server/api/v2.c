@@ -170,6 +170,8 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/groups" }, api_get_summary, ACCESS_READ, 0 },
     { { "GET", "/tocsin/alerts" }, api_get_group_alerts, ACCESS_READ, 0 },
     { { "POST", "/tocsin/acks" }, api_post_acks, ACCESS_SILENCE, 0 },
+    { { "GET", "/tocsin/heartbeats" }, api_get_heartbeats, ACCESS_READ, 0 },
+    { { "POST", "/tocsin/heartbeats/:name" }, api_post_heartbeat, ACCESS_SEND, 0 },
     { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, 0 },

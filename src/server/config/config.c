@@ -8,6 +8,7 @@
  * 4. The root route exists and is valid, and all routes name defined receivers.
  * 5. Time interval names are unique, and all routes name defined intervals.
  * 6. The root route does not set `continue`.
+ * 7. Heartbeat names are unique.
  *
  * The loader maintains these invariants:
  *
@@ -43,6 +44,8 @@ static const struct bind receiver_fields[] = {
              .always = true, .required = "missing name in receiver"),
     BIND_STR_MAP(struct config_receiver, labels_map, "labels",
                  "Labels of the receiver. The label `name` is always added."),
+    BIND_POINTER(struct config_receiver, fallback, "fallback",
+                 "Another receiver to notify while delivery to this one fails.", &fallback_bind),
     RECEIVERS(KIND)
 };
 
@@ -100,6 +103,9 @@ const struct bind_type config_receiver_bind =
                   .go_type = "[]config.MuteTimeInterval"),                                         \
         BIND_LIST(struct config, time_intervals, "time_intervals", "Named intervals, for routes.", \
                   &named_interval_bind, .go_type = "[]config.TimeInterval"),                       \
+        BIND_LIST(struct config, heartbeats, "heartbeats",                                         \
+                  "Signals whose absence raises an alert.", &heartbeat_config_bind,                \
+                  .go_type = "[]config.Heartbeat"),                                                \
         TRACING_FIELD,                                                                             \
         BIND_POINTER(struct config, event_recorder, "event_recorder",                              \
                      "Record of events (feature event-recorder).", &event_recorder_config_bind)
@@ -141,7 +147,7 @@ static bool has_alert_section(const struct yaml_node *root)
     static const struct str keys[] = {
         STR_INIT("route"),          STR_INIT("receivers"),      STR_INIT("inhibit_rules"),
         STR_INIT("templates"),      STR_INIT("time_intervals"), STR_INIT("mute_time_intervals"),
-        STR_INIT("event_recorder"),
+        STR_INIT("event_recorder"), STR_INIT("heartbeats"),
     };
     return any_key(root, keys, ARRAY_LEN(keys));
 }
@@ -197,6 +203,34 @@ static bool finish_receivers(struct config *c, struct str base, struct err *err)
     return true;
 }
 
+/* Checks that each chain of fallbacks names defined receivers and comes to an end. */
+static bool check_fallbacks(const struct config *c, struct err *err)
+{
+    for (const struct config_receiver *r = c->receivers; r < c->receivers + c->receivers_count;
+         r++) {
+        const struct config_receiver *chain[FALLBACK_CHAIN_MAX + 1] = { r };
+        for (size_t n = 1; chain[n - 1]->fallback; n++) {
+            const struct delayed_receiver *fallback = chain[n - 1]->fallback;
+            const struct config_receiver *next = config_receiver_find(c, fallback->receiver);
+            if (!next)
+                return err_set_at(err, ERR_INVALID, fallback->line, 0,
+                                  "undefined receiver %s used in fallback",
+                                  bind_quote(fallback->receiver).text);
+            for (size_t i = 0; i < n; i++)
+                if (chain[i] == next)
+                    return err_set_at(err, ERR_INVALID, fallback->line, 0,
+                                      "fallbacks form a cycle that leads back to receiver %s",
+                                      bind_quote(next->name).text);
+            if (n == ARRAY_LEN(chain))
+                return err_set_at(err, ERR_INVALID, r->fallback->line, 0,
+                                  "receiver %s has a chain of more than %d fallbacks",
+                                  bind_quote(r->name).text, FALLBACK_CHAIN_MAX);
+            chain[n] = next;
+        }
+    }
+    return true;
+}
+
 static bool unique_intervals(const struct named_interval_config *v, size_t n, const char *what,
                              struct map *names, struct err *err)
 {
@@ -217,7 +251,8 @@ static bool check_alertmanager_config(struct config *c, struct config_cursor *cu
 {
     config_cursor_set(cursor, NULL); /* The keys of `global` may come from several files. */
     if (!receiver_defaults_check(&c->global.receivers, err) ||
-        !finish_receivers(c, config_cursor_section(cursor, "receivers"), err))
+        !finish_receivers(c, config_cursor_section(cursor, "receivers"), err) ||
+        !check_fallbacks(c, err))
         return false;
 
     config_cursor_section(cursor, "route");
@@ -242,16 +277,25 @@ static bool check_alertmanager_config(struct config *c, struct config_cursor *cu
     if (c->route->continues)
         return err_set_at(err, ERR_INVALID, c->route->line, 0,
                           "cannot have continue in root route");
-    return true;
+
+    config_cursor_section(cursor, "heartbeats");
+    return heartbeat_config_check_all(c->heartbeats, c->heartbeats_count, err);
 }
 
 /* ---- Finishing ---- */
 
+static void mark_receiver_used(struct str name, const struct map *receivers)
+{
+    struct config_receiver *r = map_get(receivers, name);
+    for (; r; r = r->fallback ? map_get(receivers, r->fallback->receiver) : NULL)
+        r->used = true;
+}
+
 static void mark_used(const struct route_config *route, const struct map *receivers)
 {
-    struct config_receiver *r = map_get(receivers, route->receiver);
-    if (r)
-        r->used = true;
+    mark_receiver_used(route->receiver, receivers);
+    for (size_t i = 0; i < route->escalation_count; i++)
+        mark_receiver_used(route->escalation[i].receiver, receivers);
     for (size_t i = 0; i < route->routes_count; i++)
         mark_used(&route->routes[i], receivers);
 }

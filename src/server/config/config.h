@@ -21,6 +21,7 @@
 #include "base/map.h"
 #include "base/yaml/doc.h"
 #include "base/yaml/notice.h"
+#include "dispatch/heartbeat_config.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/route_config.h"
 #include "model/interval_config.h"
@@ -69,7 +70,8 @@ struct config_receiver {
     bool is_null;
     struct str_map labels_map;
     struct labels labels; /* Includes the "name" label. */
-    bool used;            /* Whether any route refers to the receiver. */
+    bool used;            /* Whether a route reaches it, also by escalation or fallback. */
+    struct delayed_receiver *fallback; /* NULL if there is none. */
     struct config_integrations kinds[RECEIVER_KINDS];
 };
 
@@ -96,6 +98,8 @@ struct config {
     struct str_list templates; /* Glob patterns, resolved against the directory of their file. */
     struct named_interval_config *mute_time_intervals, *time_intervals;
     size_t mute_time_intervals_count, time_intervals_count;
+    struct heartbeat_config *heartbeats;
+    size_t heartbeats_count;
     struct tracing_config *tracing;               /* NULL if absent. */
     struct event_recorder_config *event_recorder; /* NULL if absent. */
 

@@ -59,6 +59,10 @@ void delivery_hash_add_config(struct hash_stream *h, const struct yaml_node *roo
         add_node(h, pair->value);
     }
     add_node(h, NULL); /* No key is null, so this ends the list. */
+
+    const struct yaml_node *heartbeats = yaml_get(root, STR("heartbeats"));
+    if (heartbeats)
+        add_node(h, heartbeats);
 }
 
 void delivery_hash_add_template(struct hash_stream *h, struct str name, struct str text)

@@ -1,7 +1,7 @@
 /* The delivery hash identifies the parts of a configuration that decide where, when and in which form
  * an alert is delivered. Replicas share alerts only while their hashes are equal.
  *
- * It covers the routes, receivers, inhibition rules and time intervals, the Alertmanager keys of
+ * It covers the routes, receivers, inhibition rules, time intervals and heartbeats, the Alertmanager keys of
  * `global`, and the names and contents of the template files. Comments, layout, the division into
  * files and the Prometheus sections do not count. Neither do the contents of secret files such as
  * url_file, which are read again for each notification and must not be exposed to guessing.

@@ -179,7 +179,7 @@ static void snapshot_notices_a_flipped_bit(void **state)
 {
     (void)state;
     struct buf file = { 0 }, record = { 0 };
-    struct alert_timer timer = { STR("{}/{a=\"b\"}/0"), 7, { 1767229200, 0 }, true, 0xc0ffee };
+    struct alert_timer timer = { STR("{}/{a=\"b\"}/0"), 7, { 1767229200, 0 }, true, 0xc0ffee, 0 };
     struct str records, one;
     struct arena a;
     struct alert_record r;
@@ -283,7 +283,7 @@ static void each_record_kind_has_expected_bytes(void **state)
                                                                    .resolved = true });
     alert_record_write(&b, 7, tombstone, ALERT_WRITE_ALL);
     alert_sources_free(tombstone);
-    alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false, 0 });
+    alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false, 0, 0 });
     alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
     alert_record_write_notified(&b, STR(FP));
     alert_record_write_replica(&b, 7);

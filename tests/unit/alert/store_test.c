@@ -62,6 +62,38 @@ static void unchanged_resend_moves_times_and_allocates_nothing(void **state)
     alert_store_free(st);
 }
 
+/* Merges a peer's firing record of the alert A, and returns first_received in seconds. */
+static int64_t merge_received(struct alert_store *st, int64_t start, int64_t received, int64_t now)
+{
+    struct label l[] = { { STR("alertname"), STR("A") } };
+    const struct alert_spec spec = spec_of(l, 1, start, now + 1000, now);
+    struct alert_report report = report_of_spec(&spec);
+    report.first_received = wire_time_to_ms(at(received));
+    struct alert_slot *s;
+    (void)alert_store_merge(st, at(now),
+                            &(struct alert_update){ labels_fingerprint(spec.labels), &report, 1 },
+                            ALERT_FROM_PEER, &s);
+    return (s->sources->first_received - wire_time_to_ms(at(0))) / 1000;
+}
+
+static void first_received_is_the_earliest_of_the_current_firing(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    struct alert_slot *s;
+    put(st, "A", 0, 1000, 50, &s);
+    assert_int_equal(merge_received(st, 0, 55, 60), 50);
+    assert_int_equal(merge_received(st, 0, 40, 70), 40);
+
+    /* This replica has missed a resolution. */
+    assert_int_equal(merge_received(st, 100, 110, 120), 110);
+
+    /* The peer's clock is ahead. */
+    put(st, "A", 100, 130, 130, &s);
+    assert_int_equal(merge_received(st, 100, 900, 140), 140);
+    alert_store_free(st);
+}
+
 static void changed_annotation_replaces_the_value(void **state)
 {
     (void)state;
@@ -763,6 +795,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(unchanged_resend_moves_times_and_allocates_nothing),
         cmocka_unit_test(changed_annotation_replaces_the_value),
+        cmocka_unit_test(first_received_is_the_earliest_of_the_current_firing),
         cmocka_unit_test(resolution_and_return_are_changes),
         cmocka_unit_test(overlapping_ends_merge_as_specified),
         cmocka_unit_test(ranges_that_do_not_overlap_replace),

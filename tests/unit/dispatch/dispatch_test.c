@@ -921,8 +921,9 @@ static void restored_timer_is_capped_and_keeps_peer_schedule(void **state)
         struct alert_fixture w;
         alert_fixture_init(&w, 1);
         alert_fixture_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
-        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_fixture_at(&w, 777),
-                                 false, 0 };
+        struct alert_timer t = {
+            STR("{}"), group_of(&w, "alertname=A"), alert_fixture_at(&w, 777), false, 0, 0
+        };
         dispatch_restore_timer(w.d, &t); /* The last record wins. */
         t.due = alert_fixture_at(&w, cases[i].due_ms);
         t.flushed = cases[i].flushed;
@@ -956,7 +957,7 @@ static void restart_with_new_config_flushes_like_reload(void **state)
         alert_fixture_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
         dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                            alert_fixture_at(&w, 7000),
-                                                           cases[i].flushed, 42 });
+                                                           cases[i].flushed, 42, 0 });
         alert_fixture_configure(&w, BASIC);
         alert_fixture_post_at(&w, "alertname=A", -60000, HOUR_MS);
         alert_fixture_run(&w, cases[i].first_ms + 10);
@@ -972,8 +973,9 @@ static void restored_timers_are_kept_until_grace_period_ends(void **state)
     for (int64_t ms = 299999; ms <= 300000; ms++) {
         struct alert_fixture w;
         alert_fixture_init(&w, 1);
-        dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
-                                                           alert_fixture_at(&w, 305000), true, 0 });
+        dispatch_restore_timer(w.d,
+                               &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
+                                                      alert_fixture_at(&w, 305000), true, 0, 0 });
         alert_fixture_configure(&w, BASIC);
         alert_fixture_run(&w, ms);
         alert_fixture_post(&w, "alertname=A", HOUR_MS);
@@ -1665,7 +1667,7 @@ static void restored_timer_at_full_interval_keeps_schedule(void **state)
     alert_fixture_init(&w, 1);
     alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, false);
     dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
-                                                       alert_fixture_at(&w, 30000), true, 0 });
+                                                       alert_fixture_at(&w, 30000), true, 0, 0 });
     alert_fixture_configure(&w, BASIC);
     alert_fixture_post(&w, "alertname=A", HOUR_MS);
     expect_timers(&w, dispatch_timer_records(w.d), "30000 flushed;");

@@ -39,6 +39,12 @@ static const struct {
     [HISTORY_DUE] = { "group", "flush due" },
 };
 
+static const char *const route_kind_suffixes[] = {
+    [ROUTE_CONFIGURED] = "",
+    [ROUTE_ESCALATION] = " (escalation)",
+    [ROUTE_FALLBACK] = " (fallback)",
+};
+
 /* Returns the labels part of a group key such as <route>:{a="x"}. Quoted values may contain any
  * character. */
 static struct str labels_of_key(struct str key)
@@ -96,7 +102,8 @@ static void event_text(struct buf *out, const struct history_event *e, struct la
 {
     buf_c(out, event_name(e));
     if (e->receiver.n)
-        buf_printf(out, " %.*s", STR_ARG(e->receiver));
+        buf_printf(out, " %.*s%s", STR_ARG(e->receiver),
+                   route_kind_suffixes[route_kind_of_key(e->group)]);
     if (e->count)
         listing_event_counts(out, e);
     if (ls.n) {

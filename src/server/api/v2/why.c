@@ -19,8 +19,9 @@
 #include "server/api/why_int.h"
 #include "silence/ack.h"
 
-#define ALERTS_MAX 3
-#define PATHS_MAX  32 /* The maximum number of routes per alert. */
+#define ALERTS_MAX           3
+#define PATHS_MAX            128 /* The maximum number of routes per alert, including derived ones. */
+#define CONFIGURED_PATHS_MAX 32
 
 /* The maximum number of integrations per alert that were notified through a route that no longer
  * matches. */
@@ -254,6 +255,7 @@ static void route_path_init(struct why *w, struct route_path *path, const struct
     struct arena *a = w->l.arena;
     struct buf key = { 0 };
     path->lookup = (struct api_alert_route){ .alert = labels_nflog_hash(ls),
+                                             .fp = labels_fingerprint(ls),
                                              .route = route,
                                              .group = route_group_labels(a, route, ls),
                                              .logged = arena_alloc_array(
@@ -284,13 +286,22 @@ static void find_routes(struct why *w, struct subject *s)
     const struct route_tree *tree = w->l.view->routes;
     uint32_t *routes = arena_alloc_array(w->l.arena, route_tree_count(tree), sizeof *routes);
     size_t n = route_tree_match(tree, s->labels, routes, route_tree_count(tree));
-    s->paths_count = n < PATHS_MAX ? n : PATHS_MAX;
+    n = n < CONFIGURED_PATHS_MAX ? n : CONFIGURED_PATHS_MAX;
+
+    /* Each configured route is followed by its derived routes, as far as there is room. */
+    const struct route *all[PATHS_MAX];
+    for (size_t i = 0; i < n; i++) {
+        const struct route *r = all[s->paths_count++] = route_tree_at(tree, routes[i]);
+        for (size_t k = 0; k < r->derived_count && s->paths_count + n - i <= PATHS_MAX; k++)
+            all[s->paths_count++] = route_tree_at(tree, r->derived_first + k);
+    }
+
     s->paths = arena_alloc_array(w->l.arena, s->paths_count, sizeof *s->paths);
     s->fp = labels_fingerprint(s->labels);
     s->integrations_end = &s->integrations;
 
     for (size_t i = 0; i < s->paths_count; i++) {
-        route_path_init(w, &s->paths[i], route_tree_at(tree, routes[i]), s->labels);
+        route_path_init(w, &s->paths[i], all[i], s->labels);
         for (size_t k = 0; k < s->paths[i].lookup.logged_count; k++)
             add_integration(s, &s->paths[i].integrations[k]);
     }
@@ -552,6 +563,10 @@ static void describe_result(const struct subject *s, const struct integration_st
         buf_c(text, " that the alert fired");
     if (!t->route)
         buf_c(text, " (through a route that no longer matches)");
+    else if (t->route->kind == ROUTE_ESCALATION)
+        buf_printf(text, " (escalation step %u)", t->route->step);
+    else if (t->route->kind == ROUTE_FALLBACK)
+        buf_printf(text, " (as the fallback for %.*s)", STR_ARG(t->route->primary->receiver));
     if (result == FAILED)
         buf_printf(text, ": %.*s%s", STR_ARG(t->failed.event.text),
                    was_notified(s, t) ? "; it was notified of this alert earlier" : "");
@@ -570,7 +585,8 @@ static void describe_past_delay(const struct subject *s, struct buf *text)
     int64_t lasted = s->resolved_at - s->starts;
     bool open = false, brief = true;
     for (const struct route_path *path = s->paths; path < s->paths + s->paths_count; path++)
-        if (path->lookup.logged_count && !path->muted_by_interval.n) {
+        if (path->lookup.route->kind == ROUTE_CONFIGURED && path->lookup.logged_count &&
+            !path->muted_by_interval.n) {
             open = true;
             brief = brief && (lasted < path->lookup.route->group_wait_ms ||
                               lasted < path->lookup.route->group_interval_ms);
@@ -608,6 +624,36 @@ static bool is_known(const struct subject *s)
         if (t->notified.at || t->resolved_notified.at)
             return true;
     return s->row || s->resolved_at;
+}
+
+/* Returns true if a derived route has sent the alert, or has tried to. */
+static bool was_used(const struct subject *s, const struct route_path *path)
+{
+    for (size_t i = 0; i < path->lookup.logged_count; i++)
+        if (result_of(s, &path->integrations[i]) != NOT_NOTIFIED)
+            return true;
+    return false;
+}
+
+/* Announces the next escalation step, if there is one. */
+static void describe_next_escalation(struct why *w, const struct subject *s, struct buf *text)
+{
+    const struct api_alert_route *next = NULL;
+    for (const struct route_path *path = s->paths; path < s->paths + s->paths_count; path++)
+        if (path->lookup.route->kind == ROUTE_ESCALATION &&
+            path->lookup.due > wire_time_to_ms(w->l.now) && (!next || path->lookup.due < next->due))
+            next = &path->lookup;
+    if (!next)
+        return;
+
+    if (s->acknowledged.n) {
+        buf_c(text, "It does not escalate while it is acknowledged. ");
+        return;
+    }
+    buf_printf(text, "Unless it is acknowledged, the alert escalates to %.*s",
+               STR_ARG(next->route->receiver));
+    append_time(text, " at ", next->due);
+    buf_c(text, ". ");
 }
 
 /* Explains why a route is not notifying now. */
@@ -678,7 +724,9 @@ static void write_summary(struct why *w, const struct subject *s, struct buf *te
                    STR_ARG(s->muted));
 
     for (size_t i = 0; i < s->paths_count; i++)
-        describe_route_delay(w, s, &s->paths[i], text);
+        if (s->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
+            describe_route_delay(w, s, &s->paths[i], text);
+    describe_next_escalation(w, s, text);
 }
 
 /* ---- Steps ---- */
@@ -798,6 +846,33 @@ static void write_route(struct why *w, const struct subject *s, const struct rou
         write_integration(s, &path->integrations[i], out, text);
 }
 
+/* Writes the step for an escalation step or a fallback, and those of its integrations if it was used. */
+static void write_derived_route(struct why *w, const struct subject *s,
+                                const struct route_path *path, struct json_writer *out,
+                                struct buf *text)
+{
+    const struct route *r = path->lookup.route;
+    const bool is_fallback = r->kind == ROUTE_FALLBACK, used = was_used(s, path);
+    if (is_fallback)
+        buf_printf(text, "%.*s if delivery to %.*s is rejected or fails for ", STR_ARG(r->receiver),
+                   STR_ARG(r->primary->receiver));
+    else
+        buf_printf(text, "step %u to %.*s after ", r->step, STR_ARG(r->receiver));
+    duration_write(text, is_fallback ? r->fallback_after_ms : r->step_after_ms);
+
+    const wall_ms due = path->lookup.due;
+    if (due && r->step && s->acknowledged.n && !used)
+        buf_c(text, "; stopped by the acknowledgement");
+    else if (due)
+        append_time(text, due > wire_time_to_ms(w->l.now) ? "; due at " : "; due since ", due);
+    else if (is_fallback && s->row)
+        buf_c(text, "; not needed now");
+    step(out, is_fallback ? "fallback" : "escalation", used ? PASSES : INFORMATIONAL, text);
+
+    for (size_t i = 0; used && i < path->lookup.logged_count; i++)
+        write_integration(s, &path->integrations[i], out, text);
+}
+
 static void write_subject(struct why *w, const struct subject *s, struct json_writer *out)
 {
     struct buf text = { 0 };
@@ -842,7 +917,10 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
     }
 
     for (size_t i = 0; i < s->paths_count; i++)
-        write_route(w, s, &s->paths[i], out, &text);
+        if (s->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
+            write_route(w, s, &s->paths[i], out, &text);
+        else
+            write_derived_route(w, s, &s->paths[i], out, &text);
     for (const struct integration_state *t = s->integrations; t; t = t->next)
         if (!t->route) {
             buf_printf(&text, "%.*s, from a route that no longer matches", STR_ARG(t->group));

@@ -78,7 +78,7 @@ static void begin_retaining(struct fixture *w, size_t integrations, struct notif
         (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
     w->integrations[2] =
         (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
-    w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations };
+    w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations, NULL };
     w->receivers =
         (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     atomic_init(&w->receivers.refs, 1);

@@ -130,6 +130,7 @@ static bool respond(struct api_op *q)
             look_up(q->alert_routes[i]);
         break;
     case API_NFLOG:
+    case API_HEARTBEATS:
     case API_COLLECT:
     case API_RELOAD:
         fail();

@@ -48,6 +48,10 @@ static void every_delivery_setting_counts(void **state)
     const uint64_t hashes[] = {
         hash_of(ROUTE WEBHOOK, NULL, NULL),
         hash_of("route: {receiver: r, group_by: [a]}\n" WEBHOOK, NULL, NULL),
+        hash_of("route: {receiver: r, escalation: [{after: 1m, receiver: r}]}\n" WEBHOOK, NULL,
+                NULL),
+        hash_of(ROUTE WEBHOOK "heartbeats: [{name: h, timeout: 1m}]\n", NULL, NULL),
+        hash_of(ROUTE WEBHOOK "heartbeats: [{name: h, timeout: 2m}]\n", NULL, NULL),
         hash_of(ROUTE "receivers: [{name: r, webhook_configs: [{url: 'http://b/'}]}]\n", NULL,
                 NULL),
         hash_of(ROUTE WEBHOOK "inhibit_rules: [{equal: [a]}]\n", NULL, NULL),

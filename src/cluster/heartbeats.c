@@ -1,0 +1,289 @@
+/* Records heartbeats, and fires HeartbeatMissed while one is overdue.
+ *
+ * The time of the last heartbeat is the timestamp of a notification log entry. The log already keeps
+ * the latest timestamp of each key, persists it and replicates it, also through Alertmanager peers.
+ * A second entry records when the cluster began to expect the heartbeat, so that restarts do not
+ * postpone the alert for one that never arrives. docs/formats/snapshots.md has the keys.
+ *
+ * Every replica derives the alert from these entries and submits it as the anonymous source. A
+ * resolution by any replica therefore ends it, even if the replica that fired it has failed. */
+#include "cluster/engine_int.h"
+
+#include "dispatch/nflog/lease_message.h"
+#include "model/duration.h"
+
+enum {
+    POLL_MS = 1000, /* A heartbeat that a peer has received is noticed within this time. */
+    ALERT_LIFETIME_MS = 120000,
+    ALERT_RESEND_MS = 30000,
+};
+
+enum entry_kind { ENTRY_RECEIVED, ENTRY_EXPECTED, ENTRY_KINDS };
+
+#define ENTRY_GROUP_KEY STR("heartbeat")
+
+struct heartbeat {
+    const struct heartbeat_config *config;
+    fingerprint alert;
+    struct heartbeat_entry {
+        struct buf key;
+        wall_ms logged; /* The timestamp that was last read, or 0. */
+
+        /* That timestamp, but no later than when this replica first read it. A peer's clock that is
+         * ahead must not suppress the alert. */
+        wall_ms at;
+    } entries[ENTRY_KINDS];
+};
+
+/* ---- Log entries ---- */
+
+static struct nflog_receiver entry_receiver(const struct heartbeat *h, enum entry_kind kind)
+{
+    return (struct nflog_receiver){ h->config->name,
+                                    kind == ENTRY_RECEIVED ? STR("received") : STR("expected"), 0 };
+}
+
+/* Returns the time of an entry, or 0 if there is none. */
+static wall_ms entry_read(const struct alert_engine *engine, struct engine_time now,
+                          struct heartbeat_entry *e)
+{
+    struct wire_time timestamp;
+    const wall_ms logged = nflog_timestamp(engine->nflog, buf_view(&e->key), &timestamp)
+                               ? wire_time_to_ms(timestamp)
+                               : 0;
+    if (logged != e->logged)
+        e->logged = e->at = logged;
+    if (e->at > wire_time_to_ms(now.wall))
+        e->at = wire_time_to_ms(now.wall);
+    return e->at;
+}
+
+static void broadcast_record(struct alert_engine *engine, struct str record)
+{
+    engine_emit_record(engine, ENGINE_EFFECT_BROADCAST, nflog_replica(engine->nflog).key, record);
+}
+
+/* Journals and broadcasts the record in `record`, if there is one, and frees the buffer. */
+static void publish_record(struct alert_engine *engine, struct buf *record)
+{
+    if (record->n) {
+        engine_journal_append(engine, JOURNAL_NFLOG, buf_view(record));
+        broadcast_record(engine, buf_view(record));
+    }
+    buf_deinit(record);
+}
+
+/* An entry outlives the timeout even if --data.retention is shorter. */
+static int64_t entry_life_ms(const struct heartbeat *h)
+{
+    return 2 * h->config->timeout_ms + ALERT_LIFETIME_MS;
+}
+
+/* Sets an entry to the current time. The timestamp advances by at least a millisecond, so that peers
+ * see a change even if the stored one is in the future. */
+static void entry_write(struct alert_engine *engine, struct engine_time now, struct heartbeat *h,
+                        enum entry_kind kind)
+{
+    struct heartbeat_entry *e = &h->entries[kind];
+    const struct wire_time at =
+        e->logged < wire_time_to_ms(now.wall) ? now.wall : wire_time_from_ms(e->logged + 1);
+    const struct nflog_entry entry = { .group_key = ENTRY_GROUP_KEY,
+                                       .receiver = entry_receiver(h, kind),
+                                       .expires_at = wire_time_add_ms(at, entry_life_ms(h)) };
+
+    struct buf record = { 0 };
+    nflog_log(engine->nflog, at, &entry, 0, &record);
+    publish_record(engine, &record);
+    entry_read(engine, now, e);
+}
+
+/* Keeps an existing entry from expiring. */
+static void entry_extend(struct alert_engine *engine, struct engine_time now,
+                         const struct heartbeat *h, enum entry_kind kind)
+{
+    struct nflog_entry entry;
+    struct buf record = { 0 };
+    if (h->entries[kind].logged &&
+        nflog_query(engine->nflog, &engine->record_arena, buf_view(&h->entries[kind].key), &entry))
+        nflog_extend(engine->nflog, now.wall, &entry, entry_life_ms(h), &record);
+    publish_record(engine, &record);
+}
+
+/* ---- Receiving ---- */
+
+/* Returns the shortest interval at which a heartbeat is written, which bounds the traffic that a
+ * frequent one causes. It is added to the timeout, so that the alert never fires early. */
+static int64_t granularity_ms(const struct heartbeat *h)
+{
+    return h->config->timeout_ms / 20 < 1000 ? h->config->timeout_ms / 20 : 1000;
+}
+
+static bool request_has_heartbeat(const struct engine_request *request, struct engine_time now,
+                                  const struct heartbeat_config *config)
+{
+    if (str_eq(request->heartbeat, config->name))
+        return true;
+    for (size_t i = 0; config->matchers.n && i < request->specs_count; i++) {
+        const struct alert_spec *spec = &request->specs[i];
+        if (!spec->pending && wire_time_cmp(spec->ends_at, now.wall) > 0 &&
+            matchers_match(&config->matchers, spec->labels))
+            return true;
+    }
+    return false;
+}
+
+void engine_heartbeats_receive(struct alert_engine *engine, struct engine_time now,
+                               const struct engine_request *request)
+{
+    for (size_t i = 0; i < engine->heartbeats_count; i++) {
+        struct heartbeat *h = &engine->heartbeats[i];
+        if (!request_has_heartbeat(request, now, h->config) ||
+            wire_time_to_ms(now.wall) - entry_read(engine, now, &h->entries[ENTRY_RECEIVED]) <
+                granularity_ms(h))
+            continue;
+
+        entry_write(engine, now, h, ENTRY_RECEIVED);
+        if (alert_store_get(engine->alerts, h->alert))
+            engine->heartbeats_at = now.mono;
+    }
+}
+
+/* ---- The alert ---- */
+
+static struct heartbeat_status status_of(const struct alert_engine *engine, struct engine_time now,
+                                         struct heartbeat *h)
+{
+    const wall_ms received = entry_read(engine, now, &h->entries[ENTRY_RECEIVED]);
+    const wall_ms expected = entry_read(engine, now, &h->entries[ENTRY_EXPECTED]);
+    const wall_ms since = received ? received : expected;
+    const wall_ms due = since ? since + h->config->timeout_ms + granularity_ms(h) : 0;
+    return (struct heartbeat_status){ .name = h->config->name,
+                                      .timeout_ms = h->config->timeout_ms,
+                                      .received_at = received,
+                                      .due_at = due,
+                                      .missed = due && due <= wire_time_to_ms(now.wall) };
+}
+
+static void put_alert(struct alert_engine *engine, struct engine_time now,
+                      const struct heartbeat *h, wall_ms starts_at, struct wire_time ends_at)
+{
+    struct buf text = { 0 };
+    buf_printf(&text, "The heartbeat %.*s has not arrived within ", STR_ARG(h->config->name));
+    duration_write(&text, h->config->timeout_ms);
+    buf_byte(&text, '.');
+
+    const struct label summary = { STR("summary"), buf_view(&text) };
+    const wall_ms now_ms = wire_time_to_ms(now.wall);
+    engine_put_own_alert(
+        engine, now,
+        &(struct alert_spec){ .labels = h->config->alert_labels,
+                              .annotations = { &summary, 1 },
+                              .generator_url = engine->heartbeats_owner->external_url,
+                              .starts_at =
+                                  wire_time_from_ms(starts_at < now_ms ? starts_at : now_ms),
+                              .ends_at = ends_at,
+                              .updated_at = now.wall });
+    buf_deinit(&text);
+}
+
+/* Resolves the alert, and repeats the entry for a peer that fired because it has missed it. */
+static void resolve_alert(struct alert_engine *engine, struct engine_time now,
+                          const struct heartbeat *h, wall_ms starts_at)
+{
+    struct buf record = { 0 };
+    if (nflog_newer(engine->nflog, lease_key(buf_view(&h->entries[ENTRY_RECEIVED].key)),
+                    WIRE_TIME_ZERO, &record))
+        broadcast_record(engine, buf_view(&record));
+    buf_deinit(&record);
+    put_alert(engine, now, h, starts_at, now.wall);
+}
+
+/* Brings one heartbeat's entries and alert up to date. Returns the time until it is due, or POLL_MS if
+ * it is missed. */
+static int64_t evaluate(struct alert_engine *engine, struct engine_time now, struct heartbeat *h)
+{
+    if (status_of(engine, now, h).due_at == 0)
+        entry_write(engine, now, h, ENTRY_EXPECTED);
+    const struct heartbeat_status status = status_of(engine, now, h);
+
+    const struct alert_slot *s = alert_store_get(engine->alerts, h->alert);
+    const bool is_open = s && alert_slot_state(s, now.wall) != ALERT_RESOLVED;
+    if (status.missed) {
+        const struct wire_time ends_at = wire_time_add_ms(now.wall, ALERT_LIFETIME_MS);
+        if (!is_open || wire_time_cmp(wire_time_add_ms(s->ends_at, ALERT_RESEND_MS), ends_at) < 0)
+            put_alert(engine, now, h, status.due_at, ends_at);
+        entry_extend(engine, now, h, status.received_at ? ENTRY_RECEIVED : ENTRY_EXPECTED);
+        return POLL_MS;
+    }
+
+    /* The alert starts at the due time. If that is about the same here, a peer's clock is merely a
+     * little ahead, and no heartbeat has arrived. */
+    if (is_open && status.due_at > wire_time_to_ms(s->value->starts_at) + granularity_ms(h) / 2)
+        resolve_alert(engine, now, h, wire_time_to_ms(s->value->starts_at));
+    return status.due_at - wire_time_to_ms(now.wall);
+}
+
+void engine_heartbeats_step(struct alert_engine *engine, struct engine_time now)
+{
+    /* Until the replica is active, it may lack the heartbeats that its peers have received. */
+    const bool is_active = dispatch_is_active(engine->dispatch) && !engine->stopping;
+    int64_t wait_ms = POLL_MS;
+    for (size_t i = 0; is_active && i < engine->heartbeats_count; i++) {
+        arena_reset(&engine->record_arena);
+        const int64_t due_ms = evaluate(engine, now, &engine->heartbeats[i]);
+        wait_ms = due_ms < wait_ms ? due_ms : wait_ms;
+    }
+    engine->heartbeats_at = mono_add(now.mono, wait_ms);
+}
+
+/* ---- Configuration and status ---- */
+
+void engine_heartbeats_configure(struct alert_engine *engine, const struct dispatch_config *config)
+{
+    for (size_t i = 0; i < engine->heartbeats_count; i++)
+        for (enum entry_kind kind = 0; kind < ENTRY_KINDS; kind++)
+            buf_deinit(&engine->heartbeats[i].entries[kind].key);
+    mem_free(engine->heartbeats);
+    notify_receivers_release(engine->heartbeats_owner);
+
+    const size_t count = config ? config->heartbeats_count : 0;
+    engine->heartbeats = count ? mem_alloc_array(count, sizeof *engine->heartbeats) : NULL;
+    engine->heartbeats_count = count;
+    engine->heartbeats_owner = count ? notify_receivers_retain(config->receivers) : NULL;
+    engine->heartbeats_at = count ? (mono_ms){ 0 } : MONO_NEVER;
+
+    for (size_t i = 0; i < count; i++) {
+        struct heartbeat *h = &engine->heartbeats[i];
+        h->config = &config->heartbeats[i];
+        h->alert = labels_fingerprint(h->config->alert_labels);
+        for (enum entry_kind kind = 0; kind < ENTRY_KINDS; kind++) {
+            const struct nflog_receiver receiver = entry_receiver(h, kind);
+            nflog_key_write(&h->entries[kind].key, ENTRY_GROUP_KEY, &receiver);
+        }
+    }
+}
+
+struct heartbeat_status *alert_engine_heartbeats(struct alert_engine *engine,
+                                                 struct engine_time now, struct arena *arena,
+                                                 size_t *count)
+{
+    struct heartbeat_status *v = arena_alloc_array(arena, engine->heartbeats_count, sizeof *v);
+    for (size_t i = 0; i < engine->heartbeats_count; i++) {
+        v[i] = status_of(engine, now, &engine->heartbeats[i]);
+        v[i].name = arena_str(arena, v[i].name);
+    }
+    *count = engine->heartbeats_count;
+    return v;
+}
+
+void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_time now)
+{
+    metric_vec_clear(engine->stats.heartbeat_received);
+    metric_vec_clear(engine->stats.heartbeat_missed);
+    for (size_t i = 0; i < engine->heartbeats_count; i++) {
+        const struct heartbeat_status status = status_of(engine, now, &engine->heartbeats[i]);
+        gauge_set(metric_vec_gauge(engine->stats.heartbeat_received, &status.name),
+                  (double)status.received_at / 1000);
+        gauge_set(metric_vec_gauge(engine->stats.heartbeat_missed, &status.name), status.missed);
+    }
+}
