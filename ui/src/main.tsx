@@ -58,6 +58,12 @@ const PAGES: Record<string, Page> = {
     half: "alerts",
     show: (p) => <NewSilencePage {...p} />,
   },
+  ack: {
+    title: "Acknowledge",
+    under: "Alerts",
+    half: "alerts",
+    show: (p) => <Later load={() => import("./pages/ack_link")} {...p} />,
+  },
   why: { title: "Why", under: "Alerts", half: "alerts", show: (p) => <WhyPage {...p} /> },
   history: {
     title: "History",

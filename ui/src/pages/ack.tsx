@@ -162,8 +162,8 @@ function AckDialog({
           )}
         </Loaded>
         <p class="dim">
-          Repeated notifications stop until these alerts resolve or the acknowledgement expires. New
-          alerts and resolutions are still notified.
+          Escalation and repeated notifications stop until these alerts resolve or the
+          acknowledgement expires. New alerts and resolutions are still notified.
         </p>
         <label class="field wide">
           Your name

@@ -5,6 +5,7 @@ import { equals, showFilter } from "../matchers";
 import { Loaded, Time, Words } from "../parts";
 import { span } from "../time";
 import type { AlertmanagerStatus, Cluster, Event, Matcher, Replica, Session } from "../types";
+import { Heartbeats } from "./heartbeats";
 
 export function StatusTabs({ session, current }: { session: Session; current: string }) {
   const tabs = {
@@ -30,6 +31,7 @@ export function StatusPage({ session }: { session: Session }) {
   return (
     <>
       {session.alerts && <Replicas />}
+      {session.alerts && <Heartbeats />}
       {session.alerts && <Receivers />}
       {session.alerts && <Alerting />}
       {session.metrics && <Server />}

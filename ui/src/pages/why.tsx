@@ -13,7 +13,7 @@ interface Step {
   text: string;
   route?: number;
 }
-interface Why {
+export interface Why {
   summary: string;
   labels: Labels;
   steps: Step[];
