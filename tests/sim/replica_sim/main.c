@@ -9,7 +9,9 @@
  *
  * 1. Conditions start and end, users write silences, and faults come and go.
  * 2. All faults have ended, and the replicas must reach the same state.
- * 3. The cluster runs undisturbed until every outstanding notification is overdue. */
+ * 3. The cluster runs undisturbed until every outstanding notification is overdue.
+ *
+ * Every fourth seed adds the workload of escalation.c, unless the cluster has Alertmanagers. */
 #include "oracle.h"
 
 #include "base/crypto/aead.h"
@@ -73,16 +75,20 @@ static void load_config(struct sim *s)
                "  group_by: [alertname]\n"
                "  group_wait: %dms\n"
                "  group_interval: %lldms\n"
-               "  repeat_interval: %lldms\n"
-               "inhibit_rules:\n"
-               "- source_matchers: [alertname=Outage]\n"
-               "  target_matchers: [alertname=Latency]\n"
-               "  equal: [team]\n"
-               "receivers:\n"
-               "- name: pager\n"
-               "  webhook_configs: [{url: 'http://pager/'}]\n",
+               "  repeat_interval: %lldms\n",
                GROUP_WAIT_MS, (long long)s->scenario.group_interval_ms,
                (long long)s->scenario.repeat_interval_ms);
+    if (s->scenario.escalation)
+        escalation_write_routes(&yaml);
+    buf_c(&yaml, "inhibit_rules:\n"
+                 "- source_matchers: [alertname=Outage]\n"
+                 "  target_matchers: [alertname=Latency]\n"
+                 "  equal: [team]\n"
+                 "receivers:\n"
+                 "- name: pager\n"
+                 "  webhook_configs: [{url: 'http://pager/'}]\n");
+    if (s->scenario.escalation)
+        escalation_write_receivers(&yaml);
     buf_byte(&yaml, 0);
     s->config = alert_fixture_read(buf_view(&yaml).p);
     s->config.resolve_timeout_ms = RESOLVE_TIMEOUT_MS;
@@ -109,18 +115,34 @@ static void wait_for_convergence(struct sim *s)
     TRACE(s, NULL, "CONVERGENCE CHECK ENDS");
 }
 
+static void finish_escalation(struct sim *s)
+{
+    run_and_check(
+        s, later(escalation_limit_ms(&s->scenario) - notification_limit_ms(&s->scenario), 0));
+    if (s->failure[0])
+        return;
+    escalation_recover(s);
+    run_and_check(s, escalation_limit_ms(&s->scenario));
+    if (!s->failure[0])
+        escalation_check_resolutions(s);
+}
+
 static void run_phases(struct sim *s)
 {
     oracle_start(s);
     senders_start(s, ACTIVE_MS);
     users_start(s, ACTIVE_MS);
     faults_start(s, ACTIVE_MS);
+    if (s->scenario.escalation)
+        escalation_start(s);
     FOR_EACH_NODE (s, n)
         node_start(n);
 
     run_and_check(s, ACTIVE_MS + TICK_MS);
     wait_for_convergence(s);
     run_and_check(s, notification_limit_ms(&s->scenario) + BROADCAST_MS);
+    if (s->scenario.escalation)
+        finish_escalation(s);
 }
 
 static bool simulate(uint64_t seed, bool verbose)
@@ -130,6 +152,7 @@ static bool simulate(uint64_t seed, bool verbose)
     rng_seed(&s->rng, seed);
     arena_init(&s->arena, ARENA_NO_LIMIT);
     choose_scenario(s);
+    s->scenario.escalation = seed % 4 == 3 && !s->scenario.plain;
     load_config(s);
     s->nodes = arena_alloc_array(&s->arena, s->scenario.nodes, sizeof *s->nodes);
     for (size_t i = 0; i < s->scenario.nodes; i++)

@@ -9,7 +9,7 @@ struct attempt {
     struct attempt *next;
     uint64_t id;
     struct message message;
-    bool succeeds;
+    enum send_outcome outcome;
 };
 
 static struct message read_message(struct node *n, const struct notification *notification)
@@ -30,6 +30,9 @@ static struct message read_message(struct node *n, const struct notification *no
 
 static void trace_message(const struct sim *s, const struct message *m, const char *outcome)
 {
+    if (!(m->firing | m->resolved))
+        return;
+
     struct buf text = { 0 };
     for (size_t a = 0; s->verbose && a < ALERTS; a++)
         if ((m->firing | m->resolved) & BIT(a))
@@ -50,9 +53,10 @@ static void finish_attempt(struct sim *s, struct event *e)
         return;
     *link = a->next;
 
-    const bool ok = a->succeeds && !e->kind;
+    const enum send_outcome outcome = e->kind ? SEND_RETRY : a->outcome;
+    const bool ok = outcome == SEND_DONE;
     const struct notify_result result = { .attempt = a->id,
-                                          .outcome = ok ? SEND_DONE : SEND_RETRY,
+                                          .outcome = outcome,
                                           .error = ok ? STR_EMPTY : STR("simulated failure"),
                                           .seconds =
                                               (double)(s->now_ms - a->message.sent_ms) / 1000 };
@@ -74,16 +78,22 @@ static void start_attempt(struct node *n, const struct notify_attempt *spec)
                                    : sim_between(s, usual_ms / 2, usual_ms);
     const int64_t timeout_ms = node_time_until(n, spec->deadline);
 
+    const bool is_pager = str_eq(spec->n->receiver, STR("pager"));
+    const enum send_outcome response = !is_pager  ? escalation_receive(n, spec->n, accepted)
+                                       : accepted ? SEND_DONE
+                                                  : SEND_RETRY;
+
     struct attempt *a = MEM_NEW(struct attempt);
     *a = (struct attempt){ .next = n->attempts,
                            .id = spec->id,
                            .message = read_message(n, spec->n),
-                           .succeeds = accepted && latency_ms < timeout_ms };
+                           .outcome = latency_ms < timeout_ms ? response : SEND_RETRY };
     n->attempts = a;
     atomic_store(&spec->n->begun, true);
 
     trace_message(s, &a->message, accepted ? "accepted" : "not accepted");
-    oracle_attempt_started(s, &a->message, accepted);
+    if (is_pager)
+        oracle_attempt_started(s, &a->message, accepted);
     sim_schedule(s, earlier(latency_ms, timeout_ms),
                  (struct event){ .run = finish_attempt, .node = n, .id = a->id });
 }

@@ -35,6 +35,7 @@ typedef uint32_t fault_set; /* One bit for each enum fault_kind. */
 
 struct sim;
 struct node;
+struct scenario;
 
 /* ---- Events (events.c) ---- */
 
@@ -340,6 +341,26 @@ void receiver_perform(struct node *n, const struct notify_effect *e);
 /* Frees the attempts of a process that has ended. */
 void receiver_abandon_attempts(struct node *n);
 
+/* ---- Escalation, fallback and heartbeats (escalation.c) ---- */
+
+/* Append to the configuration, after the root route's settings and after the receivers. */
+void escalation_write_routes(struct buf *yaml);
+void escalation_write_receivers(struct buf *yaml);
+
+/* Creates s->escalation and starts its clients. */
+void escalation_start(struct sim *s);
+
+/* Checks a notification for one of the workload's receivers, and returns the receiver's response. */
+enum send_outcome escalation_receive(struct node *n, const struct notification *notification,
+                                     bool reachable);
+
+/* Returns how long a cluster without faults may take to send all that is outstanding. */
+int64_t escalation_limit_ms(const struct scenario *c);
+
+/* Checks that all notifications have arrived. Then resolves the alerts and resumes the heartbeats. */
+void escalation_recover(struct sim *s);
+void escalation_check_resolutions(struct sim *s);
+
 /* ---- The run ---- */
 
 /* The parameters that a seed selects. */
@@ -347,6 +368,7 @@ struct scenario {
     size_t nodes;
     node_set plain;
     fault_set faults;
+    bool escalation;   /* The workload of escalation.c runs as well. */
     bool stable_names; /* Replicas keep their names across restarts. */
     int64_t peer_timeout_ms, group_interval_ms, repeat_interval_ms;
     int64_t resend_ms; /* An alert from a rule expires after four times this interval. */
@@ -374,6 +396,7 @@ struct sim {
     unsigned faults_active[FAULT_KINDS];
     int64_t fault_ended_ms[FAULT_KINDS];
     struct oracle *oracle;
+    struct escalation *escalation;
 };
 
 #define FOR_EACH_NODE(s, n)                                                                        \
