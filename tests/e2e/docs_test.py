@@ -298,7 +298,7 @@ def test_api_documentation_lists_served_and_missing_paths():
         path = re.sub(r"\{id\}", "11111111-2222-4333-8444-555555555555", path).replace(
             "{name}", "job"
         )
-        responses = {call(both.port, method, path)[::2] for method in ("GET", "POST")}
+        responses = {call(both.port, method, path)[::2] for method in ("GET", "POST", "DELETE")}
         return any(
             code not in (404, 405) or (code == 404 and b"page not found" not in body)
             for code, body in responses
