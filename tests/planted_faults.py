@@ -79,9 +79,9 @@ FAULTS = [
     ),
     (
         "restore: a restored alert inhibits new alerts",
-        "alert/store.c",
-        "&& wire_time_cmp(started, st->stopped_at) <= 0",
-        "",
+        "alert/sources.c",
+        "wire_time_to_ms(started) <= r->cutoff",
+        "wire_time_to_ms(started) != 0",
     ),
     (
         "anti-entropy: there are no periodic rounds",

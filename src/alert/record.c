@@ -51,6 +51,7 @@ enum record_field {
     RECORD_FLAGS,
     RECORD_CONTENT_HASH,
     RECORD_CONTENT,
+    RECORD_CUTOFF,
     RECORD_FIELDS
 };
 enum { FLAG_TIMEOUT = 1, FLAG_RESOLVED = 2 };
@@ -113,6 +114,8 @@ static void write_source(struct buf *out, const struct alert_source *r, bool wit
         write_text(out, r->value->schema->generator_url);
         pb_end(out, content);
     }
+    if (r->cutoff)
+        pb_write_s64(out, RECORD_CUTOFF, r->cutoff);
     pb_end(out, record);
 }
 
@@ -170,6 +173,12 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
 void alert_record_write_saved(struct buf *out, struct wire_time at)
 {
     buf_byte(out, ALERT_RECORD_SAVED);
+    write_time(out, at);
+}
+
+void alert_record_write_shutdown(struct buf *out, struct wire_time at)
+{
+    buf_byte(out, ALERT_RECORD_SHUTDOWN);
     write_time(out, at);
 }
 
@@ -279,6 +288,7 @@ static bool parse_report(struct arena *a, struct str message, struct labels labe
     v->content = pb_u64(&f[RECORD_CONTENT_HASH]);
     v->timeout = pb_u64(&f[RECORD_FLAGS]) & FLAG_TIMEOUT;
     v->resolved = pb_u64(&f[RECORD_FLAGS]) & FLAG_RESOLVED;
+    report->cutoff = pb_s64(&f[RECORD_CUTOFF]);
 
     struct str rest = f[RECORD_CONTENT].bytes;
     struct alert_spec *s = &report->content;
@@ -355,6 +365,9 @@ bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *
         break;
     case ALERT_RECORD_SAVED:
         ok = parse_time(&rest, &r->saved_at) && rest.n == 0;
+        break;
+    case ALERT_RECORD_SHUTDOWN:
+        ok = parse_time(&rest, &r->stopped_at) && rest.n == 0;
         break;
     case ALERT_RECORD_NOTIFIED:
         ok = rest.n % sizeof(uint64_t) == 0;

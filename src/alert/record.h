@@ -24,6 +24,7 @@ enum alert_record_kind {
     ALERT_RECORD_SUMS = 7,
     ALERT_RECORD_SOURCES = 8,   /* Some or all per-source records of one alert. */
     ALERT_RECORD_REPLICA = 9,   /* The ID of the replica that wrote the file. */
+    ALERT_RECORD_SHUTDOWN = 10, /* The value of alert_store_stopped_at() at a start. */
     ALERT_RECORD_UNKNOWN = 255, /* A kind that a later version has added. It is skipped. */
 };
 
@@ -61,7 +62,7 @@ struct alert_record {
     struct alert_update update; /* ALERT_RECORD_SOURCES and ALERT_RECORD_WHOLE */
     struct str times;           /* ALERT_RECORD_TIMES. Read it with alert_times_at(). */
     struct alert_timer timer;
-    struct wire_time saved_at;
+    struct wire_time saved_at, stopped_at;
     struct str notified; /* ALERT_RECORD_NOTIFIED. Pass it to alert_store_restore_notified(). */
     uint64_t replica_id;
     struct alert_sums sums;
@@ -77,6 +78,7 @@ void alert_record_write(struct buf *out, fingerprint fp, struct alert_sources *s
 /* Each of these appends one record without a length prefix. */
 void alert_record_write_timer(struct buf *out, const struct alert_timer *t);
 void alert_record_write_saved(struct buf *out, struct wire_time at);
+void alert_record_write_shutdown(struct buf *out, struct wire_time at);
 void alert_record_write_notified(struct buf *out, struct str marks);
 void alert_record_write_replica(struct buf *out, uint64_t id);
 void alert_record_write_sums(struct buf *out, struct alert_sums sums);

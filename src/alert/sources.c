@@ -156,20 +156,31 @@ static bool leads(const struct alert_source *r, const struct alert_source *lead,
     return wire_time_cmp(end_of(r, now), end_of(lead, now)) > 0;
 }
 
+static const struct alert_source *latest_resolution(const struct alert_sources *set)
+{
+    const struct alert_source *latest = NULL;
+    for (size_t i = 0; set && i < set->n; i++)
+        if (set->v[i].version.resolved && (!latest || updated_after(&set->v[i], latest)))
+            latest = &set->v[i];
+    return latest;
+}
+
+/* Returns true if r is a firing report that is newer than the latest resolution, which may be NULL. */
+static bool is_undisputed(const struct alert_source *r, const struct alert_source *resolution)
+{
+    return !r->version.resolved && (!resolution || updated_after(r, resolution));
+}
+
 struct alert_summary alert_sources_summarize(const struct alert_sources *set, struct wire_time now)
 {
     ASSERT(set && set->n > 0);
     struct alert_summary sum = { .updated_at = set->v[0].version.updated_at };
 
-    const struct alert_source *resolution = NULL;
-    for (const struct alert_source *r = set->v; r < set->v + set->n; r++) {
-        if (r->version.resolved && (!resolution || updated_after(r, resolution)))
-            resolution = r;
-        if (wire_time_cmp(r->version.updated_at, sum.updated_at) > 0)
-            sum.updated_at = r->version.updated_at;
-    }
+    const struct alert_source *resolution = latest_resolution(set);
 
     for (const struct alert_source *r = set->v; r < set->v + set->n; r++) {
+        if (wire_time_cmp(r->version.updated_at, sum.updated_at) > 0)
+            sum.updated_at = r->version.updated_at;
         sum.disputed = sum.disputed || (resolution && !r->version.resolved && is_firing(r, now));
         if (is_overruled(set, r))
             continue;
@@ -178,12 +189,10 @@ struct alert_summary alert_sources_summarize(const struct alert_sources *set, st
         if (!sum.lead || leads(r, sum.lead, now))
             sum.lead = r;
 
-        if (r->version.resolved || (resolution && !updated_after(r, resolution)))
+        if (!is_undisputed(r, resolution))
             continue;
         wall_ms end = wire_time_to_ms(r->version.ends_at);
-        if (end > sum.inhibits_until)
-            sum.inhibits_until = end;
-        if (end > sum.confirmed_until && !r->restored)
+        if (end > sum.confirmed_until && !r->cutoff)
             sum.confirmed_until = end;
         if (r->version.group && end + ALERT_HOLD_MS > sum.held_until) {
             sum.holder = r;
@@ -196,6 +205,19 @@ struct alert_summary alert_sources_summarize(const struct alert_sources *set, st
 static bool ends_after(const struct alert_source *r, wall_ms t)
 {
     return wire_time_to_ms(r->version.ends_at) > t;
+}
+
+bool alert_sources_inhibit(const struct alert_sources *set, struct wire_time now,
+                           struct wire_time started)
+{
+    const struct alert_source *resolution = latest_resolution(set);
+    for (size_t i = 0; set && i < set->n; i++) {
+        const struct alert_source *r = &set->v[i];
+        if (is_undisputed(r, resolution) && is_firing(r, now) &&
+            (!r->cutoff || wire_time_to_ms(started) <= r->cutoff))
+            return true;
+    }
+    return false;
 }
 
 /* Returns true if r is a resolution that is newer than a firing record which ends after t. */

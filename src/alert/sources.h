@@ -64,11 +64,15 @@ enum alert_unsaved {
 /* A stored record. The fields after `value` are local to this replica. */
 struct alert_source {
     struct alert_version version;
+
+    /* The first shutdown since the record was created, or 0. The source may have resolved the alert
+     * unnoticed after that time, so the record does not inhibit alerts that started later. The
+     * cutoff is not part of the order, but every copy of the record is written with it. */
+    wall_ms cutoff;
     const struct alert *value; /* One reference, or NULL after the alert was garbage-collected. */
     wall_ms saved_end;         /* The end time that the journal and the peers have. */
     uint32_t text_bytes;       /* The size of the strings in value. */
     uint8_t unsaved;           /* enum alert_unsaved */
-    bool restored;             /* The record predates the last shutdown of this replica. */
 };
 
 struct alert_sources {
@@ -82,6 +86,7 @@ struct alert_report {
     struct alert_version version;
     bool has_content;
     struct alert_spec content;
+    wall_ms cutoff; /* See struct alert_source. */
 };
 
 /* Some or all records of one alert, from a peer or from the disk. */
@@ -121,8 +126,7 @@ struct alert_summary {
     struct wire_time ends_at;    /* The alert fires until this time. */
     struct wire_time updated_at; /* The latest update of any record. */
 
-    /* The alert inhibits until this time. Records that are not restored last until the second. */
-    wall_ms inhibits_until, confirmed_until;
+    wall_ms confirmed_until; /* Records without a cutoff inhibit until this time. */
 
     /* The rule group's record that holds the alert after ends_at, until held_until, or NULL. */
     const struct alert_source *holder;
@@ -132,6 +136,11 @@ struct alert_summary {
 
 /* Derives the status from a set that is not empty. The pointers refer to the set. */
 struct alert_summary alert_sources_summarize(const struct alert_sources *set, struct wire_time now);
+
+/* Returns true if a record of the set, which may be empty, inhibits at `now` an alert that started at
+ * `started`. */
+bool alert_sources_inhibit(const struct alert_sources *set, struct wire_time now,
+                           struct wire_time started);
 
 /* Returns a hash of everything that affects the status at `now`, except for the times that every
  * re-send changes. It is 0 if all records ended more than ALERT_RECENT_MS ago and hold nothing. The

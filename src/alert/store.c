@@ -69,6 +69,7 @@ struct alert_store {
     struct wire_time alive; /* The last time at which the previous process is known to have run. */
     wall_ms restored_at;    /* The time of the first alert_store_restored() call. */
     struct wire_time stopped_at; /* Restored records are not newer than this. */
+    bool has_read_disk;
     uint64_t version, stamp, replica_id;
     struct alert_schema_table schemas;
     struct label_index labels;
@@ -347,7 +348,6 @@ static bool slot_derive(struct alert_slot *s, struct wire_time now)
     slot_set_value(s, sum.lead->value);
     s->ends_at = sum.ends_at;
     s->updated_at = sum.updated_at;
-    s->inhibits_until = sum.inhibits_until;
     s->confirmed_until = sum.confirmed_until;
     s->held_until = sum.held_until;
     s->timeout = sum.lead->version.timeout;
@@ -627,9 +627,11 @@ static enum alert_change merge_record(struct alert_store *st, struct wire_time n
     if (origin == ALERT_FROM_DISK && wire_time_cmp(version.updated_at, st->stopped_at) > 0 &&
         wire_time_cmp(version.updated_at, now) <= 0)
         st->stopped_at = version.updated_at;
-    r->restored =
-        origin == ALERT_FROM_DISK ||
-        (origin == ALERT_FROM_PEER && wire_time_cmp(version.updated_at, st->stopped_at) <= 0);
+    st->has_read_disk |= origin == ALERT_FROM_DISK;
+    r->cutoff = report->cutoff;
+    if (!r->cutoff && origin == ALERT_FROM_PEER &&
+        wire_time_cmp(version.updated_at, st->stopped_at) <= 0)
+        r->cutoff = wire_time_to_ms(st->stopped_at);
     if (is_firing || version.resolved)
         slot_set_unconfirmed(st, s, false);
     return is_new || version.timeout != old.timeout ? ALERT_CHANGED : ALERT_RESENT;
@@ -937,6 +939,31 @@ static bool expired_by_downtime(const struct alert_slot *s, struct wire_time ali
            slot_resolved(s, wire_time_add_ms(now, gap_ms < ALERT_LONG_GAP_MS ? 0 : gap_ms));
 }
 
+/* Gives a cutoff to the records that have none and were not updated after `updated_until`. */
+static void set_cutoffs(struct alert_store *st, struct wire_time now, struct wire_time cutoff,
+                        wall_ms updated_until)
+{
+    struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
+        for (struct alert_source *r = s->sources->v; r < s->sources->v + s->sources->n; r++)
+            if (!r->cutoff && wire_time_to_ms(r->version.updated_at) <= updated_until)
+                r->cutoff = wire_time_to_ms(cutoff);
+        s->confirmed_until = alert_sources_summarize(s->sources, now).confirmed_until;
+    }
+}
+
+struct wire_time alert_store_stopped_at(const struct alert_store *st)
+{
+    return st->stopped_at;
+}
+
+void alert_store_restore_shutdown(struct alert_store *st, struct wire_time stopped_at,
+                                  struct wire_time now)
+{
+    /* After a crash, the snapshot can be newer than the journal that is replayed over it. */
+    set_cutoffs(st, now, stopped_at, wire_time_to_ms(stopped_at));
+}
+
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
 {
     struct alert_slot *s;
@@ -948,6 +975,8 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
         st->restored_at = wire_time_to_ms(now);
         if (wire_time_cmp(alive, st->stopped_at) > 0 && wire_time_cmp(alive, now) <= 0)
             st->stopped_at = alive;
+        if (st->has_read_disk)
+            set_cutoffs(st, now, st->stopped_at, INT64_MAX);
     }
 
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
@@ -990,17 +1019,11 @@ size_t alert_store_resolve_unconfirmed(struct alert_store *st)
     return released;
 }
 
-bool alert_store_may_inhibit(const struct alert_store *st, struct wire_time now,
-                             const struct alert_slot *source, const struct alert_slot *target)
+bool alert_slot_may_inhibit(const struct alert_slot *source, const struct alert_slot *target,
+                            struct wire_time now)
 {
-    const struct wire_time started = target->value->starts_at;
-    const bool expired = slot_resolved(source, now);
-    if (expired && (!source->unconfirmed || wire_time_cmp(started, source->ends_at) > 0))
-        return false;
-
-    const wall_ms at = wire_time_to_ms(expired ? source->ends_at : now);
-    return at <= source->confirmed_until ||
-           (at <= source->inhibits_until && wire_time_cmp(started, st->stopped_at) <= 0);
+    return wire_time_to_ms(now) < source->confirmed_until ||
+           alert_sources_inhibit(source->sources, now, target->value->starts_at);
 }
 
 /* ---- Garbage collection ---- */

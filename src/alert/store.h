@@ -49,7 +49,7 @@ struct alert_slot {
     /* These fields are derived from the records. See struct alert_summary. */
     const struct alert *value;
     struct wire_time ends_at, updated_at;
-    wall_ms inhibits_until, confirmed_until, held_until;
+    wall_ms confirmed_until, held_until;
 
     fingerprint fp;
     struct alert_charge charge;
@@ -166,6 +166,14 @@ void alert_store_clock_set_back(struct alert_store *st, struct wire_time now);
 #define ALERT_LONG_GAP_MS 30000
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
 
+/* Returns the time of the last shutdown, which the first alert_store_restored() call has made the
+ * cutoff of all records that had none. The caller journals it as ALERT_RECORD_SHUTDOWN. */
+struct wire_time alert_store_stopped_at(const struct alert_store *st);
+
+/* Replays an earlier shutdown. Its time becomes the cutoff of the older records that have none. */
+void alert_store_restore_shutdown(struct alert_store *st, struct wire_time stopped_at,
+                                  struct wire_time now);
+
 /* Returns true if the alert has not been updated since this process started or, for an alert of a
  * rule group, since it resumed from a suspension. */
 bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s);
@@ -181,11 +189,11 @@ size_t alert_store_resolve_unconfirmed(struct alert_store *st);
 /* Ends the grace period of one alert, because a peer that was running saw it end. */
 void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s);
 
-/* Returns true if the alert `source` is certain enough at `now` to inhibit `target`. A record that
- * was restored from disk inhibits only alerts that started before the shutdown. An alert that
- * expired during downtime inhibits only those that started before it expired. */
-bool alert_store_may_inhibit(const struct alert_store *st, struct wire_time now,
-                             const struct alert_slot *source, const struct alert_slot *target);
+/* Returns true if the alert `source` is certain enough at `now` to inhibit `target`. A record with a
+ * cutoff inhibits only alerts that had started by then. An expired alert inhibits nothing, even while
+ * it is unconfirmed. */
+bool alert_slot_may_inhibit(const struct alert_slot *source, const struct alert_slot *target,
+                            struct wire_time now);
 
 /* alert_store_gc() unlists resolved alerts. It examines at most slots_max slots from *cursor, which
  * starts at 0, and returns true if more remain. ALERT_GC_UNUSED removes only unreferenced alerts

@@ -113,6 +113,9 @@ static void restore_alert_record(struct restoring *r, const struct alert_record 
         if (wire_time_cmp(rec->saved_at, r->alive) > 0)
             r->alive = rec->saved_at;
         return;
+    case ALERT_RECORD_SHUTDOWN:
+        alert_store_restore_shutdown(alerts, rec->stopped_at, r->now);
+        return;
     case ALERT_RECORD_NOTIFIED:
         alert_store_restore_notified(alerts, rec->notified);
         return;
@@ -426,6 +429,16 @@ static void journal_replica_id(struct alert_engine *engine)
     buf_deinit(&framed);
 }
 
+/* Journals the cutoff of the restored records, so that another restart does not move it. */
+static void journal_shutdown(struct alert_engine *engine)
+{
+    if (alert_store_count(engine->alerts) == 0)
+        return;
+    buf_reset(&engine->scratch);
+    alert_record_write_shutdown(&engine->scratch, alert_store_stopped_at(engine->alerts));
+    engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
+}
+
 /* Writes the first records. A full disk is tolerated because space may become available. Any other
  * error, such as missing permissions, fails the start. */
 static bool begin_journal(struct alert_engine *engine, struct engine_time now, struct str dir,
@@ -435,6 +448,7 @@ static bool begin_journal(struct alert_engine *engine, struct engine_time now, s
     struct err full = { 0 };
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     journal_replica_id(engine);
+    journal_shutdown(engine);
     bool has_batch = journal_next_batch(engine->journal, &batch);
     ASSERT(has_batch); /* No other batch is outstanding, and no failure has occurred yet. */
     bool ok = journal_write(engine->journal, &batch, true, &full);

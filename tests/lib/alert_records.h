@@ -8,8 +8,10 @@
 /* Returns the record that spec->source creates at spec->updated_at. It borrows from spec. */
 static inline struct alert_report report_of_spec(const struct alert_spec *spec)
 {
-    struct alert_report report = { alert_version_of(spec, spec->source, spec->updated_at), true,
-                                   *spec };
+    struct alert_report report = { .version =
+                                       alert_version_of(spec, spec->source, spec->updated_at),
+                                   .has_content = true,
+                                   .content = *spec };
     report.version.content = alert_content_hash(spec);
     return report;
 }

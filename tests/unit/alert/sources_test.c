@@ -144,7 +144,7 @@ static bool inhibits(struct alert_store *st, int64_t now, int64_t target_started
     struct alert_spec spec = spec_of(0, now, now + 1);
     spec.starts_at = at(target_started);
     const struct alert_slot target = { .value = alert_new(NULL, &spec) };
-    bool result = alert_store_may_inhibit(st, at(now), slot(st), &target);
+    bool result = alert_slot_may_inhibit(slot(st), &target, at(now));
     alert_release(target.value);
     return result;
 }
@@ -244,6 +244,37 @@ static void restored_alert_inhibits_only_older_alerts(void **state)
     (void)merge_spec(st, at(31), &confirmed, &s);
     assert_true(inhibits(st, 31, 21));
     alert_store_free(st);
+}
+
+static void cutoff_is_replicated_with_the_record(void **state)
+{
+    (void)state;
+    struct alert_store *restarted = new_store(), *empty = new_store();
+    struct alert_slot *s;
+    const struct alert_spec saved = spec_of(A, 10, 250);
+    (void)merge_spec_from(restarted, at(30), &saved, ALERT_FROM_DISK, &s);
+    (void)alert_store_restored(restarted, at(20), at(30));
+
+    struct buf message = { 0 };
+    struct arena arena;
+    struct alert_record record;
+    struct str bytes;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    alert_record_write(&message, s->fp, s->sources, ALERT_WRITE_ALL);
+    struct str rest = buf_view(&message);
+    assert_true(alert_snapshot_next(&rest, &bytes));
+    assert_true(alert_record_parse(&arena, bytes, &record, &(struct err){ 0 }));
+    (void)alert_store_merge(empty, at(31), &record.update, ALERT_FROM_PEER, &s);
+
+    assert_true(inhibits(empty, 31, 20));
+    assert_false(inhibits(empty, 31, 21));
+    (void)report(empty, A, 32, 272);
+    assert_true(inhibits(empty, 32, 21));
+
+    arena_deinit(&arena);
+    buf_deinit(&message);
+    alert_store_free(restarted);
+    alert_store_free(empty);
 }
 
 static void expired_rule_alert_is_held_until_a_later_resolution(void **state)
@@ -441,6 +472,7 @@ int main(void)
         cmocka_unit_test(anonymous_resolution_ends_earlier_records_only),
         cmocka_unit_test(alert_inhibits_only_while_latest_record_is_firing),
         cmocka_unit_test(restored_alert_inhibits_only_older_alerts),
+        cmocka_unit_test(cutoff_is_replicated_with_the_record),
         cmocka_unit_test(expired_rule_alert_is_held_until_a_later_resolution),
         cmocka_unit_test(rule_resolution_stays_when_the_clock_is_set_back),
         cmocka_unit_test(pending_extends_but_never_starts_an_alert),

@@ -67,6 +67,28 @@ static void unconfirmed_alerts_stay_unconfirmed_after_second_restart(void **stat
     }
 }
 
+static void second_restart_does_not_move_the_cutoff(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        struct fixture w;
+        begin(&w);
+        put_alert(&w, "stale", HOUR_MS);
+        put_alert(&w, "confirmed", HOUR_MS);
+        run(&w, 16000, true);
+        restart_from(&w, snapshot, 5000);
+        const wall_ms first = slot_of(&w, "stale")->sources->v[0].cutoff;
+        assert_true(first > wire_time_to_ms(wall_at(0)));
+
+        put_alert(&w, "confirmed", 2 * HOUR_MS);
+        run(&w, 16000, true);
+        restart_from(&w, snapshot, 5000);
+        assert_int_equal(slot_of(&w, "stale")->sources->v[0].cutoff, first);
+        assert_true(slot_of(&w, "confirmed")->sources->v[0].cutoff > first);
+        end(&w);
+    }
+}
+
 static void startup_records_alive_time(void **state)
 {
     (void)state;
@@ -551,6 +573,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_a_snapshot_restores_small_renewals),
         cmocka_unit_test(unconfirmed_alerts_stay_unconfirmed_after_second_restart),
+        cmocka_unit_test(second_restart_does_not_move_the_cutoff),
         cmocka_unit_test(startup_records_alive_time),
         cmocka_unit_test(timers_are_restored_and_notified_alerts_make_no_group),
         cmocka_unit_test(invalid_and_unknown_journal_records_are_skipped),

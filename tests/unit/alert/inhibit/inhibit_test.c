@@ -181,16 +181,15 @@ static void unresolved_source_mutes_after_store_gc(void **state)
     end(&w);
 }
 
-static void unconfirmed_source_counts_as_firing(void **state)
+static void source_that_expired_during_downtime_does_not_mute(void **state)
 {
     (void)state;
     struct fixture w;
     begin(&w, false);
     put(&w, "s", "1", "", "", 100, 0);
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
-    alert_store_restored(w.alerts, at(50), at(200));
-    assert_true(muted(&w, t, 200));
-    alert_store_resolve_unconfirmed(w.alerts);
+    assert_true(muted(&w, t, 50));
+    assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
     assert_false(muted(&w, t, 200));
     end(&w);
 }
@@ -215,28 +214,6 @@ static void new_rules_ignore_cache_of_old_rules(void **state)
     assert_false(muted(&w, t, 1));
     assert_true(muted(&w, other, 1));
     end(&w);
-}
-
-static void unconfirmed_source_does_not_mute_later_alerts(void **state)
-{
-    (void)state;
-    for (int32_t later_ns = 0; later_ns <= 1; later_ns++) {
-        struct fixture w;
-        struct label l = { STR("t"), STR("1") };
-        const struct alert_spec spec = { .labels = { &l, 1 },
-                                         .starts_at = { at(100).s, later_ns },
-                                         .ends_at = at(900),
-                                         .updated_at = at(200) };
-        begin(&w, false);
-        put(&w, "s", "1", "", "", 100, 1);
-        struct alert_slot *old = put(&w, "t", "", "1", "", 900, 1), *fresh;
-        assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
-        alert_store_put(w.alerts, at(200), &spec, &fresh);
-        inhibitor_gc(w.in, at(200));
-        assert_true(muted(&w, old, 200));
-        assert_int_equal(muted(&w, fresh, 200), later_ns == 0);
-        end(&w);
-    }
 }
 
 static void ties_use_last_source_and_first_matching_rule(void **state)
@@ -350,9 +327,8 @@ int main(void)
         cmocka_unit_test(two_sided_source_does_not_hide_other_sources),
         cmocka_unit_test(every_source_with_the_same_equal_labels_inhibits),
         cmocka_unit_test(unresolved_source_mutes_after_store_gc),
-        cmocka_unit_test(unconfirmed_source_counts_as_firing),
+        cmocka_unit_test(source_that_expired_during_downtime_does_not_mute),
         cmocka_unit_test(new_rules_ignore_cache_of_old_rules),
-        cmocka_unit_test(unconfirmed_source_does_not_mute_later_alerts),
         cmocka_unit_test(ties_use_last_source_and_first_matching_rule),
         cmocka_unit_test(old_inhibitor_retires_in_slices_beside_new_one),
         cmocka_unit_test(alerts_that_are_no_source_allocate_no_memory),
