@@ -32,8 +32,8 @@ uint64_t alert_content_hash(const struct alert_spec *spec)
 struct alert_version alert_version_of(const struct alert_spec *spec, uint64_t source,
                                       struct wire_time now)
 {
-    /* A start in the future would outrank every later firing. */
-    bool by_start = source && !spec->group && wire_time_cmp(spec->starts_at, spec->updated_at) < 0;
+    /* The start counts even if it is in the future, because every replica must get the same episode. */
+    const bool by_start = source && !spec->group;
     return (struct alert_version){
         .source = source,
         .group = spec->group == ALERT_GROUP_BUILTIN ? 0 : spec->group,

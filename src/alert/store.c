@@ -788,7 +788,9 @@ static bool is_delayed(const struct alert_store *st, struct wire_time now,
     if (is_backlog(st, now, spec) && wire_time_to_ms(spec->starts_at) <= v->episode &&
         wire_time_cmp(v->updated_at, wire_time_add_ms(st->suspended_at, BACKLOG_MS)) > 0)
         return true;
-    return wire_time_to_ms(spec->ends_at) < v->episode && wire_time_cmp(spec->ends_at, now) <= 0 &&
+
+    /* An episode in the future may come from a wrong start time, which the sender can correct. */
+    return wire_time_to_ms(spec->ends_at) < v->episode && v->episode <= wire_time_to_ms(now) &&
            wire_time_cmp(v->ends_at, now) > 0;
 }
 

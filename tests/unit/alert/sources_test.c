@@ -227,6 +227,52 @@ static void alert_inhibits_only_while_latest_record_is_firing(void **state)
     alert_store_free(st);
 }
 
+static void copy_record(struct alert_store *from, struct alert_store *to,
+                        const struct alert_spec *content, int64_t now)
+{
+    const struct alert_report copy = { .version = slot(from)->sources->v[0].version,
+                                       .has_content = true,
+                                       .content = *content };
+    (void)alert_store_merge(to, at(now), &(struct alert_update){ slot(from)->fp, &copy, 1 },
+                            ALERT_FROM_PEER, &(struct alert_slot *){ NULL });
+}
+
+static void correction_supersedes_resent_future_start(void **state)
+{
+    (void)state;
+    const int64_t corrected_ends[] = { 4000, 12 };
+    for (size_t i = 0; i < ARRAY_LEN(corrected_ends); i++) {
+        struct alert_store *a = new_store(), *b = new_store();
+        struct alert_spec early = spec_of(A, 10, 1000);
+        const struct alert_spec corrected = spec_of(A, 16, corrected_ends[i]);
+        early.starts_at = at(900);
+        (void)put(a, early);
+        copy_record(a, b, &early, 10);
+
+        /* The re-send to b extends nothing, so it is not broadcast. */
+        early.updated_at = at(13);
+        (void)put(b, early);
+        (void)put(a, corrected);
+        copy_record(a, b, &corrected, 16);
+        assert_int_equal(slot(b)->ends_at.s, corrected.ends_at.s);
+        alert_store_free(a);
+        alert_store_free(b);
+    }
+}
+
+static void new_firing_supersedes_old_resolution_on_a_clock_that_is_behind(void **state)
+{
+    (void)state;
+    struct alert_store *behind = new_store();
+    struct alert_spec firing = spec_of(A, -200, 340);
+    const struct alert_spec resolution = spec_of(A, 20, 19);
+    firing.starts_at = at(60);
+    (void)put(behind, firing);
+    (void)merge_spec(behind, at(-195), &resolution, &(struct alert_slot *){ NULL });
+    assert_int_equal(alert_slot_state(slot(behind), at(120)), ALERT_FIRING);
+    alert_store_free(behind);
+}
+
 static void restored_alert_inhibits_only_older_alerts(void **state)
 {
     (void)state;
@@ -471,6 +517,8 @@ int main(void)
         cmocka_unit_test(alert_fires_until_every_source_resolves_or_expires),
         cmocka_unit_test(anonymous_resolution_ends_earlier_records_only),
         cmocka_unit_test(alert_inhibits_only_while_latest_record_is_firing),
+        cmocka_unit_test(correction_supersedes_resent_future_start),
+        cmocka_unit_test(new_firing_supersedes_old_resolution_on_a_clock_that_is_behind),
         cmocka_unit_test(restored_alert_inhibits_only_older_alerts),
         cmocka_unit_test(cutoff_is_replicated_with_the_record),
         cmocka_unit_test(expired_rule_alert_is_held_until_a_later_resolution),
