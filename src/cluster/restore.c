@@ -14,8 +14,9 @@
  *   replay frees them too when the budget is tight. It judges expiry by the time of the records,
  *   because a later record may extend an alert that looks expired now.
  * - R4: A file of a newer format version is preserved as <name>.newer, because the next snapshot
- *   would replace or remove it. Silences and the notification log have the same encoding in every
- *   version, so they are loaded from a newer journal too. */
+ *   would replace or remove it. If an earlier downgrade has used that name, a number is appended.
+ *   Silences and the notification log have the same encoding in every version, so they are loaded
+ *   from a newer journal too. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
@@ -155,13 +156,26 @@ static void bad_silence(void *arg, struct str id, const struct err *why)
                LOG_STR("component", STR("silences")), LOG_STR("silence_id", id), LOG_ERR(why));
 }
 
-/* Copies a file of a newer format version to <path>.newer and reports it (R4). */
+static bool file_equals(struct fs *fs, struct str path, struct str bytes)
+{
+    struct buf stored = { 0 };
+    const bool equal = fs_read_file(fs, path, bytes.n, &stored, &(struct err){ 0 }) &&
+                       str_eq(buf_view(&stored), bytes);
+    buf_deinit(&stored);
+    return equal;
+}
+
+/* Copies a file of a newer format version and reports it (R4). An identical copy is reused, so that
+ * a server that restarts repeatedly does not fill the disk. */
 static void preserve_newer(struct alert_engine *engine, struct str path, struct str bytes,
                            unsigned version)
 {
     struct str copy = arena_printf(&engine->arena, "%.*s.newer", STR_ARG(path));
+    for (unsigned n = 2; fs_exists(engine->fs, copy) && !file_equals(engine->fs, copy, bytes); n++)
+        copy = arena_printf(&engine->arena, "%.*s.newer.%u", STR_ARG(path), n);
+
     struct err err = { 0 };
-    if (!fs_replace_file(engine->fs, copy, bytes, &err))
+    if (!fs_exists(engine->fs, copy) && !fs_replace_file(engine->fs, copy, bytes, &err))
         copy = arena_printf(&engine->arena, "nowhere: %.*s", STR_ARG(err_text(&err)));
     ENGINE_LOG(engine, LOG_WARN,
                "File was written by a newer version of tocsin; its alerts were not loaded, and "

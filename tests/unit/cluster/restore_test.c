@@ -314,6 +314,24 @@ static struct str version_1_alert(struct fixture *w, struct str name)
     return record;
 }
 
+static void second_downgrade_keeps_the_first_copy(void **state)
+{
+    (void)state;
+    const struct str first = STR("tocsin-alerts\n\3first"), second = STR("tocsin-alerts\n\4second");
+    struct fixture w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/alerts.newer"), first);
+    memfs_put(w.disk, STR("data/alerts"), second);
+    start(&w);
+    for (int i = 0; i < 2; i++) {
+        assert_true(str_ends(buf_view(&w.trace), STR("kept=data//alerts.newer.2")));
+        assert_file(&w, STR("data/alerts.newer"), first);
+        assert_file(&w, STR("data/alerts.newer.2"), second);
+        restart(&w, 1000);
+    }
+    end(&w);
+}
+
 static void older_files_are_loaded_and_newer_ones_preserved(void **state)
 {
     (void)state;
@@ -581,6 +599,7 @@ int main(void)
         cmocka_unit_test(modified_snapshot_records_yield_to_peer_copies),
         cmocka_unit_test(corrupt_snapshot_on_full_disk_does_not_fail_startup),
         cmocka_unit_test(corrupt_alert_snapshot_is_skipped),
+        cmocka_unit_test(second_downgrade_keeps_the_first_copy),
         cmocka_unit_test(older_files_are_loaded_and_newer_ones_preserved),
         cmocka_unit_test(uncompilable_silence_is_logged),
         cmocka_unit_test(unreadable_file_fails_startup),
