@@ -148,14 +148,19 @@ static void pass(struct sim *s, struct fact *f, enum fact_kind kind, const struc
 {
     struct knowledge *k = &f->at[to->index];
     if (k->version != f->version) {
+        const bool had_alert = k->ends_at != 0;
         *k = (struct knowledge){ .version = f->version,
                                  .since_ms = s->now_ms,
                                  .renewed_ms = s->now_ms };
         if (kind == FACT_REPORT) {
             const struct source_fact *report = container_of(f, struct source_fact, fact);
             k->ends_at = earlier(report->first_ends_at, f->at[from->index].ends_at);
+
+            /* A peer may collect a resolved alert at any time, and does not offer its tombstone. */
+            const bool missed =
+                !had_alert && s->oracle->linked_ms[from->index][to->index] > report->changed_ms;
             k->on_demand = report->state == REPORT_RESOLVED &&
-                           report->first_ends_at < node_clock(s, to) - RECENT_MS;
+                           (missed || report->first_ends_at < node_clock(s, to) - RECENT_MS);
         }
     }
 
