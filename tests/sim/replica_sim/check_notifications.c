@@ -128,8 +128,10 @@ static bool duplicate_is_explained(const struct sim *s, const struct message *m)
 {
     const struct group_facts *g = &s->oracle->groups[m->group];
     const struct node *first = g->last.sender, *second = m->sender;
+    if (g->crossed)
+        return true;
     if (knowledge_is_current(&g->log, second))
-        return g->crossed || knowledge_order_is_uncertain(s, g->last.sent_ms);
+        return knowledge_order_is_uncertain(s, g->last.sent_ms);
 
     /* After its receiver has hung, a replica releases the lease early until it gets a response. */
     if (g->in_flight &&

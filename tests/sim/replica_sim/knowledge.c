@@ -51,6 +51,7 @@ void knowledge_learn(struct sim *s, struct fact *f, const struct node *n)
     if (k->version != f->version)
         *k = (struct knowledge){ .version = f->version, .since_ms = s->now_ms, .first_hand = true };
     k->renewed_ms = s->now_ms;
+    k->reported = true;
 }
 
 void oracle_report_received(struct sim *s, struct node *n, size_t source, const struct report *r)
@@ -269,7 +270,7 @@ static void forget_unless_durable(struct sim *s, struct fact *f, enum fact_kind 
     if ((n->faults & BIT(FAULT_DISK_LOSS)) || (!k->synced && s->now_ms < written_ms + DURABLE_MS))
         *k = (struct knowledge){ 0 };
 
-    if (kind == FACT_REPORT && k->first_hand)
+    if (kind == FACT_REPORT && k->reported)
         k->ends_at -= renewal_lag_ms(s);
 }
 

@@ -58,6 +58,7 @@ struct knowledge {
     uint64_t version; /* 0 if the replica need not have any. */
     int64_t since_ms;
     bool first_hand; /* The update did not come from a peer. */
+    bool reported;   /* A client has sent it to this replica, possibly after a peer did. */
     /* The version is an old resolution, which only a replica that has the alert fetches. */
     bool on_demand;
     bool synced; /* The replica has confirmed that this version is on its disk. */
