@@ -103,6 +103,7 @@ static void begin_skew(struct sim *s, struct node *n)
         if (other->skew_ms && sim_one_in(s, 2))
             n->skew_ms = other->skew_ms;
     TRACE(s, n, "has a clock offset of %+.3f s", (double)n->skew_ms / 1000);
+    oracle_tick(s); /* The jump can end a silence before the next regular tick. */
 }
 
 static void end_skew(struct sim *s, struct node *n)
