@@ -52,6 +52,7 @@ enum record_field {
     RECORD_CONTENT_HASH,
     RECORD_CONTENT,
     RECORD_FIRST_RECEIVED,
+    RECORD_CUTOFF,
     RECORD_FIELDS
 };
 enum { FLAG_TIMEOUT = 1, FLAG_RESOLVED = 2 };
@@ -117,6 +118,8 @@ static void write_source(struct buf *out, const struct alert_source *r, wall_ms 
     }
     if (first_received && !v->resolved)
         pb_write_s64(out, RECORD_FIRST_RECEIVED, first_received);
+    if (r->cutoff)
+        pb_write_s64(out, RECORD_CUTOFF, r->cutoff);
     pb_end(out, record);
 }
 
@@ -176,6 +179,12 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
 void alert_record_write_saved(struct buf *out, struct wire_time at)
 {
     buf_byte(out, ALERT_RECORD_SAVED);
+    write_time(out, at);
+}
+
+void alert_record_write_shutdown(struct buf *out, struct wire_time at)
+{
+    buf_byte(out, ALERT_RECORD_SHUTDOWN);
     write_time(out, at);
 }
 
@@ -286,6 +295,7 @@ static bool parse_report(struct arena *a, struct str message, struct labels labe
     v->timeout = pb_u64(&f[RECORD_FLAGS]) & FLAG_TIMEOUT;
     v->resolved = pb_u64(&f[RECORD_FLAGS]) & FLAG_RESOLVED;
     report->first_received = pb_s64(&f[RECORD_FIRST_RECEIVED]);
+    report->cutoff = pb_s64(&f[RECORD_CUTOFF]);
 
     struct str rest = f[RECORD_CONTENT].bytes;
     struct alert_spec *s = &report->content;
@@ -367,6 +377,9 @@ bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *
         break;
     case ALERT_RECORD_SAVED:
         ok = parse_time(&rest, &r->saved_at) && rest.n == 0;
+        break;
+    case ALERT_RECORD_SHUTDOWN:
+        ok = parse_time(&rest, &r->stopped_at) && rest.n == 0;
         break;
     case ALERT_RECORD_NOTIFIED:
         ok = rest.n % sizeof(uint64_t) == 0;

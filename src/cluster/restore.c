@@ -14,8 +14,9 @@
  *   replay frees them too when the budget is tight. It judges expiry by the time of the records,
  *   because a later record may extend an alert that looks expired now.
  * - R4: A file of a newer format version is preserved as <name>.newer, because the next snapshot
- *   would replace or remove it. Silences and the notification log have the same encoding in every
- *   version, so they are loaded from a newer journal too. */
+ *   would replace or remove it. If an earlier downgrade has used that name, a number is appended.
+ *   Silences and the notification log have the same encoding in every version, so they are loaded
+ *   from a newer journal too. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
@@ -113,6 +114,9 @@ static void restore_alert_record(struct restoring *r, const struct alert_record 
         if (wire_time_cmp(rec->saved_at, r->alive) > 0)
             r->alive = rec->saved_at;
         return;
+    case ALERT_RECORD_SHUTDOWN:
+        alert_store_restore_shutdown(alerts, rec->stopped_at, r->now);
+        return;
     case ALERT_RECORD_NOTIFIED:
         alert_store_restore_notified(alerts, rec->notified);
         return;
@@ -152,13 +156,26 @@ static void bad_silence(void *arg, struct str id, const struct err *why)
                LOG_STR("component", STR("silences")), LOG_STR("silence_id", id), LOG_ERR(why));
 }
 
-/* Copies a file of a newer format version to <path>.newer and reports it (R4). */
+static bool file_equals(struct fs *fs, struct str path, struct str bytes)
+{
+    struct buf stored = { 0 };
+    const bool equal = fs_read_file(fs, path, bytes.n, &stored, &(struct err){ 0 }) &&
+                       str_eq(buf_view(&stored), bytes);
+    buf_deinit(&stored);
+    return equal;
+}
+
+/* Copies a file of a newer format version and reports it (R4). An identical copy is reused, so that
+ * a server that restarts repeatedly does not fill the disk. */
 static void preserve_newer(struct alert_engine *engine, struct str path, struct str bytes,
                            unsigned version)
 {
     struct str copy = arena_printf(&engine->arena, "%.*s.newer", STR_ARG(path));
+    for (unsigned n = 2; fs_exists(engine->fs, copy) && !file_equals(engine->fs, copy, bytes); n++)
+        copy = arena_printf(&engine->arena, "%.*s.newer.%u", STR_ARG(path), n);
+
     struct err err = { 0 };
-    if (!fs_replace_file(engine->fs, copy, bytes, &err))
+    if (!fs_exists(engine->fs, copy) && !fs_replace_file(engine->fs, copy, bytes, &err))
         copy = arena_printf(&engine->arena, "nowhere: %.*s", STR_ARG(err_text(&err)));
     ENGINE_LOG(engine, LOG_WARN,
                "File was written by a newer version of tocsin; its alerts were not loaded, and "
@@ -426,6 +443,16 @@ static void journal_replica_id(struct alert_engine *engine)
     buf_deinit(&framed);
 }
 
+/* Journals the cutoff of the restored records, so that another restart does not move it. */
+static void journal_shutdown(struct alert_engine *engine)
+{
+    if (alert_store_count(engine->alerts) == 0)
+        return;
+    buf_reset(&engine->scratch);
+    alert_record_write_shutdown(&engine->scratch, alert_store_stopped_at(engine->alerts));
+    engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
+}
+
 /* Writes the first records. A full disk is tolerated because space may become available. Any other
  * error, such as missing permissions, fails the start. */
 static bool begin_journal(struct alert_engine *engine, struct engine_time now, struct str dir,
@@ -435,6 +462,7 @@ static bool begin_journal(struct alert_engine *engine, struct engine_time now, s
     struct err full = { 0 };
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     journal_replica_id(engine);
+    journal_shutdown(engine);
     bool has_batch = journal_next_batch(engine->journal, &batch);
     ASSERT(has_batch); /* No other batch is outstanding, and no failure has occurred yet. */
     bool ok = journal_write(engine->journal, &batch, true, &full);

@@ -67,6 +67,28 @@ static void unconfirmed_alerts_stay_unconfirmed_after_second_restart(void **stat
     }
 }
 
+static void second_restart_does_not_move_the_cutoff(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        struct fixture w;
+        begin(&w);
+        put_alert(&w, "stale", HOUR_MS);
+        put_alert(&w, "confirmed", HOUR_MS);
+        run(&w, 16000, true);
+        restart_from(&w, snapshot, 5000);
+        const wall_ms first = slot_of(&w, "stale")->sources->v[0].cutoff;
+        assert_true(first > wire_time_to_ms(wall_at(0)));
+
+        put_alert(&w, "confirmed", 2 * HOUR_MS);
+        run(&w, 16000, true);
+        restart_from(&w, snapshot, 5000);
+        assert_int_equal(slot_of(&w, "stale")->sources->v[0].cutoff, first);
+        assert_true(slot_of(&w, "confirmed")->sources->v[0].cutoff > first);
+        end(&w);
+    }
+}
+
 static void startup_records_alive_time(void **state)
 {
     (void)state;
@@ -290,6 +312,24 @@ static struct str version_1_alert(struct fixture *w, struct str name)
     const struct str record = arena_str(&w->arena, buf_view(&b));
     buf_deinit(&b);
     return record;
+}
+
+static void second_downgrade_keeps_the_first_copy(void **state)
+{
+    (void)state;
+    const struct str first = STR("tocsin-alerts\n\3first"), second = STR("tocsin-alerts\n\4second");
+    struct fixture w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/alerts.newer"), first);
+    memfs_put(w.disk, STR("data/alerts"), second);
+    start(&w);
+    for (int i = 0; i < 2; i++) {
+        assert_true(str_ends(buf_view(&w.trace), STR("kept=data//alerts.newer.2")));
+        assert_file(&w, STR("data/alerts.newer"), first);
+        assert_file(&w, STR("data/alerts.newer.2"), second);
+        restart(&w, 1000);
+    }
+    end(&w);
 }
 
 static void older_files_are_loaded_and_newer_ones_preserved(void **state)
@@ -551,6 +591,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_a_snapshot_restores_small_renewals),
         cmocka_unit_test(unconfirmed_alerts_stay_unconfirmed_after_second_restart),
+        cmocka_unit_test(second_restart_does_not_move_the_cutoff),
         cmocka_unit_test(startup_records_alive_time),
         cmocka_unit_test(timers_are_restored_and_notified_alerts_make_no_group),
         cmocka_unit_test(invalid_and_unknown_journal_records_are_skipped),
@@ -558,6 +599,7 @@ int main(void)
         cmocka_unit_test(modified_snapshot_records_yield_to_peer_copies),
         cmocka_unit_test(corrupt_snapshot_on_full_disk_does_not_fail_startup),
         cmocka_unit_test(corrupt_alert_snapshot_is_skipped),
+        cmocka_unit_test(second_downgrade_keeps_the_first_copy),
         cmocka_unit_test(older_files_are_loaded_and_newer_ones_preserved),
         cmocka_unit_test(uncompilable_silence_is_logged),
         cmocka_unit_test(unreadable_file_fails_startup),

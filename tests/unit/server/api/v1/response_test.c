@@ -111,8 +111,8 @@ static struct promql_result *result_of(const struct shape *s)
         *l = (struct label){ STR("l"),
                              arena_printf(&r->arena, "%*zu", (int)(s->label_bytes + k % 50), k) };
         const int64_t *times = s->times >> k % 32 & 1 ? t : t + 1;
-        r->series[k] = (struct promql_series){ { l, 1 }, times,        v, s->points, t + s->points,
-                                               h,        s->histograms };
+        r->series[k] = (struct promql_series){ { l, 1 },      times, v, s->points, t + s->points, h,
+                                               s->histograms, false };
     }
     return r;
 }
