@@ -55,6 +55,7 @@ LIBRARY_HEADERS = {
     "snappy-c.h": "base/wire/",
     "zstd.h": "base/wire/",
     "zlib.h": "base/wire/",
+    "isa-l/igzip_lib.h": "base/wire/",
 }
 PURE_MODULES = ("io/http", "io/auth", "io/smtp", "server/config", "server/api")
 GENERATED_HEADERS = ("cmd/commit.h",)

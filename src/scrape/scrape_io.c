@@ -172,7 +172,7 @@ static struct response_state *response_state_acquire(struct shard *sh)
     }
 
     r = MEM_NEW(struct response_state);
-    r->unpacker = unpacker_new();
+    r->unpacker = unpacker_new_sliced();
     scrape_append_init(&r->scrape_appender, sh->scraper->o.seed);
     return r;
 }

@@ -3,6 +3,7 @@
 #include "base/base64.h"
 #include "base/wire/gzip.h"
 #include "base/wire/snappy.h"
+#include "base/wire/unpack.h"
 #include "base/wire/zstd.h"
 #include "lib/zlib_decode.h"
 
@@ -11,6 +12,20 @@
 #include <stdlib.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* Checks that the scraper's gzip decoder keeps the limit, and agrees with zlib if both succeed. */
+static void compare_sliced(struct str in, size_t limit, bool valid, struct str expected)
+{
+    struct unpacker *u = unpacker_new_sliced();
+    struct buf out = { 0 };
+    struct err err;
+    unpacker_begin(u, PACKING_GZIP, in, limit);
+    const bool ok = unpacker_step(u, SIZE_MAX, &out, &err) == UNPACK_DONE;
+    if (out.n > limit || (ok && valid && !str_eq(buf_view(&out), expected)))
+        abort();
+    unpacker_free(u);
+    buf_deinit(&out);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -30,6 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         break;
     case 2:
         ok = gzip_decode(in, limit, &out, &err);
+        compare_sliced(in, limit, ok, buf_view(&out));
         break;
     case 3:
         ok = zlib_decode(in, limit, &out, &err);

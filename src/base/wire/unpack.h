@@ -16,6 +16,10 @@ enum unpack_state { UNPACK_MORE, UNPACK_DONE, UNPACK_FAILED };
 struct unpacker;
 struct unpacker *unpacker_new(void);
 
+/* Like unpacker_new(), but on amd64 the result decodes ordinary gzip input more than twice as fast.
+ * Crafted input takes much longer instead, so the caller must use small slices. */
+struct unpacker *unpacker_new_sliced(void);
+
 /* Frees an unpacker. u may be NULL. */
 void unpacker_free(struct unpacker *u);
 
@@ -23,8 +27,8 @@ void unpacker_free(struct unpacker *u);
  * decompression ends. */
 void unpacker_begin(struct unpacker *u, enum packing packing, struct str in, size_t limit_bytes);
 
-/* Appends to out until about slice_bytes have been read or written (UNPACK_MORE) or the input ends
- * (UNPACK_DONE). Pass SIZE_MAX to decompress everything, and the same buffer on each call.
+/* Appends to out until about slice_bytes have been written, or input that can take as long has been
+ * read (UNPACK_MORE), or the input ends (UNPACK_DONE). Pass SIZE_MAX to decompress everything, and the same buffer on each call.
  *
  * On UNPACK_FAILED, all output since unpacker_begin() is removed. The error is ERR_LIMIT if the
  * result exceeds limit_bytes, and ERR_INVALID otherwise. */

@@ -32,14 +32,25 @@ static void encode_deflate(struct str in, struct buf *out)
     deflater_free(d);
 }
 
+static bool sliced_gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
+{
+    struct unpacker *u = unpacker_new_sliced();
+    enum unpack_state state;
+    unpacker_begin(u, PACKING_GZIP, in, limit_bytes);
+    do
+        state = unpacker_step(u, 1, out, err);
+    while (state == UNPACK_MORE);
+    unpacker_free(u);
+    return state == UNPACK_DONE;
+}
+
 static const struct codec {
     void (*encode)(struct str in, struct buf *out);
     bool (*decode)(struct str in, size_t limit_bytes, struct buf *out, struct err *err);
 } codecs[] = {
-    { snappy_encode, snappy_decode },
-    { encode_zstd, zstd_decode },
-    { encode_gzip, gzip_decode },
-    { encode_deflate, zlib_decode },
+    { snappy_encode, snappy_decode },    { encode_zstd, zstd_decode },
+    { encode_gzip, gzip_decode },        { encode_deflate, zlib_decode },
+    { encode_gzip, sliced_gzip_decode },
 };
 
 static void fill(struct rng *rng, struct buf *b, size_t n, unsigned variety)
@@ -212,6 +223,58 @@ static void decompression_failure_has_reason_and_terminated_output(void **state)
     }
 }
 
+static void gzip_member_is_checked_from_header_to_trailer(void **state)
+{
+    (void)state;
+    enum { HEADER_BYTES = 10, FLAGS_AT = 3, HAS_NAME = 8, HAS_COMMENT = 16, TRAILER_BYTES = 8 };
+    struct buf plain = { 0 }, named = { 0 }, out = { 0 };
+    struct err err;
+    gzip_encode(STR("hello"), 1, &plain);
+    for (size_t n = 0; n < plain.n; n++) {
+        assert_false(sliced_gzip_decode(str_of(plain.p, n), 100, &out, &err));
+        assert_string_equal(err.text, "gzip: unexpected EOF");
+    }
+
+    for (size_t i = plain.n - TRAILER_BYTES; i < plain.n; i++) {
+        plain.p[i] ^= 1;
+        assert_false(sliced_gzip_decode(buf_view(&plain), 100, &out, &err));
+        assert_true(str_starts(err_text(&err), STR("gzip: incorrect ")));
+        plain.p[i] ^= 1;
+    }
+
+    /* The file name is longer than the input of one decompression step. */
+    buf_str(&named, str_of(plain.p, HEADER_BYTES));
+    named.p[FLAGS_AT] = HAS_NAME | HAS_COMMENT;
+    buf_fill(&named, 'n', 200000);
+    buf_str(&named, STR("\0comment\0"));
+    buf_str(&named, str_from(buf_view(&plain), HEADER_BYTES));
+    buf_str(&named, buf_view(&plain));
+    assert_true(sliced_gzip_decode(buf_view(&named), 100, &out, &err));
+    assert_string_equal(out.p, "hellohello");
+    buf_deinit(&plain);
+    buf_deinit(&named);
+    buf_deinit(&out);
+}
+
+static void empty_deflate_blocks_end_a_slice_early(void **state)
+{
+    (void)state;
+    struct unpacker *u = unpacker_new_sliced();
+    struct buf packed = { 0 }, out = { 0 };
+    struct err err;
+    buf_str(&packed, STR("\x1f\x8b\x08\0\0\0\0\0\0\0"));
+    while (packed.n < 100000)
+        buf_str(&packed, STR("\x02\x08\x20\x80\x00")); /* Four empty blocks with fixed codes. */
+
+    unpacker_begin(u, PACKING_GZIP, buf_view(&packed), 100);
+    assert_int_equal(unpacker_step(u, 1 << 20, &out, &err), UNPACK_MORE);
+    assert_int_equal(unpacker_step(u, SIZE_MAX, &out, &err), UNPACK_FAILED);
+    assert_string_equal(err.text, "gzip: unexpected EOF");
+    unpacker_free(u);
+    buf_deinit(&packed);
+    buf_deinit(&out);
+}
+
 /* Returns a buffer whose memory still holds old data. */
 static struct buf used_buffer(void)
 {
@@ -224,7 +287,7 @@ static struct buf used_buffer(void)
 static void compressor_flushes_each_write_and_decodes_in_slices(void **state)
 {
     (void)state;
-    struct unpacker *u = unpacker_new();
+    struct unpacker *u = unpacker_new_sliced();
     struct buf text = { 0 };
     struct rng rng;
     struct err err;
@@ -309,6 +372,8 @@ int main(void)
         cmocka_unit_test(snappy_rejects_huge_length_before_allocating),
         cmocka_unit_test(consecutive_compressed_streams_are_concatenated),
         cmocka_unit_test(snappy_peek_reads_first_byte_from_first_literal),
+        cmocka_unit_test(gzip_member_is_checked_from_header_to_trailer),
+        cmocka_unit_test(empty_deflate_blocks_end_a_slice_early),
         cmocka_unit_test(decompression_failure_has_reason_and_terminated_output),
         cmocka_unit_test(compressor_flushes_each_write_and_decodes_in_slices),
         cmocka_unit_test(decompressed_output_is_nul_terminated),
