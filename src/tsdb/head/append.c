@@ -688,8 +688,9 @@ static void pack_series(struct head_appender *a)
         buf_be64(&a->scratch, s->ref);
         buf_uvarint(&a->scratch, s->labels_count);
         for (size_t k = 0; k < s->labels_count; k++) {
-            buf_uvarint_str(&a->scratch, memindex_text(&h->index, s->labels[k].name));
-            buf_uvarint_str(&a->scratch, memindex_text(&h->index, s->labels[k].value));
+            const struct sym_pair pair = series_pair(h, s, k);
+            buf_uvarint_str(&a->scratch, memindex_text(&h->index, pair.name));
+            buf_uvarint_str(&a->scratch, memindex_text(&h->index, pair.value));
         }
         if (a->scratch.n > RECORD_BYTES) {
             pack(a, buf_view(&a->scratch));

@@ -203,6 +203,16 @@ void head_keep_ref(struct head *h, uint64_t ref)
     map64_put(&h->kept_refs, ref, time_as_pointer(time_load(&h->maxt)));
 }
 
+/* Returns the labels of a series in the head's scratch space. The caller holds the index lock for
+ * writing. */
+static const struct sym_pair *load_pairs(struct head *h, const struct head_series *s)
+{
+    MEM_RESERVE(h->pairs, h->pairs_capacity, s->labels_count);
+    for (size_t i = 0; i < s->labels_count; i++)
+        h->pairs[i] = series_pair(h, s, i);
+    return h->pairs;
+}
+
 /* Removes the given series from the index if they are still empty and pending deletion, and adds
  * them to g (G2). */
 static void remove_series_batch(struct head *h, const uint32_t *slots, size_t n, struct garbage *g)
@@ -223,7 +233,7 @@ static void remove_series_batch(struct head *h, const uint32_t *slots, size_t n,
         if (!dies)
             continue;
 
-        memindex_remove(&h->index, s->id, slots[i], s->hash, s->labels, s->labels_count);
+        memindex_remove(&h->index, s->id, slots[i], s->hash, load_pairs(h, s), s->labels_count);
         head_keep_ref(h, s->ref);
         ASSERT(h->series_count > 0);
         h->series_count--;
@@ -271,7 +281,8 @@ static void free_series(struct head *h, uint32_t slot)
     ASSERT(memindex_slot(&h->index, s->id) == 0);
 
     const uint64_t index_bytes = h->index.bytes;
-    memindex_release_symbols(&h->index, s->labels, s->labels_count);
+    memindex_release_symbols(&h->index, load_pairs(h, s), s->labels_count);
+    memindex_release_numbers(&h->index, s->labels, s->labels_count);
     atomic_fetch_sub(&h->series_bytes, series_charged_bytes(s) + index_bytes - h->index.bytes);
 
     pool_free(&h->pool, s->labels, s->labels_count * sizeof *s->labels);

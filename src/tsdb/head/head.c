@@ -18,7 +18,7 @@
 #include "base/mem.h"
 
 /* A series needs its struct, a full open chunk, the list of its chunks, and entries in the lookup
- * tables and in the cache of its writer. A label needs two symbol numbers and a posting. */
+ * tables and in the cache of its writer. A label needs a pair number and a posting. */
 #define SERIES_BYTES 512
 #define LABEL_BYTES  14
 
@@ -134,6 +134,7 @@ void head_deinit(struct head *h)
     select_cache_deinit(&h->select_cache);
     recents_deinit(&h->recents);
     memindex_deinit(&h->index);
+    mem_free(h->pairs);
     pool_deinit(&h->pool);
 
     isolation_deinit(&h->isolation);
@@ -237,8 +238,9 @@ static bool same_labels(const struct head *h, const struct head_series *s, struc
     if (s->labels_count != ls.n)
         return false;
     for (size_t i = 0; i < ls.n; i++) {
-        if (!str_eq(memindex_text(&h->index, s->labels[i].value), ls.v[i].value) ||
-            !str_eq(memindex_text(&h->index, s->labels[i].name), ls.v[i].name))
+        const struct sym_pair pair = series_pair(h, s, i);
+        if (!str_eq(memindex_text(&h->index, pair.value), ls.v[i].value) ||
+            !str_eq(memindex_text(&h->index, pair.name), ls.v[i].name))
             return false;
     }
     return true;
@@ -292,14 +294,15 @@ static struct head_series *create_series(struct head *h, struct labels ls, uint3
         h->next_ref = own_ref + 1;
 
     const uint64_t index_bytes = h->index.bytes;
-    struct sym_pair *pairs = pool_alloc(&h->pool, ls.n * sizeof *pairs, &got);
-    memindex_intern(&h->index, ls, pairs);
-    s->labels = pairs;
+    MEM_RESERVE(h->pairs, h->pairs_capacity, ls.n);
+    memindex_intern(&h->index, ls, h->pairs);
+    s->labels = pool_alloc(&h->pool, ls.n * sizeof *s->labels, &got);
     s->labels_count = (uint16_t)ls.n;
     s->hash = hash;
     s->unlogged_by = UNLOGGED_UNASSIGNED;
 
-    s->id = memindex_add(&h->index, *slot, hash, pairs, ls.n);
+    s->id = memindex_add(&h->index, *slot, hash, h->pairs, ls.n);
+    memindex_hold_numbers(&h->index, h->pairs, ls.n, s->labels);
     __atomic_store_n(&s->ref, own_ref, __ATOMIC_RELEASE);
     atomic_store_explicit(&s->state, SERIES_LIVE, memory_order_release);
 
@@ -385,8 +388,8 @@ struct labels series_labels_in(const struct head *h, const struct head_series *s
 {
     const struct symtab_entry *texts = symtab_entries(h->index.symbols);
     for (size_t i = 0; i < s->labels_count; i++) {
-        const struct symtab_entry *name = &texts[s->labels[i].name],
-                                  *value = &texts[s->labels[i].value];
+        const struct sym_pair pair = series_pair(h, s, i);
+        const struct symtab_entry *name = &texts[pair.name], *value = &texts[pair.value];
         v[i] = (struct label){ { name->p, name->n }, { value->p, value->n } };
     }
     return (struct labels){ v, s->labels_count };

@@ -119,7 +119,7 @@ struct head_series {
     int64_t chunk_mint;      /* The first timestamp of the open chunk. */
     struct head_chunk *full; /* In time order; allocated from the pool. */
     struct series_extra *extra;
-    struct sym_pair *labels; /* Allocated from the pool. */
+    pair_id *labels; /* Allocated from the pool. See series_pair(). */
     uint32_t hash;
 
     /* The number of the appender that will write the series record; 0 if it is in the WAL. */
@@ -177,6 +177,8 @@ struct head {
     struct change_log changes; /* Covers the blocks too. */
     struct rwlock index_lock;
     struct memindex index;
+    struct sym_pair *pairs; /* Scratch space for the holder of the index write lock. */
+    size_t pairs_capacity;
     struct select_cache select_cache;
     struct recents recents;
     struct head_series *segments[SERIES_SEGMENTS];
@@ -249,6 +251,13 @@ struct head {
 static inline struct head_series *head_at(const struct head *h, uint32_t slot)
 {
     return &h->segments[slot / SERIES_PER_SEGMENT][slot % SERIES_PER_SEGMENT];
+}
+
+/* Returns label i of a series as symbols. The caller holds the index lock. */
+static inline struct sym_pair series_pair(const struct head *h, const struct head_series *s,
+                                          size_t i)
+{
+    return memindex_pair(&h->index, s->labels[i]);
 }
 
 /* Returns the number of slots, for callers that iterate over all series without the index lock.

@@ -110,6 +110,7 @@ void memindex_deinit(struct memindex *ix)
     mem_free(ix->pages);
     mem_free(ix->page_used);
     mem_free(ix->table);
+    mem_free(ix->numbered);
     id_list_deinit(&ix->all);
     map64_deinit(&ix->entries);
     map64_deinit(&ix->names);
@@ -300,6 +301,32 @@ static uint64_t pair_key(sym name, sym value)
     return (uint64_t)name << 32 | value;
 }
 
+/* Assigns an unused number to the pair of a new entry, which holds it. */
+static pair_id assign_number(struct memindex *ix, struct sym_pair pair)
+{
+    pair_id number = ix->first_free_number;
+    if (number) {
+        ix->first_free_number = ix->numbered[number].next_free;
+    } else {
+        number = ix->last_number = u32_from_size((size_t)ix->last_number + 1);
+        MEM_RESERVE(ix->numbered, ix->numbered_capacity, (size_t)number + 1);
+    }
+    ix->numbered[number] = (struct numbered_pair){ .pair = pair, .holders = 1 };
+    return number;
+}
+
+void memindex_release_numbers(struct memindex *ix, const pair_id *numbers, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        struct numbered_pair *p = &ix->numbered[numbers[i]];
+        ASSERT(p->holders > 0);
+        if (--p->holders == 0) {
+            *p = (struct numbered_pair){ .next_free = ix->first_free_number };
+            ix->first_free_number = numbers[i];
+        }
+    }
+}
+
 static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
 {
     struct index_entry *e = map64_get(&ix->entries, pair_key(name, value));
@@ -317,10 +344,23 @@ static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
     e = MEM_NEW(struct index_entry);
     e->name = name;
     e->value = value;
+    e->number = assign_number(ix, (struct sym_pair){ name, value });
     map64_put(&ix->entries, pair_key(name, value), e);
     MEM_RESERVE(n->values, n->capacity, n->count + 1);
     n->values[n->count++] = e;
     return e;
+}
+
+/* Like entry_get(), but reuses the entry of the previous series if it had the same label at this
+ * position. */
+static struct index_entry *entry_at(struct memindex *ix, size_t position, struct sym_pair pair)
+{
+    struct recent_pair *r = position < RECENT_PAIRS ? &ix->recent[position] : NULL;
+    if (!r || !r->known || r->pair.name != pair.name || r->pair.value != pair.value)
+        return entry_get(ix, pair.name, pair.value);
+    if (!r->entry)
+        r->entry = entry_get(ix, pair.name, pair.value);
+    return r->entry;
 }
 
 uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
@@ -332,17 +372,18 @@ uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
     page_set(ix, id, slot + 1);
     id_list_push(&ix->all, id);
 
-    for (size_t i = 0; i < n; i++) {
-        struct recent_pair *r = i < RECENT_PAIRS ? &ix->recent[i] : NULL;
-        if (r && !(r->known && r->pair.name == pairs[i].name && r->pair.value == pairs[i].value))
-            r = NULL;
-        struct index_entry *e =
-            r && r->entry ? r->entry : entry_get(ix, pairs[i].name, pairs[i].value);
-        if (r)
-            r->entry = e;
-        id_list_push(&e->ids, id);
-    }
+    for (size_t i = 0; i < n; i++)
+        id_list_push(&entry_at(ix, i, pairs[i])->ids, id);
     return id;
+}
+
+void memindex_hold_numbers(struct memindex *ix, const struct sym_pair *pairs, size_t n,
+                           pair_id *numbers)
+{
+    for (size_t i = 0; i < n; i++) {
+        numbers[i] = entry_at(ix, i, pairs[i])->number;
+        ix->numbered[numbers[i]].holders++;
+    }
 }
 
 /* ---- removing ---- */
@@ -388,6 +429,7 @@ static void sweep_name(struct memindex *ix, struct name_entry *n)
             n->values[kept++] = e;
         } else {
             map64_remove(&ix->entries, pair_key(e->name, e->value));
+            memindex_release_numbers(ix, &e->number, 1);
             id_list_deinit(&e->ids);
             mem_free(e);
             ix->bytes -= ENTRY_BYTES;

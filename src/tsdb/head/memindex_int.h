@@ -19,6 +19,15 @@ struct sym_pair {
     sym name, value;
 };
 
+/* A series stores each label as the number of its pair, which is half as large as the pair. A
+ * number is in use until its entry has been swept and all series have released it. */
+typedef uint32_t pair_id;
+struct numbered_pair {
+    struct sym_pair pair;
+    uint32_t holders;  /* The number of series that use it, plus one while its entry exists. */
+    pair_id next_free; /* Links the unused numbers; 0 ends the list. */
+};
+
 /* Series ids in ascending order. Up to two are stored inline. */
 struct id_list {
     uint32_t n, capacity; /* A capacity of 0 means inline storage. */
@@ -34,6 +43,7 @@ static inline const uint32_t *id_list_at(const struct id_list *l)
 
 struct index_entry { /* One label pair and its postings list. */
     sym name, value;
+    pair_id number;
     bool dirty; /* The list contains removed series and needs a sweep. */
     struct id_list ids;
 };
@@ -70,8 +80,11 @@ struct memindex {
     size_t pages_count;
     uint32_t next_id;
     struct id_list all;
-    struct map64 entries; /* name << 32 | value -> struct index_entry */
-    struct map64 names;   /* name -> struct name_entry */
+    struct map64 entries;           /* name << 32 | value -> struct index_entry */
+    struct map64 names;             /* name -> struct name_entry */
+    struct numbered_pair *numbered; /* Indexed by pair_id. Element 0 is unused. */
+    size_t numbered_capacity;
+    pair_id last_number, first_free_number;
     struct mutex values_lock;
     size_t dirty_count;
     uint64_t bytes; /* The estimated memory of the symbols and the entries of label pairs. */
@@ -94,6 +107,18 @@ void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pai
  * exhausted. */
 uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
                       const struct sym_pair *pairs, size_t n);
+
+/* Stores in `numbers` the numbers of the n pairs of a series that has just been added. They stay
+ * valid, even after the series is removed, until memindex_release_numbers(). */
+void memindex_hold_numbers(struct memindex *ix, const struct sym_pair *pairs, size_t n,
+                           pair_id *numbers);
+void memindex_release_numbers(struct memindex *ix, const pair_id *numbers, size_t n);
+
+/* Returns the pair that has this number. */
+static inline struct sym_pair memindex_pair(const struct memindex *ix, pair_id number)
+{
+    return ix->numbered[number].pair;
+}
 
 /* Removes a series from the lookup tables and marks its postings lists for memindex_sweep(). Its
  * symbols stay interned. */

@@ -32,7 +32,9 @@ int series_compare(const struct head *h, const struct head_series *a, const stru
 {
     size_t n = a->labels_count < b->labels_count ? a->labels_count : b->labels_count;
     for (size_t i = 0; i < n; i++) {
-        int order = pair_compare(h, a->labels[i], b->labels[i]);
+        if (a->labels[i] == b->labels[i])
+            continue;
+        int order = pair_compare(h, series_pair(h, a, i), series_pair(h, b, i));
         if (order)
             return order;
     }
@@ -45,7 +47,8 @@ static bool load_labels(const struct head *h, struct part p)
     bool any = false;
     for (size_t i = 0; i < p.n; i++) {
         const struct head_series *s = head_at(h, p.v[i].slot);
-        p.v[i].label = p.depth < s->labels_count ? s->labels[p.depth] : (struct sym_pair){ 0 };
+        p.v[i].label =
+            p.depth < s->labels_count ? series_pair(h, s, p.depth) : (struct sym_pair){ 0 };
         any |= p.depth < s->labels_count;
     }
     return any;

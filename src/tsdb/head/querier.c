@@ -554,10 +554,11 @@ static bool gather_syms(struct head_querier *q, const struct matchers *ms, struc
     for (size_t i = 0; i < slots_n; i++) {
         const struct head_series *s = head_at(h, slots[i]);
         for (size_t k = 0; k < s->labels_count; k++) {
-            if (name.p && s->labels[k].name != wanted)
+            const struct sym_pair pair = series_pair(h, s, k);
+            if (name.p && pair.name != wanted)
                 continue;
             MEM_RESERVE(*v, capacity, *n + 1);
-            sym got = name.p ? s->labels[k].value : s->labels[k].name;
+            sym got = name.p ? pair.value : pair.name;
             if (*n == 0 || (*v)[*n - 1] != got)
                 (*v)[(*n)++] = got;
         }

@@ -84,8 +84,9 @@ static void select_series(struct block_out *b)
             continue;
         b->slots[b->n++] = b->slots[i];
         for (size_t k = 0; k < s->labels_count; k++) {
-            add_symbol(&seen, &words, s->labels[k].name, &list, &n, &capacity);
-            add_symbol(&seen, &words, s->labels[k].value, &list, &n, &capacity);
+            const struct sym_pair pair = series_pair(h, s, k);
+            add_symbol(&seen, &words, pair.name, &list, &n, &capacity);
+            add_symbol(&seen, &words, pair.value, &list, &n, &capacity);
         }
     }
 
@@ -166,10 +167,13 @@ static bool write_series(struct block_out *b, uint32_t slot, struct err *err)
         return false;
 
     MEM_RESERVE(b->pairs, b->pairs_capacity, 2 * (size_t)s->labels_count);
+    rwlock_read_lock(&b->h->index_lock);
     for (size_t i = 0; i < s->labels_count; i++) {
-        b->pairs[2 * i] = b->numbers[s->labels[i].name];
-        b->pairs[2 * i + 1] = b->numbers[s->labels[i].value];
+        const struct sym_pair pair = series_pair(b->h, s, i);
+        b->pairs[2 * i] = b->numbers[pair.name];
+        b->pairs[2 * i + 1] = b->numbers[pair.value];
     }
+    rwlock_read_unlock(&b->h->index_lock);
     return block_writer_series(&b->writer, b->pairs, s->labels_count, b->settled.v, b->settled.n,
                                err);
 }

@@ -576,6 +576,17 @@ static void check_memory(struct head *h)
     assert_int_equal(h->index.all.n, live);
     assert_int_equal(h->index.table_count, live);
     assert_true(symbols > 0 || symtab_count(h->index.symbols) == 0);
+
+    /* Each pair number is either held or on the free list. */
+    size_t holders = 0, numbers = 0;
+    for (pair_id i = 1; i <= h->index.last_number; i++) {
+        holders += h->index.numbered[i].holders;
+        numbers += h->index.numbered[i].holders > 0;
+    }
+    for (pair_id i = h->index.first_free_number; i; i = h->index.numbered[i].next_free)
+        numbers++;
+    assert_int_equal(holders, symbols + h->index.entries.count);
+    assert_int_equal(numbers, h->index.last_number);
 }
 
 static void check_free(struct rwlock *l)
