@@ -37,6 +37,8 @@
 #define TIME_OLDEST (INT64_MIN / 2)
 /* Larger buffers are freed before an appender is reused. */
 #define KEEP_BYTES (1u << 20)
+/* A burst of concurrent scrapes leaves many spare appenders. Only this many keep their buffers. */
+#define SPARES_WITH_BUFFERS 4
 
 enum { PART_FLOATS, PART_INTS, PART_CUSTOM_INTS, PART_HFLOATS, PART_CUSTOM_HFLOATS, PARTS };
 static const enum record_type part_types[PARTS] = { RECORD_SAMPLES, RECORD_HISTOGRAMS,
@@ -977,6 +979,17 @@ void head_appenders_free(struct head *h)
     }
 }
 
+/* Returns whether the spare appenders that would be reused first already have enough buffers. */
+static bool has_enough_spares(struct head *h)
+{
+    size_t n = 0;
+    mutex_lock(&h->pools_lock);
+    for (const struct head_appender *a = h->spare; a && n < SPARES_WITH_BUFFERS; a = a->next_spare)
+        n++;
+    mutex_unlock(&h->pools_lock);
+    return n == SPARES_WITH_BUFFERS;
+}
+
 /* Returns the appender to the spare list, and frees buffers that an unusually large batch has
  * grown. */
 static void appender_end(struct head_appender *a)
@@ -992,9 +1005,12 @@ static void appender_end(struct head_appender *a)
     map64_reset(&a->kinds);
     arena_reset(&a->memory);
 
-    if (a->packed_bytes.capacity > KEEP_BYTES)
+    const size_t keep_bytes = has_enough_spares(h) ? 0 : KEEP_BYTES;
+    if (a->packed_bytes.capacity > keep_bytes)
         buf_deinit(&a->packed_bytes);
-    if (a->capacity * sizeof *a->v > KEEP_BYTES) {
+    if (a->scratch.capacity > keep_bytes)
+        buf_deinit(&a->scratch);
+    if (a->capacity * sizeof *a->v > keep_bytes) {
         mem_free(a->v);
         mem_free(a->floats);
         a->v = NULL;

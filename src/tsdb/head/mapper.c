@@ -241,6 +241,10 @@ bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad
     for (size_t i = 0; ok && i < m->files_count; i++) {
         struct mapper_file *f = m->files[i];
         ok = check_header(m, f, err) && map_file(m, f, err) && walk_file(f, visit, arg, err);
+
+        /* The walk has made the whole file resident, but queries read few of its chunks. */
+        if (ok && m->fs->forget)
+            m->fs->forget(m->fs, &f->map, 0, f->map.n);
         if (!ok) {
             *bad = f->number;
             err_wrap(err, "iterate on on-disk chunks: corruption in head chunk file %.*s",

@@ -250,6 +250,32 @@ static void reused_appender_allocates_nothing_and_frees_large_buffers(void **sta
     memfs_free(fs);
 }
 
+static void most_appenders_of_a_burst_free_their_buffers(void **state)
+{
+    enum { BURST = 32 };
+    struct fixture w = begin_empty();
+    struct label name = { STR("__name__"), STR("m") };
+    struct appender *open[BURST];
+    struct err err = { 0 };
+    size_t with_buffers = 0;
+    (void)state;
+    for (int round = 0; round < 2; round++) {
+        with_buffers = 0;
+        for (size_t i = 0; i < BURST; i++) {
+            assert_true(storage_appender(tsdb_storage(w.db), NULL, &open[i], &err));
+            const uint64_t before = alloc_count();
+            assert_int_equal(
+                append_sample(open[i], &(series_ref){ 0 }, &(struct labels){ &name, 1 }, NOW, 1),
+                APPEND_OK);
+            with_buffers += alloc_count() == before;
+        }
+        for (size_t i = 0; i < BURST; i++)
+            append_rollback(open[i]);
+    }
+    assert_in_range(with_buffers, 1, BURST / 4);
+    end(&w);
+}
+
 static void head_selector_cache_is_cleared_at_its_limit(void **state)
 {
     struct fixture w = begin_empty();
@@ -285,7 +311,9 @@ int main(void)
         cmocka_unit_test(label_hash_collision_creates_separate_series),
         cmocka_unit_test(head_series_beyond_first_huge_page_are_distinct),
         cmocka_unit_test(reused_appender_allocates_nothing_and_frees_large_buffers),
+        cmocka_unit_test(most_appenders_of_a_burst_free_their_buffers),
         cmocka_unit_test(head_selector_cache_is_cleared_at_its_limit),
+        cmocka_unit_test(head_selector_cache_follows_any_number_of_new_series),
     };
     static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn",
                                          NULL };
