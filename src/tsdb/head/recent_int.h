@@ -16,7 +16,10 @@
 #include <stdatomic.h>
 
 #define RECENT_SAMPLES_MAX 64
-#define RECENT_BYTES_MAX   ((uint64_t)64 << 20)
+
+/* An entry for five minutes is about half as large as the series itself. Caching all series that
+ * the rules of a large server read would add more to its memory than it saves in CPU time. */
+#define RECENT_BYTES_MAX ((uint64_t)4 << 20)
 
 struct head;
 struct head_series;

@@ -101,24 +101,76 @@ static void find_slots(struct head *h, struct selection *entry, uint32_t *slots)
     entry->n = kept;
 }
 
-/* Brings an entry up to date and returns its slots. Returns false if too many series are new or the
- * arena is full. */
+/* Returns the slots of an entry, after adding the newer series if they are few. Returns false if
+ * the arena is full. */
 static bool refresh_entry(struct head *h, const struct matchers *ms, struct arena *a,
                           struct selection *entry, uint32_t **slots)
 {
     ASSERT(entry->next_id <= h->index.next_id); /* Ids only ascend (invariant X1 in memindex.c). */
-    size_t newer = h->index.next_id - entry->next_id;
-    if (newer > SELECT_CACHE_NEWER_MAX ||
-        !(*slots = arena_try_alloc_array(a, entry->n + newer, sizeof **slots)))
+    const size_t newer = h->index.next_id - entry->next_id;
+    const bool few = newer <= SELECT_CACHE_NEWER_MAX;
+    if (!(*slots = arena_try_alloc_array(a, entry->n + (few ? newer : 0), sizeof **slots)))
         return false;
 
     find_slots(h, entry, *slots);
     size_t before = entry->n;
-    if (!add_newer(h, ms, a, entry))
+    if (few && !add_newer(h, ms, a, entry))
         return false;
     if (entry->n != before)
         find_slots(h, entry, *slots);
     return true;
+}
+
+/* Returns how many of the n sorted slots have labels that precede those of `slot`. */
+static size_t count_before(struct head *h, const uint32_t *slots, size_t n, uint32_t slot)
+{
+    size_t lo = 0, hi = n;
+    while (lo < hi) {
+        const size_t mid = lo + (hi - lo) / 2;
+        if (series_compare(h, head_at(h, slots[mid]), head_at(h, slot)) < 0)
+            lo = mid + 1;
+        else
+            hi = mid;
+    }
+    return lo;
+}
+
+/* Finds the matching series from first_id onward in the postings lists, and merges them into the
+ * sorted *slots. Only they have to be sorted. Returns false if the arena is full. */
+static bool merge_newer(struct head *h, const struct matchers *ms, struct arena *a,
+                        uint32_t first_id, uint32_t **slots, size_t *n)
+{
+    struct err ignored;
+    struct postings *p = postings_for_matchers(&h->index.source, a, ms, &ignored);
+    if (!p)
+        return false;
+
+    uint32_t *newer = NULL;
+    size_t count = 0, capacity = 0;
+    for (bool more = postings_seek(p, first_id); more; more = postings_next(p)) {
+        const uint32_t slot = memindex_slot(&h->index, p->at);
+        MEM_RESERVE(newer, capacity, count + 1);
+        newer[count] = slot - 1;
+        count += slot != 0;
+    }
+
+    uint32_t *merged = count ? arena_try_alloc_array(a, *n + count, sizeof *merged) : NULL;
+    if (merged) {
+        head_sort(h, newer, count);
+        size_t copied = 0;
+        for (size_t i = 0; i < count; i++) {
+            const size_t run = count_before(h, *slots + copied, *n - copied, newer[i]);
+            memcpy(merged + copied + i, *slots + copied, run * sizeof *merged);
+            copied += run;
+            merged[copied + i] = newer[i];
+        }
+        memcpy(merged + copied + count, *slots + copied, (*n - copied) * sizeof *merged);
+        *slots = merged;
+        *n += count;
+    }
+
+    mem_free(newer);
+    return merged || count == 0;
 }
 
 bool select_cache_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
@@ -137,8 +189,17 @@ bool select_cache_get(struct head *h, const struct matchers *ms, struct arena *a
     }
 
     *n = ok ? entry->n : 0;
+    const uint32_t unmatched_id = ok ? entry->next_id : 0;
     mutex_unlock(&s->lock);
-    return ok;
+    if (!ok || unmatched_id == h->index.next_id)
+        return ok;
+
+    /* Postings are matched without the cache's lock, because that can take long and needs a lock of
+     * lower rank. */
+    if (!merge_newer(h, ms, a, unmatched_id, slots, n))
+        return false;
+    select_cache_put(h, ms, *slots, *n);
+    return true;
 }
 
 static struct selection *get_or_create_entry(struct select_cache *s, struct str text)

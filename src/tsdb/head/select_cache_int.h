@@ -3,7 +3,7 @@
  * samples.
  *
  * A result is cached when it is requested for the second time, as series ids in label order. On
- * each hit, series that were created since then are matched individually, and removed series are
+ * each hit, series that were created since then are merged in, and removed series are
  * dropped. The whole cache is cleared when it would exceed its limit of ids.
  *
  * The functions may be called on any thread, with the head's index lock (rank 20) held for reading.
@@ -24,7 +24,8 @@
 #define SELECT_CACHE_IDS_MAX  (4u << 20) /* 16 MiB */
 #define SELECT_CACHE_SEEN_MAX 65536
 
-/* If more series than this were created since the last use, the selector is evaluated again. */
+/* Up to this many series that were created since the last use are matched individually. More are
+ * found through the postings lists. */
 #define SELECT_CACHE_NEWER_MAX 256
 
 struct head;

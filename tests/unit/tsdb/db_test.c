@@ -299,6 +299,57 @@ static void head_selector_cache_is_cleared_at_its_limit(void **state)
     end(&w);
 }
 
+/* Creates the series numbered from `first` to `end`. Their label order differs from that order, and
+ * every second one is named "m". */
+static void create_scattered_series(struct fixture *w, unsigned first, unsigned end)
+{
+    struct appender *a;
+    struct err err = { 0 };
+    assert_true(storage_appender(tsdb_storage(w->db), NULL, &a, &err));
+    for (unsigned i = first; i < end; i++) {
+        struct buf value = { 0 };
+        buf_printf(&value, "%04u", (i * 3571 + 5000) % 9973);
+        struct label v[] = { { STR("__name__"), i % 2 ? STR("other") : STR("m") },
+                             { STR("pod"), buf_view(&value) } };
+        series_ref ref = 0;
+        assert_int_equal(append_sample(a, &ref, &(struct labels){ v, 2 }, NOW, 1), APPEND_OK);
+        buf_deinit(&value);
+    }
+    assert_true(append_commit(a, &err));
+}
+
+static void head_selector_cache_follows_any_number_of_new_series(void **state)
+{
+    static const unsigned batches[] = { 600, 4, 0, SELECT_CACHE_NEWER_MAX + 2, 2, 3000 };
+    struct fixture w = begin_empty();
+    struct head *h = &w.db->head;
+    struct matcher name = { .name = STR("__name__"), .value = STR("m") };
+    const struct matchers ms = { &name, 1 };
+    unsigned created = 0;
+    (void)state;
+    for (int i = 0; i < 2; i++)
+        select_cache_put(h, &ms, NULL, 0);
+
+    for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
+        struct arena a;
+        struct err err = { 0 };
+        uint32_t *cached, *expected;
+        size_t cached_count, expected_count;
+        arena_init(&a, ARENA_NO_LIMIT);
+        create_scattered_series(&w, created, created + batches[i]);
+        created += batches[i];
+
+        assert_true(select_cache_get(h, &ms, &a, &cached, &cached_count));
+        assert_true(head_matching(h, &ms, &a, &expected, &expected_count, &err));
+        head_sort(h, expected, expected_count);
+        assert_int_equal(cached_count, created / 2);
+        assert_int_equal(h->select_cache.ids, expected_count);
+        assert_memory_equal(cached, expected, expected_count * sizeof *cached);
+        arena_deinit(&a);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
