@@ -1,4 +1,4 @@
-/* The exporter that ./dev bench scrape uses.
+/* The exporter that ./dev bench remote uses.
  *
  *      exporter PORT TARGETS SERIES
  *

@@ -138,9 +138,6 @@ def alertmanager_config(directory, text):
     return path
 
 
-SHOWN = []  # the tables of this run
-
-
 def ratio(peer, own, more):
     return (own / peer if more else peer / own) if peer and own else float("nan")
 
@@ -149,7 +146,6 @@ def show(title, rows):
     """Prints a table. Each row is (name, upstream value, tocsin value, unit, higher is better,
     target text).
     """
-    SHOWN.append((title, rows))
     print(f"\n{title}")
     print(f"  {'':44}{'peer':>14}{'tocsin':>14}{'ratio':>9}  target")
     for what, peer, own, unit, more, target in rows:

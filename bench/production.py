@@ -6,6 +6,7 @@ The simulated cluster has node exporters, kubelets, cAdvisor, kube-state-metrics
 with TLS, gzip, metric_relabel_configs, changing values and pod churn. The phases are:
 
     history   recent history of every series is loaded by remote write, then the servers are restarted
+    compact   with --compaction, the history covers three hours, and its first two are written to a block
     scrape    scraping only
     rules     scraping, recording rules and alerting rules
     queries   dashboards (first load and refresh) and ad hoc queries, gzip accepted; scraping and rules are stopped
@@ -15,7 +16,7 @@ refresh of every dashboard query; rss_ratio compares mean RSS in the rules phase
 Exit status: 0 passed, 1 a ratio is below its minimum, 2 the run is invalid (for example, the servers did unequal work).
 
 Needs Linux, pgrep and openssl; PyYAML only for YAML in --rules. The defaults take ten minutes and 4 GiB.
-Smoke test: --nodes 2 --interval 5 --seconds 15 --history 5. Not covered: compaction, history of recorded series,
+Smoke test: --nodes 2 --interval 5 --seconds 15 --history 5. Not covered: block merging, history of recorded series,
 Kubernetes service discovery, HTTP/2, native histograms. Values are generated, so disk usage is not reported.
 """
 
@@ -48,6 +49,8 @@ import urllib.parse
 import zlib
 
 PODS_PER_NODE, NAMESPACES = 30, 12
+BLOCK_SECONDS, HEAD_SECONDS = 2 * 3600, 3 * 3600  # A head that spans more is compacted.
+WRITE_SECONDS = 59 * 60  # The servers reject samples that are an hour older than their newest one.
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 BOUNDS = [
     str(float(b))
@@ -462,7 +465,10 @@ class Cluster:
         self.pools = sorted({target.pool for target in self.targets})
         for pool in self.pools:
             self.write_targets(pool)
-        self.epoch = time.time() - opt.history * 60
+        self.history_seconds = HEAD_SECONDS if opt.compaction else opt.history * 60
+        self.epoch = time.time() - self.history_seconds
+        if opt.compaction:  # Start at a block boundary, so that the block is full.
+            self.epoch = (self.epoch - 60) // BLOCK_SECONDS * BLOCK_SECONDS
 
     def add(self, pool, page, **labels):
         host = f"127.77.{len(self.targets) // 250}.{len(self.targets) % 250 + 1}"
@@ -607,18 +613,14 @@ def snappy_literal(data):
     return varint(len(data)) + b"\xfc" + struct.pack("<I", len(data) - 1) + data
 
 
-def history_requests(cluster):
-    interval = cluster.opt.interval
-    stamps = [
-        varint(int(cluster.epoch + tick * interval) * 1000)
-        for tick in range(cluster.opt.history * 60 // interval)
-    ]
+def history_requests(cluster, ticks):
+    """Yields requests with a sample of every series for each of the numbered scrapes."""
+    stamps = [varint(int(cluster.epoch + tick * cluster.opt.interval) * 1000) for tick in ticks]
 
     @functools.cache
     def samples(value):
         texts = [
-            value if isinstance(value, str) else cluster.values.at(tick)[value]
-            for tick in range(len(stamps))
+            value if isinstance(value, str) else cluster.values.at(tick)[value] for tick in ticks
         ]
         return b"".join(
             field(2, struct.pack("<BdB", 9, float(text), 16) + stamp)
@@ -914,9 +916,24 @@ class Server:
         )["data"]["result"]
         return float(result[0]["value"][1]) if result else 0
 
+    def metric(self, name, port=None):
+        text = self.call("/metrics", port=port)[1].decode()
+        return sum(map(float, re.findall(rf"^{name}\b.* (\S+)$", text, re.M)))
+
     def evaluations(self):
-        text = self.call("/metrics", port=self.rules_port)[1].decode()
-        return sum(map(float, re.findall(rf"^{self.EVALUATIONS}\b.* (\S+)$", text, re.M)))
+        return self.metric(self.EVALUATIONS, self.rules_port)
+
+    def compact(self, body):
+        """Sends a write that makes the head too long. Returns the CPU seconds of the compaction."""
+        before, deadline = self.cpu(), time.monotonic() + 1800
+        self.write(body)
+        while time.monotonic() < deadline:
+            busy = self.cpu()
+            time.sleep(3)
+            if self.cpu() - busy < 0.02 and self.metric("prometheus_tsdb_head_truncations_total"):
+                if self.metric("prometheus_tsdb_blocks_loaded"):
+                    return self.cpu() - before
+        raise RuntimeError(f"{self.name} did not compact its head")
 
     def pids(self):
         """The server's processes and all their descendants."""
@@ -970,7 +987,7 @@ class VictoriaMetrics(Server):
                 "-loggerLevel=WARN",
                 f"-datasource.url={url}",
                 f"-remoteWrite.url={url}",
-                "-notifier.blackhole",
+                f"-notifier.url={url}",  # It rejects the alerts, but vmalert needs a notifier.
                 f"-evaluationInterval={interval}",
             ],
         ]
@@ -1015,18 +1032,31 @@ class Benchmark:
             server.start()
         self.each(Server.wait_ready)
 
-    def history(self):
+    def load(self, ticks):
         pending = collections.deque()
         with concurrent.futures.ThreadPoolExecutor(2 * len(self.servers)) as pool:
-            for body in history_requests(self.cluster):
+            for body in history_requests(self.cluster, ticks):
                 pending.extend(pool.submit(server.write, body) for server in self.servers)
                 while len(pending) > 30:
                     pending.popleft().result()
         for write in pending:
             write.result()
+
+    def history(self):
+        ticks = range(self.cluster.history_seconds // self.opt.interval)
+        per_load = WRITE_SECONDS // self.opt.interval
+        for first in ticks[::per_load]:
+            self.load(ticks[first : first + per_load])
         self.each(Server.stop)
         self.start()
         self.report("restart: CPU s", self.each(Server.cpu))
+        if self.opt.compaction:
+            body = next(history_requests(self.cluster, [len(ticks) + 1]))
+            self.report("compaction: CPU s", self.each(lambda server: server.compact(body)))
+            self.report(
+                "restart and compaction: peak RSS, MiB",
+                self.each(lambda server: server.mib("VmHWM")),
+            )
 
     def steady(self, phase, groups):
         """Returns each server's CPU seconds per minute and mean RSS."""
@@ -1110,7 +1140,7 @@ class Benchmark:
             flush=True,
         )
         self.start()
-        if opt.history:
+        if self.cluster.history_seconds:
             self.history()
         threading.Thread(target=lambda: asyncio.run(self.cluster.serve()), daemon=True).start()
         scrape, _ = self.steady("scrape", [])
@@ -1182,6 +1212,11 @@ def options():
         metavar="0..59",
         help="minutes of history (default 55)",
     )
+    add(
+        "--compaction",
+        action="store_true",
+        help="load three hours of history instead, and measure a head compaction",
+    )
     add("--churn", type=float, default=1, help="percentage of pods replaced per minute (default 1)")
     add(
         "--combined",
@@ -1201,6 +1236,8 @@ def options():
     opt = parser.parse_args()
     if bool(opt.victoria_metrics) != bool(opt.vmalert):
         parser.error("--victoria-metrics and --vmalert must be given together")
+    if opt.compaction and opt.victoria_metrics:
+        parser.error("--compaction does not apply to VictoriaMetrics")
     if opt.seconds % opt.interval:
         parser.error("--seconds must be a multiple of --interval")
     if any(directory and not directory.is_dir() for directory in (opt.pages, opt.rules)):

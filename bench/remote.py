@@ -9,9 +9,9 @@ import re
 import statistics
 import subprocess
 import time
+import urllib.request
 
-from harness import Peer, scratch, show
-from scrape import Exporter, server as scraper
+from harness import Peer, free_port, scratch, show
 from tsdb import tool
 
 ARGV = [
@@ -22,6 +22,62 @@ ARGV = [
 SENDING = (
     "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', metadata_config: {send: false}}]\n"
 )
+CONFIG = """global: {{scrape_interval: {interval}s, scrape_timeout: {interval}s}}
+scrape_configs:
+- job_name: bench
+  static_configs:
+  - targets: [{targets}]
+"""
+
+
+class Exporter:
+    def __init__(self, opt, targets, series):
+        self.port = free_port()
+        self.p = subprocess.Popen(
+            [
+                os.path.join(opt.bin, "bench", "bench_exporter"),
+                *map(str, (self.port, targets, series)),
+            ]
+        )
+
+    def served(self):
+        with urllib.request.urlopen(f"http://127.1.0.1:{self.port}/stats", timeout=30) as response:
+            return int(response.read())
+
+    def wait(self, samples):
+        end = time.monotonic() + 60
+        while time.monotonic() < end:
+            try:
+                if self.served() >= samples:
+                    return
+            except OSError:
+                pass
+            time.sleep(0.05)
+        raise SystemExit(f"remote: {samples} samples not served within a minute")
+
+    def stop(self):
+        self.p.kill()
+        self.p.wait()
+
+
+def scraper(binary, name, exporter, targets, interval, more=""):
+    directory = scratch()
+    config = os.path.join(directory, "prometheus.yml")
+    names = ", ".join(
+        f"'127.1.{(i + 1) >> 8}.{(i + 1) & 255}:{exporter.port}'" for i in range(targets)
+    )
+    with open(config, "w", encoding="ascii") as f:
+        f.write(CONFIG.format(interval=interval, targets=names) + more)
+    return Peer(
+        binary,
+        name,
+        [
+            f"--config.file={config}",
+            f"--storage.tsdb.path={directory}/data",
+            "--log.level=error",
+            "--web.listen-address=127.0.0.1:{port}",
+        ],
+    )
 
 
 def server(binary, name):
