@@ -46,6 +46,7 @@ nav:
 - Working with alerts:
   - guides/web-ui.md
   - guides/tocsinctl.md
+  - guides/test-receiver.md
   - guides/acknowledge.md
   - guides/escalation.md
 - Operation:

@@ -232,6 +232,67 @@ paths:
                     items: {type: object, properties: {name: {type: string}, count: {type: integer}}}
         "400": {$ref: "#/components/responses/Error"}
 
+  /receivers/test:
+    post:
+      summary: Preview or send a test notification.
+      description: Requires the admin role. The body may have up to 64 KiB. Secrets in the response are redacted.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [receiver]
+              properties:
+                receiver: {type: string}
+                labels: {type: object, additionalProperties: {type: string}, description: The alertname defaults to TestNotification.}
+                annotations: {type: object, additionalProperties: {type: string}}
+                resolved: {type: boolean, default: false}
+                send: {type: boolean, default: false}
+      responses:
+        "200":
+          description: The report of each integration, whether it succeeded or failed.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [integrations]
+                properties:
+                  integrations:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, sendResolved, result, fields, requests]
+                      properties:
+                        name: {type: string}
+                        sendResolved: {type: boolean}
+                        result: {type: string, enum: [rendered, sent, failed]}
+                        error: {type: string}
+                        templateError: {type: string}
+                        fields: {type: object, additionalProperties: {type: string}, description: The rendered template fields.}
+                        requests:
+                          type: array
+                          items:
+                            type: object
+                            required: [method, url, body]
+                            properties:
+                              method: {type: string}
+                              url: {type: string}
+                              body: {type: string}
+                              status: {type: integer}
+                              response: {type: string}
+        "400": {$ref: "#/components/responses/Error"}
+        "404":
+          description: The receiver is not defined, or no route uses it.
+          content:
+            application/json:
+              schema: {type: string}
+        "429":
+          description: Four tests are already running.
+          content:
+            application/json:
+              schema: {type: string}
+
   /routes:
     get:
       summary: List the routing tree in preorder, and test labels against it.

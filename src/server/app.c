@@ -383,6 +383,11 @@ static void backend_request(void *arg, struct api_op *q)
         alertmanager_submit(a->alerts, q);
 }
 
+static void send_test(void *arg, const struct notify_attempt *attempt, struct test_report *report)
+{
+    alertmanager_send_test(((struct app *)arg)->alerts, attempt, report);
+}
+
 static bool is_ready(void *arg, struct buf *why)
 {
     struct app *a = arg;
@@ -567,6 +572,7 @@ void app_prepare_web(struct app *a)
     a->api.revision = STR("tocsin-" TOCSIN_VERSION);
     a->api.ack_max_age_ms = a->o->ack_max_age_ms;
     a->api.route_labels = alertmanager_route_labels;
+    a->api.send_test = send_test;
     a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, &a->api.flags_count);
 
     a->web.api = a->has_alerts ? &a->api : NULL;

@@ -216,6 +216,8 @@ def test_responses_match_the_openapi_schemas():
     fingerprint = group["examples"][0]["fingerprint"]
     request("post", "/acks", body={"fingerprints": [fingerprint], "createdBy": "ann"})
     request("post", "/acks", body={"fingerprints": ["0" * 16], "createdBy": "ann"}, status=409)
+    receiver = get_json(port, "/api/v2/receivers")[0]["name"]
+    request("post", "/receivers/test", body={"receiver": receiver, "send": True})
 
     # Each endpoint gets all of its described parameters that have an example here.
     examples = {"filter": "team=db", "group": group["id"], "ids": group["id"], "alertNames": "true"}

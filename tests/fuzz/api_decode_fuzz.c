@@ -1,9 +1,10 @@
-/* Fuzzes the request bodies of POST /api/v2/alerts, /api/v2/silences and /api/v2/tocsin/acks, and
+/* Fuzzes the request bodies of POST /api/v2/alerts, /api/v2/silences and /api/v2/tocsin, and
  * their timestamps. The first byte selects the decoder. */
 #include "server/api/alerts_decode.h"
 #include "server/api/silence_decode.h"
 #include "server/api/time_param.h"
 #include "server/api/v2/acks.h"
+#include "server/api/v2/test_notification.h"
 
 #include <stddef.h>
 #include <stdint.h>
@@ -31,6 +32,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)!(silence_decode(&a, in, &spec, &rejection) && silence_check_times(&spec, now, &err));
         struct ack_request ack;
         (void)!ack_request_parse(&a, in, &ack, &(struct err){ 0 });
+        struct test_request test;
+        (void)!test_request_parse(&a, in, &test, &(struct err){ 0 });
     } else {
         struct wire_time t;
         int32_t offset;

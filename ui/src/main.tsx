@@ -37,6 +37,12 @@ const PAGES: Record<string, Page> = {
     half: "alerts",
     show: onDemand(async () => (await import("./pages/routes")).RoutesPage),
   },
+  receivers: {
+    title: "Test a receiver",
+    under: "Routes",
+    half: "alerts",
+    show: onDemand(async () => (await import("./pages/receivers")).ReceiversPage),
+  },
   silences: { title: "Silences", half: "alerts", show: (p) => <SilencesPage {...p} /> },
   silence: {
     title: "Silence",

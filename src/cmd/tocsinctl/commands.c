@@ -121,7 +121,7 @@ static const struct command alert_commands[] = {
         ARGS(alert_add_args),
         .help = "Post an alert to the server.\n\n"
                 "The alert is routed and notified like any other, which makes this command useful "
-                "for testing a receiver. A plain word as the first argument is the alert's name.",
+                "for testing a route. A plain word as the first argument is the alert's name.",
         .examples = "% alert add DiskFull instance=db1 --annotation='summary=\"Only a test\"'",
     },
     {
@@ -423,6 +423,35 @@ static const struct command template_commands[] = {
     },
 };
 
+/* ---- receiver ---- */
+
+static const struct flag receiver_test_flags[] = {
+    F(BOOL, send, "send", 0, "false", "Send the notification instead of only printing it."),
+    F(BOOL, resolved, "resolved", 0, "false", "Present the alert as resolved."),
+    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
+      .placeholder = "NAME=VALUE"),
+};
+static const struct command_arg receiver_test_args[] = {
+    ARG(receiver, "receiver", false, "Name of a receiver in the server's configuration.",
+        .required = true),
+    ARG(matchers, "label", true, "Label of the alert, as name=value."),
+};
+static const struct command receiver_commands[] = {
+    {
+        .name = "test",
+        .run = ctl_receiver_test,
+        FLAGS(receiver_test_flags),
+        ARGS(receiver_test_args),
+        .help = "Preview or send a test notification.\n\n"
+                "The server renders a notification with one made-up alert for each integration of "
+                "the receiver. With --send it makes one attempt to deliver each and reports the "
+                "responses. Secrets are redacted. The command needs the admin role, and exits with "
+                "1 if an integration or a template fails.",
+        .examples = "% receiver test on-call severity=critical\n"
+                    "% receiver test on-call --send",
+    },
+};
+
 /* ---- listen ---- */
 
 static const struct flag listen_flags[] = {
@@ -574,6 +603,13 @@ static const struct command commands[] = {
         COMMANDS(template_commands),
         .help = "Try out notification templates.",
         .examples = "% template render --template.glob='*.tmpl' --template.text='{{ .Status }}'",
+    },
+    {
+        .name = "receiver",
+        COMMANDS(receiver_commands),
+        .is_extension = true,
+        .help = "Test the receivers of the server.",
+        .examples = "% receiver test on-call",
     },
     {
         .name = "listen",

@@ -24,6 +24,7 @@
 #include "base/stopwatch.h"
 #include "dispatch/notify/render_data.h"
 #include "dispatch/notify/send.h"
+#include "dispatch/notify/test_report.h"
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
@@ -38,6 +39,8 @@
 /* Minimum time to wait for the response to a request that is sent just before the deadline. Without
  * the response, the next flush would send a duplicate. */
 #define RESPONSE_GRACE_MS 1000
+
+#define TEST_TIMEOUT_MS 10000
 
 static struct metric_vec *template_errors;
 METRIC_GLOBAL(COUNTER, template_errors, "tocsin_notification_template_errors_total",
@@ -65,6 +68,7 @@ struct active_attempt {
     struct arena arena;
     struct stopwatch watch;
     struct attempt_state *work; /* NULL while the attempt is queued. */
+    struct test_report *report; /* Set only for a test notification. */
 
     /* The queue that counts this attempt; NULL once its first request has a slot. */
     struct attempt_queue *queue;
@@ -106,6 +110,7 @@ struct notify_io {
     struct cached_renderer renderers[RENDERERS_MAX];
     uint64_t clock;
     struct send_cache *cache;
+    uint64_t tests_count;
 };
 
 static void step_attempt(struct active_attempt *r, const struct send_response *res);
@@ -207,11 +212,9 @@ static struct str report_template_error(struct active_attempt *r, struct str err
                         STR_ARG(error), STR_ARG(text));
 }
 
-/* Reports the result of an attempt, releases its references and frees r. */
-static void finish_attempt(struct active_attempt *r, enum send_outcome outcome,
-                           const struct send_error *why)
+static void report_result(struct active_attempt *r, enum send_outcome outcome,
+                          const struct send_error *why, double seconds)
 {
-    struct notify_io *io = r->io;
     struct notify_result result = {
         .attempt = r->a.id,
         .outcome = outcome,
@@ -219,15 +222,26 @@ static void finish_attempt(struct active_attempt *r, enum send_outcome outcome,
         .error = report_template_error(r, outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
         .data = r->work ? r->work->at.data : NULL,
         .data_count = r->work ? r->work->at.data_count : 0,
-        .seconds = stopwatch_seconds(r->watch),
+        .seconds = seconds,
         .requests = r->work ? r->work->requests : 0,
     };
+    r->io->o.result(r->io->o.arg, &result);
+}
 
+/* Reports the result of an attempt, releases its references and frees r. */
+static void finish_attempt(struct active_attempt *r, enum send_outcome outcome,
+                           const struct send_error *why)
+{
+    struct notify_io *io = r->io;
+    const double seconds = stopwatch_seconds(r->watch);
     if (r->work && r->work->has_smtp_slot)
         io->smtp_slots_free++;
     (void)map64_remove(&io->running, r->a.id);
     leave_queue(r);
-    io->o.result(io->o.arg, &result);
+    if (r->report)
+        test_report_end(r->report, r->work ? &r->work->at : NULL, outcome, &why->err);
+    else
+        report_result(r, outcome, why, seconds);
     notification_release(r->a.n);
     notify_receivers_release(r->a.receivers);
     attempt_free(r);
@@ -329,6 +343,7 @@ static void start_request(struct active_attempt *r)
                                   .response_grace_ms = w->own_timeout ? 0 : RESPONSE_GRACE_MS,
                                   .response_bytes_max = SEND_RESPONSE_BYTES_MAX,
                                   .secret_url = q->secret_url,
+                                  .masks_success = r->report != NULL,
                                   .secrets = { q->secrets[0], q->secrets[1] },
                                   .started = on_request_started,
                                   .done = http_done,
@@ -344,7 +359,16 @@ static void step_attempt(struct active_attempt *r, const struct send_response *r
     struct attempt_state *w = r->work;
     w->at.now = clock_wall();
     w->request = (struct send_request){ 0 };
+    if (r->report && res)
+        test_report_response(r->report, res);
     enum send_outcome outcome = w->at.type->step(&w->at, res, &w->request, &why);
+
+    if (r->report && outcome == SEND_REQUEST) {
+        if (!test_report_request(r->report, &w->request, &why.err))
+            outcome = SEND_FAIL;
+        else if (r->report->preview)
+            outcome = SEND_DONE;
+    }
 
     if (outcome == SEND_REQUEST && w->withdrawn) {
         finish_cancelled(r);
@@ -373,6 +397,8 @@ static void run_first_step(struct active_attempt *r)
                            ? render_route_labels(at->renderer, &r->arena, at->n, at->env->zone,
                                                  route_label_failed, r)
                            : (struct labels){ 0 };
+    if (r->report)
+        test_report_begin(r->report, at);
     step_attempt(r, NULL);
 }
 
@@ -523,6 +549,17 @@ void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a)
     struct active_attempt *r = attempt_new(io, a);
     void *old = map64_put(&io->running, a->id, r);
     ASSERT(!old); /* Attempt IDs are unique. */
+    join_queue(r);
+}
+
+void notify_io_test(struct notify_io *io, const struct notify_attempt *a,
+                    struct test_report *report)
+{
+    struct active_attempt *r = attempt_new(io, a);
+    r->report = report;
+    r->a.id = UINT64_MAX - ++io->tests_count; /* The pipeline counts its IDs upward. */
+    r->a.deadline = r->a.begin_by = mono_add(clock_mono(), TEST_TIMEOUT_MS);
+    (void)map64_put(&io->running, r->a.id, r);
     join_queue(r);
 }
 

@@ -36,6 +36,13 @@ struct http_client *notify_io_client(struct notify_io *io);
 /* Queues an attempt and takes over its references. `result` may be called before this returns. */
 void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a);
 
+struct test_report;
+
+/* Like notify_io_attempt(), for a test notification. The driver sets the ID and the deadline itself,
+ * and completes the report (test_report.h) instead of calling `result`. */
+void notify_io_test(struct notify_io *io, const struct notify_attempt *a,
+                    struct test_report *report);
+
 /* Cancels an attempt. Does nothing if it has already finished. */
 void notify_io_cancel(struct notify_io *io, uint64_t attempt);
 

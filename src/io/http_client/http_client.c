@@ -630,7 +630,7 @@ static void deliver_result(struct http_call_state *s)
     }
 
     /* Other responses are data, which may contain the password by coincidence. */
-    if (status >= 400) {
+    if (status >= 400 || call->masks_success) {
         for (size_t i = 0; i < ARRAY_LEN(call->secrets); i++) {
             struct buf in_form = { 0 };
             http_query_escape(&in_form, call->secrets[i]);

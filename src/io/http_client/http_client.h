@@ -118,6 +118,7 @@ struct http_call {
     /* Secrets in the body or headers. Like credentials, they are masked if an error response quotes
      * them. */
     struct str secrets[2];
+    bool masks_success; /* Mask secrets and credentials whatever the status is. */
 
     /* Errors show the URL as <redacted>, and its path and query are masked in the response body. */
     bool secret_url;

@@ -184,6 +184,12 @@ void alertmanager_submit(void *alertmanager, struct api_op *q)
     alert_thread_submit(((struct alertmanager *)alertmanager)->alerts, q);
 }
 
+void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt *attempt,
+                            struct test_report *report)
+{
+    send_thread_test(am->send, attempt, report);
+}
+
 /* A rolling update stops the next replica as soon as this one is ready. Without persistent storage,
  * silences survive only if this replica has joined the cluster first. */
 bool alertmanager_is_ready(struct alertmanager *am, struct buf *why)

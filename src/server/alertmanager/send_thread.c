@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/version.h"
 #include "dispatch/notify/notify_io.h"
+#include "dispatch/notify/test_report.h"
 #include "io/http_client/http_client.h"
 #include "io/os/loop_thread.h"
 #include "server/alertmanager/alert_thread.h"
@@ -19,6 +20,7 @@ struct send_message {
     bool cancel, unless_sent;
     uint64_t id;
     struct notify_attempt attempt;
+    struct test_report *report; /* Set for a test notification. */
 };
 
 struct send_thread {
@@ -64,6 +66,8 @@ static void deliver(void *arg, struct mailbox_message *m)
         notify_io_withdraw(s->io, envelope->id);
     else if (envelope->cancel)
         notify_io_cancel(s->io, envelope->id);
+    else if (envelope->report)
+        notify_io_test(s->io, &envelope->attempt, envelope->report);
     else
         notify_io_attempt(s->io, &envelope->attempt);
     mem_free(envelope);
@@ -108,6 +112,22 @@ void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
     notify_receivers_release(m->attempt.receivers);
     mem_free(m);
     atomic_fetch_sub(&s->in_flight, 1);
+}
+
+void send_thread_test(struct send_thread *s, const struct notify_attempt *a,
+                      struct test_report *report)
+{
+    struct send_message *m = MEM_NEW(struct send_message);
+    m->attempt = *a;
+    m->report = report;
+    if (mailbox_post_response(s->inbox, &m->envelope))
+        return;
+
+    notification_release(a->n);
+    notify_receivers_release(a->receivers);
+    mem_free(m);
+    report->error = STR("the server is shutting down");
+    report->done(report);
 }
 
 void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent)

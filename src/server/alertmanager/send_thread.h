@@ -20,6 +20,11 @@ MUST_CHECK struct send_thread *send_thread_start(const struct process *p,
 /* Queues an attempt and takes over its references to the notification and the receivers. */
 void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a);
 
+/* Like send_thread_attempt(), for a test notification. It completes the report, on any thread. */
+struct test_report;
+void send_thread_test(struct send_thread *s, const struct notify_attempt *a,
+                      struct test_report *report);
+
 /* Cancels an attempt. If unless_sent is set, an attempt whose request has already been sent
  * continues. */
 void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent);

@@ -24,6 +24,7 @@
 
 struct api_v1;
 struct api_v1_job;
+struct test_report;
 
 #define API_AUDIT_DETAILS_MAX 6
 
@@ -119,6 +120,13 @@ struct api {
     void (*fetch)(void *arg, struct api_call *c, struct str target,
                   void (*done)(void *call, struct str body));
     void *fetch_arg;
+
+    /* Runs an attempt as a test, takes over its references and completes the report
+     * (dispatch/notify/test_report.h). It is called with backend.arg, from the callback of an
+     * API_ALERTS operation. */
+    void (*send_test)(void *arg, const struct notify_attempt *attempt, struct test_report *report);
+    atomic_uint tests_running;
+
     struct api_stats stats;
     atomic_int backups_running;
 };
@@ -231,6 +239,7 @@ void api_get_group_alerts(struct api_call *c);
 void api_get_match(struct api_call *c);
 void api_get_events(struct api_call *c);
 void api_get_routes(struct api_call *c);
+void api_post_receiver_test(struct api_call *c);
 void api_get_mutes(struct api_call *c);
 void api_get_activity(struct api_call *c);
 void api_get_why(struct api_call *c);

@@ -175,6 +175,7 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, 0 },
+    { { "POST", "/tocsin/receivers/test" }, api_post_receiver_test, ACCESS_ADMIN, 0 },
     { { "GET", "/tocsin/mutes" }, api_get_mutes, ACCESS_READ, 0 },
     { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, 0 },

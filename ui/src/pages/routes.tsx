@@ -37,6 +37,9 @@ export function RoutesPage({ place }: { place: Place }) {
   return (
     <>
       <h1>Routes</h1>
+      <p>
+        <a href="#/receivers">Test a receiver</a>
+      </p>
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}

@@ -1,0 +1,253 @@
+/* Records a test notification and redacts its secrets.
+ *
+ * The secrets are the fields that the configuration dump hides, the files that the integration reads,
+ * and the values that a request declares. They are replaced in every text, also in their URL-encoded
+ * and JSON-encoded forms. The HTTP client masks the credentials that it adds itself.
+ *
+ * Some integrations first fetch a token, which no list of secrets can contain. The body of a response
+ * is therefore kept only if it is the last one, and either reports an error status or completes the
+ * attempt. Headers are never recorded. */
+#include "dispatch/notify/test_report.h"
+
+#include "base/url/url.h"
+#include "dispatch/notify/send.h"
+#include "io/http/config_types.h"
+#include "io/smtp/smtp.h"
+
+#include <stdlib.h>
+
+static void add_secret_form(struct test_report *report, struct str text)
+{
+    ARENA_RESERVE(report->arena, report->secrets, report->secrets_capacity,
+                  report->secrets_count + 1);
+    report->secrets[report->secrets_count++] = text;
+}
+
+/* Adds text as a JSON string contains it, first without and then with HTML escaping. */
+static void add_json_forms(struct test_report *report, struct str text)
+{
+    struct buf plain = { 0 }, html = { 0 };
+    json_escape(&plain, text, false);
+    json_escape(&html, text, true);
+    add_secret_form(report, arena_str_take(report->arena, &plain));
+    add_secret_form(report, arena_str_take(report->arena, &html));
+}
+
+static void add_secret(struct test_report *report, struct str secret)
+{
+    secret = str_trim(secret);
+    if (secret.n == 0)
+        return;
+
+    struct buf in_url = { 0 };
+    http_query_escape(&in_url, secret);
+    add_secret_form(report, arena_str(report->arena, secret));
+    add_secret_form(report, arena_str_take(report->arena, &in_url));
+
+    /* A JSON response that quotes a JSON request escapes the secret twice. */
+    add_json_forms(report, secret);
+    add_json_forms(report, report->secrets[report->secrets_count - 1]);
+}
+
+static void add_secrets(struct test_report *report, const struct str_list *list)
+{
+    for (size_t i = 0; i < list->n; i++)
+        add_secret(report, list->v[i]);
+}
+
+/* Renders a template on a copy of the attempt, so that an error does not affect the attempt itself. */
+static struct str render_field(struct test_report *report, const struct send_attempt *at,
+                               struct str text)
+{
+    struct send_attempt copy = *at;
+    struct send_render render;
+    send_render_init(&render, &copy, 0);
+    return arena_str(report->arena, send_text(&render, text));
+}
+
+static void add_field(struct test_report *report, const struct send_attempt *at, struct str name,
+                      struct str text)
+{
+    struct str value = render_field(report, at, text);
+    if (str_trim(value).n == 0)
+        return;
+    ARENA_RESERVE(report->arena, report->fields, report->fields_capacity, report->fields_count + 1);
+    report->fields[report->fields_count++] = (struct str_pair){ name, value };
+}
+
+static void visit_object(struct test_report *report, const struct send_attempt *at,
+                         struct str prefix, const struct bind_type *type, const char *object);
+
+static void visit_field(struct test_report *report, const struct send_attempt *at,
+                        struct str prefix, const struct bind *field, const char *object)
+{
+    struct arena *a = report->arena;
+    const void *value = object + field->offset;
+    const bool is_secret = field->secret || field->scalar == &http_secret_url_scalar;
+    struct str name = arena_printf(a, "%.*s%s", STR_ARG(prefix), field->key ? field->key : "");
+
+    if ((field->kind == BIND_KIND_STR || field->kind == BIND_KIND_SCALAR) && is_secret) {
+        add_secret(report, *(const struct str *)value);
+        if (field->templated)
+            add_secret(report, render_field(report, at, *(const struct str *)value));
+    } else if (field->kind == BIND_KIND_STR && field->templated) {
+        add_field(report, at, name, *(const struct str *)value);
+    } else if (field->kind == BIND_KIND_STRS && is_secret) {
+        add_secrets(report, value);
+    } else if (field->kind == BIND_KIND_STR_LISTS && is_secret) {
+        const struct str_lists *lists = value;
+        for (size_t i = 0; i < lists->n; i++)
+            add_secrets(report, &lists->v[i].values);
+    } else if (field->kind == BIND_KIND_INLINE) {
+        visit_object(report, at, prefix, field->type, value);
+    } else if (field->kind == BIND_KIND_OBJECT || field->kind == BIND_KIND_POINTER) {
+        const char *inner = field->kind == BIND_KIND_OBJECT ? value : *(const char *const *)value;
+        if (inner)
+            visit_object(report, at, arena_printf(a, "%.*s.", STR_ARG(name)), field->type, inner);
+    } else if (field->kind == BIND_KIND_LIST || field->kind == BIND_KIND_MAP) {
+        const size_t count = *(const size_t *)(const void *)(object + field->count_offset);
+        for (size_t i = 0; i < count; i++)
+            visit_object(report, at, arena_printf(a, "%.*s[%zu].", STR_ARG(name), i), field->type,
+                         *(const char *const *)value + i * field->type->size);
+    }
+}
+
+static void visit_object(struct test_report *report, const struct send_attempt *at,
+                         struct str prefix, const struct bind_type *type, const char *object)
+{
+    for (size_t i = 0; i < type->fields_count; i++)
+        visit_field(report, at, prefix, &type->fields[i], object);
+}
+
+void test_report_begin(struct test_report *report, const struct send_attempt *at)
+{
+    for (size_t i = 0; i < at->files_count; i++)
+        add_secret(report, at->files[i].text);
+    visit_object(report, at, STR(""), &at->type->bind, at->config);
+}
+
+/* Returns the URL without its credentials and query. */
+static struct str shown_url(struct arena *a, const struct send_request *request)
+{
+    struct http_url url;
+    if (request->secret_url || !http_url_parse(a, request->url, &url, &(struct err){ 0 }))
+        return STR(BIND_SECRET_TEXT);
+    return arena_printf(a, "%.*s://%.*s%.*s", STR_ARG(url.scheme), STR_ARG(url.host),
+                        STR_ARG(url.path));
+}
+
+bool test_report_request(struct test_report *report, const struct send_request *request,
+                         struct err *err)
+{
+    struct arena *a = report->arena;
+    struct test_exchange exchange = { 0 };
+    if (request->smtp) {
+        struct smtp_job job = *request->smtp;
+        if (job.render && !job.render(job.render_arg, &job, err))
+            return false;
+        exchange.method = STR("SMTP");
+        exchange.url = arena_printf(a, "%.*s:%.*s", STR_ARG(job.host), STR_ARG(job.port));
+        exchange.body = arena_str(a, job.message);
+    } else {
+        exchange.method = arena_str(a, request->method);
+        exchange.url = shown_url(a, request);
+        exchange.body = arena_str(a, request->body);
+    }
+
+    for (size_t i = 0; i < ARRAY_LEN(request->secrets); i++)
+        add_secret(report, request->secrets[i]);
+    if (report->exchanges_count)
+        report->exchanges[report->exchanges_count - 1].response = STR_EMPTY;
+    ARENA_RESERVE(a, report->exchanges, report->exchanges_capacity, report->exchanges_count + 1);
+    report->exchanges[report->exchanges_count++] = exchange;
+    return true;
+}
+
+void test_report_response(struct test_report *report, const struct send_response *response)
+{
+    ASSERT(report->exchanges_count > 0);
+    struct test_exchange *last = &report->exchanges[report->exchanges_count - 1];
+    last->status = response->status;
+    last->response = arena_str(report->arena, response->body);
+}
+
+static int longer_first(const void *a, const void *b)
+{
+    const size_t x = ((const struct str *)a)->n, y = ((const struct str *)b)->n;
+    return (x < y) - (x > y);
+}
+
+/* Replaces the secrets in *text, and truncates it. The secrets must be sorted by longer_first(), so
+ * that one that starts with another is replaced whole. */
+static void redact(const struct test_report *report, struct str *text)
+{
+    struct buf out = { 0 };
+    size_t at = 0;
+    while (at < text->n && out.n < TEST_REPORT_TEXT_BYTES_MAX) {
+        size_t length = 0;
+        for (size_t i = 0; length == 0 && i < report->secrets_count; i++)
+            if (str_starts(str_from(*text, at), report->secrets[i]))
+                length = report->secrets[i].n;
+        buf_str(&out, length ? STR(BIND_SECRET_TEXT) : str_sub(*text, at, 1));
+        at += length ? length : 1;
+    }
+    if (at < text->n)
+        buf_c(&out, "…");
+    *text = arena_str_take(report->arena, &out);
+}
+
+void test_report_end(struct test_report *report, const struct send_attempt *at,
+                     enum send_outcome outcome, const struct err *err)
+{
+    report->ok = outcome == SEND_DONE;
+    report->error = report->ok ? STR_EMPTY : err_text(err);
+    if (at && at->template_error.n)
+        report->template_error =
+            arena_printf(report->arena, "%.*s%s%.*s", STR_ARG(at->template_error_field),
+                         at->template_error_field.n ? ": " : "", STR_ARG(at->template_error));
+
+    if (report->secrets_count)
+        qsort(report->secrets, report->secrets_count, sizeof *report->secrets, longer_first);
+    redact(report, &report->error);
+    redact(report, &report->template_error);
+    for (size_t i = 0; i < report->fields_count; i++)
+        redact(report, &report->fields[i].value);
+    for (size_t i = 0; i < report->exchanges_count; i++) {
+        struct test_exchange *exchange = &report->exchanges[i];
+        if (!report->ok && exchange->status < 400)
+            exchange->response = STR_EMPTY;
+        redact(report, &exchange->url);
+        redact(report, &exchange->body);
+        redact(report, &exchange->response);
+    }
+    report->done(report);
+}
+
+void test_report_write(const struct test_report *report, struct json_writer *w)
+{
+    jw_kv(w, STR("result"),
+          !report->ok       ? STR("failed")
+          : report->preview ? STR("rendered")
+                            : STR("sent"));
+    jw_optional(w, STR("error"), report->error);
+    jw_optional(w, STR("templateError"), report->template_error);
+
+    jw_key_object(w, STR("fields"));
+    for (size_t i = 0; i < report->fields_count; i++)
+        jw_kv(w, report->fields[i].key, report->fields[i].value);
+    jw_object_end(w);
+
+    jw_key_array(w, STR("requests"));
+    for (size_t i = 0; i < report->exchanges_count; i++) {
+        const struct test_exchange *exchange = &report->exchanges[i];
+        jw_object(w);
+        jw_kv(w, STR("method"), exchange->method);
+        jw_kv(w, STR("url"), exchange->url);
+        jw_kv(w, STR("body"), exchange->body);
+        if (exchange->status)
+            jw_kv_i64(w, STR("status"), exchange->status);
+        jw_optional(w, STR("response"), exchange->response);
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+}

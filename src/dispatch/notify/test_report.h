@@ -1,0 +1,62 @@
+/* The report of a test notification to one integration: its rendered fields, its requests and their
+ * responses, with secrets redacted.
+ *
+ * The submitter fills in the inputs and passes the report to notify_io_test(). The I/O driver calls
+ * the test_report_*() functions on the send thread while it runs the attempt. */
+#ifndef TOCSIN_DISPATCH_NOTIFY_TEST_REPORT_H
+#define TOCSIN_DISPATCH_NOTIFY_TEST_REPORT_H
+
+#include "base/json/writer.h"
+#include "dispatch/notify/receiver.h"
+
+/* Longer texts are truncated after redaction. */
+#define TEST_REPORT_TEXT_BYTES_MAX (64 * 1024)
+
+struct test_exchange {
+    struct str method, url, body;
+    int status; /* 0 without an HTTP response. */
+    struct str response;
+};
+
+struct test_report {
+    /* Inputs. */
+    struct arena *arena; /* Holds the results. Only the send thread may use it until `done`. */
+    bool preview;        /* Stop before the first request. */
+    void (*done)(struct test_report *report); /* Called exactly once. */
+    void *arg;
+
+    /* Results. */
+    bool ok;
+    struct str error, template_error;
+    struct str_pair *fields;
+    size_t fields_count, fields_capacity;
+    struct test_exchange *exchanges;
+    size_t exchanges_count, exchanges_capacity;
+
+    /* The texts that test_report_end() redacts. */
+    struct str *secrets;
+    size_t secrets_count, secrets_capacity;
+};
+
+/* Renders the integration's template fields and collects its secrets. Call it before the first step,
+ * after the attempt's files were read. */
+void test_report_begin(struct test_report *report, const struct send_attempt *at);
+
+/* Records a request that step() produced. Returns false and sets err if it is an email that cannot be
+ * rendered. */
+MUST_CHECK bool test_report_request(struct test_report *report, const struct send_request *request,
+                                    struct err *err);
+
+/* Records the response to the last request. */
+void test_report_response(struct test_report *report, const struct send_response *response);
+
+/* Records the outcome, redacts all texts and calls report->done. `at` is NULL if the attempt never
+ * began. */
+void test_report_end(struct test_report *report, const struct send_attempt *at,
+                     enum send_outcome outcome, const struct err *err);
+
+/* Writes the results as members of an open JSON object. It may be called on any thread after `done`.
+ */
+void test_report_write(const struct test_report *report, struct json_writer *w);
+
+#endif

@@ -1,0 +1,157 @@
+"""Tests POST /api/v2/tocsin/receivers/test and `tocsinctl receiver test`. The receiver quotes each
+request in its response, so that a secret that is not redacted shows up in the report.
+"""
+
+import base64
+import http.server
+
+from harness import *
+
+PATH = "/api/v2/tocsin/receivers/test"
+CONFIG = """
+route:
+  receiver: hook
+  group_by: [team]
+  routes:
+  - {receiver: all, matchers: [to=all]}
+  - {receiver: denied, matchers: [to=denied]}
+  - {receiver: typo, matchers: [to=typo]}
+  - {receiver: mail, matchers: [to=mail]}
+receivers:
+- {name: hook, webhook_configs: [{url: "URL/hook/SECRET-path"}]}
+- {name: denied, webhook_configs: [{url: "URL/denied/SECRET-path"}]}
+- {name: typo, slack_configs: [{api_url: "URL/slack", title: '{{ template "absent" . }}'}]}
+- {name: unused, webhook_configs: [{url: "URL/unused"}]}
+- name: mail
+  email_configs:
+  - {to: a@example.org, from: b@example.org, smarthost: "127.0.0.1:1", auth_username: b, auth_password: SECRET-smtp}
+- name: all
+  webhook_configs:
+  - url: URL/hook?key=SECRET-query
+    http_config:
+      basic_auth: {username: me, password_file: DIRECTORY/password}
+      http_headers: {X-Key: {secrets: [SECRET-header]}}
+  pagerduty_configs:
+  - {url: URL/pd, routing_key: 'SECRET-{{ "templated" }}'}
+  - {url: URL/pd, routing_key_file: DIRECTORY/key}
+  opsgenie_configs: [{api_url: URL/, api_key: SECRET-opsgenie}]
+  wechat_configs: [{api_url: URL/, api_secret: SECRET-wechat, corp_id: c, agent_id: "1"}]
+  telegram_configs: [{api_url: URL, bot_token: SECRET-telegram, chat_id: 1}]
+  victorops_configs: [{api_url: URL/, api_key: SECRET-victorops, routing_key: r}]
+  rocketchat_configs: [{api_url: URL/, token: SECRET-rocket, token_id: SECRET-id}]
+  pushover_configs: [{user_key: SECRET-user, token: SECRET-token, http_config: {proxy_url: "http://127.0.0.1:1"}}]
+"""
+
+
+def start():
+    """Returns a server and the list of (path, body) that its receivers have received."""
+    received = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers.get("Content-Length") or 0)).decode()
+            received.append((self.path, body))
+            reply = {"path": self.path, "headers": dict(self.headers), "body": body}
+            reply.update(ok=True, success=True, errcode=0)
+            if "gettoken" in self.path:
+                reply = {"access_token": "SECRET-fetched"}
+            text = json.dumps(reply).encode()
+            self.send_response(403 if "denied" in self.path else 200)
+            self.send_header("Content-Length", str(len(text)))
+            self.end_headers()
+            self.wfile.write(text)
+
+        do_GET = do_POST
+
+        def log_message(self, *_):
+            pass
+
+    class Listener(http.server.ThreadingHTTPServer):
+        request_queue_size = 64
+
+    listener = Listener(("127.0.0.1", 0), Handler)
+    threading.Thread(target=listener.serve_forever, daemon=True).start()
+    directory = scratch()
+    for name in ("password", "key"):
+        with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
+            f.write(f"SECRET-<{name}>\n")
+    config = CONFIG.replace("URL", f"http://127.0.0.1:{listener.server_address[1]}")
+    return Server(config.replace("DIRECTORY", directory), storage=directory), received
+
+
+def report(server, receiver, **members):
+    status, _, body = call(server.port, "POST", PATH, {"receiver": receiver, **members})
+    assert status == 200, body
+    return json.loads(body)["integrations"]
+
+
+def test_preview_sends_nothing_and_send_delivers_the_reported_body():
+    server, received = start()
+    [preview] = report(server, "hook", labels={"team": "db"})
+    message = json.loads(preview["requests"][0]["body"])
+    assert (preview["result"], received) == ("rendered", [])
+    assert message["commonLabels"] == {"alertname": "TestNotification", "team": "db"}
+    assert (message["status"], message["groupKey"]) == ("firing", 'test/{}:{team="db"}')
+
+    [sent] = report(server, "hook", send=True, resolved=True)
+    [request] = sent["requests"]
+    assert (sent["result"], request["status"]) == ("sent", 200)
+    assert received == [("/hook/SECRET-path", request["body"])]
+    assert json.loads(request["body"])["status"] == "resolved"
+
+    assert get_json(server.port, "/api/v2/alerts") == []
+    metrics = samples(server.port)
+    assert metrics["tocsin_receiver_tests_total"] == 1
+    assert metrics['alertmanager_notifications_total{integration="webhook"}'] == 0
+
+
+def test_reports_contain_no_secret():
+    server, received = start()
+    previews, sent = report(server, "all"), report(server, "all", send=True)
+    assert {i["result"] for i in previews} == {"rendered"}
+    assert [i["name"] for i in sent if i["result"] != "sent"] == ["pushover[0]"]
+    assert "SECRET-templated" in str(received) and "SECRET-fetched" in str(received)
+
+    text = json.dumps([previews, sent, report(server, "denied", send=True), report(server, "mail")])
+    assert "SECRET" not in text, text[text.find("SECRET") - 300 :][:600]
+    assert base64.b64encode(b"me:SECRET-<password>").decode()[:16] not in text
+    assert all("TestNotification" in str(i["fields"]) for i in previews[1:])
+
+
+def test_failures_are_reported_without_a_retry():
+    server, received = start()
+    [denied] = report(server, "denied", send=True)
+    assert (denied["result"], denied["requests"][0]["status"], len(received)) == ("failed", 403, 1)
+    assert "headers" in denied["requests"][0]["response"]
+    assert "absent" in report(server, "typo")[0]["templateError"]
+
+    [mail] = report(server, "mail", send=True)
+    assert "refused" in mail["error"] and "To: a@example.org" in mail["requests"][0]["body"]
+
+
+def test_invalid_requests_name_the_member():
+    server, received = start()
+    for body, status, text in (
+        ({}, 400, "receiver"),
+        ({"receiver": "hook", "url": "http://elsewhere"}, 400, "url"),
+        ({"receiver": "hook", "labels": {"a": 1}}, 400, "labels"),
+        ({"receiver": "hook", "labels": {"a": "x" * 70000}}, 400, "exceeds"),
+        ({"receiver": "absent"}, 404, "not in the loaded configuration"),
+        ({"receiver": "unused"}, 404, "no route uses it"),
+    ):
+        response = call(server.port, "POST", PATH, {**body, "send": True})
+        assert response[0] == status and text in response[2].decode(), response
+    assert received == []
+
+
+def test_command_prints_the_report_and_exits_with_the_result():
+    server, received = start()
+    ctl = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "receiver", "test"]
+    code, out, err = run([*ctl, "hook", "DiskFull", "team=db", "--annotation=note=x"])
+    assert code == 0 and "webhook[0]: rendered" in out and '"alertname":"DiskFull"' in out, err
+    assert received == []
+
+    code, out, _ = run([*ctl, "denied", "--send"])
+    assert code == 1 and "Response status: 403" in out and "SECRET" not in out
+    code, out, _ = run([*ctl, "hook", "--send", "-o", "json"])
+    assert code == 0 and json.loads(out)["integrations"][0]["result"] == "sent"
