@@ -47,6 +47,7 @@ nav:
   - guides/web-ui.md
   - guides/tocsinctl.md
   - guides/test-receiver.md
+  - guides/backtest.md
   - guides/acknowledge.md
   - guides/escalation.md
 - Operation:

@@ -10,7 +10,7 @@ WIDTHS = pytest.mark.parametrize("phone", [False, True], ids=["desktop", "phone"
 @functools.cache
 def fixture():
     sink = Sink(respond=lambda n, path, body: 401 if path == "/chat" else 200)
-    server = Replica(sink, extra=["--web.enable-remote-write-receiver"])
+    server = Replica(sink)
     browser = Browser()
     server.wait_ready()
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
@@ -58,3 +58,31 @@ def test_receiver_is_previewed_and_then_notified(phone):
     browser.see("Failed", "HTTP 401")
     assert len(received()) == 1 and browser.driver.title != "owned"
     check_page(browser, f"receiver test {phone}")
+
+
+@WIDTHS
+def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
+    _, server, browser = fixture()
+    rules = "groups: [{name: g, interval: %s, rules: [{alert: Always, expr: '%s'}]}]"
+    browser.phone(phone)
+    browser.load(server.port, "rules")
+    browser.press("a", "Backtest a change")
+    fill(browser, "Rule file", rules % ("1s", "1 +"))
+    browser.press("button", "Run backtest")
+    browser.see("parse error")
+
+    fill(browser, "Rule file", rules % ("1s", "count_over_time(vector(1)[1h:1s] @ end())"))
+    fill(browser, "Period", "80d")
+    browser.press("button", "Run backtest")
+    browser.find("progress")
+    browser.press("button", "Cancel")
+    browser.see("The backtest was cancelled.")
+
+    # The alert fires throughout, so it is notified once and repeated after four hours.
+    fill(browser, "Rule file", rules % ("1m", "vector(1)"))
+    fill(browser, "Period", "5h")
+    browser.press("button", "Run backtest")
+    browser.see("The backtest is complete.", "Always", "1 proposed", "2 proposed")
+    browser.press("summary", "All notifications")
+    browser.see("1 firing and 0 resolved")
+    check_page(browser, f"backtest {phone}")

@@ -81,6 +81,12 @@ const PAGES: Record<string, Page> = {
     half: "metrics",
     show: (p) => <Later load={() => import("./pages/query")} {...p} />,
   },
+  backtest: {
+    title: "Backtest",
+    under: "Rules",
+    half: "metrics",
+    show: onDemand(async () => (await import("./pages/backtest")).BacktestPage),
+  },
   rules: {
     title: "Rules",
     half: "metrics",

@@ -452,6 +452,21 @@ static const struct command receiver_commands[] = {
     },
 };
 
+/* ---- backtest ---- */
+
+static const struct flag backtest_flags[] = {
+    F(GO_DURATION, within_ns, "since", 0, "24h", "Length of the period to replay."),
+    F(STR, end, "end", 0, NULL, "End of the period, as " TIME_SYNTAX ". The default is now.",
+      .placeholder = "TIME"),
+    F(EXISTING_FILE, config_file, "config.file", 0, NULL,
+      "Proposed routing configuration. The default is that of the server."),
+    F(BOOL, all_rules, "all-rules", 0, "false",
+      "Also replay the loaded groups that the rule file does not replace."),
+};
+static const struct command_arg backtest_args[] = {
+    ARG(import_file, "rule-file", false, "Proposed rules. The default is all loaded rules."),
+};
+
 /* ---- listen ---- */
 
 static const struct flag listen_flags[] = {
@@ -610,6 +625,20 @@ static const struct command commands[] = {
         .is_extension = true,
         .help = "Test the receivers of the server.",
         .examples = "% receiver test on-call",
+    },
+    {
+        .name = "backtest",
+        .run = ctl_backtest,
+        .is_extension = true,
+        FLAGS(backtest_flags),
+        ARGS(backtest_args),
+        .help = "Replay rules and routes over stored data.\n\n"
+                "The server compares the alerts and notifications of the proposed files with those "
+                "of its current configuration. A proposed group replaces the loaded group of the "
+                "same name. Nothing is sent or stored. With -o extended the output lists the "
+                "notifications. The command needs the admin role, and Ctrl-C cancels it.",
+        .examples = "% backtest rules.yml --since=7d\n"
+                    "% backtest --config.file=tocsin.new.yml -o extended",
     },
     {
         .name = "listen",

@@ -81,7 +81,7 @@ struct ctl_flags {
     struct str backup_file, storage_path, ruler_path;
     struct str_list skipped_parts;
     bool backup_tsdb, verify_only;
-    bool resolved, send;
+    bool resolved, send, all_rules;
 
     /* Flags of promtool's subcommands. */
     struct str tsdb_path, format, match, pattern, input, output_dir;
@@ -376,6 +376,7 @@ int ctl_config_diff(struct ctl *c);
 int ctl_cluster_show(struct ctl *c);
 int ctl_cluster_watch(struct ctl *c);
 int ctl_listen(struct ctl *c);
+int ctl_backtest(struct ctl *c);
 int ctl_receiver_test(struct ctl *c);
 int ctl_bucket_ls(struct ctl *c);
 int ctl_bucket_mark(struct ctl *c);

@@ -156,7 +156,7 @@ struct compiled_config *compiled_config_new(struct config *config,
     g->receivers.context = g;
     g->receivers.free = destroy;
 
-    bool ok = parse_templates(g, options->fs, err);
+    bool ok = options->routing_only || parse_templates(g, options->fs, err);
     if (ok) {
         build_receivers(g, options->external_url);
         build_rules(g);
@@ -166,7 +166,7 @@ struct compiled_config *compiled_config_new(struct config *config,
                                         .read_file = read_secret,
                                         .environment = env_get,
                                         .zone = zones_hook };
-        ok = build_routes(g, err) && load_receivers(g, err);
+        ok = build_routes(g, err) && (options->routing_only || load_receivers(g, err));
     }
     if (!ok) {
         compiled_config_release(g);

@@ -29,6 +29,9 @@ struct compiled_config {
 struct compiled_config_options {
     struct str external_url, hostname;
     struct fs *fs;
+
+    /* Reads no template, certificate or secret files. The result can route but cannot send. */
+    bool routing_only;
 };
 
 /* Compiles a configuration. It takes over the caller's reference to config, even on failure.

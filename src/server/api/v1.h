@@ -34,6 +34,17 @@ struct api_v1_ruler_request {
     struct str body; /* For RULER_SET: the rule group as YAML. */
 };
 
+/* A request to /backtests. */
+struct api_v1_backtest_request {
+    enum { BACKTEST_START, BACKTEST_GET, BACKTEST_CANCEL } what;
+    struct str id;
+
+    /* For BACKTEST_START; see server/backtest/backtest.h. */
+    struct str rules, config;
+    bool all_rules;
+    wall_ms start_ms, end_ms;
+};
+
 struct api_v1 {
     struct storage *storage; /* Local storage combined with remote read. */
     struct storage *local;
@@ -110,6 +121,12 @@ struct api_v1 {
     bool (*client_rules)(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
                          struct err *err);
     void *client_rules_arg;
+
+    /* Starts, reads or cancels a backtest, and appends its status as JSON. A start needs c->config. Fails with
+     * ERR_NOT_FOUND for an unknown ID, or with ERR_LIMIT while another backtest runs. */
+    bool (*backtest)(void *arg, struct api_call *c, const struct api_v1_backtest_request *q,
+                     struct buf *out, struct err *err);
+    void *backtest_arg;
 
     /* The external labels of a ruler, or NULL in other roles. A ruler serves /rules and /alerts in
      * the Thanos format: sorted, with these labels and with the partial response strategy. */

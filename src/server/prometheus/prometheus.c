@@ -19,6 +19,7 @@
 #include "server/prometheus/replica_storage.h"
 #include "server/prometheus/scrape_manager.h"
 #include "server/prometheus/shipper.h"
+#include "server/backtest/service.h"
 #include "server/prometheus/store_api.h"
 #include "server/query/api_queries.h"
 #include "server/query/store_server.h"
@@ -70,6 +71,7 @@ struct prometheus {
     struct replica_storage *replicas; /* NULL if queries do not read from replicas. */
     struct store_api store_api;
     struct query_watchdog *watchdog;
+    struct backtest_service *backtests;
     struct maintenance maintenance;
     atomic_bool stopping;
 };
@@ -527,8 +529,12 @@ static bool start_rules(struct prometheus *p, struct err *err)
     p->api.rules_arg = p->rules;
     p->api.alertmanagers = alert_delivery_targets;
     p->api.alertmanagers_arg = p->delivery;
-    return p->rules &&
-           (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
+    if (!p->rules || !backtest_service_start(p->process, p->watchdog, &p->backtests, err))
+        return false;
+
+    p->api.backtest = backtest_service_handle;
+    p->api.backtest_arg = p->backtests;
+    return !p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err);
 }
 
 /* ---- scraping ---- */
@@ -739,6 +745,7 @@ void prometheus_stop(struct prometheus *p)
     maintenance_stop(&p->maintenance);
     loop_timer_stop(p->process->loop, &p->health_timer);
 
+    backtest_service_stop(p->backtests);
     for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
         query_pool_stop(p->queries.pools[i]);
     query_watchdog_free(p->watchdog);

@@ -116,6 +116,25 @@ static struct labels drop_replica_labels(struct arena *a, struct labels ls, stru
     return (struct labels){ v, n };
 }
 
+size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
+                              const struct alert_spec *alerts, size_t n, struct alert_spec *relabeled)
+{
+    const struct alerting_config *alerting = &c->prometheus.alerting;
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        struct alert_spec *out = &relabeled[kept];
+        if (!notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
+                              c->global.prometheus.external, a, &alerts[i], 1, out))
+            continue;
+        out->labels = drop_replica_labels(a, out->labels, alerts[i].labels,
+                                          &p->options->query_replica_labels);
+        out->starts_at = to_ms(out->starts_at);
+        out->ends_at = to_ms(out->ends_at);
+        kept++;
+    }
+    return kept;
+}
+
 /* Relabels a batch and passes it to the Alertmanager component, or to the
  * configured Alertmanagers if group is 0. */
 static void route_batch(struct alert_delivery *d, uint64_t group, const struct alert_spec *alerts,
@@ -138,18 +157,7 @@ static void route_batch(struct alert_delivery *d, uint64_t group, const struct a
 
     arena_init_recycled(&a, ARENA_NO_LIMIT);
     struct alert_spec *relabeled = arena_alloc_array(&a, n, sizeof *relabeled);
-    size_t kept = 0;
-    for (size_t i = 0; i < n; i++) {
-        struct alert_spec *out = &relabeled[kept];
-        if (!notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
-                              c->global.prometheus.external, &a, &alerts[i], 1, out))
-            continue;
-        out->labels = drop_replica_labels(&a, out->labels, alerts[i].labels,
-                                          &d->process->options->query_replica_labels);
-        out->starts_at = to_ms(out->starts_at);
-        out->ends_at = to_ms(out->ends_at);
-        kept++;
-    }
+    size_t kept = alert_delivery_relabel(d->process, c, &a, alerts, n, relabeled);
 
     if (group && self) {
         struct alert_spec *local = arena_alloc_array(&a, kept, sizeof *local);

@@ -60,4 +60,10 @@ void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifi
  * have stopped. d may be NULL. */
 void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
 
+/* Adds the external labels to alerts of the rules, applies alert_relabel_configs and removes the
+ * replica labels. Writes the alerts that are not dropped to `relabeled`, which has room for n, and
+ * returns their number. New labels are allocated in `a`. It may be called on any thread. */
+size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
+                              const struct alert_spec *alerts, size_t n, struct alert_spec *relabeled);
+
 #endif

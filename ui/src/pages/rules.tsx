@@ -81,6 +81,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
           </button>
         ))}
         <Search place={place} hint="name, expression, group, file" />
+        <a href="#/backtest">Backtest a change</a>
       </div>
       <Loaded live={live}>
         {({ data }) => {

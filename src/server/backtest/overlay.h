@@ -1,0 +1,22 @@
+/* A read-only view of stored data in which replayed recording rules replace the stored series of the
+ * same metric names. It belongs to one thread. */
+#ifndef TOCSIN_SERVER_BACKTEST_OVERLAY_H
+#define TOCSIN_SERVER_BACKTEST_OVERLAY_H
+
+#include "base/map.h"
+#include "model/storage/storage.h"
+
+struct overlay {
+    struct storage view;      /* Queries read this. */
+    struct storage *stored;   /* Borrowed. */
+    struct storage *recorded; /* In memory. The recording rules write to it. */
+    struct map names;         /* The hidden metric names. */
+};
+
+void overlay_init(struct overlay *o, struct storage *stored);
+void overlay_deinit(struct overlay *o);
+
+/* Hides the stored series of a metric. The name must outlive the overlay. */
+void overlay_hide(struct overlay *o, struct str name);
+
+#endif
