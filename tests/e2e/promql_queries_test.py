@@ -161,7 +161,7 @@ def hostile():
     yield (
         "samples over the limit",
         "query",
-        {"query": "sum_over_time((x)[10d:1s])", "time": BASE + 86400},
+        {"query": "sum_over_time(last_over_time(x[10d])[10d:1s])", "time": BASE + 86400},
         {422},
     )
     yield "a range of all time", "query", {"query": "sum_over_time(x[290y])"}, {200, 400, 422}
