@@ -14,7 +14,10 @@ from harness import scratch
 from long_range import HOUR, encode_series, field, start_server, varint
 
 SERIES = 1000
-RULES = {"1% of the series fire": "rate(work_total[5m]) > 5", "all series fire": "rate(work_total[5m]) > 0"}
+RULES = {
+    "1% of the series fire": "rate(work_total[5m]) > 5",
+    "all series fire": "rate(work_total[5m]) > 0",
+}
 ROUTING = """
 route: {receiver: pager, group_by: [alertname, team]}
 receivers: [{name: pager, webhook_configs: [{url: "http://127.0.0.1:1"}]}]
@@ -52,7 +55,9 @@ def backtest(server, expr, start, end):
     rules = {"groups": [{"name": "bench", "rules": [{"alert": "Busy", "expr": expr, "for": "5m"}]}]}
     form = {"rules": json.dumps(rules), "config": ROUTING, "start": start, "end": end}
     headers = {"Content-Type": "application/x-www-form-urlencoded"}
-    status = json.loads(post(server, "/api/v1/backtests", urllib.parse.urlencode(form), headers))["data"]
+    status = json.loads(post(server, "/api/v1/backtests", urllib.parse.urlencode(form), headers))[
+        "data"
+    ]
     while status["state"] == "running":
         time.sleep(0.2)
         status = json.loads(server.call("GET", "/api/v1/backtests/" + status["id"]))["data"]
@@ -64,8 +69,14 @@ def run(opt):
     hours = 24 if opt.quick else 7 * 24
     start = (int(time.time()) // HOUR - hours) * HOUR
     end = start + hours * HOUR
-    flags = ["--web.enable-remote-write-receiver", "--query.cache-size=0", "--storage.tsdb.min-block-duration=30d"]
-    server = start_server(os.path.join(opt.bin, "tocsin"), "tocsin", os.path.join(scratch(), "data"), *flags)
+    flags = [
+        "--web.enable-remote-write-receiver",
+        "--query.cache-size=0",
+        "--storage.tsdb.min-block-duration=30d",
+    ]
+    server = start_server(
+        os.path.join(opt.bin, "tocsin"), "tocsin", os.path.join(scratch(), "data"), *flags
+    )
     load(server, start, hours)
 
     print(f"\nCPU time for one rule over {SERIES} series and {hours} hours")
@@ -78,5 +89,8 @@ def run(opt):
         between = server.cpu()
         backtest(server, expr, start, end)
         queried, replayed = between - before, server.cpu() - between
-        print(f"  {name}: range query {queried:.2f} s, backtest {replayed:.2f} s, ratio {replayed / queried:.1f}", flush=True)
+        print(
+            f"  {name}: range query {queried:.2f} s, backtest {replayed:.2f} s, ratio {replayed / queried:.1f}",
+            flush=True,
+        )
     server.stop()

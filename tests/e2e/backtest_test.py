@@ -203,9 +203,18 @@ def test_invalid_input_and_limits_are_reported():
     for form, text in (
         ({"rules": "groups: [{name: g, rules: [{alert: A, expr: '1 +'}]}]"}, "rules: 1:"),
         ({"rules": "groups: [{name: g, rules: [{record: a, expr: b}]}]"}, "no alerting rule"),
-        ({"rules": "groups: [{name: g, interval: 1ms, rules: [%s]}]" % ("{alert: A, expr: a}," * 5)}, "limit"),
+        (
+            {
+                "rules": "groups: [{name: g, interval: 1ms, rules: [%s]}]"
+                % ("{alert: A, expr: a}," * 5)
+            },
+            "limit",
+        ),
         ({"config": "route: {receiver: absent}"}, "config: "),
-        ({"config": ROUTING % ("1s", "1s", "http://a", "http://a") + "scrape_config_files: [a]"}, "not allowed"),
+        (
+            {"config": ROUTING % ("1s", "1s", "http://a", "http://a") + "scrape_config_files: [a]"},
+            "not allowed",
+        ),
     ):
         ended = backtest(server, **period, **form)
         assert ended["state"] == "failed" and text in ended["error"], ended
@@ -239,6 +248,8 @@ def test_command_prints_the_comparison_and_cancels_on_a_signal():
         f.write(SLOW)
     command = Process([*ctl, path, "--since=80d"], name="tocsinctl")
     catches_sigint = lambda text: int(re.search(r"SigCgt:\s*(\w+)", text)[1], 16) & 2
-    wait_for("the handler", lambda: catches_sigint(Path(f"/proc/{command.p.pid}/status").read_text()))
+    wait_for(
+        "the handler", lambda: catches_sigint(Path(f"/proc/{command.p.pid}/status").read_text())
+    )
     command.signal(signal.SIGINT)
     assert command.p.wait(30) == 1 and "cancelled" in command.output()

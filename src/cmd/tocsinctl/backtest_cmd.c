@@ -28,8 +28,8 @@ static bool request(struct ctl *c, const char *method, struct str server, struct
                     struct status *s)
 {
     struct ctl_response response;
-    struct str path = arena_printf(c->arena, "/api/v1/backtests%s%.*s", s->id.n ? "/" : "",
-                                   STR_ARG(s->id));
+    struct str path =
+        arena_printf(c->arena, "/api/v1/backtests%s%.*s", s->id.n ? "/" : "", STR_ARG(s->id));
     if (!ctl_http(c, method, server, path, form,
                   form.n ? STR("application/x-www-form-urlencoded") : STR_EMPTY, &response))
         return false;
@@ -108,7 +108,8 @@ static struct str draw_timeline(struct ctl *c, const struct figures *f, int64_t 
     static const char *const bars[] = { "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█" };
     struct buf b = { 0 };
     for (size_t i = 0; i < f->periods; i++)
-        buf_c(&b, f->timeline[i] <= 0 ? "." : bars[(int)(7.0 * (double)f->timeline[i] / (double)peak)]);
+        buf_c(&b,
+              f->timeline[i] <= 0 ? "." : bars[(int)(7.0 * (double)f->timeline[i] / (double)peak)]);
     return arena_str_take(c->arena, &b);
 }
 

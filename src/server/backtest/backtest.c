@@ -145,10 +145,10 @@ static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 static bool parse_rules(struct backtest *b, struct err *err)
 {
     const struct str validation = b->in->config->global.prometheus.scrape.validation;
-    const struct rule_file_options options = {
-        .names = str_eq(validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8,
-        .features = b->in->query.features
-    };
+    const struct rule_file_options options = { .names = str_eq(validation, STR("legacy"))
+                                                            ? NAMES_LEGACY
+                                                            : NAMES_UTF8,
+                                               .features = b->in->query.features };
     if (!rule_file_parse(&b->file, b->in->rules, &options))
         return err_set(err, ERR_INVALID, "rules: %.*s", STR_ARG(b->file.errors[0]));
     return b->in->rules.n == 0 || b->file.groups_count > 0 ||

@@ -117,7 +117,8 @@ static struct labels drop_replica_labels(struct arena *a, struct labels ls, stru
 }
 
 size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
-                              const struct alert_spec *alerts, size_t n, struct alert_spec *relabeled)
+                              const struct alert_spec *alerts, size_t n,
+                              struct alert_spec *relabeled)
 {
     const struct alerting_config *alerting = &c->prometheus.alerting;
     size_t kept = 0;

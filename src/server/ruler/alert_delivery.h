@@ -64,6 +64,7 @@ void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
  * replica labels. Writes the alerts that are not dropped to `relabeled`, which has room for n, and
  * returns their number. New labels are allocated in `a`. It may be called on any thread. */
 size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
-                              const struct alert_spec *alerts, size_t n, struct alert_spec *relabeled);
+                              const struct alert_spec *alerts, size_t n,
+                              struct alert_spec *relabeled);
 
 #endif

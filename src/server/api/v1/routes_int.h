@@ -55,9 +55,12 @@ enum {
           "One rule group", "")                                                                    \
     ROUTE("DELETE", "/rules/:namespace/:group", v1_ruler, ACCESS_ADMIN,                            \
           V1_SERVER | V1_OWN | V1_RULER, "One rule group", "")                                     \
-    ROUTE("POST", "/backtests", v1_backtest_start, ACCESS_ADMIN, V1_SERVER | V1_OWN | V1_FULL, "Starts a backtest", "start! end rules config all_rules") \
-    ROUTE("GET", "/backtests/:id", v1_backtest_get, ACCESS_READ, V1_SERVER | V1_OWN | V1_FULL, "Progress and report of a backtest", "") \
-    ROUTE("DELETE", "/backtests/:id", v1_backtest_cancel, ACCESS_ADMIN, V1_SERVER | V1_OWN | V1_FULL, "Cancels a backtest", "") \
+    ROUTE("POST", "/backtests", v1_backtest_start, ACCESS_ADMIN, V1_SERVER | V1_OWN | V1_FULL,     \
+          "Starts a backtest", "start! end rules config all_rules")                                \
+    ROUTE("GET", "/backtests/:id", v1_backtest_get, ACCESS_READ, V1_SERVER | V1_OWN | V1_FULL,     \
+          "Progress and report of a backtest", "")                                                 \
+    ROUTE("DELETE", "/backtests/:id", v1_backtest_cancel, ACCESS_ADMIN,                            \
+          V1_SERVER | V1_OWN | V1_FULL, "Cancels a backtest", "")                                  \
     ROUTE("GET", "/alerts", v1_alerts, ACCESS_READ, V1_SERVER, "Alerts of the rules", "")          \
     ROUTE("GET", "/alertmanagers", v1_alertmanagers, ACCESS_READ, V1_SERVER | V1_OWN,              \
           "Discovered Alertmanagers", "")                                                          \
