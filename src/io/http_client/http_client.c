@@ -136,6 +136,10 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     c->start_timer = (struct loop_timer){ .fire = start_queued_calls, .arg = c };
     c->window_timer = (struct loop_timer){ .fire = adjust_windows, .arg = c };
     c->dns = dns_new(l);
+
+    /* Opening the pool's descriptors now keeps them out of the reserve that short-lived connections
+     * need once kept connections have used their share of the limit. */
+    c->plain_pool = pool_get(c, &(struct pool_settings){ 0 }, &(struct err){ 0 });
     return c;
 }
 
@@ -812,6 +816,7 @@ void http_client_free(struct http_client *c)
     limit_spares(c, 0);
     buf_deinit(&c->key);
 
+    pool_release(c->plain_pool);
     pools_free(c);
     map64_deinit(&c->watches);
     tls_trust_release(c->system_authorities);

@@ -178,8 +178,10 @@ struct http_client {
 
     struct map pools;                         /* key -> struct connection_pool */
     TAILQ_HEAD(, connection_pool) idle_pools; /* The least recently used pool is first. */
-    struct tls_trust *system_authorities;     /* NULL until a call needs them. */
-    struct map tokens;                        /* key -> struct token */
+    struct connection_pool
+        *plain_pool; /* The pool without TLS, which lives as long as the client. */
+    struct tls_trust *system_authorities; /* NULL until a call needs them. */
+    struct map tokens;                    /* key -> struct token */
     struct dns *dns;
 };
 
