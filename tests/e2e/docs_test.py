@@ -323,7 +323,7 @@ def test_api_documentation_lists_served_and_missing_paths():
 def test_documented_metrics_are_exposed():
     server = Server(
         "route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n"
-        "global: {external_labels: {server: a}}\n",
+        "global: {external_labels: {server: a}}\nheartbeats: [{name: cron, timeout: 1h}]\n",
         cluster=f"127.0.0.1:{free_port()}",
         extra=[
             "--cluster.settle-timeout=0s",
