@@ -146,8 +146,9 @@ struct result_body {
     /* Most series of a range query have a point at every step, so their timestamps are formatted
      * once. */
     const int64_t *times;
-    struct num_prefix *leads; /* The formatted text for each of `times`. */
-    struct str stats;         /* The JSON of the stats member in the request's arena, or empty. */
+    struct num_prefix *leads; /* The formatted text for the first leads_count of `times`. */
+    size_t leads_count;
+    struct str stats; /* The JSON of the stats member in the request's arena, or empty. */
 };
 
 static void write_labels(struct buf *out, struct labels ls)
@@ -201,13 +202,16 @@ static void make_leads(struct num_prefix *leads, const int64_t *t, size_t n)
 }
 
 /* Returns the formatted timestamps that series without gaps share, or NULL if s has its own
- * timestamps. */
+ * timestamps. Series that share an array can have different lengths. */
 static const struct num_prefix *shared_leads(struct result_body *b, const struct promql_series *s)
 {
     if (!b->leads && b->n >= 2 && b->r->series[0].t == b->r->series[1].t) {
-        b->times = s->t;
-        b->leads = arena_alloc_array(b->arena, s->n, sizeof *b->leads);
-        make_leads(b->leads, s->t, s->n);
+        b->times = b->r->series[0].t;
+        for (size_t i = 0; i < b->n; i++)
+            if (b->r->series[i].t == b->times && b->r->series[i].n > b->leads_count)
+                b->leads_count = b->r->series[i].n;
+        b->leads = arena_alloc_array(b->arena, b->leads_count, sizeof *b->leads);
+        make_leads(b->leads, b->times, b->leads_count);
     }
     return b->times == s->t ? b->leads : NULL;
 }

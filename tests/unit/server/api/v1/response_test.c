@@ -132,9 +132,8 @@ static void expect_series(struct buf *out, const struct promql_series *s, bool i
     buf_c(out, "}");
 }
 
-static size_t check(const struct shape *s, bool narrow)
+static size_t check_result(struct promql_result *r, const struct shape *s, bool narrow)
 {
-    struct promql_result *r = result_of(s);
     struct buf wanted = { 0 };
     buf_printf(&wanted, "{\"status\":\"success\",\"data\":{\"resultType\":\"%s\",\"result\":[",
                s->type == PROMQL_MATRIX ? "matrix" : "vector");
@@ -148,6 +147,22 @@ static size_t check(const struct shape *s, bool narrow)
     size_t pieces = end(wanted.p, narrow);
     buf_deinit(&wanted);
     return pieces;
+}
+
+static size_t check(const struct shape *s, bool narrow)
+{
+    return check_result(result_of(s), s, narrow);
+}
+
+static void series_of_different_lengths_can_share_their_timestamps(void **state)
+{
+    const struct shape shape = { PROMQL_MATRIX, 4, 3000, 0, 10, ~0u };
+    struct promql_result *r = result_of(&shape);
+    (void)state;
+    r->series[0].n = 2;
+    r->series[1].n = 5;
+    r->series[3].n = 1;
+    check_result(r, &shape, false);
 }
 
 static void http_chunk_boundaries_do_not_change_the_api_response(void **state)
@@ -275,6 +290,7 @@ static void query_statistics_are_encoded_as_requested(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(series_of_different_lengths_can_share_their_timestamps),
         cmocka_unit_test(http_chunk_boundaries_do_not_change_the_api_response),
         cmocka_unit_test(streamed_api_response_advances_unless_chunk_is_full),
         cmocka_unit_test(api_response_list_can_be_split_between_any_elements),
