@@ -40,6 +40,9 @@ static const int64_t BACKLOG_MS = 2000;
  * the end. */
 static const int64_t RENEWAL_LAG_MS_MAX = 120000;
 
+/* A record that is dated further ahead of the local clock than this stems from a wrong clock. */
+static const int64_t CLOCK_TOLERANCE_MS = 1000;
+
 /* A resolution is kept this much longer than the records that it is known to supersede, because
  * another replica may have deferred or lost a renewal. */
 static const int64_t KEEP_MARGIN_MS = 300000;
@@ -568,7 +571,8 @@ static enum alert_change list_new(struct alert_store *st, struct wire_time now,
 }
 
 /* Returns how much of a record must be saved after `old` was replaced by a version with the same
- * content. A renewal can wait while the saved end is far enough ahead. */
+ * content. A renewal can wait while the saved end is far enough ahead. One that is dated in the future
+ * cannot, because a peer that lacks it would date a later resolution before it. */
 static enum alert_unsaved unsaved_after(const struct alert_source *r,
                                         const struct alert_version *old, struct wire_time now)
 {
@@ -579,7 +583,8 @@ static enum alert_unsaved unsaved_after(const struct alert_source *r,
     int64_t lag_ms = wire_time_to_ms(v->ends_at) - r->saved_end,
             lifetime_ms = wire_time_to_ms(v->ends_at) - wire_time_to_ms(now);
     bool can_wait = !v->resolved && v->timeout == old->timeout && lag_ms >= 0 &&
-                    lag_ms <= RENEWAL_LAG_MS_MAX && lag_ms * 3 <= lifetime_ms;
+                    lag_ms <= RENEWAL_LAG_MS_MAX && lag_ms * 3 <= lifetime_ms &&
+                    wire_time_to_ms(v->updated_at) <= wire_time_to_ms(now) + CLOCK_TOLERANCE_MS;
     return can_wait ? ALERT_UNSAVED_RENEWAL : ALERT_UNSAVED_VERSION;
 }
 

@@ -450,6 +450,19 @@ static void renewal_is_saved_after_a_third_of_the_lifetime(void **state)
     alert_store_free(st);
 }
 
+static void renewal_that_is_dated_in_the_future_is_saved(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    assert_true(saves(st, ANONYMOUS, 500, 4100));
+
+    /* After the clock is set back, each re-send is dated just after the first record. */
+    assert_true(saves(st, ANONYMOUS, 10, 3610));
+    assert_true(saves(st, ANONYMOUS, 498, 4098));
+    assert_false(saves(st, ANONYMOUS, 499, 4099));
+    alert_store_free(st);
+}
+
 static void hash_ignores_renewals_but_not_state_or_content(void **state)
 {
     (void)state;
@@ -528,6 +541,7 @@ int main(void)
         cmocka_unit_test(rule_adopts_earlier_start_of_a_record_that_is_not_shown),
         cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
         cmocka_unit_test(renewal_is_saved_after_a_third_of_the_lifetime),
+        cmocka_unit_test(renewal_that_is_dated_in_the_future_is_saved),
         cmocka_unit_test(hash_ignores_renewals_but_not_state_or_content),
         cmocka_unit_test(gc_keeps_resolution_that_contradicts_a_firing_source),
         cmocka_unit_test(identifiers_and_hashes_match_the_specification),
