@@ -43,6 +43,10 @@ static const int64_t RENEWAL_LAG_MS_MAX = 120000;
 /* A record that is dated further ahead of the local clock than this stems from a wrong clock. */
 static const int64_t CLOCK_TOLERANCE_MS = 1000;
 
+/* A client that sends no start time starts a new firing with each re-send. Re-sends that follow each
+ * other within this time are treated as one firing, which limits their writes. */
+static const int64_t REFIRING_GAP_MS = 1000;
+
 /* A resolution is kept this much longer than the records that it is known to supersede, because
  * another replica may have deferred or lost a renewal. */
 static const int64_t KEEP_MARGIN_MS = 300000;
@@ -925,6 +929,17 @@ static struct alert_version next_version(const struct alert_store *st, struct wi
     return v;
 }
 
+/* Returns true if an anonymous client reports a firing that started after its stored record `own`.
+ * Another replica may have received a resolution in between, and the client may never post again. */
+static bool may_fire_again(struct wire_time now, const struct alert_spec *spec,
+                           const struct alert_source *own)
+{
+    if (!own || own->version.source)
+        return false;
+    const struct wire_time after = wire_time_add_ms(own->version.updated_at, REFIRING_GAP_MS);
+    return wire_time_cmp(spec->starts_at, after) > 0 && wire_time_cmp(now, after) > 0;
+}
+
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot)
 {
@@ -937,7 +952,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     struct alert_slot *s = alert_store_get(st, fp);
     const bool listed = s && s->listed;
     struct alert_sources *set = listed ? s->sources : alert_store_tombstone(st, fp);
-    const struct alert_source *own = alert_sources_find(set, source);
+    struct alert_source *own = alert_sources_find(set, source);
 
     /* A rule repeats a resolution, which must not list a collected alert again. */
     *slot = listed ? s : NULL;
@@ -957,6 +972,8 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
 
     struct alert_report report = { .has_content = true, .content = merged_spec(s, own, spec, now) };
     report.version = next_version(st, now, set, source, spec, report.content.ends_at);
+    if (listed && may_fire_again(now, spec, own) && own->unsaved < ALERT_UNSAVED_VERSION)
+        own->unsaved = ALERT_UNSAVED_VERSION;
     *slot = s;
     return merge(st, now, &(struct alert_update){ fp, &report, 1 }, ALERT_FROM_SENDER, slot);
 }

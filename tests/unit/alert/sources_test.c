@@ -463,6 +463,25 @@ static void renewal_that_is_dated_in_the_future_is_saved(void **state)
     alert_store_free(st);
 }
 
+static void anonymous_report_with_a_new_start_is_saved(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    assert_true(saves(st, ANONYMOUS, 0, 3600));
+    assert_false(saves(st, ANONYMOUS, 10, 3610));
+
+    /* The merge keeps the first start, so only the times of the record change. */
+    struct alert_spec again = spec_of(ANONYMOUS, 20, 3620);
+    again.starts_at = at(20);
+    (void)put(st, again);
+    assert_true(saves(st, ANONYMOUS, 20, 3620));
+
+    again.starts_at = again.updated_at = at(21);
+    (void)put(st, again);
+    assert_false(saves(st, ANONYMOUS, 21, 3620));
+    alert_store_free(st);
+}
+
 static void hash_ignores_renewals_but_not_state_or_content(void **state)
 {
     (void)state;
@@ -542,6 +561,7 @@ int main(void)
         cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
         cmocka_unit_test(renewal_is_saved_after_a_third_of_the_lifetime),
         cmocka_unit_test(renewal_that_is_dated_in_the_future_is_saved),
+        cmocka_unit_test(anonymous_report_with_a_new_start_is_saved),
         cmocka_unit_test(hash_ignores_renewals_but_not_state_or_content),
         cmocka_unit_test(gc_keeps_resolution_that_contradicts_a_firing_source),
         cmocka_unit_test(identifiers_and_hashes_match_the_specification),
