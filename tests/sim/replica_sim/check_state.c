@@ -243,6 +243,8 @@ void expectations_update(struct sim *s, const struct node *n, size_t alert)
     const bool can_send = node_is_awake(n) && !(n->faults & RECEIVER_FAULTS);
     const bool firing = running && must_fire(s, n, alert);
     const bool absent = running && !firing && must_be_absent(s, n, alert);
+    if (absent && e->absent_ms == NEVER)
+        e->previous_starts_at = e->earliest_starts_at;
     if (absent)
         e->earliest_starts_at = NEVER;
 
@@ -264,7 +266,7 @@ void expectations_update(struct sim *s, const struct node *n, size_t alert)
 /* ---- What the API lists ---- */
 
 struct listed_alerts {
-    alert_set firing, inhibited;
+    alert_set firing, inhibited, unconfirmed;
     wall_ms starts_at[ALERTS]; /* 0 unless the alert is firing. */
 };
 
@@ -282,6 +284,7 @@ static struct listed_alerts list_alerts(const struct sim *s, const struct node *
                 continue;
             listed.firing |= BIT(a);
             listed.inhibited |= row->inhibited ? BIT(a) : 0;
+            listed.unconfirmed |= row->unconfirmed ? BIT(a) : 0;
             listed.starts_at[a] = wire_time_to_ms(row->alert->starts_at);
         }
     }
@@ -297,6 +300,16 @@ static uint64_t listed_version(const struct sim *s, const struct node *n, size_t
     return listed ? (uint64_t)wire_time_to_ms(listed->updated_at) : 0;
 }
 
+/* An alert that expired during downtime stays unconfirmed until the grace period ends, because the
+ * replica does not fetch an old resolution for a copy that has also ended long ago. */
+static bool may_be_unconfirmed(const struct sim *s, const struct node *n, size_t alert)
+{
+    bool is_old = false;
+    for (uint32_t rest = s->alerts[alert].sources; rest; rest &= rest - 1)
+        is_old |= s->oracle->alerts[alert].sources[__builtin_ctz(rest)].fact.at[n->index].on_demand;
+    return is_old && s->now_ms < n->awake_ms + GRACE_MS;
+}
+
 static void check_listed_state(struct sim *s, const struct node *n)
 {
     const struct listed_alerts listed = list_alerts(s, n);
@@ -305,7 +318,8 @@ static void check_listed_state(struct sim *s, const struct node *n)
         const char *name = s->alerts[a].name;
         if (e->firing_ms < s->now_ms && !(listed.firing & BIT(a)))
             sim_fail(s, n, "alert lost", "%s is not listed as firing", name);
-        if (e->absent_ms < s->now_ms && (listed.firing & BIT(a)))
+        if (e->absent_ms < s->now_ms && (listed.firing & BIT(a)) &&
+            !((listed.unconfirmed & BIT(a)) && may_be_unconfirmed(s, n, a)))
             sim_fail(s, n, "stale alert", "%s is listed as firing", name);
         if ((listed.inhibited & BIT(a)) && e->due_ms < s->now_ms)
             sim_fail(s, n, "stale inhibition", "%s is inhibited", name);

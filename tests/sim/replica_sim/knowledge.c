@@ -287,7 +287,12 @@ void oracle_node_down(struct sim *s, struct node *n)
         if (n->faults & BIT(FAULT_DISK_LOSS))
             alert->orphan_ends_at = later(alert->orphan_ends_at,
                                           alert->sources[SOURCE_RULES + n->index].latest_ends_at);
-        s->oracle->expected[n->index][a].last_due_ms = LONG_AGO;
+
+        /* If the resolution is lost, the next firing continues the previous one with its start. */
+        struct expectation *e = &s->oracle->expected[n->index][a];
+        if (e->absent_ms != NEVER && s->now_ms < e->absent_ms + DURABLE_MS)
+            e->earliest_starts_at = earlier(e->earliest_starts_at, e->previous_starts_at);
+        e->last_due_ms = LONG_AGO;
         expectations_update(s, n, a);
     }
 }

@@ -129,6 +129,7 @@ struct expectation {
 
     int64_t last_due_ms;        /* When it was last due, unless it may have been muted since. */
     wall_ms earliest_starts_at; /* The earliest start time reported since it was last absent. */
+    wall_ms previous_starts_at; /* The value of earliest_starts_at before it became absent. */
 };
 
 struct oracle {
