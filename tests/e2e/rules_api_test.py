@@ -96,7 +96,7 @@ def test_replicas_have_the_same_rules():
         404,
         b"group does not exist\n",
     )
-    assert call(a.port, "GET", "/config/v1/rules/..%2Fx")[0] == 500
+    assert call(a.port, "GET", "/config/v1/rules/..%2Fx")[0] == 400
     assert get_json(a.port, "/api/v1/status/buildinfo")["data"]["features"] == {
         "ruler_config_api": "true"
     }

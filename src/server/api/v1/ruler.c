@@ -53,7 +53,7 @@ void v1_ruler(struct api_call *c)
 {
     for (size_t i = 0; i < c->route.params_count; i++) {
         if (!is_local(c->route.params[i].value)) {
-            v1_error(c, 500, "server_error", "invalid %s: path traversal not allowed",
+            v1_error(c, 400, "bad_data", "invalid %s: path traversal not allowed",
                      i ? "groupname" : "namespace");
             return;
         }
