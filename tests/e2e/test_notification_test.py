@@ -3,8 +3,11 @@ request in its response, so that a secret that is not redacted shows up in the r
 """
 
 import base64
+import html
 import http.server
+import urllib.parse
 
+import pytest
 from harness import *
 
 PATH = "/api/v2/tocsin/receivers/test"
@@ -116,6 +119,48 @@ def test_reports_contain_no_secret():
     assert "SECRET" not in text, text[text.find("SECRET") - 300 :][:600]
     assert base64.b64encode(b"me:SECRET-<password>").decode()[:16] not in text
     assert all("TestNotification" in str(i["fields"]) for i in previews[1:])
+
+
+@pytest.mark.parametrize("status", [200, 403])
+def test_partial_and_escaped_quotes_of_secrets_are_redacted(status):
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            token, proxy = self.headers["Authorization"], self.headers["Proxy-Authorization"]
+            quotes = [
+                self.path.split("/")[-1].split("?")[0],
+                self.path.split("=")[-1],
+                token.replace("/", "\\/"),
+                token.replace("&", "\\u0026").replace("/", "\\u002f"),
+                html.escape(token),
+                urllib.parse.quote(token + self.path, safe=""),
+                proxy,
+                proxy[:-2],
+            ]
+            # The response limit cuts the last quote short.
+            text = (
+                " and ".join(["rejected by hooks.example.org", *quotes]).ljust(65536 - 20) + token
+            )
+            self.wfile.write(f"HTTP/1.0 {status} Status\r\n\r\n{text}".encode())
+
+    proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    server = Server(f"""
+route: {{receiver: r}}
+receivers:
+- name: r
+  webhook_configs:
+  - url: http://hooks.example.org/TestNotification/QQpath1234?key=QQquery123
+    http_config:
+      authorization: {{credentials: "QQa/QQb&QQc/QQd+QQe="}}
+      proxy_url: http://user:QQproxy@127.0.0.1:{proxy.server_port}
+""")
+    [sent] = report(server, "r", send=True)
+    [request] = sent["requests"]
+    text = " ".join(json.dumps(sent).split())
+    assert "QQ" not in text and base64.b64encode(b"user:QQproxy").decode()[:8] not in text, text
+    assert request["response"].startswith("rejected by hooks.example.org and <secret> and ")
+    assert json.loads(request["body"])["commonLabels"]["alertname"] == "TestNotification"
 
 
 def test_failures_are_reported_without_a_retry():

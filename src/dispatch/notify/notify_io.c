@@ -268,6 +268,9 @@ static void http_done(void *arg, const struct http_result *res)
     if (res->head_status / 100 == 2 && !r->work->at.type->reads_success)
         *out = (struct send_response){ .arrived = true, .status = res->head_status };
 
+    for (size_t i = 0; i < res->credentials_count; i++)
+        test_report_secret(r->report, res->credentials[i]);
+
     out->body = arena_str(&r->arena, res->body);
     struct http_header *headers = arena_alloc_array(&r->arena, res->headers_count, sizeof *headers);
     for (size_t i = 0; i < res->headers_count; i++)
@@ -343,7 +346,7 @@ static void start_request(struct active_attempt *r)
                                   .response_grace_ms = w->own_timeout ? 0 : RESPONSE_GRACE_MS,
                                   .response_bytes_max = SEND_RESPONSE_BYTES_MAX,
                                   .secret_url = q->secret_url,
-                                  .masks_success = r->report != NULL,
+                                  .lists_credentials = r->report != NULL,
                                   .secrets = { q->secrets[0], q->secrets[1] },
                                   .started = on_request_started,
                                   .done = http_done,

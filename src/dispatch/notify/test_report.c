@@ -1,20 +1,28 @@
 /* Records a test notification and redacts its secrets.
  *
  * The secrets are the fields that the configuration dump hides, the files that the integration reads,
- * and the values that a request declares. They are replaced in every text, also in their URL-encoded
- * and JSON-encoded forms. The HTTP client masks the credentials that it adds itself.
+ * the values that a request declares, and the credentials that the HTTP client adds. They are replaced
+ * in every text, also in the URL-encoded and JSON-encoded forms that a request can contain.
+ *
+ * A remote server can quote any part of a secret, with any escaping. Responses and errors are
+ * therefore also searched for fragments of secrets. A fragment is eight consecutive letters and
+ * digits, ignoring the punctuation and escapes between them.
  *
  * Some integrations first fetch a token, which no list of secrets can contain. The body of a response
  * is therefore kept only if it is the last one, and either reports an error status or completes the
  * attempt. Headers are never recorded. */
 #include "dispatch/notify/test_report.h"
 
+#include "base/mem.h"
 #include "base/url/url.h"
 #include "dispatch/notify/send.h"
 #include "io/http/config_types.h"
 #include "io/smtp/smtp.h"
 
-#include <stdlib.h>
+#include <string.h>
+
+/* A fragment fills a uint64_t. */
+#define FRAGMENT_LENGTH 8
 
 static void add_secret_form(struct test_report *report, struct str text)
 {
@@ -33,26 +41,10 @@ static void add_json_forms(struct test_report *report, struct str text)
     add_secret_form(report, arena_str_take(report->arena, &html));
 }
 
-static void add_secret(struct test_report *report, struct str secret)
-{
-    secret = str_trim(secret);
-    if (secret.n == 0)
-        return;
-
-    struct buf in_url = { 0 };
-    http_query_escape(&in_url, secret);
-    add_secret_form(report, arena_str(report->arena, secret));
-    add_secret_form(report, arena_str_take(report->arena, &in_url));
-
-    /* A JSON response that quotes a JSON request escapes the secret twice. */
-    add_json_forms(report, secret);
-    add_json_forms(report, report->secrets[report->secrets_count - 1]);
-}
-
 static void add_secrets(struct test_report *report, const struct str_list *list)
 {
     for (size_t i = 0; i < list->n; i++)
-        add_secret(report, list->v[i]);
+        test_report_secret(report, list->v[i]);
 }
 
 /* Renders a template on a copy of the attempt, so that an error does not affect the attempt itself. */
@@ -87,9 +79,9 @@ static void visit_field(struct test_report *report, const struct send_attempt *a
     struct str name = arena_printf(a, "%.*s%s", STR_ARG(prefix), field->key ? field->key : "");
 
     if ((field->kind == BIND_KIND_STR || field->kind == BIND_KIND_SCALAR) && is_secret) {
-        add_secret(report, *(const struct str *)value);
+        test_report_secret(report, *(const struct str *)value);
         if (field->templated)
-            add_secret(report, render_field(report, at, *(const struct str *)value));
+            test_report_secret(report, render_field(report, at, *(const struct str *)value));
     } else if (field->kind == BIND_KIND_STR && field->templated) {
         add_field(report, at, name, *(const struct str *)value);
     } else if (field->kind == BIND_KIND_STRS && is_secret) {
@@ -122,7 +114,7 @@ static void visit_object(struct test_report *report, const struct send_attempt *
 void test_report_begin(struct test_report *report, const struct send_attempt *at)
 {
     for (size_t i = 0; i < at->files_count; i++)
-        add_secret(report, at->files[i].text);
+        test_report_secret(report, at->files[i].text);
     visit_object(report, at, STR(""), &at->type->bind, at->config);
 }
 
@@ -155,7 +147,7 @@ bool test_report_request(struct test_report *report, const struct send_request *
     }
 
     for (size_t i = 0; i < ARRAY_LEN(request->secrets); i++)
-        add_secret(report, request->secrets[i]);
+        test_report_secret(report, request->secrets[i]);
     if (report->exchanges_count)
         report->exchanges[report->exchanges_count - 1].response = STR_EMPTY;
     ARENA_RESERVE(a, report->exchanges, report->exchanges_capacity, report->exchanges_count + 1);
@@ -171,28 +163,123 @@ void test_report_response(struct test_report *report, const struct send_response
     last->response = arena_str(report->arena, response->body);
 }
 
-static int longer_first(const void *a, const void *b)
+/* ---- Redaction ---- */
+
+/* A position in a text, and the fragment that ends there. */
+struct fragment_reader {
+    struct str text;
+    size_t at;
+    uint64_t fragment; /* The last FRAGMENT_LENGTH letters and digits, one per byte. */
+    size_t count;      /* The number of letters and digits that were read. */
+    size_t offsets[FRAGMENT_LENGTH]; /* A ring with the offsets of the fragment's characters. */
+};
+
+/* Returns the length of the URL, JSON or HTML escape that text starts with, or 0. */
+static size_t escape_length(struct str text)
 {
-    const size_t x = ((const struct str *)a)->n, y = ((const struct str *)b)->n;
-    return (x < y) - (x > y);
+    enum { ENTITY_BYTES_MAX = 8 };
+    size_t n = 1;
+    if (text.p[0] == '&') {
+        while (n < text.n && n < ENTITY_BYTES_MAX &&
+               (ascii_is_alnum(text.p[n]) || text.p[n] == '#'))
+            n++;
+        return n < text.n && text.p[n] == ';' ? n + 1 : 0;
+    }
+
+    size_t digits = 2;
+    if (str_starts(text, STR("\\u"))) {
+        n = 2;
+        digits = 4;
+    } else if (text.p[0] != '%') {
+        return 0;
+    }
+    for (; digits > 0; digits--, n++)
+        if (n == text.n || !ascii_is_xdigit(text.p[n]))
+            return 0;
+    return n;
 }
 
-/* Replaces the secrets in *text, and truncates it. The secrets must be sorted by longer_first(), so
- * that one that starts with another is replaced whole. */
-static void redact(const struct test_report *report, struct str *text)
+/* Advances to the end of the next fragment. Returns false at the end of the text. */
+static bool next_fragment(struct fragment_reader *r)
 {
+    while (r->at < r->text.n) {
+        const size_t at = r->at, escape = escape_length(str_from(r->text, at));
+        r->at += escape ? escape : 1;
+        if (!ascii_is_alnum(r->text.p[at]))
+            continue;
+        r->fragment = r->fragment << 8 | (uint8_t)r->text.p[at];
+        r->offsets[r->count++ % FRAGMENT_LENGTH] = at;
+        if (r->count >= FRAGMENT_LENGTH)
+            return true;
+    }
+    return false;
+}
+
+static void add_fragments(struct test_report *report, struct str text)
+{
+    for (struct fragment_reader r = { .text = text }; next_fragment(&r);)
+        (void)map64_put(&report->fragments, r.fragment, report);
+}
+
+void test_report_secret(struct test_report *report, struct str secret)
+{
+    secret = str_trim(secret);
+    if (secret.n == 0)
+        return;
+
+    struct buf in_url = { 0 };
+    http_query_escape(&in_url, secret);
+    add_secret_form(report, arena_str(report->arena, secret));
+    add_secret_form(report, arena_str_take(report->arena, &in_url));
+
+    /* A JSON response that quotes a JSON request escapes the secret twice. */
+    add_json_forms(report, secret);
+    add_json_forms(report, report->secrets[report->secrets_count - 1]);
+
+    /* The host of a secret URL stays readable, because connection errors name it. */
+    struct http_url url;
+    if (http_url_parse(report->arena, secret, &url, &(struct err){ 0 }) && url.host.n) {
+        add_fragments(report, url.user);
+        add_fragments(report, url.password);
+        add_fragments(report, url.path);
+        add_fragments(report, url.raw_query);
+    } else {
+        add_fragments(report, secret);
+    }
+}
+
+enum text_origin { LOCAL_TEXT, REMOTE_TEXT };
+
+/* Replaces each run of secret bytes in *text, and truncates it. */
+static void redact(const struct test_report *report, struct str *text, enum text_origin origin)
+{
+    if (text->n == 0)
+        return;
+
+    bool *hidden = mem_alloc_array(text->n, sizeof *hidden);
+    for (size_t at = 0; at < text->n; at++)
+        for (size_t i = 0; i < report->secrets_count; i++)
+            if (str_starts(str_from(*text, at), report->secrets[i]))
+                memset(hidden + at, true, report->secrets[i].n);
+
+    for (struct fragment_reader r = { .text = *text };
+         origin == REMOTE_TEXT && next_fragment(&r);) {
+        const size_t start = r.offsets[r.count % FRAGMENT_LENGTH];
+        if (map64_get(&report->fragments, r.fragment))
+            memset(hidden + start, true, r.at - start);
+    }
+
     struct buf out = { 0 };
     size_t at = 0;
-    while (at < text->n && out.n < TEST_REPORT_TEXT_BYTES_MAX) {
-        size_t length = 0;
-        for (size_t i = 0; length == 0 && i < report->secrets_count; i++)
-            if (str_starts(str_from(*text, at), report->secrets[i]))
-                length = report->secrets[i].n;
-        buf_str(&out, length ? STR(BIND_SECRET_TEXT) : str_sub(*text, at, 1));
-        at += length ? length : 1;
+    for (; at < text->n && out.n < TEST_REPORT_TEXT_BYTES_MAX; at++) {
+        if (!hidden[at])
+            buf_byte(&out, text->p[at]);
+        else if (at == 0 || !hidden[at - 1])
+            buf_c(&out, BIND_SECRET_TEXT);
     }
     if (at < text->n)
         buf_c(&out, "…");
+    mem_free(hidden);
     *text = arena_str_take(report->arena, &out);
 }
 
@@ -206,20 +293,19 @@ void test_report_end(struct test_report *report, const struct send_attempt *at,
             arena_printf(report->arena, "%.*s%s%.*s", STR_ARG(at->template_error_field),
                          at->template_error_field.n ? ": " : "", STR_ARG(at->template_error));
 
-    if (report->secrets_count)
-        qsort(report->secrets, report->secrets_count, sizeof *report->secrets, longer_first);
-    redact(report, &report->error);
-    redact(report, &report->template_error);
+    redact(report, &report->error, REMOTE_TEXT);
+    redact(report, &report->template_error, LOCAL_TEXT);
     for (size_t i = 0; i < report->fields_count; i++)
-        redact(report, &report->fields[i].value);
+        redact(report, &report->fields[i].value, LOCAL_TEXT);
     for (size_t i = 0; i < report->exchanges_count; i++) {
         struct test_exchange *exchange = &report->exchanges[i];
         if (!report->ok && exchange->status < 400)
             exchange->response = STR_EMPTY;
-        redact(report, &exchange->url);
-        redact(report, &exchange->body);
-        redact(report, &exchange->response);
+        redact(report, &exchange->url, LOCAL_TEXT);
+        redact(report, &exchange->body, LOCAL_TEXT);
+        redact(report, &exchange->response, REMOTE_TEXT);
     }
+    map64_deinit(&report->fragments);
     report->done(report);
 }
 

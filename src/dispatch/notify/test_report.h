@@ -7,6 +7,7 @@
 #define TOCSIN_DISPATCH_NOTIFY_TEST_REPORT_H
 
 #include "base/json/writer.h"
+#include "base/map.h"
 #include "dispatch/notify/receiver.h"
 
 /* Longer texts are truncated after redaction. */
@@ -36,6 +37,7 @@ struct test_report {
     /* The texts that test_report_end() redacts. */
     struct str *secrets;
     size_t secrets_count, secrets_capacity;
+    struct map64 fragments; /* The set of their fragments. test_report_end() frees it. */
 };
 
 /* Renders the integration's template fields and collects its secrets. Call it before the first step,
@@ -46,6 +48,9 @@ void test_report_begin(struct test_report *report, const struct send_attempt *at
  * rendered. */
 MUST_CHECK bool test_report_request(struct test_report *report, const struct send_request *request,
                                     struct err *err);
+
+/* Adds a copy of a secret to the texts that test_report_end() redacts. */
+void test_report_secret(struct test_report *report, struct str secret);
 
 /* Records the response to the last request. */
 void test_report_response(struct test_report *report, const struct send_response *response);

@@ -634,7 +634,7 @@ static void deliver_result(struct http_call_state *s)
     }
 
     /* Other responses are data, which may contain the password by coincidence. */
-    if (status >= 400 || call->masks_success) {
+    if (status >= 400) {
         for (size_t i = 0; i < ARRAY_LEN(call->secrets); i++) {
             struct buf in_form = { 0 };
             http_query_escape(&in_form, call->secrets[i]);
@@ -661,6 +661,11 @@ static void deliver_result(struct http_call_state *s)
         .head_status = failed ? (int)s->head_status : 0,
         .cause = cause,
     };
+    size_t capacity = 0;
+    for (const struct curl_slist *c = s->secrets; c && call->lists_credentials; c = c->next) {
+        ARENA_RESERVE(&s->arena, r.credentials, capacity, r.credentials_count + 1);
+        r.credentials[r.credentials_count++] = str_c(c->data);
+    }
     if (call->reached)
         *call->reached = r.arrived && s->redirects == 0 ? address_reached(s) : (struct addr){ 0 };
 

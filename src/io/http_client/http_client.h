@@ -71,7 +71,12 @@ struct http_result {
     size_t headers_count;
     struct str body;
     bool body_truncated; /* The body was longer than response_bytes_max. */
-    struct str url;      /* The last URL requested, after redirects. */
+
+    /* The secrets that the client sent in headers, if the call has set lists_credentials. */
+    struct str *credentials;
+    size_t credentials_count;
+
+    struct str url; /* The last URL requested, after redirects. */
     bool timed_out;
     struct err err; /* Set if no response arrived or its body was incomplete. */
 
@@ -118,7 +123,7 @@ struct http_call {
     /* Secrets in the body or headers. Like credentials, they are masked if an error response quotes
      * them. */
     struct str secrets[2];
-    bool masks_success; /* Mask secrets and credentials whatever the status is. */
+    bool lists_credentials; /* Fill in http_result.credentials. */
 
     /* Errors show the URL as <redacted>, and its path and query are masked in the response body. */
     bool secret_url;

@@ -431,6 +431,13 @@ static bool dial_proxy(struct http_call_state *s, struct str server_name, struct
     if (!set_dial_address(s, &u, err))
         return err_wrap(err, "proxyconnect tcp");
 
+    /* libcurl derives the Proxy-Authorization header from the URL. */
+    if (u.has_user) {
+        struct buf basic = { 0 };
+        http_basic_write(&basic, u.user, register_secret(s, u.password));
+        register_secret(s, str_from(arena_str_take(&s->arena, &basic), STR("Basic ").n));
+    }
+
     /* tls_config.server_name also applies to an HTTPS proxy, for SNI and verification, as in Go.
      * libcurl takes that name from the URL, and then needs the real addresses even for a literal. */
     struct str name = s->dial_host;
