@@ -192,7 +192,7 @@ struct rule_replay *rule_replay_new(const struct rule_group_spec *group, size_t 
     r->o = *options;
     r->o.env.remote_query = serve_query;
     r->o.env.remote_query_arg = r;
-    r->steps_max = depends_on_range(g->rules[0].spec.expr) ? 1 : STEPS_MAX;
+    r->steps_max = options->stepwise || depends_on_range(g->rules[0].spec.expr) ? 1 : STEPS_MAX;
     r->steps_next = r->steps_max == 1 ? 1 : STEPS_FIRST;
     arena_init(&r->arena, ARENA_NO_LIMIT);
     return r;

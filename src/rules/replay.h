@@ -20,6 +20,7 @@ struct rule_replay_options {
     struct rule_env env;
     wall_ms end_ms;      /* No results are fetched for later timestamps. */
     size_t window_bytes; /* The size that the fetched results should stay below. */
+    bool stepwise; /* Fetch no results in advance, because the input is still being written. */
 };
 
 /* The state of a rule after an evaluation. */

@@ -180,6 +180,32 @@ groups:
     }
 
 
+def test_recording_rule_reads_its_own_result_and_that_of_a_later_rule():
+    server, period = stored()
+    rules = """
+groups:
+- name: other
+  rules:
+  - {record: previous, expr: steps}
+  - {record: copy, expr: previous}
+  - {record: steps, expr: (steps + 1) or vector(0)}
+  - {record: own, expr: (own + 1) or vector(0)}
+  - {alert: Odd, expr: own % 2 == 1}
+  - {alert: Behind, expr: steps - copy == 1 and steps % 2 == 1}
+"""
+    # The counters take the values from 0 to 49 or 50, of which 25 are odd.
+    report = backtest(server, rules=rules, **period)["report"]
+    assert counts(report["alerts"]) == {"Odd": (None, 25), "Behind": (None, 25)}
+    assert "ALERTS" not in str(report["warnings"])
+
+
+def test_rule_that_reads_alerts_gets_a_warning():
+    server, period = stored()
+    rules = "groups: [{name: g, rules: [{alert: Many, expr: count(ALERTS) > 1}]}]"
+    report = backtest(server, rules=rules, **period)["report"]
+    assert "rule Many can read ALERTS" in str(report["warnings"])
+
+
 def test_query_error_affects_only_its_own_evaluations():
     server, period = stored()
     twice = '(load > 5 or label_replace(load > 5, "copy", "1", "", ""))'

@@ -5,7 +5,9 @@
  *
  * The results of the loaded recording rules are already stored. If the proposed file adds or changes a
  * recording rule, its recording rules are first replayed over the whole range, in order, into an
- * overlay that only the proposed side reads. The alerting rules then run in time order. */
+ * overlay that only the proposed side reads. If one of them reads its own result or that of a later
+ * one, the rules from the reader to the writer run together, one timestamp at a time. The alerting
+ * rules then run in time order. */
 #include "server/backtest/backtest.h"
 
 #include "base/mem.h"
@@ -39,6 +41,7 @@ struct task {
     const struct rule_group_spec *group;
     size_t index;   /* Of the rule in the group. */
     unsigned sides; /* ON() bits. */
+    bool stepwise;  /* A recording rule that runs in time order with its stepwise neighbours. */
     wall_ms next_ms;
     struct alert_sink sink;
     struct rule_replay *replay;
@@ -245,6 +248,60 @@ static void plan_tasks(struct backtest *b)
     }
 }
 
+/* Returns true if a selector can match series of this metric. */
+static bool selects_metric(const struct matchers *ms, struct str name)
+{
+    for (size_t i = 0; i < ms->n; i++)
+        if (str_eq(ms->v[i].name, STR("__name__")) && !matcher_matches_value(&ms->v[i], name))
+            return false;
+    return true;
+}
+
+/* What the selectors of one rule can read. */
+struct inputs {
+    struct task *reader;
+    struct task
+        *last_writer; /* The last recording rule from the reader on that it reads, or NULL. */
+    bool alerts;
+};
+
+static bool find_inputs(void *arg, const struct promql_node *n)
+{
+    struct inputs *in = arg;
+    if (n->kind != NODE_SELECTOR || *in->reader->backtest->in->query.stop)
+        return true;
+
+    const struct matchers *ms = &n->u.selector.matchers;
+    in->alerts |= selects_metric(ms, STR("ALERTS")) || selects_metric(ms, STR("ALERTS_FOR_STATE"));
+
+    /* The last task is an alerting rule, so the loop ends. */
+    for (struct task *t = in->last_writer ? in->last_writer : in->reader; !rule_of(t)->is_alert;
+         t++)
+        if (selects_metric(ms, rule_of(t)->name))
+            in->last_writer = t;
+    return true;
+}
+
+/* Marks the rules that must run stepwise because of a proposed rule, and warns if it reads ALERTS. */
+static void plan_inputs(struct backtest *b, struct task *t)
+{
+    struct inputs inputs = { .reader = t };
+    struct promql_expr *expr =
+        promql_parse(rule_of(t)->expr, b->in->query.features, &(struct err){ 0 });
+    if (expr)
+        promql_walk(promql_root(expr), find_inputs, &inputs);
+    promql_expr_free(expr);
+
+    for (struct task *u = t; inputs.last_writer && u <= inputs.last_writer; u++)
+        u->stepwise = true;
+    if (inputs.alerts)
+        report_warning(&b->report,
+                       arena_printf(&b->arena,
+                                    "The proposed rule %.*s can read ALERTS or ALERTS_FOR_STATE, "
+                                    "which hold the stored alerts and not the replayed ones.",
+                                    STR_ARG(rule_of(t)->name)));
+}
+
 static bool start_task(struct backtest *b, struct task *t, struct err *err)
 {
     const struct backtest_input *in = b->in;
@@ -259,7 +316,8 @@ static bool start_task(struct backtest *b, struct task *t, struct err *err)
                  .resend_ms = in->process->options->rules_resend_delay_ms,
                  .query = in->query },
         .end_ms = in->end_ms,
-        .window_bytes = WINDOWS_BYTES / b->tasks_count
+        .window_bytes = WINDOWS_BYTES / b->tasks_count,
+        .stepwise = t->stepwise
     };
     if (t->sides == ON(SIDE_PROPOSED))
         options.env.query.storage = &b->overlay.view;
@@ -293,6 +351,9 @@ static bool plan(struct backtest *b, struct err *err)
                        b->tasks_count, (unsigned long long)b->evaluations, RULES_MAX,
                        EVALUATIONS_MAX);
 
+    for (size_t i = 0; i < b->tasks_count; i++)
+        if (b->tasks[i].sides == ON(SIDE_PROPOSED))
+            plan_inputs(b, &b->tasks[i]);
     for (size_t i = 0; i < b->tasks_count; i++)
         if (!start_task(b, &b->tasks[i], err))
             return false;
@@ -370,26 +431,38 @@ static void sift_down(struct task **heap, size_t count, size_t at)
     heap[at] = moved;
 }
 
-static bool run_tasks(struct backtest *b, struct err *err)
+/* Runs `count` tasks of one kind over the whole range, in time order. */
+static bool run_together(struct backtest *b, struct task *t, size_t count, struct err *err)
 {
-    const wall_ms end_ms = b->in->end_ms;
-    struct task *t = b->tasks;
-    for (; !rule_of(t)->is_alert; t++)
-        while (t->next_ms <= end_ms)
-            if (!evaluate(b, t, err))
-                return false;
-
-    const size_t count = b->tasks_count - (size_t)(t - b->tasks);
     struct task **heap = arena_alloc_array(&b->arena, count, sizeof(struct task *));
     for (size_t i = count; i-- > 0;) {
         heap[i] = &t[i];
         sift_down(heap, count, i);
     }
 
-    for (; heap[0]->next_ms <= end_ms; sift_down(heap, count, 0))
-        if (!advance_sides(b, heap[0]->next_ms, err) || !evaluate(b, heap[0], err))
+    for (; heap[0]->next_ms <= b->in->end_ms; sift_down(heap, count, 0)) {
+        if (rule_of(t)->is_alert && !advance_sides(b, heap[0]->next_ms, err))
             return false;
-    return advance_sides(b, end_ms + 1, err) && check_limits(b, err);
+        if (!evaluate(b, heap[0], err))
+            return false;
+    }
+    return true;
+}
+
+static bool run_tasks(struct backtest *b, struct err *err)
+{
+    struct task *t = b->tasks;
+    while (!rule_of(t)->is_alert) {
+        size_t count = 1;
+        while (t->stepwise && t[count].stepwise)
+            count++;
+        if (!run_together(b, t, count, err))
+            return false;
+        t += count;
+    }
+
+    return run_together(b, t, b->tasks_count - (size_t)(t - b->tasks), err) &&
+           advance_sides(b, b->in->end_ms + 1, err) && check_limits(b, err);
 }
 
 static void add_warnings(struct backtest *b)
