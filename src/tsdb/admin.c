@@ -235,7 +235,8 @@ static bool temporary_snapshot(struct storage *st, wall_ms now, struct fs **fs, 
     mutex_lock(&db->work);
     const struct ulid id = tsdb_new_ulid(db, now);
     buf_printf(dir, "%.*s/%s" SUFFIX_CREATION, STR_ARG(tsdb_dir(db)), id.text);
-    bool ok = snapshot_blocks(db, buf_view(dir), err) && snapshot_head(db, now, buf_view(dir), err);
+    bool ok = snapshot_blocks(db, buf_view(dir), err) &&
+              tsdb_copy_head_to_blocks(db, now, buf_view(dir), err);
     mutex_unlock(&db->work);
 
     struct err left = { 0 };

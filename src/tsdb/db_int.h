@@ -86,9 +86,12 @@ MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
  * min_valid is the end of the newest in-order block, or INT64_MIN. Called only by tsdb_open(). */
 MUST_CHECK bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err);
 
-/* Writes all samples of the head to blocks that do not count as in-order, and does not truncate the
- * head or reload the blocks. No appender may be open. */
-MUST_CHECK bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct err *err);
+/* Writes all samples of the head to blocks in dir, and does not truncate the head or reload the
+ * blocks. The blocks do not count as in-order, so a store that opens them still accepts samples in
+ * their time range. Samples that are committed during the call may be missing. The caller holds the
+ * work lock, or is opening the store. */
+MUST_CHECK bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
+                                         struct err *err);
 
 /* Returns a block ULID that sorts after all earlier ones of this process. The caller holds the work
  * lock. */

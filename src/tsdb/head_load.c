@@ -79,7 +79,7 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
 
         const struct replay_filter filter = { survey, groups[done], groups[done + part - 1] + 1 };
         if (head_replay(&db->head, min_valid, &filter, err)) {
-            ok = tsdb_copy_head_to_blocks(db, now, err);
+            ok = tsdb_copy_head_to_blocks(db, now, tsdb_dir(db), err);
             done += part;
         } else {
             ok = db->head.replay_overflowed;

@@ -195,8 +195,8 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
     atomic_store(&h->ooo_maxt, left.maxt);
 }
 
-static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t maxt,
-                             struct err *err)
+static bool write_ooo_blocks(struct tsdb *db, wall_ms now, struct str dir, int64_t mint,
+                             int64_t maxt, struct err *err)
 {
     struct head *h = &db->head;
     bool ok = true;
@@ -204,7 +204,7 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t
         struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + h->o.block_ms);
         bool written = false;
         meta.from_out_of_order = true;
-        ok = head_write_block(h, tsdb_dir(db), &meta, &written, err);
+        ok = head_write_block(h, dir, &meta, &written, err);
         counter_add(&db->stats.compactions, ok && written);
         block_meta_deinit(&meta);
     }
@@ -236,7 +236,7 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
     uint32_t n = head_slots(h);
     uint32_t *counts = map_all_ooo(h, n, &any);
     bool ok = !any || db->o.agent_mode ||
-              (write_ooo_blocks(db, now, mint, maxt, &err) && tsdb_reload(db, &err));
+              (write_ooo_blocks(db, now, tsdb_dir(db), mint, maxt, &err) && tsdb_reload(db, &err));
     if (!ok || !any) {
         if (!ok)
             log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
@@ -263,7 +263,7 @@ static void finish_ooo(struct head *h)
     h->ooo_drop_counts = NULL;
 }
 
-bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct err *err)
+bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir, struct err *err)
 {
     struct head *h = &db->head;
     const int64_t maxt = time_load(&h->maxt);
@@ -275,13 +275,13 @@ bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct err *err)
         struct block_meta meta =
             block_meta_first(tsdb_new_ulid(db, now), t, end <= maxt ? end : maxt + 1);
         meta.from_selected_series = true;
-        ok = head_write_block(h, tsdb_dir(db), &meta, &written, err);
+        ok = head_write_block(h, dir, &meta, &written, err);
         block_meta_deinit(&meta);
     }
 
     mem_free(map_all_ooo(h, head_slots(h), &any_ooo));
-    return ok && (!any_ooo ||
-                  write_ooo_blocks(db, now, time_load(&h->ooo_mint), time_load(&h->ooo_maxt), err));
+    return ok && (!any_ooo || write_ooo_blocks(db, now, dir, time_load(&h->ooo_mint),
+                                               time_load(&h->ooo_maxt), err));
 }
 
 /* ---- blocks ---- */

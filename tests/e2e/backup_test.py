@@ -230,6 +230,33 @@ def test_server_without_alerting_restores_rules_blocks_and_deletions_through_a_p
     assert b"vector(1)" in call(restored.port, "GET", "/config/v1/rules/team/g")[2]
 
 
+def test_out_of_order_samples_are_restored_and_stay_on_the_server():
+    config = METRICS + "storage: {tsdb: {out_of_order_time_window: 1d}}\n"
+    directory, now_ms = scratch(), int(time.time() * 1000)
+    server = start(config, directory)
+    for hours in (0, 5, 3):
+        write_sample(server, "m", now_ms - hours * 3600_000, hours)
+    restored = start(config, restore(backup(server, "--tsdb")))
+    assert stored_values(restored, "m") == {0, 3, 5}
+
+    write_sample(server, "m", now_ms - 4 * 3600_000, 4)
+    assert stored_values(server, "m") == {0, 3, 4, 5} and server.stop() == 0
+    assert stored_values(start(config, directory), "m") == {0, 3, 4, 5}
+
+
+def test_restored_server_accepts_current_samples_after_a_future_one():
+    server, now = start(METRICS), int(time.time())
+    write_sample(server, "future", (now + 500) * 1000, 1)
+    directory = restore(backup(server, "--tsdb"))
+    restored = start(METRICS, directory)
+    write_sample(restored, "m", now * 1000, 2)
+    assert restored.stop() == 0
+
+    restored = start(METRICS, directory)
+    assert stored_values(restored, "m") == {2}
+    assert get_json(restored.port, f"/api/v1/query?query=future&time={now + 501}")["data"]["result"]
+
+
 def test_standard_tools_can_unpack_and_verify_the_archive(archive):
     directory = scratch()
     assert run(["tar", "-xf", "-"], stdin=archive, cwd=directory) == (0, "", "")
