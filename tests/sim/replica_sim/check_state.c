@@ -263,6 +263,19 @@ void expectations_update(struct sim *s, const struct node *n, size_t alert)
     track(s, &e->resolving_ms, e->resolved_ms != NEVER && can_send && e->last_due_ms != LONG_AGO);
 }
 
+/* A reload builds the groups from the store, as in Alertmanager. The resolution of an alert that
+ * garbage collection has removed is then no longer retried. */
+void oracle_node_reloads(struct sim *s, const struct node *n)
+{
+    for (size_t a = 0; node_is_awake(n) && a < ALERTS; a++) {
+        struct expectation *e = &s->oracle->expected[n->index][a];
+        const struct alert_slot *slot =
+            alert_store_get(alert_engine_alerts(engine_of(n)), s->alerts[a].fp);
+        if (e->resolved_ms != NEVER && !(slot && slot->listed))
+            e->last_due_ms = LONG_AGO;
+    }
+}
+
 /* ---- What the API lists ---- */
 
 struct listed_alerts {

@@ -90,6 +90,7 @@ static void end_suspension(struct sim *s, struct node *n)
 
 static void reload(struct sim *s, struct node *n)
 {
+    oracle_node_reloads(s, n);
     if (node_is_awake(n))
         node_step(n, &(struct replica_event){ .kind = REPLICA_CONFIG, .config = &s->config });
 }

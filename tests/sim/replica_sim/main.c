@@ -123,6 +123,10 @@ static void finish_escalation(struct sim *s)
         return;
     escalation_recover(s);
     run_and_check(s, escalation_limit_ms(&s->scenario));
+
+    /* HeartbeatMissed does not resolve before the start time that a wrong clock has given it. */
+    if (s->scenario.faults & BIT(FAULT_CLOCK_SKEW))
+        run_and_check(s, s->scenario.skew_max_ms);
     if (!s->failure[0])
         escalation_check_resolutions(s);
 }

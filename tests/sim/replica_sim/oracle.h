@@ -28,6 +28,7 @@ void oracle_fault_began(struct sim *s);
 /* The process starts now, or resumes from a suspension that began at since_ms. */
 void oracle_node_awake(struct sim *s, struct node *n, int64_t since_ms);
 void oracle_node_down(struct sim *s, struct node *n);
+void oracle_node_reloads(struct sim *s, const struct node *n);
 void oracle_report_received(struct sim *s, struct node *n, size_t source, const struct report *r);
 void oracle_silence_confirmed(struct sim *s, struct node *n, size_t silence);
 
