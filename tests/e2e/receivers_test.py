@@ -356,7 +356,8 @@ def plain_mail(state):
         if k.lower() not in ("date", "message-id", "content-type")
     )
     return {
-        "from": state["from"],
+        # tocsin omits this parameter, as docs/compatibility/alertmanager.md says.
+        "from": state["from"].removesuffix(" BODY=8BITMIME"),
         "to": state["to"],
         "hello": state["hello"],
         "headers": headers,
