@@ -100,7 +100,7 @@ enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, st
     if (rest.n >= CRC_HEADER && rest.p[0] == MSG_HAS_CRC) {
         uint32_t want = get_be32(rest.p + 1);
         rest = str_from(rest, CRC_HEADER);
-        if (crc32_ieee(0, rest.p, rest.n) != want)
+        if (crc32_802_3(0, rest.p, rest.n) != want)
             return UNSEAL_BAD;
     }
 
@@ -218,7 +218,7 @@ void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
     write_label(s, out);
     if (crc) {
         buf_byte(body, MSG_HAS_CRC);
-        buf_be32(body, crc32_ieee(0, inner.p, inner.n));
+        buf_be32(body, crc32_802_3(0, inner.p, inner.n));
     }
     buf_str(body, inner);
 

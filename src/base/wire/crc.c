@@ -10,7 +10,7 @@
 #include <pthread.h>
 #include <zlib.h>
 
-uint32_t crc32_ieee(uint32_t crc, const void *p, size_t n)
+uint32_t crc32_802_3(uint32_t crc, const void *p, size_t n)
 {
     return n ? (uint32_t)crc32_z(crc, p, n) : crc;
 }

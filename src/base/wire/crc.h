@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 /* Returns the CRC-32 of IEEE 802.3, which gossip packets use. */
-uint32_t crc32_ieee(uint32_t crc, const void *p, size_t n);
+uint32_t crc32_802_3(uint32_t crc, const void *p, size_t n);
 
 /* Returns the CRC-32C (Castagnoli), which the WAL, chunks and the journal use. Uses the CPU's
  * instruction if it is available. */

@@ -173,7 +173,7 @@ static void throw_packet(struct str bytes)
     one_forget(&o);
     watch();
     buf_byte(&crc, MSG_HAS_CRC); /* Send the same message again with a CRC. */
-    buf_be32(&crc, crc32_ieee(0, bytes.p, bytes.n));
+    buf_be32(&crc, crc32_802_3(0, bytes.p, bytes.n));
     buf_str(&crc, bytes);
     one_packet(&o, one_addr(50), buf_view(&crc));
     one_forget(&o);
