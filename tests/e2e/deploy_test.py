@@ -48,7 +48,7 @@ KINDS = {
     "PodDisruptionBudget": "policy/v1",
     "NetworkPolicy": "networking.k8s.io/v1",
 }
-IMAGE_BYTES_MAX = 25_500_000  # OpenSSL accounts for 5.4 MB.
+IMAGE_BYTES_MAX = 26_500_000  # OpenSSL accounts for 5.4 MB, and ISA-L for 0.4 MB.
 
 
 @functools.cache
