@@ -480,6 +480,47 @@ static void sync_dirs(struct tsdb *db)
         log_warn("Failed to sync the TSDB directory", LOG_ERR(&err));
 }
 
+/* Moves the files of the head into a quarantine directory. The WAL moves last, so that after a crash
+ * the next start finds the same corruption and completes the move. */
+static bool quarantine_head(struct tsdb *db, const struct err *cause, struct err *err)
+{
+    static const char *const names[] = { NAME_CHUNKS_HEAD, NAME_WBL, NAME_WAL };
+    struct path to = { 0 };
+    unsigned n = 1;
+    do
+        path_set(&to, "%.*s/head.%u" SUFFIX_QUARANTINED, STR_ARG(tsdb_dir(db)), n++);
+    while (fs_exists(db->fs, buf_view(&to.text)));
+
+    const struct str dir = buf_view(&to.text);
+    bool ok = fs_mkdir_all(db->fs, dir, err);
+    for (size_t i = 0; ok && i < ARRAY_LEN(names); i++) {
+        const struct str from = PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), names[i]);
+        ok = !fs_exists(db->fs, from) ||
+             db->fs->rename(db->fs, from, PATH("%.*s/%s", STR_ARG(dir), names[i]), err);
+    }
+    if (ok)
+        log_error("Moved a WAL with a corrupt checkpoint out of use; its samples cannot be queried",
+                  LOG_STR("dir", dir), LOG_ERR(cause));
+    path_deinit(&to);
+    return ok;
+}
+
+/* Replay repairs a corrupt segment, but not a corrupt checkpoint, on which all segments depend.
+ * Scraping and rules are then worth more than the recent samples, if quarantine is permitted. */
+static bool load_or_quarantine_head(struct tsdb *db, wall_ms now, struct err *err)
+{
+    struct err cause = { 0 };
+    if (tsdb_load_head(db, min_valid_time(db), now, &cause))
+        return true;
+    if (!db->o.quarantine_blocks || cause.code != ERR_CORRUPT)
+        return err_copy(err, &cause);
+
+    head_deinit(&db->head);
+    head_init(&db->head, &db->o, tsdb_dir(db));
+    return quarantine_head(db, &cause, err) && tsdb_reload(db, err) &&
+           tsdb_load_head(db, min_valid_time(db), now, err);
+}
+
 bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **out, struct err *err)
 {
     ASSERT(!options->read_only || !options->quarantine_blocks);
@@ -492,7 +533,7 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
         ok = (db->o.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
              remove_temporary(db, "/" NAME_WAL, err);
 
-    ok = ok && open_blocks(db, err) && tsdb_load_head(db, min_valid_time(db), now, err);
+    ok = ok && open_blocks(db, err) && load_or_quarantine_head(db, now, err);
     if (!ok) {
         tsdb_free(db);
         return false;

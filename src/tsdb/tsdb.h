@@ -66,7 +66,8 @@ struct tsdb_options {
      * tsdb_open() writes them to blocks instead of loading them (head_load.c). */
     uint64_t series_max_bytes;
 
-    /* Rename a corrupt block to <ULID>.<n>.quarantined and continue without it. */
+    /* Rename a corrupt block to <ULID>.<n>.quarantined and continue without it. A WAL with a
+     * corrupt checkpoint moves into head.<n>.quarantined. */
     bool quarantine_blocks;
     unsigned replay_threads;        /* Worker threads for WAL replay; may be 0. */
     struct storage_opening *replay; /* Receives the progress of WAL replay; may be NULL. */

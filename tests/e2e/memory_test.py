@@ -243,6 +243,24 @@ def test_server_with_alertmanager_starts_despite_bad_files():
     assert node.process.stop() == 0
 
 
+def test_rules_are_evaluated_despite_a_corrupt_wal_checkpoint():
+    node = Node()
+    checkpoint = node.home / "tsdb/wal/checkpoint.00000000"
+    checkpoint.mkdir(parents=True)
+    (checkpoint / "00000000").write_bytes(b"\x01\x00\x04" + bytes(8))
+    (node.home / "tsdb/wal/00000001").touch()
+    node.start()
+
+    assert node.write(__name__="trouble")[0] == 204
+    node.wait_for_notification()
+    node.wait_for_notification("TocsinBlockQuarantined")
+    assert (node.home / "tsdb/head.1.quarantined/wal" / checkpoint.name).exists()
+
+    assert node.process.stop() == 0
+    node.start()
+    assert node.values("trouble") == [1]
+
+
 def test_prometheus_only_server_rejects_bad_files():
     for damage, message in (add_corrupt_block, "corrupted block"), (add_invalid_rule_file, "typo"):
         node = Node(alerting=False)
