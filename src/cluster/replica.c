@@ -262,6 +262,8 @@ static void on_start(struct replica *r)
 {
     r->started = true;
     startup_init(&r->startup, r->now.mono, wire_time_to_ms(r->now.wall));
+    if (!r->o.engine.clustered)
+        r->startup.tick_ms = STARTUP_STANDALONE_TICK_MS;
     publish_phase(r);
     if (r->o.engine.clustered)
         replica_status_start(r);

@@ -15,6 +15,7 @@ void startup_init(struct startup *s, mono_ms now, wall_ms wall)
                            .timeout_at = MONO_NEVER,
                            .complete_at = MONO_NEVER,
                            .rejoin_at = now,
+                           .tick_ms = STARTUP_TICK_MS,
                            .stepped_at = now,
                            .stepped_wall = wall };
 }
@@ -25,7 +26,7 @@ struct startup_clocks startup_observe_clocks(struct startup *s, mono_ms now, wal
     s->stepped_at = now;
     s->stepped_wall = wall;
     return (struct startup_clocks){
-        .suspended = elapsed_ms - STARTUP_TICK_MS > STARTUP_SUSPENSION_MS ||
+        .suspended = elapsed_ms - s->tick_ms > STARTUP_SUSPENSION_MS ||
                      wall_elapsed_ms - elapsed_ms > STARTUP_SUSPENSION_MS,
         .set_back = wall_elapsed_ms < 0,
     };
@@ -87,6 +88,5 @@ enum startup_action startup_transition(struct startup *s, mono_ms now, struct st
 
 mono_ms startup_deadline(const struct startup *s)
 {
-    return mono_min(mono_add(s->stepped_at, STARTUP_TICK_MS),
-                    mono_min(s->timeout_at, s->complete_at));
+    return mono_min(mono_add(s->stepped_at, s->tick_ms), mono_min(s->timeout_at, s->complete_at));
 }

@@ -29,8 +29,10 @@
  * time, but needs a few round trips. */
 #define STARTUP_ALERTS_MS 500
 
-/* The replica takes a step at least this often. */
-#define STARTUP_TICK_MS 250
+/* The replica takes a step at least this often. A server without a cluster has no peers to catch up
+ * with after a short suspension, and should rarely wake up while it is idle. */
+#define STARTUP_TICK_MS            250
+#define STARTUP_STANDALONE_TICK_MS 2000
 
 /* A step that is more than this late, or a larger forward jump of the wall clock, indicates a
  * suspension. The monotonic clock stands still while a whole machine is suspended. */
@@ -44,6 +46,7 @@ struct startup {
     mono_ms timeout_at;  /* The latest end of SYNCING. */
     mono_ms complete_at; /* The time at which the pull counts as complete, or MONO_NEVER. */
     mono_ms rejoin_at;   /* An earlier rejoin does not interrupt ACTIVE. */
+    int64_t tick_ms;     /* STARTUP_TICK_MS, unless the owner changes it after startup_init(). */
     mono_ms stepped_at;
     wall_ms stepped_wall;
 };
