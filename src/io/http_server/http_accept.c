@@ -339,7 +339,9 @@ size_t accept_some(struct http_server *s, const struct listener *l)
     int64_t now = clock_mono().ms;
     while (taken < ACCEPTS_PER_ITERATION && !is_full(s)) {
         struct accepted_conn a = { .local_port = l->addr.port };
-        int fd = next_connection(l, &a.from);
+        struct sockaddr_storage from = { 0 };
+        int fd = next_connection(l, &from);
+        memcpy(&a.from, &from, sizeof a.from);
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
         if (fd < 0) {

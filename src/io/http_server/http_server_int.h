@@ -16,6 +16,7 @@
 #include "io/os/thread.h"
 
 #include <microhttpd.h>
+#include <netinet/in.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -35,12 +36,14 @@ enum { RESERVED_TIMEOUT_MS = 2000 };
 /* What the accept thread knows about a connection. libmicrohttpd passes it to the worker as if it
  * were the client's address. */
 struct accepted_conn {
-    struct sockaddr_storage from; /* Must be the first member. */
+    struct sockaddr_in6 from; /* Must be the first member. It can also hold an IPv4 address. */
     struct ip client_ip;
     uint64_t number; /* The sequence number among the connections assigned to the worker. */
     uint16_t local_port;
     bool reserved, is_probe;
 };
+_Static_assert(sizeof(struct accepted_conn) <= sizeof(struct sockaddr_storage),
+               "libmicrohttpd 1.0 copies the address into a struct sockaddr_storage");
 
 /* One libmicrohttpd daemon with its thread. The server lock protects the fields unless noted
  * otherwise. Connections that libmicrohttpd lost are counted as taken and left when the next one

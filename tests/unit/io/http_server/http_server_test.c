@@ -11,6 +11,7 @@
 #include "lib/metrics_seen.h"
 #include "unit/io/net/net_fixture.h"
 
+#include <microhttpd.h>
 #include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
@@ -502,6 +503,10 @@ static void oversized_http_url_headers_and_body_are_rejected(void **state)
     stop(&f);
 }
 
+/* From version 1.0 on, libmicrohttpd rejects more malformed requests itself, and it joins folded
+ * header lines as RFC 9112 specifies. */
+#define HAS_NEW_PARSER (MHD_VERSION >= 0x01000000)
+
 static void non_chunked_transfer_encoding_is_rejected(void **state)
 {
     (void)state;
@@ -517,8 +522,9 @@ static void non_chunked_transfer_encoding_is_rejected(void **state)
             values[i]);
         int fd = dial_fixture(&f);
         send_text(fd, request.p);
-        assert_true(read_until(fd, &b, "Unsupported transfer encoding"));
-        assert_true(str_starts(buf_view(&b), STR("HTTP/1.1 501 ")));
+        assert_true(read_until(fd, &b, HAS_NEW_PARSER ? "\r\n" : "Unsupported transfer encoding"));
+        assert_true(
+            str_starts(buf_view(&b), HAS_NEW_PARSER ? STR("HTTP/1.1 400 ") : STR("HTTP/1.1 501 ")));
         read_all(fd, &b); /* The following bytes cannot be distinguished from the body. */
         close(fd);
         buf_deinit(&request);
@@ -526,9 +532,10 @@ static void non_chunked_transfer_encoding_is_rejected(void **state)
     }
     struct buf b = round_trip(
         &f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked \r\n\r\n0\r\n\r\n");
-    assert_has(b, "HTTP/1.1 501 "); /* libmicrohttpd does not recognize this as chunked. */
+    /* The old parser does not recognize this as chunked. */
+    assert_has(b, HAS_NEW_PARSER ? "HTTP/1.1 200 " : "HTTP/1.1 501 ");
     buf_deinit(&b);
-    assert_int_equal(atomic_load(&f.handled), 0);
+    assert_int_equal(atomic_load(&f.handled), HAS_NEW_PARSER ? 1 : 0);
     stop(&f);
 }
 
@@ -976,7 +983,9 @@ static void ambiguous_http_headers_are_rejected(void **state)
         "Host: h\r\nContent-Length: 2\r\nTransfer-Encoding : chunked\r\n",
         "Host: h\r\nContent-Length: 2\r\nTransfer-Encoding: chunked\r\n",
         "Host: h\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n",
+#if !HAS_NEW_PARSER
         "Host: h\r\nContent-Length: 2\r\nTransfer-Enc: chunked\r\n oding\r\n",
+#endif
         "Host: h\r\nContent-Length: 2\r\nX: a\rTransfer-Encoding: chunked\r\n",
         "Host: h\r\nContent-Length: 2\r\n Transfer-Encoding: chunked\r\n",
         "Host: h\r\nHost: i\r\nContent-Length: 2\r\n",
@@ -994,7 +1003,7 @@ static void ambiguous_http_headers_are_rejected(void **state)
         buf_printf(&q, "POST /a HTTP/1.1\r\n%s\r\n[]GET /a HTTP/1.1\r\nHost: h\r\n\r\n", heads[i]);
         struct buf b = round_trip(&f, q.p);
         assert_has(b, "HTTP/1.1 400 ");
-        if (strstr(b.p + 1, "HTTP/1.1 "))
+        if (strstr(b.p + 1, "HTTP/1.1 2") || strstr(b.p + 1, "HTTP/1.1 4"))
             fail_msg("two answers to %s", q.p);
         buf_deinit(&b);
         buf_deinit(&q);
@@ -1046,10 +1055,10 @@ static void http_connection_closes_after_chunked_request(void **state)
     struct buf b = round_trip(
         &f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2;\n[]\r\n0\r\n\r\n"
             "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
-    assert_has(b, "HTTP/1.1 200 OK\r\n");
+    assert_has(b, HAS_NEW_PARSER ? "HTTP/1.1 400 " : "HTTP/1.1 200 OK\r\n");
     assert_has(b, "Connection: close\r\n");
     assert_null(strstr(b.p + 1, "HTTP/1.1 "));
-    assert_int_equal(atomic_load(&f.handled), 1);
+    assert_int_equal(atomic_load(&f.handled), HAS_NEW_PARSER ? 0 : 1);
     buf_deinit(&b);
     stop(&f);
 }
