@@ -6,10 +6,6 @@
 
 #include <expat.h>
 
-/* Newer versions of expat deprecate the position functions in favor of 64-bit variants, which the
- * version in Debian 12 lacks. Documents are far smaller than 2 GiB. */
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-
 struct open_element { /* An element whose end tag has not been read yet. */
     struct xml_node *node;
     const struct xml_node **next; /* The link that will point to its next child. */
