@@ -23,7 +23,8 @@ def test_idle_node_uses_little_memory_and_cpu():
     # Most resident pages belong to shared libraries, so that figure grows with each linked library
     # and varies by 0.6 MiB with the page cache. The anonymous memory is what tocsin allocates.
     # Loading and initializing OpenSSL accounts for 2.6 MiB and 0.2 MiB of the two limits.
-    assert resident <= 17.6 and anonymous <= 3.7, (resident, anonymous)
+    # ISA-L, libseccomp and protobuf-c add another 0.5 MiB of resident pages.
+    assert resident <= 18.1 and anonymous <= 3.7, (resident, anonymous)
 
     def wakeups():
         total = 0
