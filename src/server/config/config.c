@@ -206,8 +206,8 @@ static bool finish_receivers(struct config *c, struct str base, struct err *err)
 /* Checks that each chain of fallbacks names defined receivers and comes to an end. */
 static bool check_fallbacks(const struct config *c, struct err *err)
 {
-    for (const struct config_receiver *r = c->receivers; r < c->receivers + c->receivers_count;
-         r++) {
+    for (size_t k = 0; k < c->receivers_count; k++) {
+        const struct config_receiver *r = &c->receivers[k];
         const struct config_receiver *chain[FALLBACK_CHAIN_MAX + 1] = { r };
         for (size_t n = 1; chain[n - 1]->fallback; n++) {
             const struct delayed_receiver *fallback = chain[n - 1]->fallback;
