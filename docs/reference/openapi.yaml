@@ -524,6 +524,7 @@ components:
         capabilities: {$ref: "#/components/schemas/Strings"}
         version: {type: string}
         phase: {type: string, enum: [starting, syncing, active], description: Only an active replica sends notifications.}
+        shard: {type: integer, description: The value of --cluster.shard. It is absent for shard 0.}
         configuration: {type: string, description: The hash of the alerting configuration.}
         reloadFailed: {type: boolean, description: Present and true if the last reload failed.}
         rules: {type: integer, description: The number of loaded rules. It is absent without the Prometheus component.}

@@ -58,7 +58,7 @@ struct alert_spec {
     bool active;
     uint64_t source; /* The ID of an external sender, or 0 if it is anonymous. */
 
-    /* For an alert of this replica, an odd hash of the rule group's file and name, or
+    /* For an alert of this replica, the result of rule_groups_id() for its rule group, or
      * ALERT_GROUP_BUILTIN. The store then derives the source from it. Otherwise it is 0. */
     uint64_t group;
 };

@@ -20,6 +20,9 @@ static const uintptr_t WARM_UP_EVALUATIONS = 2;
 /* The records of replicas that departed before the last so many simply expire. */
 enum { DEPARTED_MAX = 16 };
 
+/* An even group ID has the number of its shard in the bits from this one up. */
+enum { SHARD_SHIFT = 48 };
+
 struct group {
     uint64_t id;
     struct map64 members;
@@ -31,6 +34,7 @@ struct group {
 
 struct rule_groups {
     struct alert_store *alerts;
+    uint16_t shard;
     struct map64 groups;     /* Maps IDs to struct group. */
     struct map64 configured; /* The set of configured IDs. It is valid if is_configured is set. */
     bool is_configured;
@@ -40,10 +44,23 @@ struct rule_groups {
     size_t departed_next;
 };
 
-struct rule_groups *rule_groups_new(struct alert_store *alerts)
+uint64_t rule_groups_id(uint64_t hash, uint16_t shard)
+{
+    if (shard == 0)
+        return hash | 1;
+    return (uint64_t)shard << SHARD_SHIFT | (hash & ((UINT64_C(1) << SHARD_SHIFT) - 2));
+}
+
+static uint16_t shard_of_group(uint64_t id)
+{
+    return id & 1 ? 0 : (uint16_t)(id >> SHARD_SHIFT);
+}
+
+struct rule_groups *rule_groups_new(struct alert_store *alerts, uint16_t shard)
 {
     struct rule_groups *index = MEM_NEW(struct rule_groups);
     index->alerts = alerts;
+    index->shard = shard;
     return index;
 }
 
@@ -242,7 +259,7 @@ bool rule_groups_sweep_removed(struct rule_groups *index, struct wire_time now,
     bool more = false;
     struct group *g;
     for (size_t at = 0; index->is_configured && (g = map64_next(&index->groups, &at)) != NULL;) {
-        if (map64_get(&index->configured, g->id))
+        if (map64_get(&index->configured, g->id) || shard_of_group(g->id) != index->shard)
             continue;
         sweep(index, g, now, SWEEP_REMOVED, ended);
         more = more || g->members.count > 0;

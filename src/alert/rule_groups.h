@@ -13,6 +13,9 @@
  * a group that is no longer configured end when they expire, as they do with Prometheus, or
  * when another source resolves them.
  *
+ * Both rules apply only within one shard. A replica of another shard has other targets, so it cannot
+ * tell whether the alert has ended. The ID of a group therefore includes its shard.
+ *
  * The record of a replica that has left the cluster ends earlier, once another source has resolved
  * the alert. If that replica was only cut off, its next evaluation supersedes this resolution.
  *
@@ -48,10 +51,17 @@ struct alert_list {
     size_t n, capacity;
 };
 
+/* Returns the ID of a rule group, which is neither 0 nor ALERT_GROUP_BUILTIN. `hash` identifies the
+ * group's file and name, and `shard` is the value of --cluster.shard. IDs are persisted and compared
+ * between replicas, so the formula in docs/formats/alerts.md must not change. It may be called on
+ * any thread. */
+uint64_t rule_groups_id(uint64_t hash, uint16_t shard);
+
 struct rule_groups;
 
-/* Creates an empty index. The store must outlive it. rule_groups_free() accepts NULL. */
-struct rule_groups *rule_groups_new(struct alert_store *alerts);
+/* Creates an empty index for a replica of the given shard. The store must outlive it.
+ * rule_groups_free() accepts NULL. */
+struct rule_groups *rule_groups_new(struct alert_store *alerts, uint16_t shard);
 void rule_groups_free(struct rule_groups *index);
 
 /* Report that the replica with this ID has left the cluster or failed, and that it is a member. */
@@ -72,8 +82,8 @@ void rule_groups_published(struct rule_groups *index, uint64_t group, fingerprin
 void rule_groups_end(struct rule_groups *index, struct wire_time now,
                      const struct alert_publication *p, struct alert_list *ended);
 
-/* Appends the alerts that must be resolved on behalf of a removed group. Returns true if such
- * groups have further alerts, so that the call must be repeated later. */
+/* Appends the alerts that must be resolved on behalf of a removed group of this shard. Returns true
+ * if such groups have further alerts, so that the call must be repeated later. */
 bool rule_groups_sweep_removed(struct rule_groups *index, struct wire_time now,
                                struct alert_list *ended);
 

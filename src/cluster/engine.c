@@ -238,7 +238,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     struct alert_engine *engine = MEM_NEW(struct alert_engine);
     engine->o = *options;
     engine->alerts = alert_store_new(&options->alerts);
-    engine->rule_groups = rule_groups_new(engine->alerts);
+    engine->rule_groups = rule_groups_new(engine->alerts, options->shard);
     engine->removed_groups_at = engine->heartbeats_at = MONO_NEVER;
     metric_stats_init(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
     engine->silences = silence_store_new(&options->silences);

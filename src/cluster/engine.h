@@ -63,6 +63,7 @@ struct alert_engine_options {
     /* The disk space that is set aside so that silences can be changed on a full disk, or 0. */
     size_t reserve_bytes;
     bool clustered; /* Whether changes are broadcast to peers. */
+    uint16_t shard; /* --cluster.shard */
 };
 
 /* ---- Requests ---- */

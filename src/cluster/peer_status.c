@@ -5,7 +5,7 @@
  * 2. Length-prefixed strings: name, address, version and the current problem.
  * 3. A byte that is written as 0 and ignored.
  * 4. The phase as a length-prefixed string.
- * 5. Varints: the replica ID, the hash and the number of rules, and reload_failed.
+ * 5. Varints: the replica ID, the hash and the number of rules, reload_failed and the shard.
  *
  * Parts 3 to 5 are optional, and anything after them is ignored. */
 #include "cluster/peer_status.h"
@@ -63,6 +63,7 @@ void peer_status_encode(struct buf *out, const struct replica_status *n, wall_ms
     uvarint_write(out, n->rules.hash);
     uvarint_write(out, n->rules.count);
     uvarint_write(out, n->reload_failed);
+    uvarint_write(out, n->shard);
 }
 
 static bool decode_text(struct str *s, struct str *text)
@@ -74,7 +75,8 @@ static bool decode_text(struct str *s, struct str *text)
 static void decode_optional_numbers(struct str s, struct replica_status *n)
 {
     uint64_t reload_failed = 0, value;
-    uint64_t *const fields[] = { &n->replica_id, &n->rules.hash, &n->rules.count, &reload_failed };
+    uint64_t *const fields[] = { &n->replica_id, &n->rules.hash, &n->rules.count, &reload_failed,
+                                 &n->shard };
     for (size_t i = 0; i < ARRAY_LEN(fields) && uvarint_take(&s, &value); i++)
         *fields[i] = value;
     n->reload_failed = reload_failed != 0;

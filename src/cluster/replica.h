@@ -246,6 +246,7 @@ struct replica_status {
     uint64_t silences_count, alerts_count;
     struct replica_rules rules;
     bool reload_failed; /* It rejected the configuration at its last reload. */
+    uint64_t shard;     /* Its --cluster.shard. */
 
     int64_t clock_ms;    /* How far its clock is ahead of the local clock. */
     struct str problem;  /* The reason why it would reject a new silence, or empty. */

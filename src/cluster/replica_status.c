@@ -35,6 +35,7 @@ static struct replica_status local_status(struct replica *r, struct wire_time no
         .config = r->config_hash,
         .rules = r->rules,
         .reload_failed = r->reload_failed,
+        .shard = r->o.engine.shard,
         .alerts_count = alert_store_count(alert_engine_alerts(r->engine)),
         .problem = alert_engine_disk_error(r->engine),
         .phase = replica_phase_name(r->startup.phase),

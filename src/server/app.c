@@ -642,6 +642,8 @@ static bool check_options(const struct options *o, const struct features *f, boo
                      "--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1.");
     if (ok && (o->web_max_header_bytes < 8 << 10 || o->web_max_header_bytes > 4 << 20))
         ok = err_set(err, ERR_INVALID, "--web.max-header-size must be between 8KiB and 4MiB");
+    if (ok && (o->cluster_shard < 0 || o->cluster_shard > UINT16_MAX))
+        ok = err_set(err, ERR_INVALID, "--cluster.shard must be between 0 and 65535");
     return ok && check_prometheus_options(o, err);
 }
 

@@ -462,6 +462,7 @@ static struct replica *create_replica(struct alert_thread *t)
         .failure_buffer_bytes_max = alert_queue_bytes_max(t->process),
         .reserve_bytes = RESERVE_BYTES,
         .clustered = t->gossip != NULL,
+        .shard = (uint16_t)flags->cluster_shard,
     };
     rng_seed(&k.dispatch.rng, t->process->seed);
     rng_seed(&k.rng, t->process->seed ^ UINT64_C(0x9e3779b97f4a7c15));

@@ -221,6 +221,7 @@ static void get_nodes(struct alert_thread *t, struct engine_time now, struct api
                                       .rules = v[i].rules.hash,
                                       .rules_count = v[i].rules.count,
                                       .reload_failed = v[i].reload_failed,
+                                      .shard = v[i].shard,
                                       .clock_ms = v[i].clock_ms,
                                       .problem = v[i].problem,
                                       .phase = v[i].phase };

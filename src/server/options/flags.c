@@ -145,6 +145,10 @@ static const struct flag flags[] = {
     F(STR, cluster_label, "cluster.label", "",
       "Name of the cluster. Gossip with a different label is dropped, which keeps two clusters "
       "from merging when addresses are reused."),
+    F(I64, cluster_shard, "cluster.shard", "0",
+      "Number of the shard that this replica belongs to, up to 65535. Set it if the members of the "
+      "cluster scrape different targets. Only replicas of the same shard compare their scrape "
+      "configurations and rules, and resolve the alerts of each other's rules."),
     F(STR, cluster_tls_config, "cluster.tls-config", "",
       "YAML file with the certificates for running gossip over mutual TLS.", .placeholder = "FILE"),
     F(STR, cluster_secret_key_file, "cluster.secret-key-file", "",

@@ -68,9 +68,10 @@ struct options {
     struct str cluster_tls_config;
     bool cluster_allow_insecure_public;
     struct str cluster_label;
-    struct str cluster_secret_key_file; /* This flag and the next two exist only in tocsin. */
+    struct str cluster_secret_key_file; /* This flag and the next three exist only in tocsin. */
     bool cluster_require_secret;
     bool cluster_share_alerts;
+    int64_t cluster_shard; /* The server starts only if the value fits into uint16_t. */
 
     /* The Prometheus component. */
     bool config_auto_reload;

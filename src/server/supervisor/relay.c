@@ -91,6 +91,13 @@ static void submit_publication(struct supervisor *s, struct request *r, size_t m
     alertmanager_submit(s->o.alerts, &r->op);
 }
 
+/* Adds the shard to the hash by which the metrics process names a rule group. The result is never
+ * one of the IDs that are reserved for the main process. */
+static uint64_t group_id(const struct supervisor *s, uint64_t hash)
+{
+    return rule_groups_id(hash, (uint16_t)s->o.process->options->cluster_shard);
+}
+
 void relay_alerts(struct supervisor *s, struct str message)
 {
     if (s->detached)
@@ -103,8 +110,7 @@ void relay_alerts(struct supervisor *s, struct str message)
                  "invalid time",
                  LOG_INT("count", g.invalid_count));
 
-    /* Other IDs are reserved for the main process. */
-    r->publication = (struct alert_publication){ .group = g.group | 1,
+    r->publication = (struct alert_publication){ .group = group_id(s, g.group),
                                                  .part = g.part,
                                                  .complete = g.complete,
                                                  .run = s->run,
@@ -129,7 +135,7 @@ void relay_groups(struct supervisor *s)
     const size_t n = s->groups.n / sizeof(uint64_t);
     uint64_t *ids = arena_alloc_array(&r->arena, n, sizeof *ids);
     for (size_t i = 0; i < n; i++)
-        ids[i] = get_le64(s->groups.p + i * sizeof *ids);
+        ids[i] = group_id(s, get_le64(s->groups.p + i * sizeof *ids));
 
     r->publication = (struct alert_publication){ .settled = s->child.is_settled,
                                                  .configured = ids,

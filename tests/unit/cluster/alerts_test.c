@@ -188,6 +188,32 @@ static void alerts_of_removed_group_resolve_when_they_expire(void **state)
     }
 }
 
+static void expired_record_is_resolved_only_within_its_shard(void **state)
+{
+    (void)state;
+    static const uint16_t shards[] = { 0, 1, 2, UINT16_MAX };
+    for (size_t i = 0; i < ARRAY_LEN(shards); i++)
+        for (size_t k = 0; k < ARRAY_LEN(shards); k++)
+            for (int removed = 0; removed < 2; removed++) {
+                struct fixture w;
+                prepare(&w);
+                w.options.shard = shards[i];
+                start(&w);
+
+                struct alert_spec *theirs = alert_of(&w, "0", LIFETIME_MS);
+                theirs->group = rule_groups_id(UINT64_MAX, shards[k]);
+                theirs->source = PEER_SOURCE;
+                merge_alert(&w, theirs);
+
+                const uint64_t own = rule_groups_id(removed ? OTHER_GROUP : UINT64_MAX, shards[i]);
+                configure_only(&w, own);
+                run(&w, 2 * LIFETIME_MS, true);
+                publish(&w, own, 0, 0, true);
+                assert_int_equal(state_of(&w, "0"), i == k ? ALERT_RESOLVED : ALERT_UNCONFIRMED);
+                end(&w);
+            }
+}
+
 static void tombstone_survives_restart_and_resolves_alert_of_peer(void **state)
 {
     (void)state;
@@ -248,6 +274,7 @@ int main(void)
         cmocka_unit_test(record_of_another_replica_is_resolved_once_it_expires),
         cmocka_unit_test(departed_replica_does_not_delay_a_resolution),
         cmocka_unit_test(alerts_of_removed_group_resolve_when_they_expire),
+        cmocka_unit_test(expired_record_is_resolved_only_within_its_shard),
         cmocka_unit_test(tombstone_survives_restart_and_resolves_alert_of_peer),
         cmocka_unit_test(rejected_alert_is_not_fetched_until_the_next_gc),
     };

@@ -48,6 +48,7 @@ static void receive(struct fixture *w, struct str name, struct str address, wall
                                       .alerts_count = 10,
                                       .rules = { .hash = 11, .count = 12 },
                                       .reload_failed = true,
+                                      .shard = 300,
                                       .phase = STR("syncing") };
     peer_status_encode(&message, &n, clock, leaving ? PEER_STATUS_LEAVING : PEER_STATUS_STAYING);
     peer_status_receive(w->table, w->now, STR("a"), buf_view(&message));
@@ -88,7 +89,7 @@ static void members_are_listed_with_their_status(void **state)
     assert_true(b->tocsin && b->up && b->config == 7 && b->silences == 8 &&
                 b->silences_count == 9 && b->alerts_count == 10);
     assert_true(str_eq(b->phase, STR("syncing")));
-    assert_true(b->rules.hash == 11 && b->rules.count == 12 && b->reload_failed);
+    assert_true(b->rules.hash == 11 && b->rules.count == 12 && b->reload_failed && b->shard == 300);
     assert_int_equal(b->clock_ms, 2000);
     assert_int_equal(b->last_seen_age_ms, 300);
     assert_true(q.nodes[2].up && !q.nodes[2].tocsin); /* an Alertmanager */
@@ -154,7 +155,7 @@ static void status_without_a_phase_is_accepted(void **state)
     peer_status_receive(w.table, w.now, STR("a"), STR("\1\7\0\0\0\2\0\1b\0\0\0"));
     const struct replica_status *b = &list(&w).nodes[1];
     assert_true(b->tocsin && b->config == 7 && b->phase.n == 0);
-    assert_true(b->rules.hash == 0 && !b->reload_failed);
+    assert_true(b->rules.hash == 0 && !b->reload_failed && b->shard == 0);
     end(&w);
 }
 

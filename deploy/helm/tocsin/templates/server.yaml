@@ -63,6 +63,9 @@ spec:
         {{- range $hosts }}
         - --cluster.peer={{ . }}:9094
         {{- end }}
+        {{- if $shard }}
+        - --cluster.shard={{ $shard }}
+        {{- end }}
         - --cluster.reconnect-timeout=5m
         - --cluster.secret-key-file=/run/keys/gossip.keys
         {{- else }}

@@ -1,12 +1,14 @@
 /* GET /api/v2/tocsin/cluster returns the status and the problems of each replica. Configurations,
- * rules and silences are compared with the majority, so every replica reports the same outlier. */
+ * rules and silences are compared with the majority, so every replica reports the same outlier.
+ * Shards differ in their targets and rules on purpose, so configurations and rules are compared
+ * only within a shard. Silences are compared across the whole cluster. */
 #include "base/json/writer.h"
 #include "server/api/api.h"
 
 #define CLOCK_OFFSET_MAX_MS 2000  /* A smaller offset may be network latency. */
 #define STATUS_STALE_MS     45000 /* Three status message intervals. */
 
-/* The hashes that most replicas report. */
+/* The hashes that a replica is compared with. */
 struct majority {
     uint64_t config, rules, silences;
 };
@@ -21,18 +23,39 @@ static bool is_reporting_rules(const struct api_node *n)
     return is_reporting(n) && n->rules;
 }
 
+/* The votes_on_*() functions return true if n takes part in the comparison for the given shard. */
+static bool votes_on_config(const struct api_node *n, uint64_t shard)
+{
+    return is_reporting(n) && n->shard == shard;
+}
+
+static bool votes_on_rules(const struct api_node *n, uint64_t shard)
+{
+    return is_reporting_rules(n) && n->shard == shard;
+}
+
+static bool votes_on_silences(const struct api_node *n, uint64_t shard)
+{
+    (void)shard;
+    return is_reporting(n);
+}
+
 /* Returns the most common value among the replicas that vote. On a tie, this replica's value wins. */
-static uint64_t majority_value(const struct api_op *q, bool (*votes)(const struct api_node *n),
+static uint64_t majority_value(const struct api_op *q, uint64_t shard,
+                               bool (*votes)(const struct api_node *n, uint64_t shard),
                                uint64_t (*of)(const struct api_node *n))
 {
     uint64_t best = 0;
     size_t most = 0;
     for (size_t i = 0; i < q->nodes_count; i++) {
         const struct api_node *n = &q->nodes[i];
+        if (!votes(n, shard))
+            continue;
+
         size_t same = 0;
         for (size_t k = 0; k < q->nodes_count; k++)
-            same += votes(&q->nodes[k]) && of(&q->nodes[k]) == of(n);
-        if (votes(n) && (same > most || (same == most && n->self))) {
+            same += votes(&q->nodes[k], shard) && of(&q->nodes[k]) == of(n);
+        if (same > most || (same == most && n->self)) {
             most = same;
             best = of(n);
         }
@@ -84,8 +107,9 @@ static const struct api_peer *find_peer(const struct api_op *q, const struct api
     return NULL;
 }
 
-/* Reports a tocsin peer that gets no alerts although sharing is on. A different configuration file
- * is already reported, and only for the outlier, so the template files remain as the cause. */
+/* Reports a tocsin peer that gets no alerts although sharing is on. Within a shard, a different
+ * configuration file is already reported, and only for the outlier, so the template files remain as
+ * the cause. Between shards, this is the only comparison of the configurations. */
 static struct str sharing_problem(const struct api_op *q, const struct api_node *n)
 {
     const struct api_peer *peer = find_peer(q, n);
@@ -94,10 +118,17 @@ static struct str sharing_problem(const struct api_op *q, const struct api_node 
     if (str_eq(peer->alert_sharing, STR("unsupported")))
         return STR("runs a version that cannot share alerts with this replica");
 
-    for (size_t i = 0; i < q->nodes_count; i++)
-        if (q->nodes[i].self && q->nodes[i].config == n->config &&
-            str_eq(peer->alert_sharing, STR("different-configuration")))
+    if (!str_eq(peer->alert_sharing, STR("different-configuration")))
+        return STR_EMPTY;
+
+    for (size_t i = 0; i < q->nodes_count; i++) {
+        const struct api_node *self = &q->nodes[i];
+        if (self->self && self->config == n->config)
             return STR("has other template files than this replica, so they share no alerts");
+        if (self->self && self->shard != n->shard)
+            return STR(
+                "has other notification settings than this replica, so they share no alerts");
+    }
     return STR_EMPTY;
 }
 
@@ -168,6 +199,8 @@ static bool write_node(struct json_writer *w, const struct api_op *q, const stru
         jw_kv(w, STR("version"), n->version);
         if (n->phase.n)
             jw_kv(w, STR("phase"), n->phase);
+        if (n->shard)
+            jw_kv_u64(w, STR("shard"), n->shard);
         jw_kv(w, STR("configuration"),
               arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
         if (n->reload_failed)
@@ -193,15 +226,19 @@ static void on_nodes(struct api_op *q)
     if (!api_op_ok(q, 503, NULL))
         return;
 
-    const struct majority majority = { .config = majority_value(q, is_reporting, config_of),
-                                       .rules = majority_value(q, is_reporting_rules, rules_of),
-                                       .silences = majority_value(q, is_reporting, silences_of) };
+    struct majority majority = { .silences = majority_value(q, 0, votes_on_silences, silences_of) };
     api_body_begin(c, &w);
     jw_object(&w);
     jw_kv(&w, STR("status"), q->cluster.status);
     jw_key_array(&w, STR("replicas"));
-    for (size_t i = 0; i < q->nodes_count; i++)
-        consistent &= !write_node(&w, q, &q->nodes[i], &majority);
+    for (size_t i = 0; i < q->nodes_count; i++) {
+        const struct api_node *n = &q->nodes[i];
+        if (i == 0 || n->shard != q->nodes[i - 1].shard) {
+            majority.config = majority_value(q, n->shard, votes_on_config, config_of);
+            majority.rules = majority_value(q, n->shard, votes_on_rules, rules_of);
+        }
+        consistent &= !write_node(&w, q, n, &majority);
+    }
     jw_array_end(&w);
     jw_kv_bool(&w, STR("consistent"), consistent);
     jw_object_end(&w);

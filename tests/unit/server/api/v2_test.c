@@ -309,7 +309,7 @@ static void logged(void)
 }
 
 /* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=] [--problem=]
- * [--rules=HASH] [--reload-failed] */
+ * [--rules=HASH] [--reload-failed] [--shard=N] */
 static void node(void)
 {
     w.nodes = mem_realloc(w.nodes, (w.nodes_count + 1) * sizeof *w.nodes);
@@ -328,6 +328,7 @@ static void node(void)
                            .rules = (uint64_t)scenario_number("rules", 0),
                            .rules_count = 5,
                            .reload_failed = scenario_has("reload-failed"),
+                           .shard = (uint64_t)scenario_number("shard", 0),
                            .clock_ms = scenario_span("clock", 5),
                            .problem = scenario_option("problem") };
 }
