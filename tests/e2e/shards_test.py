@@ -1,0 +1,106 @@
+"""Tests shards that form one alerting cluster. The expected behaviour is that of
+docs/guides/scale-out.md. scale_out_test.py adds the storage backends.
+"""
+
+import pytest
+
+from harness import TOCSIN, call, run, wait_for
+from shards_lib import EXAMPLES, Shards
+
+pytestmark = pytest.mark.release
+
+RULES_OF_SHARD_1 = "groups: [{name: other, rules: [{alert: TargetDown, expr: up == 0}]}]"
+
+
+def problems(shards, replica):
+    found = shards.cluster(replica)["replicas"]
+    return {r["name"]: r["problems"] for r in found if r["problems"]}
+
+
+def give_shard_1_other_rules(shards):
+    shards.write("other-rules.yml", RULES_OF_SHARD_1)
+    shards.edit("shard-1.yml", "shard-rules.yml", "other-rules.yml")
+
+
+def test_shards_with_different_files_are_consistent_until_a_replica_differs():
+    shards = Shards()
+    give_shard_1_other_rules(shards)
+
+    # An Alertmanager setting makes the file count for the configuration hash, as the single file of
+    # the Helm chart does.
+    for name in ("shard-0.yml", "shard-1.yml"):
+        shards.edit(name, "rule_files:", "inhibit_rules: []\nrule_files:")
+    shards.start("with-querier.yml", "--web.enable-lifecycle")
+
+    def has_compared_all(replica):
+        cluster = shards.cluster(replica)
+        return cluster["consistent"] and all("rules" in r for r in cluster["replicas"])
+
+    for replica in shards.replicas:
+        wait_for("a consistent cluster", lambda: has_compared_all(replica), 30, every=0.2)
+    listed = shards.cluster(shards.replicas[0])["replicas"]
+    assert [r.get("shard", 0) for r in listed] == [0, 0, 1, 1]
+    assert len({r["configuration"] for r in listed}) == 2
+
+    shards.edit("other-rules.yml", "up == 0", "up < 1")
+    assert call(shards.port(9090), "POST", "/-/reload", host=shards.replicas[3].host)[0] == 200
+    wait_for(
+        "the difference within shard 1",
+        lambda: problems(shards, shards.replicas[2]) == {"shard-1-b": ["has different rules"]},
+        deadline=30,
+    )
+
+
+@pytest.mark.parametrize("rules", ["same", "different"])
+def test_shard_does_not_resolve_the_alerts_of_another_shard(rules):
+    shards = Shards()
+    if rules == "different":
+        give_shard_1_other_rules(shards)
+    target = shards.targets[1][0]
+    target.healthy = False
+
+    # An alert expires 8 seconds after its last evaluation, instead of after 4 minutes.
+    shards.start("with-querier.yml", "--rules.alert.resend-delay=2s")
+    shards.wait_for_statuses("TargetDown", "firing")
+    (alert,) = shards.notifications("TargetDown")[0]["alerts"]
+    assert alert["labels"] == {
+        "alertname": "TargetDown",
+        "cluster": "main",
+        "instance": target.address,
+        "job": "example",
+    }
+    shards.expect_no_notification("TargetDown")
+
+    # The target is still down, but no replica evaluates its alert any more.
+    for replica in shards.replicas[2:]:
+        replica.kill()
+    wait_for(
+        "the alert to expire", lambda: not shards.get(shards.replicas[0], "/api/v2/alerts"), 60
+    )
+    shards.expect_no_notification("TargetDown")
+    assert shards.statuses("TargetDown") == ["firing"]
+
+    # One replica of that shard is enough to resolve the alert for both.
+    target.healthy = True
+    shards.replicas[2].restart()
+    shards.wait_for_statuses("TargetDown", "firing", "resolved")
+
+
+def test_each_shard_scrapes_its_own_targets_and_fills_gaps_only_from_its_own_replicas():
+    shards = Shards()
+    shards.start("with-remote-write.yml")
+
+    def scraped(replica):
+        found = shards.get(replica, "/api/v1/query", query="example_value")["data"]["result"]
+        return sorted(series["metric"]["instance"] for series in found)
+
+    for replica in shards.replicas:
+        expected = sorted(target.address for target in shards.targets[replica.shard])
+        wait_for(f"the targets of {replica.name}", lambda: scraped(replica) == expected, 30)
+
+
+@pytest.mark.parametrize("shard", ["-1", "65536"])
+def test_shard_number_out_of_range_is_rejected(shard, tmp_path):
+    config = f"--config.file={EXAMPLES}/alertmanager.yml"
+    code, _, log = run([TOCSIN, config, f"--cluster.shard={shard}"], cwd=tmp_path)
+    assert code != 0 and "--cluster.shard must be between 0 and 65535" in log, log
