@@ -366,6 +366,38 @@ def test_helm_shards_divide_the_targets_and_form_one_cluster():
         peers = [a for a in pod["containers"][0]["args"] if a.startswith("--cluster.peer=")]
         assert peers == [f"--cluster.peer={host}:9094" for host in hosts[0] + hosts[1]]
         assert {"name": "SHARD", "value": str(index)} in pod["containers"][0]["env"]
+        assert ("--cluster.shard=1" in pod["containers"][0]["args"]) == (index == 1)
         assert jobs[index]["tocsin"]["static_configs"] == [
             {"targets": [host + ":9093" for host in hosts[1 - index]]}
         ]
+
+
+@pytest.mark.parametrize(
+    "shape, topology",
+    [("sharded-bucket", "with-querier.yml"), ("sharded-remote-write", "with-remote-write.yml")],
+)
+def test_helm_shards_agree_with_the_scale_out_examples(shape, topology):
+    """scale_out_test.py runs the examples against the real backends, which also covers the chart as
+    long as both have the same settings.
+    """
+
+    def example(name):
+        with open(os.path.join(ROOT, "config", "scale-out", name), encoding="utf-8") as f:
+            return yaml.safe_load(f.read().replace("${REPLICA}", "${POD_NAME}"))
+
+    def remote_write_of(config):
+        return [
+            (entry["headers"], entry["queue_config"]["retry_on_http_429"])
+            for entry in config.get("remote_write", [])
+        ]
+
+    documents = rendered(shape, "--set=config.scrape_configs[0].job_name=mine")
+    expected = example(topology)
+    for shard, name in enumerate(["t-tocsin", "t-tocsin-shard-1"]):
+        config = config_of(documents, name)
+        assert config["global"]["external_labels"] == expected["global"]["external_labels"]
+        assert config["alerting"] == expected["alerting"]
+        assert remote_write_of(config) == remote_write_of(expected)
+
+        (job,) = example(f"shard-{shard}.yml")["scrape_configs"]
+        assert jobs_of(config)["mine"]["relabel_configs"] == job["relabel_configs"]

@@ -1,6 +1,7 @@
 # Divides the targets among two shards of two replicas, which send their samples to Cortex, Mimir or
 # Thanos Receive. Query there, and evaluate the rules that need all shards there. Let that ruler
 # send its alerts to every address of the service RELEASE-tocsin-mesh, on port 9093.
+# docs/guides/scale-out.md lists the settings that the backend needs.
 shards: 2
 replicas: 2
 server:
@@ -12,7 +13,8 @@ config:
   global:
     external_labels:
       # The HA tracker accepts one replica for each value of `cluster`. If the shards had the same
-      # value, it would discard the samples of all shards but one.
+      # value, it would discard the samples of all shards but one. A global rule must therefore not
+      # group by `cluster`. Targets and series must not have a label of this name.
       cluster: main-${SHARD}
   alerting:
     # An alert keeps its labels when its target moves to another shard.
@@ -22,4 +24,8 @@ config:
   # The path for Thanos Receive is /api/v1/receive.
   - name: central
     url: https://metrics.example.com/api/v1/push
-    headers: { X-Scope-OrgID: main }
+    headers:
+      X-Scope-OrgID: main # The tenant in Cortex and Mimir.
+      THANOS-TENANT: main # The tenant in Thanos Receive.
+    queue_config:
+      retry_on_http_429: true # Otherwise the samples that exceed a rate limit are lost.
