@@ -1,14 +1,49 @@
-"""Connects the harness to pytest: cleanup after each test, and process output in failure reports."""
+"""Connects the harness to pytest: options, cleanup after each test, and process output in failure
+reports.
+"""
 
+import os
 import signal
 
 import pytest
 
-pytest.register_assert_rewrite("harness")
+pytest.register_assert_rewrite("harness", "shards_lib")
 import harness  # noqa: E402
 
 # Treat SIGTERM like Ctrl-C, so that namespaces, mounts and temporary files are removed.
 signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+
+def pytest_addoption(parser):
+    """Adds the paths of the programs that ./dev does not install. Their tests skip by default."""
+    parser.addoption("--cortex", metavar="PATH", help="the program cortex")
+    parser.addoption("--thanos", metavar="PATH", help="the program thanos")
+    parser.addoption("--seaweedfs", metavar="PATH", help="the program weed of SeaweedFS")
+
+
+def program_from_option(request, name):
+    """Returns the absolute path that --<name> gives. It skips the test if the option is absent, and
+    fails it if the path is not a program.
+    """
+    path = request.config.getoption(name) or harness.skip_missing(f"{name} (--{name}=PATH)")
+    if not os.path.isfile(path) or not os.access(path, os.X_OK):
+        pytest.fail(f"--{name}={path} is not an executable file", pytrace=False)
+    return os.path.abspath(path)
+
+
+@pytest.fixture
+def cortex(request):
+    return program_from_option(request, "cortex")
+
+
+@pytest.fixture
+def thanos(request):
+    return program_from_option(request, "thanos")
+
+
+@pytest.fixture
+def seaweedfs(request):
+    return program_from_option(request, "seaweedfs")
 
 
 @pytest.fixture(autouse=True)
