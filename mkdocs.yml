@@ -58,6 +58,7 @@ nav:
   - guides/upgrade.md
   - guides/backup.md
   - guides/capacity.md
+  - guides/scale-out.md
   - guides/monitor.md
   - guides/grafana.md
   - guides/remote-write.md
