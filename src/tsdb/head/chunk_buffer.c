@@ -48,13 +48,21 @@ void chunk_buffer_write(struct pool *p, struct piece **newest, size_t had, size_
     *newest = last;
 }
 
-void chunk_buffer_copy(const struct piece *newest, size_t had, uint8_t *out)
+void chunk_buffer_copy(const struct piece *newest, size_t from, size_t had, uint8_t *out)
 {
+    /* The older pieces are rarely in the CPU's cache, so avoid following the list. */
+    const size_t newest_at = had - 1 - piece_offset(had - 1);
+    if (from >= newest_at) {
+        memcpy(out + newest_at, newest->bytes, had - newest_at);
+        return;
+    }
+
     const struct piece *p = newest;
     for (size_t at = 0; at < had;) {
         size_t most = capacity(at == 0), k = had - at < most ? had - at : most;
         p = p->next;
-        memcpy(out + at, p->bytes, k);
+        if (at + k > from)
+            memcpy(out + at, p->bytes, k);
         at += k;
     }
     ASSERT(p == newest); /* No piece is empty (P1). */

@@ -38,8 +38,9 @@ static inline size_t piece_room(size_t i)
 void chunk_buffer_write(struct pool *p, struct piece **newest, size_t had, size_t at,
                         const uint8_t *bytes, size_t n);
 
-/* Copies the whole buffer, whose length is `had`, to out. */
-void chunk_buffer_copy(const struct piece *newest, size_t had, uint8_t *out);
+/* Copies the buffer, whose length is `had` > 0, to the same indexes of out. It may leave out bytes
+ * before the index `from`. */
+void chunk_buffer_copy(const struct piece *newest, size_t from, size_t had, uint8_t *out);
 
 /* Returns all pieces to the pool and sets *newest to NULL. */
 void chunk_buffer_free(struct pool *p, struct piece **newest);

@@ -407,19 +407,14 @@ static inline __attribute__((always_inline)) void series_prefetch(const struct h
         __builtin_prefetch(s->bytes->bytes + piece_offset(xor_bytes(&s->floats)), 1);
 }
 
-/* Prefetches the series' entry in the cache of recent samples. */
+/* Prefetches the bookmark of a series. */
 static inline __attribute__((always_inline)) void recent_prefetch(const struct head *h,
                                                                   uint32_t slot)
 {
-    struct recent **segment =
+    struct xor_state **segment =
         atomic_load_explicit(&h->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
-    if (segment) {
-        const char *r =
-            (const char *)__atomic_load_n(&segment[slot % SERIES_PER_SEGMENT], __ATOMIC_RELAXED);
-        __builtin_prefetch(r);
-        __builtin_prefetch(r + POOL_LINE);
-        __builtin_prefetch(r + 2 * POOL_LINE);
-    }
+    if (segment)
+        __builtin_prefetch(__atomic_load_n(&segment[slot % SERIES_PER_SEGMENT], __ATOMIC_RELAXED));
 }
 
 /* Returns whether the series has an open chunk. If so, *t is its newest timestamp. */

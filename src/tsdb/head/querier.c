@@ -27,9 +27,10 @@ struct head_view {
     uint32_t slot;
     bool repeats;
 
-    /* Set if only the newest sample in the range is needed and it is already in `newest`. */
+    /* Set if only the newest sample in the range is needed and it is already in these fields. */
     bool has_newest;
-    struct recent_sample newest;
+    int64_t newest_t;
+    double newest_value;
 };
 struct head_set {
     struct series_set base;
@@ -38,8 +39,8 @@ struct head_set {
     size_t n, at, left;
     bool newest; /* A copy of hints->newest. */
 
-    /* This is a repeated instant query with a range selector, so the cache of recent samples is
-     * used. */
+    /* This is a repeated instant query with a range selector, so bookmarks are used
+     * (recent_int.h). */
     bool repeats;
     struct head_view *ready; /* The prepared series, followed in memory by their labels. */
     size_t ready_n, ready_at, ready_bytes;
@@ -168,38 +169,6 @@ static struct series_view load_view(const struct head_view *v, int64_t mint, int
                            &q->scratch);
 }
 
-/* Returns whether the series ends in a float chunk, is fully visible, and has no tombstones or
- * out-of-order samples. The caller holds the stripe lock. */
-static bool is_cacheable(const struct head_view *v, const struct head_series *s)
-{
-    const struct series_extra *x = s->extra;
-    return s->open == OPEN_FLOAT && (!x || x->deleted.n + x->ooo.n + x->ooo_chunks_count == 0) &&
-           series_all_visible(v->q->h, s, v->slot, &v->q->user);
-}
-
-static bool read_recent(const struct head_view *v, int64_t mint, int64_t maxt, struct columns *out)
-{
-    struct head *h = v->q->h;
-    const struct head_series *s = head_at(h, v->slot);
-    struct mutex *lock = &head_stripe(h, s)->lock;
-    mutex_lock(lock);
-    bool known = is_cacheable(v, s) && recent_read(h, s, v->slot, mint, maxt, out);
-    mutex_unlock(lock);
-    return known;
-}
-
-static void keep_recent(const struct head_view *v, int64_t mint, int64_t maxt,
-                        const struct columns *out, size_t n0)
-{
-    struct head *h = v->q->h;
-    const struct head_series *s = head_at(h, v->slot);
-    struct mutex *lock = &head_stripe(h, s)->lock;
-    mutex_lock(lock);
-    if (is_cacheable(v, s) && s->floats.t <= maxt)
-        recent_keep(h, v->slot, mint, out->t + n0, out->v + n0, out->n - n0);
-    mutex_unlock(lock);
-}
-
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                       struct err *err)
 {
@@ -207,13 +176,13 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     size_t n0 = out->n, hn0 = out->hn;
     clamp_range(&v->q->base, &mint, &maxt);
 
-    if (v->has_newest && v->newest.t <= maxt) {
-        if (v->newest.t >= mint)
-            columns_push(out, v->newest.t, v->newest.v);
+    if (v->has_newest && v->newest_t <= maxt) {
+        if (v->newest_t >= mint)
+            columns_push(out, v->newest_t, v->newest_value);
         return true;
     }
 
-    if (v->repeats && read_recent(v, mint, maxt, out))
+    if (v->repeats && recent_read(v->q->h, v->slot, &v->q->user, mint, maxt, &v->q->bytes, out))
         return true;
 
     const struct series_view view = load_view(v, mint, maxt);
@@ -221,9 +190,6 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
         !read_ooo(v->q, &view, n0, hn0, mint, maxt, out, err))
         return err_wrap(err, "head");
     columns_drop_intervals(out, n0, hn0, &view.deleted);
-
-    if (v->repeats && out->hn == hn0)
-        keep_recent(v, mint, maxt, out, n0);
     return true;
 }
 
@@ -318,8 +284,13 @@ static bool prepare_view(const struct head_set *set, const struct head_series *s
     if (!overlaps(s, q->base.mint, q->base.maxt))
         return false;
     v->has_newest = set->newest && series_newest(q->h, s, v->slot, &q->user, q->base.maxt, &newest);
-    if (v->has_newest)
-        v->newest = (struct recent_sample){ newest.t, f64_from_bits(newest.v) };
+    if (v->has_newest) {
+        v->newest_t = newest.t;
+        v->newest_value = f64_from_bits(newest.v);
+    } else if (set->repeats && s->bytes) {
+        __builtin_prefetch(s->bytes);
+        series_prefetch(s);
+    }
     return true;
 }
 

@@ -1,14 +1,26 @@
-/* The cache of recent samples (see recent_int.h).
+/* Reads the newest samples of a series from a bookmark (see recent_int.h).
  *
- * - R1: v[0..n) holds the samples of the series with t >= from, in time order, up to the last read.
- *   The series struct has the newest sample and its distance from the previous one. That is enough
- *   to tell whether no sample or exactly one has been appended since.
- * - R2: A full entry evicts its oldest samples. Its capacity is slightly more than the longest
- *   requested range needs. */
+ * - R1: The timestamps of a series ascend, so the timestamp of a bookmark identifies its chunk.
+ * - R2: Cutting a chunk does not change its bytes, so a bookmark stays valid when its chunk moves
+ *   to chunks_head. A range may therefore start in the open chunk or in the last full one.
+ * - R3: The stripe lock is held to copy bytes and bookmarks, but not to decode or to read a file. */
 #include "tsdb/head/recent_int.h"
 
 #include "base/mem.h"
-#include "tsdb/head/head_int.h"
+#include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/head/append_fast_int.h"
+
+#define CHUNK_BYTES_MAX (FLOAT_CHUNK_BYTES_MAX + XOR_SAMPLE_BYTES_MAX)
+_Static_assert(FLOAT_SAMPLES_MAX <= XOR_RESUME_SAMPLES_MAX, "every open chunk can be resumed");
+
+/* A copy of a chunk. Only the bytes after the position `from` are initialized. */
+struct chunk_tail {
+    struct xor_state from;
+    size_t samples, size;
+    uint8_t bytes[CHUNK_BYTES_MAX + XOR_RESUME_PADDING];
+};
+
+/* ---- The table of bookmarks ---- */
 
 void recents_init(struct recents *r)
 {
@@ -22,116 +34,174 @@ void recents_deinit(struct recents *r)
     mem_free(r->segments);
 }
 
-static struct recent **entry_pointer(struct head *h, uint32_t slot)
+static struct xor_state **entry_pointer(struct head *h, uint32_t slot)
 {
-    struct recent **segment =
+    struct xor_state **segment =
         atomic_load_explicit(&h->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
     return segment ? &segment[slot % SERIES_PER_SEGMENT] : NULL;
 }
 
-static struct recent **reserve_entry_pointer(struct head *h, uint32_t slot)
+static struct xor_state *bookmark_of(struct head *h, uint32_t slot)
 {
-    struct recent **fresh, **none = NULL;
+    struct xor_state **entry = entry_pointer(h, slot);
+    return entry ? *entry : NULL;
+}
+
+/* Allocates the bookmark of a slot. Returns NULL if the bookmarks have reached their limit. */
+static struct xor_state *bookmark_new(struct head *h, uint32_t slot)
+{
+    const uint64_t bytes_max = h->o.series_max_bytes / 16;
+    if (bytes_max && atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) >= bytes_max)
+        return NULL;
 
     /* Another thread may allocate the segment concurrently, because its other series have different
      * stripe locks. */
     if (!entry_pointer(h, slot)) {
-        fresh = mem_alloc_array(SERIES_PER_SEGMENT, sizeof *fresh);
+        struct xor_state **fresh = mem_alloc_array(SERIES_PER_SEGMENT, sizeof *fresh),
+                         **none = NULL;
         if (!atomic_compare_exchange_strong(&h->recents.segments[slot / SERIES_PER_SEGMENT], &none,
                                             fresh))
             mem_free(fresh);
     }
-    return entry_pointer(h, slot);
-}
 
-static size_t bytes_of(size_t capacity)
-{
-    return sizeof(struct recent) + capacity * sizeof(struct recent_sample);
-}
-
-static void push(struct recent *r, int64_t t, double v)
-{
-    if (r->n == r->capacity) {
-        uint16_t evicted = (uint16_t)(1 + r->capacity / 8);
-        ASSERT(evicted < r->n); /* The newest sample must remain (R1). */
-        r->n = (uint16_t)(r->n - evicted);
-        memmove(r->v, r->v + evicted, r->n * sizeof *r->v);
-        r->from = r->v[0].t;
-    }
-    ASSERT(t > r->v[r->n - 1].t); /* R1 */
-    r->v[r->n++] = (struct recent_sample){ t, v };
-}
-
-bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint,
-                 int64_t maxt, struct columns *out)
-{
-    struct recent **entry = entry_pointer(h, slot), *r = entry ? *entry : NULL;
-    if (!r || r->from > mint || s->open != OPEN_FLOAT)
-        return false;
-
-    /* Catch up if exactly one sample has been appended since the last read. */
-    if (r->v[r->n - 1].t != s->floats.t) {
-        if (r->v[r->n - 1].t != s->floats.t - (int64_t)s->floats.delta)
-            return false;
-        push(r, s->floats.t, f64_from_bits(s->floats.v));
-        if (r->from > mint)
-            return false;
-    }
-
-    size_t from = 0, to = r->n;
-    while (from < to && r->v[from].t < mint)
-        from++;
-    while (to > from && r->v[to - 1].t > maxt)
-        to--;
-
-    columns_reserve(out, to - from);
-    int64_t *t = out->t + out->n;
-    double *v = out->v + out->n;
-    for (size_t i = 0; i < to - from; i++) {
-        t[i] = r->v[from + i].t;
-        v[i] = r->v[from + i].v;
-    }
-    out->n += to - from;
-    return true;
-}
-
-/* Returns the limit of the cache, which follows a small memory budget. */
-static uint64_t bytes_max(const struct head *h)
-{
-    const uint64_t share = h->o.series_max_bytes / 16;
-    return share && share < RECENT_BYTES_MAX ? share : RECENT_BYTES_MAX;
-}
-
-void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v,
-                 size_t n)
-{
-    size_t got, capacity = n + n / 4 + 2;
-    if (n == 0 || n > RECENT_SAMPLES_MAX ||
-        atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) > bytes_max(h))
-        return;
-
-    recent_drop(h, slot);
-    struct recent **entry = reserve_entry_pointer(h, slot),
-                  *r = pool_alloc(&h->pool, bytes_of(capacity), &got);
-    ASSERT(*entry == NULL);
-    *r = (struct recent){ .from = mint, .capacity = (uint16_t)capacity };
-    for (size_t i = 0; i < n; i++)
-        r->v[r->n++] = (struct recent_sample){ t[i], v[i] };
-
-    atomic_fetch_add_explicit(&h->recents.bytes, bytes_of(capacity), memory_order_relaxed);
+    size_t got;
+    struct xor_state *bookmark = pool_alloc(&h->pool, sizeof *bookmark, &got);
+    atomic_fetch_add_explicit(&h->recents.bytes, sizeof *bookmark, memory_order_relaxed);
 
     /* The store is atomic because recent_prefetch() reads the pointer without the stripe lock. */
-    __atomic_store_n(entry, r, __ATOMIC_RELAXED);
+    __atomic_store_n(entry_pointer(h, slot), bookmark, __ATOMIC_RELAXED);
+    return bookmark;
+}
+
+static void bookmark_set(struct head *h, uint32_t slot, const struct xor_state *position)
+{
+    struct mutex *lock = &head_stripe(h, head_at(h, slot))->lock;
+    mutex_lock(lock);
+    struct xor_state *bookmark = bookmark_of(h, slot);
+    if (bookmark || (bookmark = bookmark_new(h, slot)))
+        *bookmark = *position;
+    mutex_unlock(lock);
 }
 
 void recent_drop(struct head *h, uint32_t slot)
 {
-    struct recent **entry = entry_pointer(h, slot);
-    if (!entry || !*entry)
+    struct xor_state *bookmark = bookmark_of(h, slot);
+    if (!bookmark)
         return;
-    size_t bytes = bytes_of((*entry)->capacity);
-    ASSERT(atomic_load(&h->recents.bytes) >= bytes);
-    pool_free(&h->pool, *entry, bytes);
-    atomic_fetch_sub_explicit(&h->recents.bytes, bytes, memory_order_relaxed);
-    __atomic_store_n(entry, NULL, __ATOMIC_RELAXED);
+    pool_free(&h->pool, bookmark, sizeof *bookmark);
+    atomic_fetch_sub_explicit(&h->recents.bytes, sizeof *bookmark, memory_order_relaxed);
+    __atomic_store_n(entry_pointer(h, slot), NULL, __ATOMIC_RELAXED);
+}
+
+/* ---- Reading ---- */
+
+/* Returns whether the series ends in a float chunk, is fully visible, and has no tombstones or
+ * out-of-order samples. */
+static bool is_suitable(struct head *h, const struct head_series *s, uint32_t slot,
+                        const struct isolation_user *reader)
+{
+    const struct series_extra *x = s->extra;
+    return s->open == OPEN_FLOAT && (!x || x->deleted.n + x->ooo.n + x->ooo_chunks_count == 0) &&
+           s->floats.n <= XOR_RESUME_SAMPLES_MAX && xor_bytes(&s->floats) <= CHUNK_BYTES_MAX &&
+           series_all_visible(h, s, slot, reader);
+}
+
+/* Returns the position from which to decode a range that begins at mint, in the chunk with the
+ * samples from `first` to `last`. It is the start of the chunk unless the bookmark applies (R1). */
+static struct xor_state start_position(const struct xor_state *bookmark, int64_t first,
+                                       int64_t last, int64_t mint)
+{
+    if (bookmark && bookmark->t >= first && bookmark->t <= last && bookmark->t < mint)
+        return *bookmark;
+    return (struct xor_state){ 0 };
+}
+
+/* Copies the bytes after c->from from a full chunk. */
+static bool copy_full_chunk(struct head *h, uint64_t ref, struct buf *scratch, struct chunk_tail *c)
+{
+    uint8_t encoding;
+    struct str bytes;
+    struct err ignored;
+    const size_t at = c->from.bits / 8;
+    if (!mapper_read(&h->mapper, ref, scratch, &encoding, &bytes, &ignored) ||
+        encoding != CHUNK_XOR || bytes.n < 2 || bytes.n < at || bytes.n > CHUNK_BYTES_MAX)
+        return false;
+
+    c->samples = get_be16(bytes.p);
+    c->size = bytes.n;
+    memcpy(c->bytes + at, bytes.p + at, bytes.n - at);
+    return c->samples <= XOR_RESUME_SAMPLES_MAX;
+}
+
+/* Appends the samples of c in [mint, maxt] to out. If it decodes samples before mint, it sets
+ * *bookmark to the position after them. Returns false if the chunk is corrupt. */
+static bool decode_tail(struct chunk_tail *c, int64_t mint, int64_t maxt, struct columns *out,
+                        struct xor_state *bookmark)
+{
+    int64_t t[XOR_RESUME_SAMPLES_MAX];
+    double v[XOR_RESUME_SAMPLES_MAX];
+    struct xor_state end = c->from;
+    memset(c->bytes + c->size, 0, XOR_RESUME_PADDING);
+    if (!xor_resume(&end, c->bytes, c->size, c->samples, t, v))
+        return false;
+
+    size_t from = c->from.n, to = c->samples;
+    while (from < to && t[from] < mint)
+        from++;
+    while (to > from && t[to - 1] > maxt)
+        to--;
+
+    if (from < to) {
+        columns_reserve(out, to - from);
+        memcpy(out->t + out->n, t + from, (to - from) * sizeof *t);
+        memcpy(out->v + out->n, v + from, (to - from) * sizeof *v);
+        out->n += to - from;
+    }
+
+    /* The range usually advances by one sample, so decoding up to it again is cheap. */
+    if (from == c->from.n)
+        return true;
+    *bookmark = c->from;
+    return xor_resume(bookmark, c->bytes, c->size, from, t, v);
+}
+
+bool recent_read(struct head *h, uint32_t slot, const struct isolation_user *reader, int64_t mint,
+                 int64_t maxt, struct buf *scratch, struct columns *out)
+{
+    const struct head_series *s = head_at(h, slot);
+    struct mutex *lock = &head_stripe(h, s)->lock;
+    struct chunk_tail full, open;
+    uint64_t full_ref = 0;
+
+    mutex_lock(lock);
+    const struct head_chunk *last = s->full_count ? &s->full[s->full_count - 1] : NULL;
+    const bool needs_full = last && mint < s->chunk_mint && mint <= last->mint + last->span;
+    if (!is_suitable(h, s, slot, reader) || (needs_full && mint < last->mint)) {
+        mutex_unlock(lock);
+        return false;
+    }
+
+    const struct xor_state *bookmark = bookmark_of(h, slot);
+    if (needs_full) { /* R2 */
+        full_ref = last->ref;
+        full.from = start_position(bookmark, last->mint, last->mint + last->span, mint);
+    }
+    open.from = start_position(bookmark, s->chunk_mint, s->floats.t, mint);
+    open.samples = s->floats.n;
+    open.size = xor_bytes(&s->floats);
+    chunk_buffer_copy(s->bytes, open.from.bits / 8, open.size, open.bytes);
+    mutex_unlock(lock);
+
+    const size_t before = out->n;
+    struct xor_state moved = { 0 };
+    if ((needs_full && !(copy_full_chunk(h, full_ref, scratch, &full) &&
+                         decode_tail(&full, mint, maxt, out, &moved))) ||
+        !decode_tail(&open, mint, maxt, out, &moved)) {
+        out->n = before;
+        return false;
+    }
+
+    if (moved.n)
+        bookmark_set(h, slot, &moved);
+    return true;
 }

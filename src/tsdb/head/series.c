@@ -94,7 +94,7 @@ void series_copy_open(const struct head_series *s, void *out)
 {
     ASSERT((s->open == OPEN_FLOAT) == (s->bytes != NULL));
     if (s->open == OPEN_FLOAT) {
-        chunk_buffer_copy(s->bytes, xor_bytes(&s->floats), out);
+        chunk_buffer_copy(s->bytes, 0, xor_bytes(&s->floats), out);
 
         /* The sample count in the header is not updated while the chunk grows. */
         put_be16(out, s->floats.n);

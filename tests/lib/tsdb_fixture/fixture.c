@@ -558,9 +558,9 @@ static void check_memory(struct head *h)
     size_t held = 0, recent_bytes = 0, live = 0, symbols = 0;
     for (uint32_t slot = 0; slot < head_slots(h); slot++) {
         const struct head_series *s = head_at(h, slot);
-        struct recent *const *recents = h->recents.segments[slot / SERIES_PER_SEGMENT];
-        const struct recent *r = recents ? recents[slot % SERIES_PER_SEGMENT] : NULL;
-        const size_t bytes = r ? sizeof *r + r->capacity * sizeof *r->v : 0;
+        struct xor_state *const *recents = h->recents.segments[slot / SERIES_PER_SEGMENT];
+        const struct xor_state *r = recents ? recents[slot % SERIES_PER_SEGMENT] : NULL;
+        const size_t bytes = r ? sizeof *r : 0;
         held += in_pool(s->labels_count * sizeof *s->labels) +
                 in_pool(s->full_capacity * sizeof *s->full) + in_pool(bytes);
         held += s->bytes ? POOL_LINE : 0;

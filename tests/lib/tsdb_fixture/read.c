@@ -191,15 +191,14 @@ static void count_series(void)
     leave(q, ok, &err, &out);
 }
 
-/* Prints the head's cache of decoded samples. */
+/* Prints the bookmarks of the head. */
 static void recent(void)
 {
     struct head *h = &store.db->head;
     for (uint32_t slot = 0; h->recents.segments[0] && slot < head_slots(h); slot++) {
-        const struct recent *r = h->recents.segments[0][slot];
+        const struct xor_state *r = h->recents.segments[0][slot];
         if (r)
-            scenario_print("slot %u: from %s on, %u of %u", slot, store_time(r->from), r->n,
-                           r->capacity);
+            scenario_print("slot %u: after %s, sample %u", slot, store_time(r->t), r->n);
     }
     scenario_print("%zu selections of %zu series", h->select_cache.by_text.count,
                    h->select_cache.ids);

@@ -79,9 +79,12 @@ static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **stat
                 bytes[at + i] = (uint8_t)(at + i * 7 + step);
             chunk_buffer_write(&p, &newest, had, at, bytes + at, step);
             memset(copy, 0xa5, sizeof copy);
-            chunk_buffer_copy(newest, at + step, copy);
+            chunk_buffer_copy(newest, 0, at + step, copy);
             assert_true(memcmp(copy, bytes, at + step) == 0 &&
                         (at + step == sizeof copy || copy[at + step] == 0xa5));
+            memset(copy, 0xa5, sizeof copy);
+            chunk_buffer_copy(newest, at, at + step, copy);
+            assert_memory_equal(copy + at, bytes + at, step);
         }
         chunk_buffer_free(&p, &newest);
         assert_null(newest);

@@ -1,4 +1,4 @@
-/* Tests the cache of recent samples and the newest-sample shortcut. Both must return the same
+/* Tests bookmarks and the newest-sample shortcut. Both must return the same
  * samples as an ordinary read, however the series changes between reads. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -50,7 +50,7 @@ static void write_batch(struct tsdb *db, struct rng *r, int64_t t, int64_t n)
         if (i == HISTOGRAMS && n / 50 % 2)
             append_histogram(a, &ref, &ls, t, &h, NULL);
         else
-            append_sample(a, &ref, &ls, t, i == GAPS && n % 7 == 0 ? stale_nan() : (double)n);
+            append_sample(a, &ref, &ls, t, i == GAPS && n % 7 == 0 ? stale_nan() : (double)n / (i + 1));
         if (i == LATE && n / 100 % 3 == 2)
             append_sample(a, &ref, &ls, t - 12345, 0.5);
     }
@@ -154,7 +154,7 @@ static void check_and_close(struct reading *r)
     arena_deinit(&r->arena);
 }
 
-static void reads_from_recent_sample_cache_match_chunk_reads(void **state)
+static void reads_from_bookmarks_match_chunk_reads(void **state)
 {
     (void)state;
     static const int64_t windows[] = { 30000, 60000, 5 * 60000, 20 * 60000 };
@@ -196,7 +196,7 @@ static void reads_from_recent_sample_cache_match_chunk_reads(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(reads_from_recent_sample_cache_match_chunk_reads),
+        cmocka_unit_test(reads_from_bookmarks_match_chunk_reads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -179,11 +179,11 @@ void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, s
 
 /* ---- Decoding ---- */
 
-#define RUN_SAMPLES 256
+#define RUN_SAMPLES XOR_RESUME_SAMPLES_MAX
 #define RUN_BYTES   (1 + RUN_SAMPLES * XOR_SAMPLE_BYTES_MAX)
 
 /* Room for one started sample, a run of two-bit samples, and one load. */
-#define RUN_PADDING (XOR_SAMPLE_BYTES_MAX + RUN_SAMPLES / 4 + 9)
+#define RUN_PADDING XOR_RESUME_PADDING
 
 /* About 2,000 years in milliseconds. */
 #define DELTA_SAFE_MAX UINT64_C(0x3fffffffffff)
@@ -378,5 +378,46 @@ bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *asce
     }
 
     *ascends = d.delta_bits <= DELTA_SAFE_MAX && t[0] <= TIME_SAFE_MAX && t[0] >= -TIME_SAFE_MAX;
+    return true;
+}
+
+bool xor_resume(struct xor_state *position, const uint8_t *chunk, size_t size, size_t end,
+                int64_t *t, double *v)
+{
+    ASSERT(end <= XOR_RESUME_SAMPLES_MAX);
+    size_t i = position->n, pos = i ? position->bits : 16;
+    if (end < i || pos > size * 8)
+        return false;
+    struct decoder d = { .t = position->t,
+                         .delta = position->delta,
+                         .v = position->v,
+                         .lead = position->lead,
+                         .shift = position->trail };
+
+    /* The first sample and the first delta are whole bytes (X1). */
+    if (i < 2) {
+        struct cursor c = cursor_of(chunk + pos / 8, size - pos / 8);
+        if (i == 0 && end > 0) {
+            t[0] = d.t = take_varint(&c);
+            d.v = take_be64(&c);
+            memcpy(&v[i++], &d.v, sizeof *v);
+        }
+        if (end > 1)
+            d.delta = take_uvarint(&c);
+        if (c.bad)
+            return false;
+        pos = (size_t)(c.p - chunk) * 8;
+    }
+
+    pos = decode_run(&d, chunk, pos, i, end, t, v);
+    if (pos == 0 || pos > size * 8)
+        return false;
+    *position = (struct xor_state){ .t = d.t,
+                                    .v = d.v,
+                                    .delta = d.delta,
+                                    .bits = u32_from_size(pos),
+                                    .n = u16_from_size(end),
+                                    .lead = (uint8_t)d.lead,
+                                    .trail = (uint8_t)d.shift };
     return true;
 }

@@ -109,6 +109,19 @@ static inline struct str xor_chunk_view(const struct xor_chunk *c)
 MUST_CHECK bool xor_decode(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends,
                            struct err *err);
 
+#define XOR_RESUME_SAMPLES_MAX 256
+#define XOR_RESUME_PADDING     (XOR_SAMPLE_BYTES_MAX + XOR_RESUME_SAMPLES_MAX / 4 + 9)
+
+/* Continues to decode a chunk of `size` bytes at *position, which is zeroed or was set by an earlier
+ * call for the same chunk. It decodes the samples with the indexes from position->n to end - 1 into
+ * the same indexes of t and v, and advances *position. `end` must not exceed
+ * XOR_RESUME_SAMPLES_MAX.
+ *
+ * The bytes before position->bits / 8 are not read. XOR_RESUME_PADDING zero bytes must follow the
+ * chunk. Returns false if the chunk is corrupt. The order of the timestamps is not checked. */
+MUST_CHECK bool xor_resume(struct xor_state *position, const uint8_t *chunk, size_t size,
+                           size_t end, int64_t *t, double *v);
+
 /* Like xor_decode(), for the XOR2 encoding (4) of newer Prometheus versions. Start timestamps are
  * skipped. */
 MUST_CHECK bool xor2_decode(const uint8_t *p, size_t n, int64_t *t, double *v, struct err *err);
