@@ -366,17 +366,31 @@ static bool process_sample(struct scrape_appender *in, struct scrape_cache_entry
     return true;
 }
 
-/* Handles the common case of expected series with plain float values that storage accepts. Returns
- * the number of lines processed, at most limit. A rejected sample is left for process_sample() to
- * retry and count. */
+/* Appends the plain sample of an expected series. Returns false if process_sample() must handle it. */
+static inline bool append_plain_sample(struct scrape_appender *in, struct scrape_cache_entry *cached,
+                                       const struct expfmt_plain_sample *sample)
+{
+    const struct scrape_config *config = in->input.rules->config;
+    const bool has_timestamp = sample->has_t && config->honor_timestamps;
+    const int64_t t = has_timestamp ? sample->t : in->input.t;
+    if (t > in->input.t_max ||
+        append_sample(in->input.appender, &cached->ref, NULL, t, sample->value) != APPEND_OK)
+        return false;
+
+    cache_track(&in->walk, cached, !has_timestamp || config->track_timestamps_staleness);
+    return true;
+}
+
+/* Handles the common case of expected series with plain float values, which relabeling drops or
+ * storage accepts. Returns the number of lines processed, at most limit. A rejected sample is left
+ * for process_sample() to retry and count. */
 static size_t append_fast_path(struct scrape_appender *in, size_t limit)
 {
     struct expfmt_parser *p = &in->parser;
     struct appender *a = in->input.appender;
     const uint32_t round = in->input.cache->round;
-    const int64_t t = in->input.t;
-    size_t n = 0;
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros || t > in->input.t_max ||
+    size_t n = 0, kept = 0;
+    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros ||
         in->appended >= in->appended_max)
         return 0;
 
@@ -384,24 +398,26 @@ static size_t append_fast_path(struct scrape_appender *in, size_t limit)
         limit < in->appended_max - in->appended ? limit : (size_t)(in->appended_max - in->appended);
     a->options.may_be_rejected = true;
     for (struct scrape_cache_entry *cached;
-         n < limit && (cached = cache_expected(&in->walk)) && cached->kind == CACHE_ENTRY_SERIES &&
+         n < limit && (cached = cache_expected(&in->walk)) && cached->kind != CACHE_ENTRY_COMMENT &&
          cached->seen != round;
          n++) {
         const size_t at = p->at;
-        double v;
-        if (!expfmt_skip_plain(p, (struct expfmt_mark){ cached->hash, cached->n }, &v) ||
-            append_sample(a, &cached->ref, NULL, t, v) != APPEND_OK) {
+        const bool is_kept = cached->kind == CACHE_ENTRY_SERIES;
+        struct expfmt_plain_sample sample;
+        if (!expfmt_skip_plain(p, (struct expfmt_mark){ cached->hash, cached->n }, &sample) ||
+            (is_kept && !append_plain_sample(in, cached, &sample))) {
             p->at = at;
             break;
         }
-        cached->seen = cached->tracked = round;
+        kept += is_kept;
+        cached->seen = round;
         cache_advance(&in->walk, cached);
     }
 
     a->options.may_be_rejected = false;
     in->counts.scraped += n;
-    in->counts.kept += n;
-    in->appended += n;
+    in->counts.kept += kept;
+    in->appended += kept;
     return n;
 }
 

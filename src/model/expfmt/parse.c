@@ -647,19 +647,19 @@ static inline unsigned parse_sixteen_digits(const char *s, uint64_t *m)
     return n < 8 ? n : n + parse_digits(s + 8, m);
 }
 
-/* The fast path accepts at most 15 digits and a power of ten up to 22. Both are exact as doubles,
- * so their product or quotient is correctly rounded. */
-bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
+/* The most bytes that parse_plain_number() reads, including the byte after the number. */
+#define PLAIN_NUMBER_LOOKAHEAD (1 + 16 + 1 + 16 + 2 + 8 + 1)
+
+/* Parses a number such as "123.45" or "1.2345e+06", and returns the address after it. Returns NULL
+ * unless it has at most 15 digits and a power of ten up to 22. Both are exact as doubles, so their
+ * product or quotient is correctly rounded. */
+static const char *parse_plain_number(const char *s, double *value)
 {
     static const double powers[] = { 1,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
                                      1e8,  1e9,  1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
                                      1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
-    enum { DIGITS_MAX = 15, POWER_MAX = 22, LOOKAHEAD_MAX = 1 + 16 + 1 + 16 + 2 + 8 + 1 };
+    enum { DIGITS_MAX = 15, POWER_MAX = 22 };
 
-    if (p->text.n - at < LOOKAHEAD_MAX)
-        return false;
-
-    const char *s = p->text.p + at;
     bool negative = *s == '-';
     uint64_t m = 0, exponent = 0;
     unsigned digits = parse_sixteen_digits(s + negative, &m), decimals = 0;
@@ -675,41 +675,61 @@ bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
         s += 4;
     }
 
-    if (*s != '\n' || digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX ||
-        power > POWER_MAX)
-        return false;
+    if (digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX || power > POWER_MAX)
+        return NULL;
 
     double v = power < 0 ? (double)(int64_t)m / powers[-power] : (double)(int64_t)m * powers[power];
-    p->value = negative ? -v : v;
-    p->at = (size_t)(s - p->text.p) + 1;
+    *value = negative ? -v : v;
+    return s;
+}
+
+bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
+{
+    if (p->text.n - at < PLAIN_NUMBER_LOOKAHEAD)
+        return false;
+
+    double value;
+    const char *end = parse_plain_number(p->text.p + at, &value);
+    if (!end || *end != '\n')
+        return false;
+    p->value = value;
+    p->at = (size_t)(end - p->text.p) + 1;
     return true;
 }
 
-bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double *value)
+bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known,
+                       struct expfmt_plain_sample *out)
 {
-    enum { LOOKAHEAD = 1 + 16 + 1 };
-    const size_t at = p->at;
-    const char *s = p->text.p + at;
-    uint64_t m = 0;
-
-    if (p->text.n - at < (size_t)known.n + LOOKAHEAD || s[known.n] != ' ')
+    enum { INTEGER_LOOKAHEAD = 16 + 1 };
+    const char *const line = p->text.p + p->at, *const text_end = p->text.p + p->text.n;
+    if (p->text.n - p->at < (size_t)known.n + 1 + INTEGER_LOOKAHEAD || line[known.n] != ' ')
         return false;
 
-    const unsigned digits = parse_sixteen_digits(s + known.n + 1, &m);
-    if (LIKELY(s[known.n + 1 + digits] == '\n' && digits > 0)) {
-        *value = (double)(int64_t)m;
-        p->at += known.n + digits + 2;
-    } else if (expfmt_plain_value(p, at + known.n + 1)) {
-        *value = p->value;
-    } else {
+    /* Most values are integers. */
+    uint64_t integer = 0;
+    const char *const value = line + known.n + 1;
+    const char *end = value + parse_sixteen_digits(value, &integer);
+    if (LIKELY(end > value && (*end == '\n' || *end == ' ')))
+        out->value = (double)(int64_t)integer;
+    else if (text_end - value < PLAIN_NUMBER_LOOKAHEAD ||
+             !(end = parse_plain_number(value, &out->value)))
         return false;
+
+    /* OpenMetrics timestamps are in seconds and are left to its parser. */
+    out->has_t = *end == ' ';
+    if (out->has_t) {
+        uint64_t t = 0;
+        const char *const timestamp = end + 1;
+        if (p->syntax != EXPFMT_SYNTAX_TEXT || text_end - timestamp < INTEGER_LOOKAHEAD ||
+            (end = timestamp + parse_sixteen_digits(timestamp, &t)) == timestamp)
+            return false;
+        out->t = (int64_t)t;
     }
 
-    /* The hash is checked last. If it differs, the position is restored. */
-    if (LIKELY(str_hash(str_of(s, known.n), p->seed) == known.hash))
-        return true;
-    p->at = at;
-    return false;
+    if (*end != '\n' || str_hash(str_of(line, known.n), p->seed) != known.hash)
+        return false;
+    p->at = (size_t)(end - p->text.p) + 1;
+    return true;
 }
 
 bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,

@@ -146,11 +146,18 @@ MUST_CHECK bool expfmt_next(struct expfmt_parser *p, enum expfmt_entry *entry, s
 MUST_CHECK bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
                                   enum expfmt_entry *entry, struct err *err);
 
-/* A faster variant for a known series that is followed by only a plain number. On a match, it
- * stores the value, skips the line and returns true, without making the line the current entry.
- * Restoring p->at undoes the skip. Use it only with text formats and without expfmt_parser_nhcb().
- */
-bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double *value);
+struct expfmt_plain_sample {
+    double value;
+    bool has_t;
+    int64_t t; /* In milliseconds. */
+};
+
+/* A faster variant for a known series that is followed by only a plain number, and in the Prometheus
+ * text format optionally by a timestamp. On a match, it stores the sample, skips the line and
+ * returns true, without making the line the current entry. Restoring p->at undoes the skip. Use it
+ * only with text formats and without expfmt_parser_nhcb(). */
+bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known,
+                       struct expfmt_plain_sample *out);
 
 /* Skips the next line and returns true if the whole line has the given mark. For a TYPE line, the
  * caller must set p->type. */

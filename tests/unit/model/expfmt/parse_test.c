@@ -304,39 +304,48 @@ static void exposition_fast_path_needs_cached_series_and_plain_number(void **sta
         const char *line;
         size_t room;  /* Bytes from the value onwards. */
         double value; /* 0 if the line must not be skipped. */
+        int64_t t;    /* 0 if the line has no timestamp. */
     } cases[] = {
-        { "m 7", 17, 7 },
-        { "m 7", 16, 0 },
-        { "m 1234567890123456", 17, 1234567890123456 },
-        { "m 12345678901234567", 64, 0 },
-        { "m -1.5", 45, -1.5 },
-        { "m -1.5", 44, 0 },
-        { "m 1234567.12345678", 64, 1234567.12345678 },
-        { "m 12345678.12345678", 64, 0 },
-        { "m 2e+22", 64, 2e22 },
-        { "m 2e+23", 64, 0 },
-        { "m 0.2e-21", 64, 2e-22 },
-        { "m 0.2e-22", 64, 0 },
-        { "m 2e+1", 64, 0 },
-        { "m 2e101", 64, 0 },
-        { "m -", 64, 0 },
-        { "m ", 64, 0 },
-        { "m 1 2", 64, 0 },
-        { "m:12", 64, 0 },
-        { "n 1", 64, 0 },
-        { "n 1.5", 64, 0 },
+        { "m 7", 17, 7, 0 },
+        { "m 7", 16, 0, 0 },
+        { "m 1234567890123456", 17, 1234567890123456, 0 },
+        { "m 12345678901234567", 64, 0, 0 },
+        { "m -1.5", 45, -1.5, 0 },
+        { "m -1.5", 44, 0, 0 },
+        { "m 1234567.12345678", 64, 1234567.12345678, 0 },
+        { "m 12345678.12345678", 64, 0, 0 },
+        { "m 2e+22", 64, 2e22, 0 },
+        { "m 2e+23", 64, 0, 0 },
+        { "m 0.2e-21", 64, 2e-22, 0 },
+        { "m 0.2e-22", 64, 0, 0 },
+        { "m 2e+1", 64, 0, 0 },
+        { "m 2e101", 64, 0, 0 },
+        { "m -", 64, 0, 0 },
+        { "m ", 64, 0, 0 },
+        { "m 1 2", 64, 1, 2 },
+        { "m 1.5e+03 1700000000123", 64, 1500, 1700000000123 },
+        { "m 1 12345678901234567", 64, 0, 0 },
+        { "m 1 -2", 64, 0, 0 },
+        { "m 1 2.5", 64, 0, 0 },
+        { "m 1 2 ", 64, 0, 0 },
+        { "m 1 ", 64, 0, 0 },
+        { "m  1", 64, 0, 0 },
+        { "m:12", 64, 0, 0 },
+        { "n 1", 64, 0, 0 },
+        { "n 1.5", 64, 0, 0 },
     };
     const struct expfmt_mark known = mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), 0, false);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const size_t n = strlen(cases[i].line);
         struct buf page = { 0 };
-        double v = 0;
+        struct expfmt_plain_sample sample = { 0 };
         buf_printf(&page, "\n%s", cases[i].line);
         buf_fill(&page, '\n', cases[i].room + 2 - n);
         struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
         p.at = 1;
-        const bool passed = expfmt_skip_plain(&p, known, &v);
-        if (passed != (cases[i].value != 0) || (passed && v != cases[i].value) ||
+        const bool passed = expfmt_skip_plain(&p, known, &sample);
+        if (passed != (cases[i].value != 0) || (passed && sample.value != cases[i].value) ||
+            (passed && (sample.has_t ? sample.t : 0) != cases[i].t) ||
             p.at != (passed ? n + 2 : 1))
             fail_msg("%s in %zu", cases[i].line, cases[i].room);
         parser_end(&p);
