@@ -27,7 +27,8 @@ struct group {
     struct vector members; /* The input columns, for quantile. */
 };
 
-#define SEEN_BITS 7
+#define SEEN_BITS_MIN 7
+#define SEEN_BITS_MAX 14
 #define SHAPE_MAX 32
 
 struct aggregation_state {
@@ -42,7 +43,8 @@ struct aggregation_state {
     struct str shape[SHAPE_MAX]; /* The label names of the previous series. */
     size_t shape_n;
     uint64_t grouped;                   /* Bit i is set if shape[i] is a grouping label. */
-    struct group *seen[1 << SEEN_BITS]; /* A cache indexed by label value addresses. */
+    struct group **seen;  /* A cache indexed by label value addresses, or NULL. */
+    unsigned seen_bits;   /* It has 2^seen_bits entries. */
     struct str label;                   /* The output label of count_values. */
     double *values;                     /* The values of one step, for quantile. */
     size_t values_capacity;
@@ -126,13 +128,19 @@ static void cache_label_names(struct aggregation_state *z, struct labels ls)
 /* Returns the cache slot for the addresses of the grouping label values in ls. */
 static struct group **group_cache_slot(struct aggregation_state *z, struct labels ls)
 {
+    /* Start again with a larger cache when the groups could fill a quarter of it. */
+    if (!z->seen || (z->seen_bits < SEEN_BITS_MAX && z->n >> (z->seen_bits - 2))) {
+        z->seen_bits = z->seen ? z->seen_bits + 1 : SEEN_BITS_MIN;
+        z->seen = arena_alloc_array(z->ev->a, (size_t)1 << z->seen_bits, sizeof(struct group *));
+    }
+
     uint64_t hash = 0;
     if (!has_shape(z, ls))
         cache_label_names(z, ls);
     for (uint64_t rest = z->grouped; rest; rest &= rest - 1)
         hash =
             (hash + (uintptr_t)ls.v[__builtin_ctzll(rest)].value.p) * UINT64_C(0x9e3779b97f4a7c15);
-    return &z->seen[hash >> (64 - SEEN_BITS)];
+    return &z->seen[hash >> (64 - z->seen_bits)];
 }
 
 /* Returns true if an address comparison proves that ls belongs to g. False is inconclusive. */

@@ -246,9 +246,10 @@ void column_drop_name(struct eval *ev, struct column *c)
 struct label_entry *label_index_get(struct eval *ev, struct label_index *index, struct labels ls,
                                     const void *scope)
 {
+    /* The strings are hashed independently, so that the CPU can overlap their cache misses. */
     uint64_t hash = (uintptr_t)scope;
     for (size_t i = 0; i < ls.n; i++)
-        hash = str_hash(ls.v[i].value, str_hash(ls.v[i].name, hash));
+        hash = (hash * 31 + str_hash(ls.v[i].name, 0)) * 31 + str_hash(ls.v[i].value, 0);
 
     struct label_entry *first = map64_get(&index->by_hash, hash);
     for (struct label_entry *e = first; e; e = e->next)
