@@ -7,7 +7,10 @@
  * - N3: Records are stored as received or written, which preserves unknown fields. Only
  *   nflog_query() decodes the lists.
  * - N4: A local entry larger than NFLOG_RECORD_BYTES_MAX stays in memory only. Peers would reject
- *   the whole message, and Alertmanager the whole file. */
+ *   the whole message, and Alertmanager the whole file.
+ * - N5: The later timestamp wins a merge, but a timestamp from the future does not show that the
+ *   notification was sent later. If such a record replaces a different notification of this replica,
+ *   the receiver may have got either one last. The entry then suppresses nothing on this replica. */
 #include "dispatch/nflog/nflog.h"
 
 #include "base/map.h"
@@ -19,11 +22,18 @@
 #include "base/wire/varint.h"
 #include "dispatch/nflog/lease_message.h"
 
+enum entry_origin {
+    ORIGIN_OTHER,     /* A peer or a file. */
+    ORIGIN_LOCAL,     /* This process has sent the notification. */
+    ORIGIN_UNORDERED, /* See N5. */
+};
+
 struct stored_entry {
     size_t at; /* Index in nflog.slots. */
     struct str key, record;
     struct wire_time timestamp, expires_at;
     bool unverified;
+    enum entry_origin origin;
 };
 struct nflog {
     int64_t retention_ms;
@@ -71,6 +81,11 @@ const size_t nflog_metrics_count = ARRAY_LEN(nflog_metrics);
 
 /* Peers forward only records up to this size, which is half a packet. */
 static const size_t GOSSIP_BYTES_MAX = 700;
+
+/* A timestamp counts as being in the future only beyond the difference of synchronized clocks. */
+static const int64_t CLOCK_TOLERANCE_MS = 1000;
+
+const uint64_t nflog_no_alert = 0;
 
 /* ---- Records: reading ---- */
 
@@ -383,7 +398,8 @@ size_t nflog_peak_bytes(const struct nflog *l)
 
 /* Stores a copy of record under key, replacing any existing entry. */
 static void store_record(struct nflog *l, struct str key, struct str record,
-                         struct wire_time timestamp, struct wire_time expires_at)
+                         struct wire_time timestamp, struct wire_time expires_at,
+                         enum entry_origin origin)
 {
     struct stored_entry *p = mem_alloc(sizeof *p + key.n + record.n);
     char *text = (char *)(p + 1);
@@ -394,6 +410,7 @@ static void store_record(struct nflog *l, struct str key, struct str record,
     p->timestamp = timestamp;
     p->expires_at = expires_at;
     p->unverified = false;
+    p->origin = origin;
 
     struct stored_entry *before = map_put(&l->by_key, p->key, p);
     ASSERT(!before || l->slots[before->at] == before); /* N1 */
@@ -435,6 +452,13 @@ bool nflog_newer(const struct nflog *l, uint64_t key_hash, struct wire_time seen
     return p && wire_time_cmp(p->timestamp, seen) > 0 && append_record(p->record, record);
 }
 
+void nflog_entry_set_unordered(struct nflog_entry *e)
+{
+    e->firing = &nflog_no_alert;
+    e->firing_count = 1;
+    e->resolved_count = 0;
+}
+
 bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_entry *e)
 {
     struct stopwatch watch = stopwatch_start();
@@ -450,6 +474,8 @@ bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_
         e->firing = read_list(a, parsed.body, 6, &e->firing_count);
         e->resolved = read_list(a, parsed.body, 7, &e->resolved_count);
         e->data = read_data(a, parsed.body, &e->data_count);
+        if (p->origin == ORIGIN_UNORDERED)
+            nflog_entry_set_unordered(e);
     } else {
         counter_add(&l->stats.query_errors, 1);
     }
@@ -481,7 +507,7 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
     buf_reset(&l->scratch);
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
-    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
+    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at, ORIGIN_LOCAL);
     buf_deinit(&key);
 }
 
@@ -501,7 +527,8 @@ void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entr
     buf_reset(&l->scratch);
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
-    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
+    const struct stored_entry *stored = map_get(&l->by_key, buf_view(&key));
+    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at, stored ? stored->origin : ORIGIN_OTHER);
     buf_deinit(&key);
 }
 
@@ -540,6 +567,34 @@ static bool supersedes(const struct stored_entry *p, struct wire_time timestamp,
     return order < 0 || (order == 0 && p->unverified && !str_eq(p->record, record));
 }
 
+/* Returns a hash of the firing alerts in an Entry message that does not depend on their order. */
+static uint64_t firing_digest(struct str body)
+{
+    const size_t n = walk_list(body, 6, NULL);
+    uint64_t *hashes = mem_alloc_array(n, sizeof *hashes), digest = n;
+    walk_list(body, 6, hashes);
+    for (size_t i = 0; i < n; i++)
+        digest += hashes[i];
+    mem_free(hashes);
+    return digest;
+}
+
+/* Returns the origin of a peer's record that replaces `stored`, which may be NULL (N5). */
+static enum entry_origin origin_after_merge(const struct stored_entry *stored,
+                                            const struct parsed *record, struct wire_time now)
+{
+    if (!stored || stored->origin == ORIGIN_OTHER ||
+        wire_time_cmp(record->entry.timestamp, wire_time_add_ms(now, CLOCK_TOLERANCE_MS)) <= 0)
+        return ORIGIN_OTHER;
+
+    struct parsed own;
+    struct err err;
+    bool ok = parse_record(stored->record, &own, &err);
+    ASSERT(ok); /* The record was validated before it was stored. */
+    return firing_digest(own.body) == firing_digest(record->body) ? stored->origin
+                                                                  : ORIGIN_UNORDERED;
+}
+
 /* Merges one record and returns true if the log changed. Unless a snapshot is being loaded, records
  * that have expired or have an out-of-range timestamp are ignored. */
 static bool merge_record(struct nflog *l, struct str record, bool loading, struct wire_time now)
@@ -556,10 +611,12 @@ static bool merge_record(struct nflog *l, struct str record, bool loading, struc
 
     buf_reset(&l->scratch);
     nflog_key_write(&l->scratch, e->group_key, &e->receiver);
-    if (!supersedes(map_get(&l->by_key, buf_view(&l->scratch)), e->timestamp, record))
+    const struct stored_entry *stored = map_get(&l->by_key, buf_view(&l->scratch));
+    if (!supersedes(stored, e->timestamp, record))
         return false;
 
-    store_record(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at);
+    store_record(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at,
+ loading ? ORIGIN_OTHER : origin_after_merge(stored, &p, now));
     if (l->merged && !loading)
         l->merged(l->merged_arg, buf_view(&l->scratch));
     return true;

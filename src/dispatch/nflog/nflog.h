@@ -50,6 +50,14 @@ struct nflog_entry {
     size_t data_count;
 };
 
+/* A hash that matches no alert. */
+extern const uint64_t nflog_no_alert;
+
+/* Changes e to say that it is unknown which notification the receiver got last. Its only firing
+ * alert is then nflog_no_alert, which makes the next flush notify on any tocsin or Alertmanager
+ * replica. */
+void nflog_entry_set_unordered(struct nflog_entry *e);
+
 struct nflog_stats {
     struct gauge snapshot_size;
     struct counter maintenance, maintenance_errors, queries, query_errors, propagated;
@@ -75,7 +83,8 @@ void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), 
 void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *r);
 
 /* Decodes the entry for key into *e. Returns false if there is none. An expired entry is returned
- * until it is garbage collected. */
+ * until it is garbage collected. If a record from the future has replaced a different notification
+ * of this replica, *e is as after nflog_entry_set_unordered(). */
 MUST_CHECK bool nflog_query(struct nflog *l, struct arena *a, struct str key,
                             struct nflog_entry *e);
 

@@ -22,10 +22,6 @@
  * again between steps. */
 static const size_t BUILD_SLICE = 8192;
 
-/* A hash that matches no alert. Logging it as the only firing alert makes the next flush notify
- * again, on any tocsin or Alertmanager replica. */
-static const uint64_t NO_ALERT = 0;
-
 /* Maximum number of silences per alert for which an event is recorded. */
 enum { SILENCE_EVENTS_MAX = 16 };
 
@@ -102,7 +98,7 @@ static void apply_selection(const struct stage_call *c, struct notify_flush *f,
                             struct notify_alert *a)
 {
     if (a->muted || is_selected(f, a->slot) || was_notified(f, a->slot->value->nflog_hash) ||
-        (was_notified(f, NO_ALERT) && alert_slot_state(a->slot, c->wall) == ALERT_RESOLVED))
+        (was_notified(f, nflog_no_alert) && alert_slot_state(a->slot, c->wall) == ALERT_RESOLVED))
         return;
     a->muted = true;
     f->left--;
@@ -797,11 +793,12 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
     ASSERT(r->counted && !attempt_is_open(&r->attempt)); /* T3 */
 
     /* A response that is read after a pause is old, so it is logged with the time of the attempt
-     * and a newer entry of a peer wins. The exception is a request that had stalled before the
-     * pause: the kernel kept sending it, so it may have arrived last. */
+     * and a newer entry that a peer has logged since then wins. The exception is a request that had
+     * stalled before the pause: the kernel kept sending it, so it may have arrived last. */
     bool old = c->nt->held && (!attempt_has_stalled(&r->attempt) || r->attempt.suspended);
     struct wire_time sent_at = old ? r->attempt.started_wall : c->wall;
-    if (old && wire_time_cmp(notify_entry_time(c->nt, r->key), sent_at) > 0)
+    const struct wire_time logged = notify_entry_time(c->nt, r->key);
+    if (old && wire_time_cmp(logged, r->n_entry) > 0 && wire_time_cmp(logged, sent_at) > 0)
         return STAGE_END;
 
     struct nflog_entry entry = {
@@ -815,11 +812,8 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
         .data_count = r->data_count,
     };
 
-    if (crossed_with_peer(c, r)) {
-        entry.firing = &NO_ALERT;
-        entry.firing_count = 1;
-        entry.resolved_count = 0;
-    }
+    if (crossed_with_peer(c, r))
+        nflog_entry_set_unordered(&entry);
 
     if (entry.firing_count > 0)
         entry.expires_at = wire_time_add_ms(sent_at, entry_min_life_ms(f));

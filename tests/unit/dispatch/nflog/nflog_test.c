@@ -79,6 +79,62 @@ static void logged_entry_is_returned_with_all_fields(void **state)
     arena_deinit(&a);
 }
 
+/* Merges a peer's notification of the n alerts, which it logged at `timestamp`. */
+static void merge_from_peer(struct nflog *l, struct wire_time now, struct wire_time timestamp,
+                            const uint64_t *firing, size_t n)
+{
+    struct nflog *peer = nflog_new(RETENTION_MS);
+    struct buf record = { 0 };
+    const struct nflog_entry e = entry_of(firing, n);
+    nflog_log(peer, timestamp, &e, 3600 * 1000, &record);
+    nflog_replica(l).merge(l, now, buf_view(&record), 1, NULL, NULL);
+    buf_deinit(&record);
+    nflog_free(peer);
+}
+
+/* Found by the chaos test: during a partition, a peer whose clock was ahead sent "resolved", and
+ * this replica then sent "firing". The peer's entry won, so the receiver never got a resolution. */
+static void future_entry_does_not_suppress_after_own_notification(void **state)
+{
+    (void)state;
+    static const uint64_t own[] = { 1, 2 }, reordered[] = { 2, 1 };
+    static const struct {
+        bool has_notified;
+        int64_t peer_ahead_s;
+        size_t peer_firing;
+        bool unordered;
+    } cases[] = {
+        { true, 30, 0, true },  { true, 30, 1, true },   { true, 30, 2, false },
+        { true, 1, 0, false },  { false, 30, 0, false },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct nflog *l = nflog_new(RETENTION_MS);
+        struct nflog_entry e = entry_of(own, 2), got;
+        struct buf record = { 0 };
+        struct arena a;
+        arena_init(&a, ARENA_NO_LIMIT);
+        if (cases[i].has_notified)
+            nflog_log(l, at(5), &e, 3600 * 1000, &record);
+        else
+            merge_from_peer(l, at(5), at(5), own, 2);
+
+        merge_from_peer(l, at(10), at(10 + cases[i].peer_ahead_s), reordered, cases[i].peer_firing);
+        assert_true(query(l, &a, &got));
+        assert_int_equal(got.firing_count, cases[i].unordered ? 1 : cases[i].peer_firing);
+        assert_int_equal(got.firing_count && got.firing[0] == nflog_no_alert, cases[i].unordered);
+
+        /* The replica's next notification settles the order. */
+        nflog_log(l, at(11), &e, 3600 * 1000, &record);
+        assert_true(query(l, &a, &got));
+        assert_int_equal(got.firing_count, 2);
+
+        arena_deinit(&a);
+        buf_deinit(&record);
+        nflog_free(l);
+    }
+}
+
 /* The reply to a lease request finds the entry by key hash, and only if the requester's entry is
  * older. */
 static void newer_entry_is_found_by_lease_key(void **state)
@@ -525,6 +581,7 @@ int main(void)
         cmocka_unit_test(entries_keep_slots_during_incremental_scans),
         cmocka_unit_test(receiver_name_with_invalid_utf8_is_sanitized),
         cmocka_unit_test(query_duration_uses_alertmanager_buckets),
+        cmocka_unit_test(future_entry_does_not_suppress_after_own_notification),
         cmocka_unit_test(freed_slots_are_reused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

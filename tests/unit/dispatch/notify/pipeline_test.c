@@ -2387,6 +2387,27 @@ static void success_read_after_suspension_has_attempt_time(void **state)
     }
 }
 
+/* Found by the chaos test: a clock that was behind is corrected during an attempt, which looks like
+ * a suspension. The entry that preceded the attempt is then dated after it. */
+static void success_read_after_suspension_replaces_entry_known_before(void **state)
+{
+    (void)state;
+    struct fixture w;
+    struct buf record = { 0 };
+    const struct nflog_entry resolved = { .group_key = STR("{}:{}"),
+                                          .receiver = { STR("r"), STR("webhook"), 0 } };
+    begin(&w, 1);
+    nflog_log(w.log, wire_time_add_ms(wall(&w), 20000), &resolved, HOUR_MS, &record);
+    flush(&w, put(&w, "A", HOUR_MS));
+    assert_int_equal(w.attempts_count, 1);
+
+    notifier_hold(w.nt, w.now, true);
+    report_result(&w, 0, SEND_DONE, "");
+    assert_int_equal(w.records, 1);
+    buf_deinit(&record);
+    end(&w);
+}
+
 static void hold_refreshes_alerts_and_requests_lease_again(void **state)
 {
     (void)state;
@@ -3461,6 +3482,7 @@ int main(void)
         cmocka_unit_test(newer_peer_entry_refreshes_alert_states),
         cmocka_unit_test(stalled_attempt_continues_if_peer_sent_only_part),
         cmocka_unit_test(success_read_after_suspension_has_attempt_time),
+        cmocka_unit_test(success_read_after_suspension_replaces_entry_known_before),
         cmocka_unit_test(hold_refreshes_alerts_and_requests_lease_again),
         cmocka_unit_test(flush_held_midway_restarts),
         cmocka_unit_test(delivery_held_until_deadline_fails),
