@@ -55,6 +55,19 @@ void buf_reserve(struct buf *b, size_t extra)
     b->p[b->n] = 0;
 }
 
+void buf_expect(struct buf *b, size_t n)
+{
+    ASSERT(b->n == 0 && n < SIZE_MAX - MEM_HUGE_BYTES);
+    if (n < b->capacity)
+        return;
+
+    const bool is_huge = n >= MEM_HUGE_BYTES;
+    mem_free(b->p);
+    b->capacity = is_huge ? (n / MEM_HUGE_BYTES + 1) * MEM_HUGE_BYTES : n + 1;
+    b->p = is_huge ? mem_alloc_huge(b->capacity) : mem_realloc(NULL, b->capacity);
+    b->p[0] = 0;
+}
+
 void buf_truncate(struct buf *b, size_t n)
 {
     ASSERT(n <= b->n);

@@ -32,6 +32,10 @@ void buf_reset(struct buf *b);
 /* Allocates room for `extra` more bytes. Does not check the limit. */
 void buf_reserve(struct buf *b, size_t extra);
 
+/* Prepares an empty buffer for about n bytes, so that they are not copied while it grows. A large
+ * buffer gets huge pages. */
+void buf_expect(struct buf *b, size_t n);
+
 /* Shortens the contents to n bytes. n must not exceed the current length. */
 void buf_truncate(struct buf *b, size_t n);
 

@@ -71,6 +71,13 @@ void mem_make_huge(void *page)
     madvise(page, MEM_HUGE_BYTES, COLLAPSE);
 }
 
+void *mem_alloc_huge(size_t n)
+{
+    void *p = mem_alloc_aligned(MEM_HUGE_BYTES, n);
+    madvise(p, n, MADV_HUGEPAGE);
+    return p;
+}
+
 void *mem_realloc(void *p, size_t n)
 {
     void *q = realloc(p, n ? n : 1);

@@ -130,6 +130,9 @@ struct scrape {
     struct appender *appender;
     struct err err; /* The reason if the scrape failed. */
     int64_t body_bytes;
+
+    /* The sizes of the previous response before and after decompression. */
+    size_t previous_received_bytes, previous_plain_bytes;
     struct scrape *prev, *next; /* Links all scrapes of the shard. */
 };
 
@@ -220,6 +223,13 @@ static void response_state_release(struct shard *sh, struct response_state *r)
     sh->spare = r;
     if (++sh->spare_count > 1 && !timer_is_armed(&sh->tidy.entry))
         loop_timer_in(sh->loop, &sh->tidy, TRIM_INTERVAL_MS);
+}
+
+/* Prepares an empty buffer for a response that is slightly larger than the previous one. */
+static void expect_size(struct buf *b, size_t previous_bytes)
+{
+    if (previous_bytes >= b->capacity)
+        buf_expect(b, previous_bytes + previous_bytes / 8);
 }
 
 /* ---- Memory budget (L7) ---- */
@@ -440,6 +450,9 @@ static void finish_scrape(struct scrape *s, const struct scrape_append_counts *n
     if (s->job->config->extra_metrics)
         histogram_observe(&sh->scraper->o.stats->duration, stopwatch_seconds(s->watch));
 
+    const bool is_up = s->reading && s->err.code == ERR_NONE;
+    s->previous_received_bytes = is_up ? s->reading->body.n : 0;
+    s->previous_plain_bytes = is_up ? s->reading->plain.n : 0;
     if (s->reading)
         response_state_release(sh, s->reading);
     s->reading = NULL;
@@ -639,6 +652,7 @@ static void on_fetch_done(struct scrape *s, const struct fetch_result *o)
     buf_reset(&r->content_type);
     buf_str(&r->content_type, o->type);
     r->packing = gzip ? PACKING_GZIP : PACKING_ZSTD;
+    expect_size(&r->plain, s->previous_plain_bytes);
     unpacker_begin(r->unpacker, r->packing, buf_view(&r->body), s->body_max);
     decompress_next_slice(s);
 }
@@ -662,8 +676,10 @@ static bool on_body_chunk(void *arg, struct str bytes)
 {
     struct scrape *s = arg;
     struct shard *sh = s->shard;
-    if (!s->reading)
+    if (!s->reading) {
         s->reading = response_state_acquire(sh);
+        expect_size(&s->reading->body, s->previous_received_bytes);
+    }
 
     s->too_long = s->reading->body.n + bytes.n > s->body_max;
     if (s->too_long || !reserve_memory(s, bytes.n))

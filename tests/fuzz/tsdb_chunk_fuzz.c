@@ -73,6 +73,25 @@ static void histograms_survive(const struct columns *in)
     columns_deinit(&out);
 }
 
+/* Decodes an XOR chunk in two parts. If the chunk is valid, `whole` has its samples, and the parts
+ * must have the same. */
+static void resuming_matches(struct str bytes, size_t split, const struct columns *whole)
+{
+    const size_t n = bytes.n >= 2 ? get_be16(bytes.p) : 0;
+    if (n == 0 || n > XOR_RESUME_SAMPLES_MAX)
+        return;
+
+    int64_t t[XOR_RESUME_SAMPLES_MAX];
+    double v[XOR_RESUME_SAMPLES_MAX];
+    struct xor_state position = { 0 };
+    uint8_t *padded = memcpy(mem_alloc(bytes.n + XOR_RESUME_PADDING), bytes.p, bytes.n);
+    const bool ok = xor_resume(&position, padded, bytes.n, split % (n + 1), t, v) &&
+                    xor_resume(&position, padded, bytes.n, n, t, v);
+    ASSERT(whole->n != n || (ok && memcmp(t, whole->t, n * sizeof *t) == 0 &&
+                             memcmp(v, whole->v, n * sizeof *v) == 0));
+    mem_free(padded);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct columns c = { 0 }, part = { 0 };
@@ -81,7 +100,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     uint8_t encoding = data[0] % 8;
     struct str bytes = str_of((const char *)data + 1, size - 1);
-    if (!chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &c, &err)) {
+    const bool decoded = chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &c, &err);
+    if (encoding == CHUNK_XOR)
+        resuming_matches(bytes, data[0] / 8, &c);
+    if (!decoded) {
         ASSERT(err.code != ERR_NONE && c.n == 0 && c.hn == 0);
         columns_deinit(&c);
         return 0;

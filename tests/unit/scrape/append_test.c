@@ -226,6 +226,30 @@ static void repeated_exposition_line_counts_once(void **state)
     expect(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
 }
 
+/* The fast path needs more text after a line, which the comment provides. */
+#define PADDING "# ------------------------------------------------------------\n"
+
+static void known_line_with_timestamp_follows_job_settings(void **state)
+{
+    struct fixture *w = *state;
+    scrape(w, "a 1\n" PADDING);
+    scrape(w, "a 2.5 500\n" PADDING);
+    expect(w, "{__name__=\"a\", job=\"j\"} 2.5@500\n{__name__=\"a\", job=\"j\"} ended@2\n");
+
+    scrape(w, "a 3 1000001\n" PADDING);
+    assert_int_equal(w->scrape_append.counts.out_of_bounds, 1);
+
+    w->config.honor_timestamps = false;
+    scrape(w, "a 4 600\n" PADDING);
+    expect(w, "{__name__=\"a\", job=\"j\"} 4@4\n");
+
+    w->config.honor_timestamps = w->config.track_timestamps_staleness = true;
+    scrape(w, "a 5 700\n" PADDING);
+    expect(w, "{__name__=\"a\", job=\"j\"} 5@700\n");
+    scrape(w, PADDING);
+    expect(w, "{__name__=\"a\", job=\"j\"} ended@6\n");
+}
+
 static void scraped_series_unknown_to_storage_is_recreated(void **state)
 {
     struct fixture *w = *state;
@@ -445,6 +469,7 @@ int main(void)
         FIXTURE_TEST(scrape_parse_error_marks_only_unreached_series_stale),
         FIXTURE_TEST(reordered_labels_do_not_make_series_stale),
         FIXTURE_TEST(repeated_exposition_line_counts_once),
+        FIXTURE_TEST(known_line_with_timestamp_follows_job_settings),
         FIXTURE_TEST(scraped_series_unknown_to_storage_is_recreated),
         FIXTURE_TEST(sample_limit_fails_scrape_after_reading_it),
         FIXTURE_TEST(scrape_series_limit_keeps_existing_series),
