@@ -142,12 +142,18 @@ bool labels_has(struct labels ls, struct str name)
     return false;
 }
 
+/* Label strings are often interned, so comparing their addresses avoids reading them. */
+static inline bool interned_eq(struct str a, struct str b)
+{
+    return a.n == b.n && (a.p == b.p || str_eq(a, b));
+}
+
 bool labels_eq(struct labels a, struct labels b)
 {
     if (a.n != b.n)
         return false;
     for (size_t i = 0; i < a.n; i++)
-        if (!str_eq(a.v[i].name, b.v[i].name) || !str_eq(a.v[i].value, b.v[i].value))
+        if (!interned_eq(a.v[i].name, b.v[i].name) || !interned_eq(a.v[i].value, b.v[i].value))
             return false;
     return true;
 }

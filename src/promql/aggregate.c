@@ -27,40 +27,22 @@ struct group {
     struct vector members; /* The input columns, for quantile. */
 };
 
-#define SEEN_BITS_MIN 7
-#define SEEN_BITS_MAX 14
-#define SHAPE_MAX 32
-
 struct aggregation_state {
     struct eval *ev;
     const struct frame *f;
     const struct promql_node *node;
     enum promql_aggregation op;
-    struct map by_labels;
+    struct label_filter grouping;
+    struct label_index by_labels;
     struct group **groups;
     size_t n, capacity;
-    struct buf key;
-    struct str shape[SHAPE_MAX]; /* The label names of the previous series. */
-    size_t shape_n;
-    uint64_t grouped;                   /* Bit i is set if shape[i] is a grouping label. */
-    struct group **seen;  /* A cache indexed by label value addresses, or NULL. */
-    unsigned seen_bits;   /* It has 2^seen_bits entries. */
     struct str label;                   /* The output label of count_values. */
     double *values;                     /* The values of one step, for quantile. */
     size_t values_capacity;
     bool histograms_ignored;
 };
 
-/* Returns the group for z->key, or NULL. The group inherits the drop_name flag of c. */
-static struct group *group_find(struct aggregation_state *z, const struct column *c)
-{
-    struct group *g = map_get(&z->by_labels, buf_view(&z->key));
-    if (g)
-        g->drop_name |= c->drop_name;
-    return g;
-}
-
-/* Creates the group for z->key with the accumulators that the operation needs. */
+/* Creates a group with the accumulators that the operation needs. */
 static struct group *group_make(struct aggregation_state *z, const struct column *c,
                                 struct labels labels)
 {
@@ -86,7 +68,6 @@ static struct group *group_make(struct aggregation_state *z, const struct column
     if (!(z->groups = eval_grow(ev, z->groups, z->n, &z->capacity, sizeof(struct group *))))
         return NULL;
     z->groups[z->n++] = g;
-    map_put(&z->by_labels, arena_str(ev->a, buf_view(&z->key)), g);
     return g;
 }
 
@@ -98,86 +79,28 @@ static struct labels grouping_labels(struct aggregation_state *z, struct labels 
     return labels_project(z->ev, ls, &n->u.aggregate.grouping, !n->u.aggregate.without);
 }
 
-/* Compares strings by address. The storage interns label strings for the duration of the query, so
- * most series can find their group without reading any text. */
-static inline bool same_address(struct str a, struct str b)
+static bool is_grouping_label(const void *arg, struct str name)
 {
-    return a.p == b.p && a.n == b.n;
+    const struct promql_node *n = arg;
+    return label_is_projected(name, &n->u.aggregate.grouping, !n->u.aggregate.without);
 }
 
-static bool has_shape(const struct aggregation_state *z, struct labels ls)
-{
-    bool same = ls.n == z->shape_n;
-    for (size_t i = 0; same && i < ls.n; i++)
-        same = same_address(ls.v[i].name, z->shape[i]);
-    return same;
-}
-
-static void cache_label_names(struct aggregation_state *z, struct labels ls)
-{
-    z->shape_n = ls.n;
-    z->grouped = 0;
-    for (size_t i = 0; i < ls.n; i++) {
-        z->shape[i] = ls.v[i].name;
-        z->grouped |= (uint64_t)label_is_projected(ls.v[i].name, &z->node->u.aggregate.grouping,
-                                                   !z->node->u.aggregate.without)
-                      << i;
-    }
-}
-
-/* Returns the cache slot for the addresses of the grouping label values in ls. */
-static struct group **group_cache_slot(struct aggregation_state *z, struct labels ls)
-{
-    /* Start again with a larger cache when the groups could fill a quarter of it. */
-    if (!z->seen || (z->seen_bits < SEEN_BITS_MAX && z->n >> (z->seen_bits - 2))) {
-        z->seen_bits = z->seen ? z->seen_bits + 1 : SEEN_BITS_MIN;
-        z->seen = arena_alloc_array(z->ev->a, (size_t)1 << z->seen_bits, sizeof(struct group *));
-    }
-
-    uint64_t hash = 0;
-    if (!has_shape(z, ls))
-        cache_label_names(z, ls);
-    for (uint64_t rest = z->grouped; rest; rest &= rest - 1)
-        hash =
-            (hash + (uintptr_t)ls.v[__builtin_ctzll(rest)].value.p) * UINT64_C(0x9e3779b97f4a7c15);
-    return &z->seen[hash >> (64 - z->seen_bits)];
-}
-
-/* Returns true if an address comparison proves that ls belongs to g. False is inconclusive. */
-static bool surely_belongs(const struct aggregation_state *z, struct labels ls,
-                           const struct group *g)
-{
-    size_t n = 0;
-    for (uint64_t rest = z->grouped; rest; rest &= rest - 1, n++) {
-        const struct label *l = &ls.v[__builtin_ctzll(rest)];
-        if (n == g->labels.n || !same_address(l->value, g->labels.v[n].value) ||
-            !same_address(l->name, g->labels.v[n].name))
-            return false;
-    }
-    return n == g->labels.n;
-}
-
-/* Finds or creates the group of c. The group's label set is built only for its first series. */
+/* Finds or creates the group of c, which inherits its drop_name flag. */
 static struct group *group_of(struct aggregation_state *z, const struct column *c)
 {
     const struct promql_node *n = z->node;
     struct group *g;
     if (!n->u.aggregate.without && n->u.aggregate.grouping.n == 0) {
-        if (z->n == 0)
-            return group_make(z, c, (struct labels){ NULL, 0 });
-        z->groups[0]->drop_name |= c->drop_name;
-        return z->groups[0];
+        g = z->n ? z->groups[0] : group_make(z, c, (struct labels){ NULL, 0 });
+    } else {
+        struct label_entry *entry =
+            label_filter_lookup(z->ev, &z->grouping, &z->by_labels, c->labels, true);
+        g = entry->value ? entry->value : (entry->value = group_make(z, c, entry->labels));
     }
 
-    struct group *none = NULL,
-                 **seen = c->labels.n <= SHAPE_MAX ? group_cache_slot(z, c->labels) : &none;
-    if (*seen && surely_belongs(z, c->labels, *seen)) {
-        (*seen)->drop_name |= c->drop_name;
-        return *seen;
-    }
-
-    labels_project_bytes(&z->key, c->labels, &n->u.aggregate.grouping, !n->u.aggregate.without);
-    return *seen = (g = group_find(z, c)) ? g : group_make(z, c, grouping_labels(z, c->labels));
+    if (g)
+        g->drop_name |= c->drop_name;
+    return g;
 }
 
 /* Adds the histogram at step i to the group, or records that the operation ignores histograms. */
@@ -373,9 +296,9 @@ static bool count_value(struct aggregation_state *z, const struct column *c, siz
         ls = grouping_labels(z, ls);
     struct column marks = { .drop_name = false };
 
-    labels_bytes_buf(&z->key, ls);
-    struct group *g = group_find(z, &marks);
-    if (!g && !(g = group_make(z, &marks, ls)))
+    struct label_entry *entry = label_index_get(z->ev, &z->by_labels, ls, NULL);
+    struct group *g = entry->value ? entry->value : (entry->value = group_make(z, &marks, ls));
+    if (!g)
         return false;
     g->a[i]++;
     g->kind[i] |= 1;
@@ -481,7 +404,7 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t 
 bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                     column_emit *emit, void *arg)
 {
-    struct aggregation_state z = { .ev = ev, .f = f, .node = n, .op = n->u.aggregate.op };
+    struct aggregation_state z = { .grouping = { .keeps = is_grouping_label, .arg = n },.ev = ev, .f = f, .node = n, .op = n->u.aggregate.op };
     double *q = NULL;
     size_t before = ev->samples;
     const struct promql_node *param = n->u.aggregate.param;
@@ -507,7 +430,6 @@ bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_
                       STR_ARG(promql_aggregation_text(z.op)));
     ok = ok && finish_groups(&z, q, emit, arg);
 
-    map_deinit(&z.by_labels);
-    buf_deinit(&z.key);
+    label_index_deinit(&z.by_labels);
     return ok;
 }

@@ -2,6 +2,8 @@
  * be large are allocated with eval_alloc(), which enforces the memory limits. */
 #include "promql/eval_int.h"
 
+#include "base/mem.h"
+
 struct column *column_new(struct eval *ev, size_t n)
 {
     struct column *c = eval_alloc(ev, sizeof *c + n * (sizeof *c->v + sizeof *c->kind), 1);
@@ -118,14 +120,6 @@ static void append_label_key(struct buf *b, struct label l)
     b->n += n;
 }
 
-struct str labels_bytes_buf(struct buf *b, struct labels ls)
-{
-    buf_reset(b);
-    for (size_t i = 0; i < ls.n; i++)
-        append_label_key(b, ls.v[i]);
-    return buf_view(b);
-}
-
 struct str labels_bytes(struct eval *ev, struct labels ls)
 {
     size_t n = 0;
@@ -199,6 +193,14 @@ struct labels labels_set(struct eval *ev, struct labels ls, struct str name, str
     return (struct labels){ v, n };
 }
 
+struct labels labels_copy_array(struct eval *ev, struct labels ls)
+{
+    struct label *v = arena_alloc_array(ev->a, ls.n, sizeof *v);
+    if (ls.n)
+        memcpy(v, ls.v, ls.n * sizeof *v);
+    return (struct labels){ v, ls.n };
+}
+
 struct labels labels_drop(struct eval *ev, struct labels ls, struct str name)
 {
     return labels_set(ev, ls, name, STR_EMPTY);
@@ -243,23 +245,88 @@ void column_drop_name(struct eval *ev, struct column *c)
 
 /* ---- Columns with equal labels ---- */
 
-struct label_entry *label_index_get(struct eval *ev, struct label_index *index, struct labels ls,
-                                    const void *scope)
+static inline bool same_address(struct str a, struct str b)
 {
-    /* The strings are hashed independently, so that the CPU can overlap their cache misses. */
-    uint64_t hash = (uintptr_t)scope;
-    for (size_t i = 0; i < ls.n; i++)
-        hash = (hash * 31 + str_hash(ls.v[i].name, 0)) * 31 + str_hash(ls.v[i].value, 0);
+    return a.p == b.p && a.n == b.n;
+}
 
+/* Combines a hash with those of the label values. They are hashed independently, so that the CPU can
+ * overlap their cache misses. */
+static uint64_t hash_values(uint64_t hash, struct labels ls)
+{
+    for (size_t i = 0; i < ls.n; i++)
+        hash = hash * 31 + str_hash(ls.v[i].value, i);
+    return hash;
+}
+
+static struct label_entry *find_entry(struct eval *ev, struct label_index *index, uint64_t hash,
+                                      struct labels ls, const void *scope, bool add)
+{
     struct label_entry *first = map64_get(&index->by_hash, hash);
     for (struct label_entry *e = first; e; e = e->next)
         if (e->scope == scope && labels_eq(e->labels, ls))
             return e;
+    if (!add)
+        return NULL;
 
     struct label_entry *added = ARENA_NEW(ev->a, struct label_entry);
     *added = (struct label_entry){ .labels = ls, .scope = scope, .next = first };
     map64_put(&index->by_hash, hash, added);
     return added;
+}
+
+struct label_entry *label_index_get(struct eval *ev, struct label_index *index, struct labels ls,
+                                    const void *scope)
+{
+    uint64_t hash = (uintptr_t)scope;
+    for (size_t i = 0; i < ls.n; i++)
+        hash = str_hash(ls.v[i].name, hash);
+    return find_entry(ev, index, hash_values(hash, ls), ls, scope, true);
+}
+
+static void filter_learn_names(struct eval *ev, struct label_filter *filter, struct labels ls)
+{
+    if (ls.n > filter->capacity) {
+        filter->capacity = mem_grow(filter->capacity, ls.n);
+        filter->names = arena_alloc_array(ev->a, filter->capacity, sizeof *filter->names);
+        filter->kept = arena_alloc_array(ev->a, filter->capacity, sizeof *filter->kept);
+        filter->out = arena_alloc_array(ev->a, filter->capacity, sizeof *filter->out);
+    }
+
+    filter->names_count = ls.n;
+    filter->kept_count = 0;
+    filter->kept_hash = 0;
+    for (size_t i = 0; i < ls.n; i++) {
+        filter->names[i] = ls.v[i].name;
+        if (!filter->keeps(filter->arg, ls.v[i].name))
+            continue;
+        filter->kept[filter->kept_count++] = i;
+        filter->kept_hash = str_hash(ls.v[i].name, filter->kept_hash);
+    }
+}
+
+struct labels label_filter_apply(struct eval *ev, struct label_filter *filter, struct labels ls)
+{
+    bool known = ls.n == filter->names_count;
+    for (size_t i = 0; known && i < ls.n; i++)
+        known = same_address(ls.v[i].name, filter->names[i]);
+    if (!known)
+        filter_learn_names(ev, filter, ls);
+
+    for (size_t i = 0; i < filter->kept_count; i++)
+        filter->out[i] = ls.v[filter->kept[i]];
+    return (struct labels){ filter->out, filter->kept_count };
+}
+
+struct label_entry *label_filter_lookup(struct eval *ev, struct label_filter *filter,
+                                        struct label_index *index, struct labels ls, bool add)
+{
+    const struct labels kept = label_filter_apply(ev, filter, ls);
+    struct label_entry *entry =
+        find_entry(ev, index, hash_values(filter->kept_hash, kept), kept, NULL, add);
+    if (entry && entry->labels.v == filter->out)
+        entry->labels = labels_copy_array(ev, kept);
+    return entry;
 }
 
 void label_index_deinit(struct label_index *index)

@@ -245,16 +245,17 @@ MUST_CHECK bool vector_add(struct eval *ev, struct vector *vec, struct column *c
 /* Merges columns with equal labels. Fails if two of them have a sample at the same step. */
 MUST_CHECK bool vector_merge(struct eval *ev, size_t n, struct vector *vec);
 
-/* These two functions encode a label set as a map key, in the arena or in b, which is reset first.
- */
+/* Encodes a label set as a map key. */
 struct str labels_bytes(struct eval *ev, struct labels ls);
-struct str labels_bytes_buf(struct buf *b, struct labels ls);
 
 /* Returns whether the label is __name__, __type__ or __unit__. */
 bool label_is_metric_identity(struct str name);
 
 /* Returns ls without the labels __name__, __type__ and __unit__. */
 struct labels labels_without_name(struct eval *ev, struct labels ls);
+
+/* Returns a copy of ls that shares its strings. */
+struct labels labels_copy_array(struct eval *ev, struct labels ls);
 
 /* Returns ls without the named label. */
 struct labels labels_drop(struct eval *ev, struct labels ls, struct str name);
@@ -294,6 +295,30 @@ struct label_entry {
 struct label_entry *label_index_get(struct eval *ev, struct label_index *index, struct labels ls,
                                     const void *scope);
 void label_index_deinit(struct label_index *index);
+
+/* Selects labels by their names. Consecutive series nearly always have the same names at the same
+ * addresses, so the filter asks `keeps` only when they change. Set the first two fields and zero the
+ * others. A filter must not outlive the arena of the evaluation. */
+struct label_filter {
+    bool (*keeps)(const void *arg, struct str name);
+    const void *arg;
+
+    struct str *names; /* Those of the previous label set. */
+    size_t names_count, capacity;
+    size_t *kept; /* The indexes of the names that are kept. */
+    size_t kept_count;
+    uint64_t kept_hash; /* A hash of those names. */
+    struct label *out;
+};
+
+/* Returns the labels of ls that the filter keeps. The array is valid until the next call. */
+struct labels label_filter_apply(struct eval *ev, struct label_filter *filter, struct labels ls);
+
+/* Returns the entry for the labels of ls that the filter keeps. If there is none, returns NULL, or
+ * adds one with a NULL value and its own label array if `add` is true. Every lookup in this index
+ * must go through a filter. */
+struct label_entry *label_filter_lookup(struct eval *ev, struct label_filter *filter,
+                                        struct label_index *index, struct labels ls, bool add);
 
 /* Detects violations of E2 among the columns that one node emits. The check is disabled unless
  * `armed` is set. */

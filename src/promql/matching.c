@@ -9,17 +9,30 @@
  * - M1: An entry has at most one column per step. A second one is an error if the other side has
  *   any sample at that step, or if a fill modifier is used.
  * - M2: An entry produces at most one result per step for one-to-one matching, and at most one per
- *   step and label set for group_left and group_right. */
+ *   step and label set for group_left and group_right.
+ * - M3: The columns of the "many" side are distinct (E2). Their results can therefore only be equal
+ *   if they differ in the labels that the results lose. The results of an entry are indexed to
+ *   check M2 only from the first such difference. */
 #include "promql/eval_int.h"
 
 #include "base/utf8.h"
 
 #include <stdlib.h>
 
+/* A result of group_left or group_right that is not indexed yet (M3). */
+struct result {
+    struct result *next;
+    struct labels labels;
+    uint8_t steps[]; /* Per step, whether it has a sample. */
+};
+
 struct entry {
     struct column *first; /* The first column of the "one" side, or NULL. */
     struct column **at;   /* If there are more: per step, the column that is present, or NULL. */
-    struct labels base;   /* The matching labels. Only fill modifiers need and set them. */
+    struct labels base;   /* The matching labels. */
+    struct labels lost;   /* The labels that the first result lost. */
+    struct result *unindexed;
+    bool is_indexed;
     uint8_t matched[];    /* Per step, whether the "many" side matched. */
 };
 
@@ -34,16 +47,16 @@ struct matching {
     const struct promql_node *node;
     const struct promql_matching *m;
     bool swapped; /* The left operand is the "one" side (group_right). */
-    struct map by_signature;
+    struct label_filter signature, kept, lost, included;
+    struct label_index by_signature;
     struct entry **entries;
     size_t entries_count, entries_capacity;
     struct duplicate *duplicates; /* One per step, or NULL if there are none. */
     struct label_index results;   /* Per entry and result labels, the steps that have a result. */
     struct uniqueness unique;
-    struct buf key;
     struct column *out;
     size_t out_cells;
-    uint8_t *out_steps; /* The value in `results` for out->labels, or NULL until it is needed. */
+    uint8_t *out_steps; /* The steps of the result with out->labels, or NULL until it is needed. */
     size_t samples;     /* The samples of the results, and those that their consumer holds. */
     bool failed;        /* An error is postponed until the "many" side has been evaluated. */
     struct err error;
@@ -51,9 +64,10 @@ struct matching {
     void *arg;
 };
 
-static struct str signature(struct matching *z, struct labels ls)
+static bool is_in_signature(const void *arg, struct str name)
 {
-    return labels_project_bytes(&z->key, ls, &z->m->labels, z->m->on);
+    const struct promql_matching *m = arg;
+    return label_is_projected(name, &m->labels, m->on);
 }
 
 static bool fail_duplicate_series(struct matching *z, const struct duplicate *d)
@@ -77,19 +91,18 @@ static bool fail_duplicate_series(struct matching *z, const struct duplicate *d)
 static struct entry *entry_get(struct matching *z, struct labels ls, bool create)
 {
     struct eval *ev = z->ev;
-    struct str key = signature(z, ls);
-    struct entry *e = map_get(&z->by_signature, key);
-    if (e || !create)
-        return e;
+    struct label_entry *found =
+        label_filter_lookup(ev, &z->signature, &z->by_signature, ls, create);
+    if (!found || found->value)
+        return found ? found->value : NULL;
 
+    struct entry *e;
     z->entries =
         eval_grow(ev, z->entries, z->entries_count, &z->entries_capacity, sizeof(struct entry *));
     if (!z->entries || !(e = eval_alloc(ev, sizeof *e + z->f->n, 1)))
         return NULL;
-    if (z->m->fill_left || z->m->fill_right)
-        e->base = labels_project(ev, ls, &z->m->labels, z->m->on);
-
-    map_put(&z->by_signature, arena_str(ev->a, key), e);
+    e->base = found->labels;
+    found->value = e;
     return z->entries[z->entries_count++] = e;
 }
 
@@ -129,13 +142,12 @@ static bool add_to_entry(struct matching *z, struct entry *e, struct column *c)
     return true;
 }
 
-/* Returns whether the signature of ls has a label that the result may lose. Only then can the
- * results of two entries have equal labels. */
-static bool signature_has_identity(const struct matching *z, struct labels ls)
+/* Returns whether a signature has a label that the result may lose. Only then can the results of two
+ * entries have equal labels. */
+static bool signature_has_identity(struct labels ls)
 {
     for (size_t i = 0; i < ls.n; i++)
-        if (label_is_metric_identity(ls.v[i].name) &&
-            label_is_projected(ls.v[i].name, &z->m->labels, z->m->on))
+        if (label_is_metric_identity(ls.v[i].name))
             return true;
     return false;
 }
@@ -147,17 +159,27 @@ static bool index_column(void *arg, struct column *c)
     if (!e || !(c = column_copy(z->ev, c, z->f->n)))
         return false;
 
-    z->unique.armed |= !z->ev->delayed && signature_has_identity(z, c->labels);
+    z->unique.armed |= !z->ev->delayed && signature_has_identity(e->base);
     if (e->first)
         return add_to_entry(z, e, c);
     e->first = c;
     return true;
 }
 
-/* Returns whether a label of the "many" side appears in the result, unless it is replaced. */
-static bool result_keeps(const struct matching *z, struct str name)
+/* Returns whether a label of the "one" side appears in the result. */
+static bool result_includes(const void *arg, struct str name)
 {
+    const struct matching *z = arg;
+    return label_is_projected(name, &z->m->include, true);
+}
+
+/* Returns whether a label of the "many" side appears in the result. */
+static bool result_keeps(const void *arg, struct str name)
+{
+    const struct matching *z = arg;
     const struct promql_node *n = z->node;
+    if (result_includes(z, name))
+        return false;
     if (label_is_metric_identity(name)) {
         bool filters = promql_op_is_comparison(n->u.binary.op) || promql_op_is_trim(n->u.binary.op);
         if (!filters || (n->u.binary.return_bool && !z->ev->delayed))
@@ -167,29 +189,76 @@ static bool result_keeps(const struct matching *z, struct str name)
            label_is_projected(name, &z->m->labels, true) == z->m->on;
 }
 
+static bool result_loses(const void *arg, struct str name)
+{
+    return !result_keeps(arg, name);
+}
+
 /* Computes the labels of a result from those of the two matched series. The array is new. */
 static struct labels result_labels(struct matching *z, struct labels many, struct labels one)
 {
-    const struct str_list *include = &z->m->include;
-    struct label *v = arena_alloc_array(z->ev->a, many.n + include->n + 1, sizeof *v);
-    size_t n = 0;
-    for (size_t i = 0; i < many.n; i++)
-        if (result_keeps(z, many.v[i].name) && !label_is_projected(many.v[i].name, include, true))
-            v[n++] = many.v[i];
+    const struct labels kept = label_filter_apply(z->ev, &z->kept, many);
+    const struct labels included = label_filter_apply(z->ev, &z->included, one);
+    struct label *v = arena_alloc_array(z->ev->a, kept.n + included.n, sizeof *v);
+    size_t n = kept.n;
+    if (n)
+        memcpy(v, kept.v, n * sizeof *v);
 
-    for (size_t i = 0; i < one.n && include->n; i++) {
-        if (!label_is_projected(one.v[i].name, include, true))
-            continue;
+    for (size_t i = 0; i < included.n; i++) {
         size_t at = n++;
-        for (; at > 0 && str_cmp(v[at - 1].name, one.v[i].name) > 0; at--)
+        for (; at > 0 && str_cmp(v[at - 1].name, included.v[i].name) > 0; at--)
             v[at] = v[at - 1];
-        v[at] = one.v[i];
+        v[at] = included.v[i];
     }
     return (struct labels){ v, n };
 }
 
+/* Returns the steps at which the indexed result with these labels has a sample, or NULL if
+ * allocation fails. */
+static uint8_t *indexed_steps(struct matching *z, const struct entry *e, struct labels labels)
+{
+    struct label_entry *result = label_index_get(z->ev, &z->results, labels, e);
+    return result->value ? result->value : (result->value = eval_alloc(z->ev, z->f->n, 1));
+}
+
+static bool index_results(struct matching *z, struct entry *e)
+{
+    for (const struct result *r = e->unindexed; r; r = r->next) {
+        uint8_t *steps = indexed_steps(z, e, r->labels);
+        if (!steps)
+            return false;
+        for (size_t i = 0; i < z->f->n; i++)
+            steps[i] |= r->steps[i];
+    }
+    e->is_indexed = true;
+    return true;
+}
+
+/* Returns the steps at which earlier results could have the labels of z->out, which derive from
+ * `many`. Returns NULL if allocation fails. */
+static uint8_t *result_steps(struct matching *z, struct entry *e, struct labels many)
+{
+    /* With delayed name removal, some functions do not enforce E2. */
+    if (e->is_indexed || z->ev->delayed)
+        return indexed_steps(z, e, z->out->labels);
+
+    const struct labels lost = label_filter_apply(z->ev, &z->lost, many);
+    if (!e->unindexed)
+        e->lost = labels_copy_array(z->ev, lost);
+    else if (!labels_eq(lost, e->lost)) /* M3 */
+        return index_results(z, e) ? indexed_steps(z, e, z->out->labels) : NULL;
+
+    struct result *r = eval_alloc(z->ev, sizeof *r + z->f->n, 1);
+    if (!r)
+        return NULL;
+    r->next = e->unindexed;
+    r->labels = z->out->labels;
+    e->unindexed = r;
+    return r->steps;
+}
+
 /* Records a match at step i and enforces M2. */
-static bool check_unique_result(struct matching *z, struct entry *e, size_t i)
+static bool check_unique_result(struct matching *z, struct entry *e, struct labels many, size_t i)
 {
     if (z->m->card == CARD_ONE_TO_ONE) {
         if (e->matched[i])
@@ -199,13 +268,8 @@ static bool check_unique_result(struct matching *z, struct entry *e, size_t i)
         return true;
     }
 
-    if (!z->out_steps) {
-        struct label_entry *result = label_index_get(z->ev, &z->results, z->out->labels, e);
-        if (!result->value && !(result->value = eval_alloc(z->ev, z->f->n, 1)))
-            return false;
-        z->out_steps = result->value;
-    }
-
+    if (!z->out_steps && !(z->out_steps = result_steps(z, e, many)))
+        return false;
     if (z->out_steps[i])
         return eval_fail(z->ev,
                          "multiple matches for labels: grouping labels must ensure unique matches");
@@ -311,7 +375,7 @@ static bool match_column(struct matching *z, const struct column *c)
 
         const struct point many = cell_of(c, i), other = one ? cell_of(one, i) : filled;
         bool valid;
-        if (!combine(z, i, &many, &other, &valid) || (valid && !check_unique_result(z, e, i)))
+        if (!combine(z, i, &many, &other, &valid) || (valid && !check_unique_result(z, e, c->labels, i)))
             return false;
     }
     return flush_result(z);
@@ -393,6 +457,10 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
                           .out = column_new(ev, f->n),
                           .emit = emit,
                           .arg = arg };
+    z.signature = (struct label_filter){ .keeps = is_in_signature, .arg = m };
+    z.kept = (struct label_filter){ .keeps = result_keeps, .arg = &z };
+    z.lost = (struct label_filter){ .keeps = result_loses, .arg = &z };
+    z.included = (struct label_filter){ .keeps = result_includes, .arg = &z };
     const size_t before = ev->samples;
 
     bool ok = z.out && evaluate_operands(&z);
@@ -405,27 +473,24 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
 
     eval_uncount(ev, before);
     ok = ok && eval_count(ev, z.samples);
-    map_deinit(&z.by_signature);
+    label_index_deinit(&z.by_signature);
     label_index_deinit(&z.results);
     uniqueness_deinit(&z.unique);
-    buf_deinit(&z.key);
     return ok;
 }
 
 /* ---- and, or, unless ---- */
 
 /* Maps each signature in v to an array that is non-zero at the steps that have a sample. */
-static bool index_presence(struct matching *z, const struct vector *v, struct map *out)
+static bool index_presence(struct matching *z, const struct vector *v)
 {
     for (size_t k = 0; k < v->n; k++) {
         const struct column *c = v->v[k];
-        struct str key = signature(z, c->labels);
-        uint8_t *any = map_get(out, key);
-        if (!any) {
-            if (!(any = eval_alloc(z->ev, z->f->n, 1)))
-                return false;
-            map_put(out, arena_str(z->ev->a, key), any);
-        }
+        struct label_entry *entry =
+            label_filter_lookup(z->ev, &z->signature, &z->by_signature, c->labels, true);
+        if (!entry->value && !(entry->value = eval_alloc(z->ev, z->f->n, 1)))
+            return false;
+        uint8_t *any = entry->value;
         for (size_t i = 0; i < z->f->n; i++)
             any[i] |= c->kind[i];
     }
@@ -434,13 +499,14 @@ static bool index_presence(struct matching *z, const struct vector *v, struct ma
 
 /* Keeps the samples whose signature is present at their step if wanted is true, or absent
  * otherwise. Removes columns that become empty. */
-static void filter_by_presence(struct matching *z, struct vector *v, const struct map *present,
-                               bool wanted)
+static void filter_by_presence(struct matching *z, struct vector *v, bool wanted)
 {
     size_t kept = 0;
     for (size_t k = 0; k < v->n; k++) {
         struct column *c = v->v[k];
-        const uint8_t *any = map_get(present, signature(z, c->labels));
+        const struct label_entry *entry =
+            label_filter_lookup(z->ev, &z->signature, &z->by_signature, c->labels, false);
+        const uint8_t *any = entry ? entry->value : NULL;
         size_t cells = 0;
         for (size_t i = 0; i < z->f->n; i++) {
             if ((any && any[i]) != wanted)
@@ -459,18 +525,17 @@ bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node 
     struct matching z = { .ev = ev, .f = f, .node = n, .m = &n->u.binary.matching };
     enum promql_op op = n->u.binary.op;
     struct vector l = { 0 }, r = { 0 };
-    struct map present = { 0 };
+    z.signature = (struct label_filter){ .keeps = is_in_signature, .arg = z.m };
     size_t before = ev->samples;
 
     bool ok = eval_collect(ev, f, n->u.binary.l, &l) && eval_collect(ev, f, n->u.binary.r, &r) &&
-              index_presence(&z, op == OP_OR ? &l : &r, &present);
+              index_presence(&z, op == OP_OR ? &l : &r);
     if (ok && op == OP_OR)
-        filter_by_presence(&z, &r, &present, false);
+        filter_by_presence(&z, &r, false);
     else if (ok)
-        filter_by_presence(&z, &l, &present, op == OP_AND);
+        filter_by_presence(&z, &l, op == OP_AND);
 
-    map_deinit(&present);
-    buf_deinit(&z.key);
+    label_index_deinit(&z.by_signature);
     if (!ok)
         return false;
 

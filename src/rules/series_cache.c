@@ -19,17 +19,29 @@
 
 #include <xxhash.h>
 
+/* Copies s and the byte 0xff, which cannot occur in UTF-8. Returns the address after them. */
+static char *append_terminated(char *to, struct str s)
+{
+    if (s.n)
+        memcpy(to, s.p, s.n);
+    to[s.n] = '\xff';
+    return to + s.n + 1;
+}
+
 struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct labels ls)
 {
+    size_t bytes = 0;
+    for (size_t i = 0; i < ls.n; i++)
+        bytes += ls.v[i].name.n + ls.v[i].value.n + 2;
     buf_reset(scratch);
-    for (size_t i = 0; i < ls.n; i++) {
-        buf_str(scratch, ls.v[i].name);
-        buf_byte(scratch, '\xff');
-        buf_str(scratch, ls.v[i].value);
-        buf_byte(scratch, '\xff');
-    }
+    buf_reserve(scratch, bytes);
 
-    XXH128_hash_t h = XXH3_128bits_withSeed(buf_view(scratch).p, scratch->n, seed);
+    char *end = scratch->p;
+    for (size_t i = 0; i < ls.n; i++)
+        end = append_terminated(append_terminated(end, ls.v[i].name), ls.v[i].value);
+
+    XXH128_hash_t h = XXH3_128bits_withSeed(scratch->p, bytes, seed);
+    scratch->p[0] = 0; /* The buffer is still empty. */
     return (struct series_key){ h.low64, h.high64 };
 }
 

@@ -31,10 +31,8 @@ static void promql_grouping_key_terminates_each_label_name_and_value(void **stat
     (void)state;
     const struct str key = labels_bytes(&ev, ls);
     assert_true(str_eq(key, STR("__name__\377x\377ab\377cde\377f\377g\377")));
-    assert_true(str_eq(labels_bytes_buf(&b, ls), key));
     assert_string_equal(labels_project_bytes(&b, ls, &names, false).p, "ab\377cde\377");
     assert_string_equal(labels_project_bytes(&b, ls, &names, true).p, "f\377g\377");
-    assert_string_equal(labels_bytes_buf(&b, (struct labels){ v + 1, 1 }).p, "ab\377cde\377");
     buf_deinit(&b);
     arena_deinit(&arena);
 }
