@@ -1,6 +1,6 @@
 """A Kubernetes-shaped workload, run against tocsin, Prometheus and VictoriaMetrics at the same time.
 
-    production.py --tocsin PATH --prometheus PATH [--victoria-metrics PATH --vmalert PATH]
+    production.py --tocsin PATH [--prometheus PATH [--victoria-metrics PATH --vmalert PATH]]
 
 The simulated cluster has node exporters, kubelets, cAdvisor, kube-state-metrics, API servers and application pods,
 with TLS, gzip, metric_relabel_configs, changing values and pod churn. The phases are:
@@ -1019,6 +1019,8 @@ class Benchmark:
 
     def check(self, title, values, tolerance):
         self.report("  check: " + title, values)
+        if len(values) == 1:
+            return
         if not values[1] or abs(values[0] / values[1] - 1) > tolerance:
             self.problems.append(title)
         elif abs(values[-1] / values[1] - 1) > 0.15:
@@ -1105,10 +1107,11 @@ class Benchmark:
 
     def queries(self, title, queries, end):
         """Returns each server's CPU seconds, counting only queries for which Prometheus returns data."""
+        judge = min(1, len(self.servers) - 1)
         results = zip(
             queries, zip(*self.each(lambda server: [server.query(query, end) for query in queries]))
         )
-        results = [(query, result) for query, result in results if result[1][1]]
+        results = [(query, result) for query, result in results if result[judge][1]]
         self.figures[title + ", per query"] = results
         columns = list(zip(*(result for _, result in results)))
         cpu = self.report(
@@ -1176,7 +1179,7 @@ def options():
             "--" + name,
             type=os.path.abspath,
             metavar="PATH",
-            required=name in ("tocsin", "prometheus"),
+            required=name == "tocsin",
         )
     add(
         "--pages",
@@ -1236,6 +1239,8 @@ def options():
     opt = parser.parse_args()
     if bool(opt.victoria_metrics) != bool(opt.vmalert):
         parser.error("--victoria-metrics and --vmalert must be given together")
+    if not opt.prometheus and (opt.victoria_metrics or opt.min_cpu_ratio or opt.min_rss_ratio):
+        parser.error("a comparison needs --prometheus")
     if opt.compaction and opt.victoria_metrics:
         parser.error("--compaction does not apply to VictoriaMetrics")
     if opt.seconds % opt.interval:
@@ -1255,10 +1260,9 @@ def main():
     with tempfile.TemporaryDirectory(prefix="production-") as scratch:
         directory = (opt.keep or pathlib.Path(scratch)).resolve()
         directory.mkdir(parents=True, exist_ok=not opt.keep)
-        servers = [
-            Server("tocsin", opt.port + 1, opt, directory),
-            Server("prometheus", opt.port + 2, opt, directory),
-        ]
+        servers = [Server("tocsin", opt.port + 1, opt, directory)]
+        if opt.prometheus:
+            servers.append(Server("prometheus", opt.port + 2, opt, directory))
         if opt.victoria_metrics:
             servers.append(VictoriaMetrics("victoria", opt.port + 3, opt, directory))
         benchmark = Benchmark(opt, Cluster(opt, directory), servers)
@@ -1268,6 +1272,8 @@ def main():
             (directory / "figures.json").write_text(json.dumps(benchmark.figures))
             for server in servers:
                 server.stop(signal.SIGKILL)
+    if not opt.prometheus:
+        return 2 if benchmark.problems else 0
     if benchmark.problems:
         print("INVALID: tocsin and Prometheus did unequal work: " + "; ".join(benchmark.problems))
     print(

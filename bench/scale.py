@@ -1,7 +1,7 @@
 """./dev bench scale: runs production.py with a head compaction at several sizes, and prints the cost per series.
 
-The default sizes have about 100,000, 300,000, 1 million and 3 million series. The largest is meant for a machine with
-32 GiB and four idle cores. All other options are passed to production.py.
+The default sizes have about 100,000, 300,000, 1 million and 3 million series. With --prometheus, the largest is meant
+for a machine with 32 GiB and four idle cores. All other options are passed to production.py.
 """
 
 import argparse
@@ -22,7 +22,7 @@ SERIES = "  check: scrape and rules, active series"
 
 
 def measure(nodes, options):
-    """Returns the figures of one run. Each is a list of tocsin's value and Prometheus's."""
+    """Returns the figures of one run. Each is a list of tocsin's value and, if it ran, Prometheus's."""
     with tempfile.TemporaryDirectory(prefix="scale-") as scratch:
         directory = pathlib.Path(scratch, "run")
         script = pathlib.Path(__file__).with_name("production.py")
@@ -38,7 +38,7 @@ def main():
     opt, options = parser.parse_known_args()
     runs = [measure(nodes, options) for nodes in opt.sizes]
 
-    print("\nCost per million series, tocsin / Prometheus")
+    print("\nCost per million series, tocsin" + " / Prometheus" * (len(runs[0][SERIES]) > 1))
     print(f"{'series':40}" + "".join(f"{run[SERIES][0]:20,.0f}" for run in runs))
     for cost in COSTS:
         cells = (
