@@ -330,7 +330,7 @@ class FaultInjector:
 
     def __init__(self, fixture, load, rng):
         self.fixture, self.load, self.rng = fixture, load, rng
-        self.faults, self.outages, self.corrupted, self.starts_failed = [], [], [], 0
+        self.faults, self.outages, self.corrupted = [], [], []
 
     def follow(self, faults):
         start, running = time.time(), {}
@@ -384,15 +384,7 @@ class FaultInjector:
         yield
         self.load.samples[node.index].clear()
         node.restart()
-        wait_for(f"{node.name} starts or ends", lambda: not node.alive() or node.status(), 60, 0.1)
-        if named := re.search(
-            r"corrupted block (\w{26})|backfill checkpoint", "" if node.alive() else node.output()
-        ):
-            # Prometheus also fails to start in this case. The next steps are the operator's repair.
-            self.starts_failed += 1
-            for directory in [named[1]] if named[1] else ["wal", "chunks_head"]:
-                shutil.rmtree(f"{node.store}/{directory}")
-            node.restart()
+        wait_for(f"{node.name} starts", node.status, 60, 0.1)
 
     def pause(self, node, _):
         node.signal(signal.SIGSTOP)
@@ -546,6 +538,7 @@ def why_twice(fault, pages, first, second):
     - One of the notifications came from a throttled replica that could not scrape.
     - A replica that notified about the alert between the two, or whose rule produced it, had a
       wrong clock or was suspended.
+    - A clock had been ahead, so the notification log could still have entries from the future.
 
     Otherwise, the result lists all faults that were active.
     """
@@ -556,6 +549,8 @@ def why_twice(fault, pages, first, second):
         return [HALTED]
     between = [p for p in pages if first.at <= p.at <= second.at]
     kinds = fault.around(first.at, second.at, {p.node for p in between})
+    if any(f.skew > 0 and f.begin < second.at and first.at < f.end + f.skew for f in fault.faults):
+        kinds.append("clock")
     if first.seen_by is not None:
         of_sources = fault.around(first.at, second.at, {p.seen_by for p in between})
         kinds += [k for k in of_sources if k in ("delay", *UNSYNCHRONIZED)]
@@ -722,7 +717,6 @@ def play(seconds, seed, faults, flags=()):
             len(blocks),
             not_shipped(fixture, blocks),
         )
-        result["starts refused for a damaged block or checkpoint"] = fault.starts_failed
         result["faults"] = dict(collections.Counter(f.kind for f in fault.faults))
         return result, fault.faults, fixture.sink.notified
 
