@@ -25,27 +25,47 @@
 
 /* ---- lists ---- */
 
-static void id_list_push(struct id_list *l, uint32_t id)
+static uint32_t *words_of(struct id_list *l)
 {
-    /* Ids ascend (X1). They can repeat, because a corrupt WAL may give a series the same label pair
-     * twice. */
-    ASSERT(l->n == 0 || id_list_at(l)[l->n - 1] <= id);
-    if (l->capacity == 0 && l->n < ARRAY_LEN(l->u.few)) {
-        l->u.few[l->n++] = id;
-        return;
-    }
+    return l->capacity ? l->u.many : l->u.few;
+}
 
-    if (l->n >= l->capacity) {
+static void push_word(struct id_list *l, uint32_t word)
+{
+    if (l->words_count >= (l->capacity ? l->capacity : ARRAY_LEN(l->u.few))) {
         /* Large lists grow by only a quarter, because most lists of a stable head do not grow
          * again. */
-        uint32_t capacity = l->n < 16 ? l->n * 2 : l->n + l->n / 4;
+        const uint32_t n = l->words_count, capacity = n < 16 ? n * 2 : n + n / 4;
         uint32_t *v = mem_realloc_array(l->capacity ? l->u.many : NULL, capacity, sizeof *v);
         if (l->capacity == 0)
             memcpy(v, l->u.few, sizeof l->u.few);
         l->u.many = v;
         l->capacity = capacity;
     }
-    l->u.many[l->n++] = id;
+    words_of(l)[l->words_count++] = word;
+}
+
+static void id_list_push(struct id_list *l, uint32_t id)
+{
+    uint32_t *words = words_of(l);
+    const size_t end = l->words_count;
+    const uint32_t last = end ? postings_run_last(words, end - 1) : 0;
+
+    /* Ids ascend (X1). They can repeat, because a corrupt WAL may give a series the same label pair
+     * twice. */
+    ASSERT(last <= id);
+    if (end && last == id)
+        return;
+
+    l->n++;
+    if (end == 0 || id != last + 1) {
+        push_word(l, id);
+    } else if (last != words[end - 1]) { /* The list ends with a run. */
+        words[end - 2] = id;
+    } else {
+        words[end - 1] = id;
+        push_word(l, last);
+    }
 }
 
 static void id_list_deinit(struct id_list *l)
@@ -55,27 +75,21 @@ static void id_list_deinit(struct id_list *l)
     *l = (struct id_list){ 0 };
 }
 
-/* Removes the ids of deleted series, and shrinks the list if less than a quarter of its capacity is
- * used. */
+/* Removes the ids of deleted series. That can split runs, so the list is built again. */
 static void id_list_filter(const struct memindex *ix, struct id_list *l)
 {
-    uint32_t *v = l->capacity ? l->u.many : l->u.few, n = 0;
-    for (uint32_t i = 0; i < l->n; i++) {
-        if (memindex_slot(ix, v[i]))
-            v[n++] = v[i];
+    const uint32_t *words = words_of(l);
+    struct id_list kept = { 0 };
+    for (size_t i = 0; i < l->words_count; i++) {
+        const uint32_t last = words[i];
+        i += i + 1 < l->words_count && words[i + 1] < last;
+        for (uint32_t id = words[i]; id <= last; id++)
+            if (memindex_slot(ix, id))
+                id_list_push(&kept, id);
     }
-    l->n = n;
 
-    if (l->capacity && n <= ARRAY_LEN(l->u.few)) {
-        uint32_t few[ARRAY_LEN(l->u.few)] = { 0 };
-        memcpy(few, v, n * sizeof *v);
-        mem_free(v);
-        l->capacity = 0;
-        memcpy(l->u.few, few, sizeof few);
-    } else if (l->capacity > 64 && n < l->capacity / 4) {
-        l->capacity = n + n / 4;
-        l->u.many = mem_realloc_array(v, l->capacity, sizeof *v);
-    }
+    id_list_deinit(l);
+    *l = kept;
 }
 
 /* ---- lifecycle ---- */
@@ -533,23 +547,18 @@ static struct memindex *index_of(struct postings_source *s)
     return container_of(s, struct memindex, source);
 }
 
-static struct postings *list_of(struct arena *a, const struct id_list *l)
-{
-    return postings_list(a, id_list_at(l), l->n);
-}
-
 static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name,
                                      struct str value, struct err *err)
 {
     (void)err;
     const struct index_entry *e = memindex_entry(index_of(s), name, value);
-    return e ? list_of(a, &e->ids) : postings_empty(a);
+    return e ? id_list_postings(a, &e->ids) : postings_empty(a);
 }
 
 static struct postings *source_all(struct postings_source *s, struct arena *a, struct err *err)
 {
     (void)err;
-    return list_of(a, &index_of(s)->all);
+    return id_list_postings(a, &index_of(s)->all);
 }
 
 static size_t first_with_prefix(const struct memindex *ix, struct index_entry **v, size_t n,
@@ -582,7 +591,7 @@ static bool source_values(struct postings_source *s, struct str name, struct str
             if (!str_starts(text, prefix))
                 break;
             if (!wanted || wanted(arg, text))
-                ok = value_list_add(out, list_of(out->arena, &v[i]->ids), err);
+                ok = value_list_add(out, id_list_postings(out->arena, &v[i]->ids), err);
         }
         memindex_values_done(ix);
         return ok;
@@ -592,7 +601,7 @@ static bool source_values(struct postings_source *s, struct str name, struct str
     const struct name_entry *n = sy == UINT32_MAX ? NULL : map64_get(&ix->names, sy);
     for (size_t i = 0; ok && n && i < n->count; i++) {
         if (!wanted || wanted(arg, memindex_text(ix, n->values[i]->value)))
-            ok = value_list_add(out, list_of(out->arena, &n->values[i]->ids), err);
+            ok = value_list_add(out, id_list_postings(out->arena, &n->values[i]->ids), err);
     }
     return ok;
 }

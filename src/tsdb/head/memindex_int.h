@@ -2,7 +2,7 @@
  * and keeps a postings list for each label pair and a list of values for each label name.
  *
  * The index uses two numbers for a series. The id ascends in order of creation and is what postings
- * lists contain, so they are plain uint32_t arrays that grow at the end. The slot locates the
+ * lists contain, so they are arrays that grow at the end. The slot locates the
  * series struct and is reused.
  *
  * The caller holds the head's index lock (rank 20): for reading in lookups, and for writing when it
@@ -28,17 +28,21 @@ struct numbered_pair {
     pair_id next_free; /* Links the unused numbers; 0 ends the list. */
 };
 
-/* Series ids in ascending order. Up to two are stored inline. */
+/* Series ids in ascending order, encoded as for postings_runs(). The series of a target are created
+ * together, so most of their labels have runs of ids. Up to two words are stored inline. */
 struct id_list {
-    uint32_t n, capacity; /* A capacity of 0 means inline storage. */
+    uint32_t n;                     /* The number of ids. */
+    uint32_t words_count, capacity; /* A capacity of 0 means inline storage. */
     union {
         uint32_t few[2];
         uint32_t *many;
     } u;
 };
-static inline const uint32_t *id_list_at(const struct id_list *l)
+
+/* Returns an iterator that borrows the list and is allocated in the arena. */
+static inline struct postings *id_list_postings(struct arena *a, const struct id_list *l)
 {
-    return l->capacity ? l->u.many : l->u.few;
+    return postings_runs(a, l->capacity ? l->u.many : l->u.few, l->words_count, l->n);
 }
 
 struct index_entry { /* One label pair and its postings list. */

@@ -410,13 +410,16 @@ uint32_t *head_sorted_slots(struct head *h, size_t *n)
 {
     rwlock_read_lock(&h->index_lock);
     uint32_t *slots = mem_alloc_array(h->index.all.n, sizeof *slots);
-    const uint32_t *ids = id_list_at(&h->index.all);
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
     *n = 0;
-    for (uint32_t i = 0; i < h->index.all.n; i++) {
-        uint32_t slot = memindex_slot(&h->index, ids[i]);
+    for (struct postings *p = id_list_postings(&a, &h->index.all); postings_next(p);) {
+        uint32_t slot = memindex_slot(&h->index, p->at);
         if (slot)
             slots[(*n)++] = slot - 1;
     }
+    arena_deinit(&a);
+
     head_sort(h, slots, *n);
     rwlock_read_unlock(&h->index_lock);
     return slots;

@@ -44,7 +44,9 @@ static void add(uint32_t slot, uint32_t hash, struct labels ls)
     assert_int_equal(memindex_add(&ix, slot, hash, s->pairs, s->n), s->id);
     for (size_t i = 0; i < ls.n; i++) {
         const struct index_entry *e = memindex_entry(&ix, ls.v[i].name, ls.v[i].value);
-        assert_true(e && id_list_at(&e->ids)[e->ids.n - 1] == s->id);
+        assert_non_null(e);
+        const uint32_t *words = e->ids.capacity ? e->ids.u.many : e->ids.u.few;
+        assert_int_equal(postings_run_last(words, e->ids.words_count - 1), s->id);
     }
 }
 
@@ -125,26 +127,33 @@ static void head_series_id_page_is_freed_when_empty_unless_current(void **state)
     assert_null(ix.pages[1]);
 }
 
-static void postings_list_grows_and_shrinks_at_thresholds(void **state)
+static void assert_words(const uint32_t *wanted, size_t words_count, uint32_t ids)
 {
-    static const uint32_t grown[] = { 4, 8, 16, 20, 25, 31, 38, 47, 58, 72, 90, 112 };
-    static const uint32_t shrunk[][2] = { { 28, 112 }, { 27, 33 }, { 3, 33 }, { 2, 0 }, { 1, 0 } };
-    uint32_t n = 0;
+    const struct id_list *l = &memindex_entry(&ix, STR("a"), STR("b"))->ids;
+    assert_int_equal(l->n, ids);
+    assert_int_equal(l->words_count, words_count);
+    assert_int_equal(l->capacity == 0, words_count <= 2);
+    assert_memory_equal(l->capacity ? l->u.many : l->u.few, wanted, words_count * sizeof *wanted);
+}
+
+static void postings_list_stores_runs_and_splits_them_on_removal(void **state)
+{
     (void)state;
-    for (size_t k = 0; n<100; k += n> grown[k]) {
+    for (uint32_t n = 0; n < 100; n++)
         add_pair(n, n, "a", "b");
-        n++;
-        assert_int_equal(ix.all.capacity, n <= 2 ? 0 : grown[k + (n > grown[k])]);
-    }
-    for (size_t i = 0; i < ARRAY_LEN(shrunk); i++) {
-        for (; n > shrunk[i][0]; n--)
-            drop(100 - n);
-        memindex_sweep(&ix);
-        const struct index_entry *e = memindex_entry(&ix, STR("a"), STR("b"));
-        assert_true(e->ids.n == n && e->ids.capacity == shrunk[i][1] && !e->dirty);
-        for (uint32_t k = 0; k < n; k++)
-            assert_int_equal(id_list_at(&e->ids)[k], 100 - n + k);
-    }
+    assert_words((const uint32_t[]){ 99, 0 }, 2, 100);
+
+    drop(1);
+    drop(50);
+    drop(98);
+    memindex_sweep(&ix);
+    assert_words((const uint32_t[]){ 0, 49, 2, 97, 51, 99 }, 6, 97);
+
+    for (uint32_t n = 2; n < 98; n++)
+        if (n != 50)
+            drop(n);
+    memindex_sweep(&ix);
+    assert_words((const uint32_t[]){ 0, 99 }, 2, 2);
 }
 
 static void assert_values(const char *name, const char *wanted)
@@ -285,7 +294,7 @@ int main(void)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(head_series_id_page_is_freed_when_empty_unless_current,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(postings_list_grows_and_shrinks_at_thresholds, setup,
+        cmocka_unit_test_setup_teardown(postings_list_stores_runs_and_splits_them_on_removal, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(label_values_and_names_are_freed_with_last_series, setup,
                                         teardown),

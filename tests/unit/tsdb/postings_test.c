@@ -21,7 +21,23 @@ struct set {
     bool has[NUMBERS];
 };
 
-static struct postings *make(struct arena *a, const struct set *s, bool big_endian)
+enum form { ARRAY, BIG_ENDIAN_LIST, RUNS, FORMS };
+
+static struct postings *make_runs(struct arena *a, const uint32_t *v, size_t n)
+{
+    uint32_t *words = arena_alloc_array(a, n, sizeof *words);
+    size_t count = 0;
+    for (size_t first = 0, last = 0; first < n; first = ++last) {
+        while (last + 1 < n && v[last + 1] == v[last] + 1)
+            last++;
+        words[count++] = v[last];
+        if (last > first)
+            words[count++] = v[first];
+    }
+    return postings_runs(a, words, count, n);
+}
+
+static struct postings *make(struct arena *a, const struct set *s, uint64_t form)
 {
     uint32_t *v = arena_alloc_array(a, NUMBERS, sizeof *v);
     size_t n = 0;
@@ -29,8 +45,8 @@ static struct postings *make(struct arena *a, const struct set *s, bool big_endi
         if (s->has[i])
             v[n++] = i;
     }
-    if (!big_endian)
-        return postings_list(a, v, n);
+    if (form != BIG_ENDIAN_LIST)
+        return form == RUNS ? make_runs(a, v, n) : postings_list(a, v, n);
     uint8_t *p = arena_alloc(a, 4 * NUMBERS);
     for (size_t i = 0; i < n; i++)
         put_be32(p + 4 * i, v[i]);
@@ -41,8 +57,9 @@ static void random_set(struct rng *r, struct set *s)
 {
     uint64_t of = 1 + rng_below(r, 200), from = rng_below(r, NUMBERS),
              to = from + rng_below(r, NUMBERS);
+    const bool is_dense = rng_below(r, 3) == 0;
     for (uint32_t i = 0; i < NUMBERS; i++)
-        s->has[i] = i >= from && i < to && rng_below(r, of) == 0;
+        s->has[i] = i >= from && i < to && (rng_below(r, of) == 0) != is_dense;
 }
 
 static void same(struct postings *p, const struct set *want)
@@ -73,7 +90,7 @@ static void postings_set_operations_match_reference_sets(void **state)
         for (size_t i = 0; i < n; i++)
             random_set(&r, &sets[i]);
         for (size_t i = 0; i < n; i++)
-            v[i] = make(&a, &sets[i], rng_below(&r, 2));
+            v[i] = make(&a, &sets[i], rng_below(&r, FORMS));
         uint64_t kind = rng_below(&r, 3);
         struct postings *p;
         for (size_t k = 0; k < NUMBERS; k++) {
@@ -109,7 +126,9 @@ static void postings_seek_finds_next_id_and_never_moves_back(void **state)
         rng_seed(&r, seed);
         random_set(&r, &s);
         random_set(&r, &t);
-        struct postings *pair[2] = { make(&a, &s, true), make(&a, &t, false) };
+        if (seed % 2) /* The union is then the other list itself. */
+            s = (struct set){ 0 };
+        struct postings *pair[2] = { make(&a, &s, BIG_ENDIAN_LIST), make(&a, &t, seed % FORMS) };
         struct postings *p = postings_union(&a, pair, 2, &err);
         uint32_t at = 0;
         while (at < NUMBERS) {

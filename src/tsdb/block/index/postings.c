@@ -44,6 +44,14 @@ struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n)
     return p;
 }
 
+struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t words_count, size_t n)
+{
+    struct postings *p = postings_alloc(a, n ? POSTINGS_RUNS : POSTINGS_EMPTY, n);
+    p->u.list.v = words;
+    p->u.list.n = words_count;
+    return p;
+}
+
 static int by_estimate(const void *x, const void *y)
 {
     const struct postings *const *a = x, *const *b = y;
@@ -134,6 +142,60 @@ static bool list_seek(struct postings *p, uint32_t v)
     return true;
 }
 
+/* Returns whether word i, which must not be the second word of a run, is the first word of one. */
+static bool starts_run(const struct postings *p, size_t i)
+{
+    return i + 1 < p->u.list.n && p->u.list.v[i] > p->u.list.v[i + 1];
+}
+
+/* Moves to the lowest reference of the run or the single reference that starts at word i. */
+static bool runs_enter(struct postings *p, size_t i)
+{
+    p->u.list.i = i;
+    if (i >= p->u.list.n)
+        return false;
+    p->at = p->u.list.v[i + starts_run(p, i)];
+    return true;
+}
+
+static bool runs_next(struct postings *p)
+{
+    const size_t i = p->u.list.i;
+    if (i >= p->u.list.n)
+        return false;
+    if (p->at == p->u.list.v[i])
+        return runs_enter(p, i + 1 + starts_run(p, i));
+    p->at++;
+    return true;
+}
+
+/* Both words of a run have the same postings_run_last(), so the search ends on the first. */
+static bool runs_seek(struct postings *p, uint32_t v)
+{
+    const uint32_t *words = p->u.list.v;
+    size_t low = p->u.list.i, n = p->u.list.n, step = 1, high = low;
+    while (high < n && postings_run_last(words, high) < v) {
+        low = high + 1;
+        high += step;
+        step *= 2;
+    }
+
+    if (high > n)
+        high = n;
+    while (low < high) {
+        size_t mid = low + (high - low) / 2;
+        if (postings_run_last(words, mid) < v)
+            low = mid + 1;
+        else
+            high = mid;
+    }
+
+    if (!runs_enter(p, low))
+        return false;
+    p->at = v > p->at ? v : p->at;
+    return true;
+}
+
 /* Moves to the lowest remaining bit. Returns false if there is none. */
 static bool bits_find_next(struct postings *p)
 {
@@ -217,6 +279,8 @@ bool postings_next(struct postings *p)
             return false;
         p->at = p->u.list.v[p->u.list.i];
         return true;
+    case POSTINGS_RUNS:
+        return first ? runs_enter(p, 0) : runs_next(p);
     case POSTINGS_BITS:
         if (first)
             p->u.bits.rest = p->u.bits.words[0];
@@ -239,6 +303,7 @@ bool postings_seek(struct postings *p, uint32_t v)
         case POSTINGS_BE:
             return p->u.be.i < p->u.be.n;
         case POSTINGS_LIST:
+        case POSTINGS_RUNS:
             return p->u.list.i < p->u.list.n;
         case POSTINGS_BITS:
             return p->u.bits.i < p->u.bits.n;
@@ -258,6 +323,8 @@ bool postings_seek(struct postings *p, uint32_t v)
         return be_seek(p, v);
     case POSTINGS_LIST:
         return list_seek(p, v);
+    case POSTINGS_RUNS:
+        return runs_seek(p, v);
     case POSTINGS_BITS:
         if (first)
             p->u.bits.rest = p->u.bits.words[0];
@@ -302,14 +369,20 @@ static struct postings *union_array(struct arena *a, struct postings **v, size_t
     return postings_list(a, out, unique);
 }
 
-static bool is_list(const struct postings *p)
+/* Sets the first and the last reference of a plain list. */
+static void list_bounds(const struct postings *p, uint32_t *first, uint32_t *last)
 {
-    return p->kind == POSTINGS_BE || p->kind == POSTINGS_LIST;
-}
-
-static uint32_t list_at(const struct postings *p, size_t i)
-{
-    return p->kind == POSTINGS_BE ? get_be32(p->u.be.p + 4 * i) : p->u.list.v[i];
+    if (p->kind == POSTINGS_BE) {
+        *first = get_be32(p->u.be.p);
+        *last = get_be32(p->u.be.p + 4 * (p->u.be.n - 1));
+    } else if (p->kind == POSTINGS_LIST) {
+        *first = p->u.list.v[0];
+        *last = p->u.list.v[p->u.list.n - 1];
+    } else {
+        ASSERT(p->kind == POSTINGS_RUNS);
+        *first = p->u.list.v[starts_run(p, 0)];
+        *last = postings_run_last(p->u.list.v, p->u.list.n - 1);
+    }
 }
 
 struct postings *postings_union(struct arena *a, struct postings **v, size_t n, struct err *err)
@@ -321,8 +394,9 @@ struct postings *postings_union(struct arena *a, struct postings **v, size_t n, 
     for (size_t i = 0; i < n; i++) {
         if (v[i]->kind == POSTINGS_EMPTY)
             continue;
-        ASSERT(is_list(v[i]) && !v[i]->started);
-        uint32_t first = list_at(v[i], 0), last = list_at(v[i], v[i]->estimate - 1);
+        ASSERT(!v[i]->started);
+        uint32_t first, last;
+        list_bounds(v[i], &first, &last);
         least = first < least ? first : least;
         most = last > most ? last : most;
         total += v[i]->estimate;

@@ -1,7 +1,7 @@
 /* Postings, which are ascending lists of 32-bit series references, and iterators that combine them.
  *
  * Intersections and differences are evaluated lazily. The lists of a block are read in place from
- * the mapped index, and those of the head are arrays. A union is materialized as an array or a
+ * the mapped index, and those of the head are run-length encoded. A union is materialized as an array or a
  * bitmap.
  *
  * An iterator tree is allocated in an arena, borrows the underlying lists and belongs to one
@@ -22,6 +22,7 @@ enum postings_kind {
     POSTINGS_EMPTY,
     POSTINGS_BE,   /* A mapped big-endian list. */
     POSTINGS_LIST, /* An array. */
+    POSTINGS_RUNS, /* An array with runs; see postings_runs(). It uses u.list. */
     POSTINGS_BITS, /* A bitmap. */
     POSTINGS_AND,
     POSTINGS_WITHOUT, /* The first operand minus the second. */
@@ -60,6 +61,17 @@ struct postings *postings_empty(struct arena *a);
 /* Return an iterator over n borrowed references, which are big-endian or in host order. */
 struct postings *postings_be(struct arena *a, const uint8_t *p, size_t n);
 struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n);
+
+/* Returns an iterator over n references that are encoded in `words_count` borrowed words. The words
+ * ascend, except that a run of consecutive references is stored as its last reference followed by
+ * its first. For example, the words 2, 9, 5, 12 stand for 2, 5, 6, 7, 8, 9 and 12. */
+struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t words_count, size_t n);
+
+/* Returns the highest reference of the run or the single reference to which words[i] belongs. */
+static inline uint32_t postings_run_last(const uint32_t *words, size_t i)
+{
+    return i > 0 && words[i - 1] > words[i] ? words[i - 1] : words[i];
+}
 
 /* Returns the intersection of n > 0 iterators. It reorders the array v and keeps using it. */
 struct postings *postings_and(struct arena *a, struct postings **v, size_t n);
