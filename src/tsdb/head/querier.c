@@ -442,12 +442,12 @@ static bool head_select(struct querier *base, const struct matchers *ms,
 
     rwlock_read_lock(&q->h->index_lock);
     bool known = select_cache_get(q->h, ms, base->arena, &set->slots, &set->n);
-    set->repeats = known && hints && hints->step_ms == 0 && hints->range_ms > 0;
     bool ok = known || head_matching(q->h, ms, base->arena, &set->slots, &set->n, err);
     if (ok && !known && !(hints && hints->unsorted)) {
         head_sort(q->h, set->slots, set->n);
-        select_cache_put(q->h, ms, set->slots, set->n);
+        known = select_cache_put(q->h, ms, set->slots, set->n);
     }
+    set->repeats = known && hints && hints->step_ms == 0 && hints->range_ms > 0;
     rwlock_read_unlock(&q->h->index_lock);
     *out = &set->base;
     return ok;

@@ -3,7 +3,7 @@
  * keeps a bookmark for such a series: the state of the decoder after the last sample that preceded
  * the previous read. The next read continues from there and moves the bookmark forward.
  *
- * Only series from the select cache (select_cache_int.h) get a bookmark, and only if they hold
+ * Only the series of a repeated selector (select_cache_int.h) get a bookmark, and only if they hold
  * floats and have no out-of-order samples or tombstones. Head truncation removes all bookmarks.
  * They may use a sixteenth of the memory budget for series. */
 #ifndef TOCSIN_TSDB_HEAD_RECENT_INT_H

@@ -213,7 +213,7 @@ static struct selection *get_or_create_entry(struct select_cache *s, struct str 
     return entry;
 }
 
-void select_cache_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n)
+bool select_cache_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n)
 {
     struct select_cache *s = &h->select_cache;
     mutex_lock(&s->lock);
@@ -235,4 +235,5 @@ void select_cache_put(struct head *h, const struct matchers *ms, const uint32_t 
             entry->ids[i] = head_at(h, slots[i])->id;
     }
     mutex_unlock(&s->lock);
+    return seen_before;
 }

@@ -45,7 +45,7 @@ bool select_cache_get(struct head *h, const struct matchers *ms, struct arena *a
                       size_t *n);
 
 /* Offers a freshly computed, sorted result to the cache, which copies it if the selector was
- * requested before. */
-void select_cache_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n);
+ * requested before. Returns whether it was. */
+bool select_cache_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n);
 
 #endif
