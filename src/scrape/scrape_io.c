@@ -51,9 +51,10 @@
 
 /* Bytes decompressed per slice. */
 #define UNPACK_BYTES ((size_t)1 << 20)
-/* The largest body buffer that is kept for reuse. */
+/* The largest buffers that are kept for reuse. Huge pages make larger ones cheap to allocate. */
 #define KEEP_BODY_BYTES  ((size_t)1 << 20)
-#define KEEP_LINES       65536 /* Scratch space for more lines is not kept. */
+#define KEEP_PLAIN_BYTES MEM_HUGE_BYTES
+#define KEEP_LINES       16384 /* Scratch space for more lines is not kept. */
 #define SPARES_MAX       16
 #define TRIM_INTERVAL_MS 10000
 
@@ -213,7 +214,7 @@ static void response_state_release(struct shard *sh, struct response_state *r)
         buf_deinit(&r->body);
 
     /* The zstd window may be equally large, so free the decompressor too. */
-    if (sh->spare_count == SPARES_MAX || r->plain.capacity > 4 * KEEP_BODY_BYTES ||
+    if (sh->spare_count == SPARES_MAX || r->plain.capacity > KEEP_PLAIN_BYTES ||
         r->scrape_appender.walk.order_capacity > KEEP_LINES) {
         response_state_free(r);
         return;
