@@ -36,8 +36,8 @@ struct aggregation_state {
     struct label_index by_labels;
     struct group **groups;
     size_t n, capacity;
-    struct str label;                   /* The output label of count_values. */
-    double *values;                     /* The values of one step, for quantile. */
+    struct str label; /* The output label of count_values. */
+    double *values;   /* The values of one step, for quantile. */
     size_t values_capacity;
     bool histograms_ignored;
 };
@@ -404,7 +404,11 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t 
 bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                     column_emit *emit, void *arg)
 {
-    struct aggregation_state z = { .grouping = { .keeps = is_grouping_label, .arg = n },.ev = ev, .f = f, .node = n, .op = n->u.aggregate.op };
+    struct aggregation_state z = { .grouping = { .keeps = is_grouping_label, .arg = n },
+                                   .ev = ev,
+                                   .f = f,
+                                   .node = n,
+                                   .op = n->u.aggregate.op };
     double *q = NULL;
     size_t before = ev->samples;
     const struct promql_node *param = n->u.aggregate.param;

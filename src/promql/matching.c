@@ -33,7 +33,7 @@ struct entry {
     struct labels lost;   /* The labels that the first result lost. */
     struct result *unindexed;
     bool is_indexed;
-    uint8_t matched[];    /* Per step, whether the "many" side matched. */
+    uint8_t matched[]; /* Per step, whether the "many" side matched. */
 };
 
 /* Two columns of the "one" side that violate M1 at some step. */
@@ -375,7 +375,8 @@ static bool match_column(struct matching *z, const struct column *c)
 
         const struct point many = cell_of(c, i), other = one ? cell_of(one, i) : filled;
         bool valid;
-        if (!combine(z, i, &many, &other, &valid) || (valid && !check_unique_result(z, e, c->labels, i)))
+        if (!combine(z, i, &many, &other, &valid) ||
+            (valid && !check_unique_result(z, e, c->labels, i)))
             return false;
     }
     return flush_result(z);

@@ -367,7 +367,8 @@ static bool process_sample(struct scrape_appender *in, struct scrape_cache_entry
 }
 
 /* Appends the plain sample of an expected series. Returns false if process_sample() must handle it. */
-static inline bool append_plain_sample(struct scrape_appender *in, struct scrape_cache_entry *cached,
+static inline bool append_plain_sample(struct scrape_appender *in,
+                                       struct scrape_cache_entry *cached,
                                        const struct expfmt_plain_sample *sample)
 {
     const struct scrape_config *config = in->input.rules->config;

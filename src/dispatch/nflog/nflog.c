@@ -528,7 +528,8 @@ void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entr
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
     const struct stored_entry *stored = map_get(&l->by_key, buf_view(&key));
-    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at, stored ? stored->origin : ORIGIN_OTHER);
+    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at,
+                 stored ? stored->origin : ORIGIN_OTHER);
     buf_deinit(&key);
 }
 
@@ -616,7 +617,7 @@ static bool merge_record(struct nflog *l, struct str record, bool loading, struc
         return false;
 
     store_record(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at,
- loading ? ORIGIN_OTHER : origin_after_merge(stored, &p, now));
+                 loading ? ORIGIN_OTHER : origin_after_merge(stored, &p, now));
     if (l->merged && !loading)
         l->merged(l->merged_arg, buf_view(&l->scratch));
     return true;

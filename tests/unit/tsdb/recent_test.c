@@ -50,7 +50,8 @@ static void write_batch(struct tsdb *db, struct rng *r, int64_t t, int64_t n)
         if (i == HISTOGRAMS && n / 50 % 2)
             append_histogram(a, &ref, &ls, t, &h, NULL);
         else
-            append_sample(a, &ref, &ls, t, i == GAPS && n % 7 == 0 ? stale_nan() : (double)n / (i + 1));
+            append_sample(a, &ref, &ls, t,
+                          i == GAPS && n % 7 == 0 ? stale_nan() : (double)n / (i + 1));
         if (i == LATE && n / 100 % 3 == 2)
             append_sample(a, &ref, &ls, t - 12345, 0.5);
     }

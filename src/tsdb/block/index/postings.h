@@ -65,7 +65,8 @@ struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n);
 /* Returns an iterator over n references that are encoded in `words_count` borrowed words. The words
  * ascend, except that a run of consecutive references is stored as its last reference followed by
  * its first. For example, the words 2, 9, 5, 12 stand for 2, 5, 6, 7, 8, 9 and 12. */
-struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t words_count, size_t n);
+struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t words_count,
+                               size_t n);
 
 /* Returns the highest reference of the run or the single reference to which words[i] belongs. */
 static inline uint32_t postings_run_last(const uint32_t *words, size_t i)

@@ -104,8 +104,8 @@ static void future_entry_does_not_suppress_after_own_notification(void **state)
         size_t peer_firing;
         bool unordered;
     } cases[] = {
-        { true, 30, 0, true },  { true, 30, 1, true },   { true, 30, 2, false },
-        { true, 1, 0, false },  { false, 30, 0, false },
+        { true, 30, 0, true }, { true, 30, 1, true },   { true, 30, 2, false },
+        { true, 1, 0, false }, { false, 30, 0, false },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -345,8 +345,7 @@ static void exposition_fast_path_needs_cached_series_and_plain_number(void **sta
         p.at = 1;
         const bool passed = expfmt_skip_plain(&p, known, &sample);
         if (passed != (cases[i].value != 0) || (passed && sample.value != cases[i].value) ||
-            (passed && (sample.has_t ? sample.t : 0) != cases[i].t) ||
-            p.at != (passed ? n + 2 : 1))
+            (passed && (sample.has_t ? sample.t : 0) != cases[i].t) || p.at != (passed ? n + 2 : 1))
             fail_msg("%s in %zu", cases[i].line, cases[i].room);
         parser_end(&p);
         buf_deinit(&page);
