@@ -2,7 +2,7 @@
 """Draws the charts of docs/reference/performance.md from its tables. Run it after editing a table.
 
 An SVG image that is directly followed by a table shows that table. The first column names the rows, and each further
-column except the ratios is one program. The rows have different units, so each is scaled to its largest value.
+column except the ratios is one program, or one size of tocsin. The rows have different units, so each is scaled to its largest value.
 """
 
 import html
@@ -42,7 +42,7 @@ def draw(title, rows):
         largest = max(number(cell) for _, cell in cells)
         for program, cell in cells:
             width = max(1, number(cell) / largest * BAR_WIDTH)
-            color = OWN_COLOR if program == "tocsin" else PEER_COLOR
+            color = OWN_COLOR if program == "tocsin" or program[0].isdigit() else PEER_COLOR
             shapes += [
                 text(MARGIN, y + 13, program),
                 f'<rect x="{left}" y="{y + 1}" width="{width:.0f}" height="15" fill="{color}"/>',
