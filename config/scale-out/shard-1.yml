@@ -18,3 +18,10 @@ scrape_configs:
 
 rule_files:
 - shard-rules.yml
+
+alerting:
+  # An alert keeps its labels when its target moves to another shard. --query.replica-label removes
+  # the name of the replica.
+  alert_relabel_configs:
+  - {source_labels: [shard], regex: "1", target_label: shard, replacement: ""}
+  - {source_labels: [cluster], regex: 'main-\d+', target_label: cluster, replacement: main}  # For remote write.

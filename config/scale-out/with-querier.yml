@@ -10,8 +10,3 @@ global:
     cluster: main
     shard: ${SHARD}
     replica: ${REPLICA}
-
-alerting:
-  # An alert has the same labels on both replicas, and after its target has moved to another shard.
-  alert_relabel_configs:
-  - {action: labeldrop, regex: replica|shard}

@@ -13,12 +13,6 @@ global:
     shard: ${SHARD}
     __replica__: ${REPLICA}
 
-alerting:
-  # An alert has the same labels on both replicas, and after its target has moved to another shard.
-  alert_relabel_configs:
-  - {source_labels: [cluster], regex: 'main-\d+', target_label: cluster, replacement: main}
-  - {action: labeldrop, regex: __replica__|shard}
-
 remote_write:
 - name: central
   url: http://127.0.0.1:9009/api/v1/push  # The path for Thanos Receive is /api/v1/receive.

@@ -71,7 +71,15 @@ def helm(*argv):
 def rendered(shape, *more):
     if shape in OVERLAYS:
         return deploy_test.rendered(shape)
-    return [d for d in yaml.safe_load_all(helm("template", "t", CHART, *SHAPES[shape], *more)) if d]
+    return [d for d in all_documents(*SHAPES[shape], *more) if not is_upgrade_hook(d)]
+
+
+def all_documents(*arguments):
+    return [d for d in yaml.safe_load_all(helm("template", "t", CHART, *arguments)) if d]
+
+
+def is_upgrade_hook(document):
+    return document["metadata"].get("annotations", {}).get("helm.sh/hook") == "pre-upgrade"
 
 
 def config_of(documents, name=None):
@@ -156,6 +164,9 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
     [
         ("replica=2", "replica"),
         ("shards=0", "shards"),
+        ("externalURL=example.com", "externalURL"),
+        ("server.retentionSize=banana", "retentionSize"),
+        ("server.replicaLabel=shard", "replicaLabel"),
         ("storage.size=20GB", "size"),
         ("server.enabled=false,config.scrape_configs[0].job_name=a", "config.scrape_configs"),
         ("server.enabled=false,shards=2", "server.enabled"),
@@ -300,6 +311,67 @@ def test_helm_roles_use_the_token_of_an_existing_secret():
     assert not [a for a in deploy_test.container_of(documents)["args"] if "grpc" in a]
 
 
+def token_with_role(role):
+    return {"name": "grafana", "sha256": "0" * 64, "roles": [role]}
+
+
+def rule_file(expression):
+    return json.dumps({"groups": [{"name": "g", "rules": [{"alert": "A", "expr": expression}]}]})
+
+
+@pytest.mark.parametrize(
+    "values, error",
+    [
+        ({"files": {"rules-a.yml": rule_file("up == 0"), "slack.tmpl": "{{"}}, None),
+        ({"files": {"rules-a.yml": rule_file("sum(up")}}, "rules-a.yml"),
+        ({"files": {"rules-a.yml": rule_file("limitk(1, up)")}}, "limitk"),
+        (
+            {
+                "files": {"rules-a.yml": rule_file("limitk(1, up)")},
+                "extraArgs": ["--enable-feature=exemplar-storage,promql-experimental-functions"],
+            },
+            None,
+        ),
+        ({"webConfig": {"access_control": {"tokens": [token_with_role("read")]}}}, None),
+        ({"webConfig": {"access_control": {"tokens": [token_with_role("silences")]}}}, "silences"),
+    ],
+)
+def test_helm_upgrade_hook_rejects_invalid_files(values, error):
+    arguments = (f"--set-json={key}={json.dumps(value)}" for key, value in values.items())
+    hook = [d for d in all_documents(*arguments) if is_upgrade_hook(d)]
+    pod, directory = only(hook, "Pod")["spec"], scratch()
+    for path, text in mounted_files(hook, pod).items():
+        with open(os.path.join(directory, os.path.basename(path)), "w", encoding="utf-8") as f:
+            f.write(text)
+
+    results = [
+        run([TOCSINCTL, *(a.replace("/run/check", directory) for a in container["args"])])
+        for container in pod["containers"]
+    ]
+    failures = [out + err for code, out, err in results if code]
+    assert (error in failures[0]) if error else not failures, results
+
+
+def test_helm_alerts_lose_only_the_labels_of_their_pod():
+    config = config_of(rendered("sharded-bucket"), "t-tocsin-shard-1")
+    job = {"job_name": "j", "relabel_configs": config["alerting"]["alert_relabel_configs"]}
+    job["relabel_configs"] = [
+        {"action": "labelmap", "regex": "__meta_kubernetes_(.+)"},
+        *job["relabel_configs"],
+    ]
+    targets = targets_after_relabeling(
+        job,
+        [
+            ("127.0.0.1:1", {"replica": "t-tocsin-shard-1-0", "shard": "1"}),
+            ("127.0.0.2:1", {"replica": "db-a", "shard": "users"}),
+        ],
+    )
+    assert sorted((t["labels"].get("replica", ""), t["labels"].get("shard")) for t in targets) == [
+        ("", None),
+        ("db-a", "users"),
+    ]
+
+
 def test_helm_notifications_link_to_the_external_url():
     assert (
         "--web.external-url=https://ops.example.com/alerts"
@@ -396,7 +468,14 @@ def test_helm_shards_agree_with_the_scale_out_examples(shape, topology):
     for shard, name in enumerate(["t-tocsin", "t-tocsin-shard-1"]):
         config = config_of(documents, name)
         assert config["global"]["external_labels"] == expected["global"]["external_labels"]
-        assert config["alerting"] == expected["alerting"]
+        # The examples remove the replica label with a flag, and serve both topologies.
+        steps = example(f"shard-{shard}.yml")["alerting"]["alert_relabel_configs"]
+        external = config["global"]["external_labels"]
+        assert {
+            step["target_label"]: step
+            for step in config["alerting"]["alert_relabel_configs"]
+            if external[step["target_label"]] != "${POD_NAME}"
+        } == {step["target_label"]: step for step in steps if "$" in external[step["target_label"]]}
         assert remote_write_of(config) == remote_write_of(expected)
 
         (job,) = example(f"shard-{shard}.yml")["scrape_configs"]

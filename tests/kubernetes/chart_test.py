@@ -162,6 +162,24 @@ def test_enabling_scraping_works_or_changes_nothing(release):
     wait_for_silence(release, silence_id)
 
 
+def test_invalid_web_configuration_changes_nothing_and_roles_can_be_removed(release):
+    def with_role(role):
+        token = {"name": "grafana", "sha256": "0" * 64, "roles": [role]}
+        return {"replicas": 1, "webConfig": {"access_control": {"tokens": [token]}}}
+
+    release.deploy(with_role("read"), shape="alerts")
+    before = release.get("secret/tocsin-web-roles")["data"]
+    with pytest.raises(CommandError, match="tocsin-check"):
+        release.deploy(with_role("silences"), shape="alerts")
+    assert release.get("secret/tocsin-web-roles")["data"] == before
+
+    # The second replica must get the silence from the first.
+    release.deploy({"replicas": 1}, shape="alerts")
+    silence_id = create_silence(release, "tocsin:9093")
+    release.deploy({"replicas": 2}, shape="alerts")
+    wait_for_silence(release, silence_id)
+
+
 def test_alert_flood_beyond_the_memory_limit_kills_no_replica(release):
     release.deploy(
         {"config": FAST_ROUTE, "resources": {"limits": {"memory": "48Mi"}}}, shape="alerts"

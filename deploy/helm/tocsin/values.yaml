@@ -6,7 +6,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The number of replicas in each shard. A single pod runs without clustering.
+# The number of replicas in each shard.
 replicas: 3
 
 # The number of replica sets among which the targets are divided. All pods form one alerting

@@ -19,10 +19,20 @@
 {{- $global := dict "scrape_interval" "30s" "evaluation_interval" "30s" "keep_dropped_targets" 100 "external_labels" $labels }}
 {{- $_ := set $config "global" (mergeOverwrite $global ($config.global | default dict)) }}
 
-{{- /* An alert must have the same labels on every replica, and after its target has moved to another shard. */}}
+{{- /*
+An alert must have the same labels on every replica, and after its target has moved to another shard.
+Only the pod's own values are removed, because a series can have a label of the same name.
+*/}}
 {{- $alerting := $config.alerting | default dict }}
-{{- $drop := dict "action" "labeldrop" "regex" (keys (pick $labels $values.server.replicaLabel "shard") | sortAlpha | join "|") }}
-{{- $_ = set $alerting "alert_relabel_configs" (append ($alerting.alert_relabel_configs | default list) $drop) }}
+{{- $relabeling := $alerting.alert_relabel_configs | default list }}
+{{- $patterns := dict "${POD_NAME}" (printf "%s-(shard-[0-9]+-)?[0-9]+" (include "tocsin.name" .root)) "${SHARD}" (toString .shard) }}
+{{- range $label := list $values.server.replicaLabel "shard" }}
+{{- if or (ne $label "shard") (gt (int $values.shards) 1) $values.bucket.config }}
+{{- $pattern := get $patterns (get $config.global.external_labels $label | toString) | default ".+" }}
+{{- $relabeling = append $relabeling (dict "source_labels" (list $label) "regex" $pattern "target_label" $label "replacement" "") }}
+{{- end }}
+{{- end }}
+{{- $_ = set $alerting "alert_relabel_configs" $relabeling }}
 {{- $_ = set $config "alerting" $alerting }}
 
 {{- $_ = set $config "rule_files" (append ($config.rule_files | default list) "rules-*.yml" | uniq) }}

@@ -24,7 +24,7 @@
 {{- /* Selects the pods of the release. The optional keys `component` and `shard` narrow the selection. */}}
 {{- define "tocsin.selector" -}}
 app.kubernetes.io/name: {{ .root.Chart.Name }}
-app.kubernetes.io/instance: {{ .root.Release.Name }}
+app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 {{- with .component }}
 app.kubernetes.io/component: {{ . }}
 {{- end }}
@@ -45,6 +45,11 @@ app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 
 {{- define "tocsin.keys" -}}
 {{ .Values.keysSecret | default (printf "%s-keys" (include "tocsin.name" .)) }}
+{{- end }}
+
+{{- /* A running pod cannot turn roles off, so it must keep its web configuration until it is replaced. */}}
+{{- define "tocsin.webSecret" -}}
+{{ include "tocsin.name" . }}-web{{ if include "tocsin.hasRoles" . }}-roles{{ end }}
 {{- end }}
 
 {{- /* The next three templates are conditions. Each gives "true" or the empty string. */}}

@@ -1,6 +1,13 @@
 {{- /* Rejects combinations of values that values.schema.json cannot describe. This file creates no object. */}}
 {{- $web := .Values.webConfig }}
 
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name) }}
+{{- fail "The release name must start with a letter and must not contain a dot, because it names services." }}
+{{- end }}
+{{- if eq .Values.server.replicaLabel "shard" }}
+{{- fail "server.replicaLabel must not be shard, because that label holds the number of the shard." }}
+{{- end }}
+
 {{- if not .Values.server.enabled }}
 {{- range list "scrape_configs" "scrape_config_files" "rule_files" "alerting" "remote_write" "remote_read" "otlp" "storage" }}
 {{- if hasKey $.Values.config . }}

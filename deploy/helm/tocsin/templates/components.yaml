@@ -70,7 +70,7 @@ spec:
         {{- end }}
       volumes:
       - name: web
-        secret: { secretName: {{ $release }}-web, defaultMode: 288 }
+        secret: { secretName: {{ include "tocsin.webSecret" $ }}, defaultMode: 288 }
       {{- if .files }}
       - name: config
         configMap: { name: {{ $name }} }

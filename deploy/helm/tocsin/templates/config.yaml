@@ -43,10 +43,11 @@ data:
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}-web
+  name: {{ include "tocsin.webSecret" . }}
   labels: {{- $labels | nindent 4 }}
 data:
   web.yml: {{ toYaml $web | b64enc }}
+{{ include "tocsin.upgradeCheck" (dict "root" . "web" $web) }}
 
 {{- if .Values.bucket.config }}
 ---

@@ -24,5 +24,5 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Release.Namespace }}-{{ $name }} }
 subjects:
-- { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
+- { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace | quote }} }
 {{- end }}

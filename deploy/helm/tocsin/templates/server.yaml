@@ -2,7 +2,6 @@
 {{- $selector := include "tocsin.selector" (dict "root" . "component" "server") }}
 {{- $labels := include "tocsin.labels" (dict "root" . "component" "server") }}
 {{- $hosts := include "tocsin.hosts" . | splitList " " }}
-{{- $mesh := gt (len $hosts) 1 }}
 {{- $server := .Values.server.enabled }}
 {{- $fillGaps := and $server (gt (int .Values.replicas) 1) (include "tocsin.grpcPermitted" .) }}
 {{- $grpc := or $fillGaps (include "tocsin.hasQuery" .) }}
@@ -57,7 +56,7 @@ spec:
         - {{ printf "--web.external-url=%s" . | quote }}
         - --web.route-prefix=/ # Probes and clients use no path prefix.
         {{- end }}
-        {{- if $mesh }}
+        # A single pod gossips too, so that replicas which are added later get its silences.
         - --cluster.listen-address=[$(POD_IP)]:9094
         - --cluster.advertise-address=[$(POD_IP)]:9094
         {{- range $hosts }}
@@ -68,9 +67,6 @@ spec:
         {{- end }}
         - --cluster.reconnect-timeout=5m
         - --cluster.secret-key-file=/run/keys/gossip.keys
-        {{- else }}
-        - --cluster.listen-address=
-        {{- end }}
         {{- if $server }}
         - --storage.tsdb.path=/data/samples
         - --storage.tsdb.retention.time={{ $.Values.server.retention }}
@@ -122,7 +118,7 @@ spec:
       - name: keys
         secret: { secretName: {{ include "tocsin.keys" $ }}, defaultMode: 288 }
       - name: web
-        secret: { secretName: {{ $name }}-web, defaultMode: 288 }
+        secret: { secretName: {{ include "tocsin.webSecret" $ }}, defaultMode: 288 }
       {{- if $.Values.bucket.config }}
       - name: bucket
         secret: { secretName: {{ $name }}-bucket, defaultMode: 288 }

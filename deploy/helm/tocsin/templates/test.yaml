@@ -15,7 +15,8 @@ are up. Annotated pods and services are left out, because their health is not th
 {{- $up := printf "up{job=~%q}" (join "|" $jobs) }}
 {{- /* A shard may have no target in some of the jobs. */}}
 {{- $expected := ternary (len $jobs) 1 (eq (int .Values.shards) 1) }}
-{{- $query := printf "absent(%s == 0) and on () count(count by (job) (%s)) >= %d" $up $up $expected }}
+{{- /* The last sample of a target that an upgrade has removed stays visible for five minutes. */}}
+{{- $query := printf "absent(%s == 0 and time() - timestamp(%s) < 120) and on () count(count by (job) (%s)) >= %d" $up $up $up $expected }}
 apiVersion: v1
 kind: Pod
 metadata:

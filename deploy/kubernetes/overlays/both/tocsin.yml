@@ -11,7 +11,8 @@ scrape_configs:
   - job_name: tocsin
     static_configs:
       - targets: ["tocsin-0.tocsin-mesh:9093", "tocsin-1.tocsin-mesh:9093", "tocsin-2.tocsin-mesh:9093"]
-alerting: # An alert must have the same labels on every replica.
-  alert_relabel_configs: [{ regex: replica, action: labeldrop }]
+alerting: # An alert must have the same labels on every replica, so the pod's name is removed.
+  alert_relabel_configs:
+    - { source_labels: [replica], regex: "tocsin-(shard-[0-9]+-)?[0-9]+", target_label: replica, replacement: "" }
 route: { receiver: default, group_by: [alertname, namespace] }
 receivers: [{ name: default }]
