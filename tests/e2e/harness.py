@@ -15,6 +15,7 @@ import http.server
 import json
 import os
 import re
+import secrets
 import shutil
 import signal
 import socket
@@ -92,19 +93,26 @@ def scratch():
     return directory
 
 
+_port_reservations = []
+
+
 def free_port():
-    """Returns a port that is free for TCP and UDP. The kernel does not assign it again until its
-    port range wraps around.
+    """Returns a port that is free for TCP and UDP. It is below the range from which Linux assigns
+    ports, and an abstract socket reserves it against other test processes until this one exits.
     """
     while True:
+        port = 12000 + secrets.randbelow(20000)
+        reservation = socket.socket(socket.AF_UNIX)
         with socket.socket() as tcp, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
-            tcp.bind(("127.0.0.1", 0))
-            port = tcp.getsockname()[1]
             try:
-                udp.bind(("127.0.0.1", port))
+                reservation.bind(f"\0tocsin-test-port-{port}")
+                tcp.bind(("", port))
+                udp.bind(("", port))
             except OSError:
+                reservation.close()
                 continue
-            return port
+        _port_reservations.append(reservation)
+        return port
 
 
 def _die_with_parent():
