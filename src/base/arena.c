@@ -116,18 +116,6 @@ void arena_reset(struct arena *a)
     a->block_bytes = a->head->size < BLOCK_BYTES_MAX ? a->head->size * 2 : BLOCK_BYTES_MAX;
 }
 
-/* Returns a zeroed block with room for at least *size bytes, and updates *size. */
-static struct arena_block *block_new(const struct arena *a, size_t *size)
-{
-    /* An arena that has outgrown the pool gets its memory from the kernel again on every use. Huge
-     * pages then save most of the page faults. */
-    if (!a->recycles || a->used_bytes < POOL_BLOCKS * BLOCK_BYTES_MAX || *size > BLOCK_BYTES_MAX)
-        return mem_alloc(sizeof(struct arena_block) + *size);
-
-    *size = MEM_HUGE_BYTES - sizeof(struct arena_block);
-    return memset(mem_alloc_huge(MEM_HUGE_BYTES), 0, MEM_HUGE_BYTES);
-}
-
 /* Starts a block of at least min_bytes. Inlining it would enlarge every allocation's stack frame.
  */
 static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, size_t min_bytes)
@@ -138,7 +126,7 @@ static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, 
 
     struct arena_block *block = a->recycles && size == BLOCK_BYTES_MAX ? pool_get() : NULL;
     if (!block)
-        block = block_new(a, &size);
+        block = mem_alloc(sizeof *block + size);
 
     ASAN_POISON_MEMORY_REGION(block->data, size);
     block->size = size;

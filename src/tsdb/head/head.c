@@ -391,7 +391,6 @@ struct labels series_labels_in(const struct head *h, const struct head_series *s
         const struct sym_pair pair = series_pair(h, s, i);
         const struct symtab_entry *name = &texts[pair.name], *value = &texts[pair.value];
         v[i] = (struct label){ { name->p, name->n }, { value->p, value->n } };
-        __builtin_prefetch(value->p); /* Queries go on to hash or copy most values. */
     }
     return (struct labels){ v, s->labels_count };
 }

@@ -318,12 +318,8 @@ static bool publish_views(struct head_set *set, const struct head_view *views, s
 {
     const struct head *h = set->q->h;
     size_t bytes = n * sizeof *views;
-    for (size_t i = 0; i < n; i++) {
-        const struct head_series *s = head_at(h, views[i].slot);
-        bytes += s->labels_count * sizeof(struct label);
-        for (size_t k = 0; k < s->labels_count; k++)
-            __builtin_prefetch(&h->index.numbered[s->labels[k]]);
-    }
+    for (size_t i = 0; i < n; i++)
+        bytes += head_at(h, views[i].slot)->labels_count * sizeof(struct label);
 
     if (!set->base.may_reuse || !set->ready || bytes > set->ready_bytes) {
         set->ready_bytes = bytes;
