@@ -51,12 +51,13 @@ struct alert_spec {
     int32_t starts_offset_s, ends_offset_s;
     bool timeout; /* The sender gave no end time, so ends_at was derived from resolve_timeout. */
 
-    /* The rule is not firing yet. Such an update can extend an alert, but cannot start one. */
+    /* The rule is not firing yet, or could not be evaluated. See alert_reports_note_pending(). */
     bool pending;
 
     /* The rule is pending or firing. If ends_at has passed, the update was delayed and is ignored. */
     bool active;
-    uint64_t source; /* The ID of an external sender, or 0 if it is anonymous. */
+    uint32_t interval_ms; /* How often a source of this replica reports, or 0 for other senders. */
+    uint64_t source;      /* The ID of an external sender, or 0 if it is anonymous. */
 
     /* For an alert of this replica, the result of rule_groups_id() for its rule group, or
      * ALERT_GROUP_BUILTIN. The store then derives the source from it. Otherwise it is 0. */

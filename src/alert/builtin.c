@@ -194,6 +194,7 @@ static struct alert_spec spec_of(const struct builtin_alerts *b, enum builtin_ki
         .annotations = { annotations, ANNOTATIONS },
         .generator_url = b->o.external_url,
         .updated_at = wall,
+        .interval_ms = BUILTIN_RESEND_MS,
     };
     if (b->o.has_query_page)
         spec.generator_url = arena_printf(a, "%.*s/graph?g0.expr=%s&g0.tab=1",

@@ -1,15 +1,11 @@
 /* Encodes and decodes alert records. See record.h and docs/formats/alerts.md.
  *
- *    WHOLE     u8 1 | uvarint flags (1: timeout) | time starts | time ends | time updated |
- *              varint starts offset | varint ends offset | pairs labels | pairs annotations |
- *              text generator URL
- *    TIMES     u8 2 | { le64 fingerprint | le64 ends | le64 updated }*    (Unix nanoseconds)
  *    TIMER     u8 3 | uvarint flags (1: flushed) | text route ID | le64 labels fingerprint |
  *              time due | optional le64 configuration hash | optional le64 failing since
  *    SAVED     u8 4 | time at
  *    NOTIFIED  u8 5 | { le64 marker }*
  *    SUMS      u8 7 | le32 silences | le32 nflog
- *    SOURCES   u8 8 | a protobuf message with the fields of enum sources_field
+ *    REPORTS   u8 8 | a protobuf message with the fields of enum alert_field
  *    REPLICA   u8 9 | le64 ID
  *
  *    time      varint seconds | uvarint nanoseconds
@@ -21,7 +17,7 @@
  *
  * - R1: The parser accepts only what the writer produces: at least one label, sorted unique labels
  *   without empty values, valid UTF-8, an end time, and nanoseconds in range. It skips unknown kinds,
- *   and unknown fields and flags of SOURCES, so that later versions can add them.
+ *   and unknown fields and flags of REPORTS, so that later versions can add them.
  * - R2: Every time has a four-digit year, in UTC and in the sender's zone. Otherwise, API clients
  *   would fail to parse any list that contains the alert. */
 #include "alert/record.h"
@@ -41,24 +37,27 @@ static const int64_t UPDATED_MAX = 253370764800;
 static const char MAGIC[] = "tocsin-alerts\n";
 enum { MAGIC_BYTES = sizeof MAGIC - 1, CRC_BYTES = 4 };
 
-enum sources_field { SOURCES_FINGERPRINT = 1, SOURCES_LABELS, SOURCES_RECORD, SOURCES_FIELDS };
-enum record_field {
-    RECORD_SOURCE = 1,
-    RECORD_GROUP,
-    RECORD_EPISODE,
-    RECORD_TIMES,
-    RECORD_KEEP_MS,
-    RECORD_FLAGS,
-    RECORD_CONTENT_HASH,
-    RECORD_CONTENT,
-    RECORD_FIRST_RECEIVED,
-    RECORD_CUTOFF,
-    RECORD_FIELDS
+enum alert_field {
+    FIELD_FINGERPRINT = 1,
+    FIELD_LABELS,
+    FIELD_REPORT,
+    FIELD_CONTENT,
+    FIELD_SHARED_TIMES,
+    FIELD_LOCAL_TIMES,
+    FIELD_ESCALATION,
+    ALERT_FIELDS
+};
+enum report_field {
+    REPORT_SOURCE = 1,
+    REPORT_GROUP,
+    REPORT_STARTS,
+    REPORT_TIMES,
+    REPORT_FLAGS = 6,
+    REPORT_VERSION_2_CONTENT = 8,
+    REPORT_INTERVAL = 11,
+    REPORT_FIELDS
 };
 enum { FLAG_TIMEOUT = 1, FLAG_RESOLVED = 2 };
-
-/* The records of an alert are divided at this size, so that they stay below the size limit. */
-static const size_t SPLIT_BYTES = 256 * 1024;
 
 /* ---- Writing ---- */
 
@@ -84,83 +83,79 @@ static void write_pairs(struct buf *out, size_t n, struct alert_walk w)
     }
 }
 
-static void write_source(struct buf *out, const struct alert_source *r, wall_ms first_received,
-                         bool with_content)
+static void write_report(struct buf *out, const struct alert_report *report)
 {
-    const struct alert_version *v = &r->version;
-    size_t record = pb_begin(out, SOURCES_RECORD);
-    if (v->source)
-        pb_write_fixed64(out, RECORD_SOURCE, v->source);
-    if (v->group)
-        pb_write_fixed64(out, RECORD_GROUP, v->group);
-    pb_write_s64(out, RECORD_EPISODE, v->episode);
+    const size_t mark = pb_begin(out, FIELD_REPORT);
+    if (report->source)
+        pb_write_fixed64(out, REPORT_SOURCE, report->source);
+    if (report->group)
+        pb_write_fixed64(out, REPORT_GROUP, report->group);
+    pb_write_s64(out, REPORT_STARTS, report->starts_at);
 
-    size_t times = pb_begin(out, RECORD_TIMES);
-    write_time(out, v->updated_at);
-    write_time(out, v->ends_at);
+    const size_t times = pb_begin(out, REPORT_TIMES);
+    write_time(out, report->updated_at);
+    write_time(out, report->ends_at);
     pb_end(out, times);
 
-    if (v->keep_until > wire_time_to_ms(v->ends_at))
-        pb_write_u64(out, RECORD_KEEP_MS, (uint64_t)(v->keep_until - wire_time_to_ms(v->ends_at)));
-    if (v->timeout || v->resolved)
-        pb_write_u64(out, RECORD_FLAGS,
-                     (v->timeout ? FLAG_TIMEOUT : 0u) | (v->resolved ? FLAG_RESOLVED : 0u));
-    pb_write_fixed64(out, RECORD_CONTENT_HASH, v->content);
-
-    if (with_content) {
-        size_t content = pb_begin(out, RECORD_CONTENT);
-        write_time(out, r->value->starts_at);
-        varint_write(out, r->value->starts_offset_s);
-        varint_write(out, r->value->ends_offset_s);
-        write_pairs(out, r->value->schema->annotations_count, alert_walk_annotations(r->value));
-        write_text(out, r->value->schema->generator_url);
-        pb_end(out, content);
-    }
-    if (first_received && !v->resolved)
-        pb_write_s64(out, RECORD_FIRST_RECEIVED, first_received);
-    if (r->cutoff)
-        pb_write_s64(out, RECORD_CUTOFF, r->cutoff);
-    pb_end(out, record);
+    const unsigned flags =
+        (report->timeout ? FLAG_TIMEOUT : 0u) | (report->resolved ? FLAG_RESOLVED : 0u);
+    if (flags)
+        pb_write_u64(out, REPORT_FLAGS, flags);
+    if (report->interval_ms)
+        pb_write_u64(out, REPORT_INTERVAL, report->interval_ms);
+    pb_end(out, mark);
 }
 
-void alert_record_write(struct buf *out, fingerprint fp, struct alert_sources *set,
-                        enum alert_write which)
+static void write_content(struct buf *out, const struct alert *alert)
 {
-    bool is_open = false, has_labels = false;
-    size_t mark = 0;
+    size_t mark = pb_begin(out, FIELD_LABELS);
+    write_pairs(out, alert->schema->labels_count, alert_walk_labels(alert));
+    pb_end(out, mark);
 
-    for (struct alert_source *r = set->v; r < set->v + set->n; r++) {
-        if (which == ALERT_WRITE_UNSAVED && r->unsaved < ALERT_UNSAVED_VERSION)
-            continue;
-        if (is_open && out->n - mark + r->text_bytes > SPLIT_BYTES) {
-            pb_end(out, mark);
-            is_open = has_labels = false;
-        }
-        if (!is_open) {
-            mark = pb_begin_delimited(out);
-            buf_byte(out, ALERT_RECORD_SOURCES);
-            pb_write_fixed64(out, SOURCES_FINGERPRINT, fp);
-            is_open = true;
-        }
+    mark = pb_begin(out, FIELD_CONTENT);
+    write_time(out, alert->starts_at);
+    varint_write(out, alert->starts_offset_s);
+    varint_write(out, alert->ends_offset_s);
+    write_pairs(out, alert->schema->annotations_count, alert_walk_annotations(alert));
+    write_text(out, alert->schema->generator_url);
+    pb_end(out, mark);
+}
 
-        bool with_content =
-            r->value && (which == ALERT_WRITE_ALL || r->unsaved == ALERT_UNSAVED_CONTENT);
-        if (with_content && !has_labels) {
-            size_t labels = pb_begin(out, SOURCES_LABELS);
-            write_pairs(out, r->value->schema->labels_count, alert_walk_labels(r->value));
-            pb_end(out, labels);
-            has_labels = true;
-        }
-        write_source(out, r, set->first_received, with_content);
+static void write_varints(struct buf *out, enum alert_field field, const int64_t *values, size_t n)
+{
+    const size_t mark = pb_begin(out, field);
+    for (size_t i = 0; i < n; i++)
+        varint_write(out, values[i]);
+    pb_end(out, mark);
+}
 
-        if (which == ALERT_WRITE_UNSAVED) {
-            r->unsaved = ALERT_SAVED;
-            r->saved_end = wire_time_to_ms(r->version.ends_at);
-        }
+void alert_record_write(struct buf *out, fingerprint fp, const struct alert_reports *set,
+                        const struct alert *content, enum alert_destination to)
+{
+    const size_t mark = pb_begin_delimited(out);
+    buf_byte(out, ALERT_RECORD_REPORTS);
+    pb_write_fixed64(out, FIELD_FINGERPRINT, fp);
+    if (content)
+        write_content(out, content);
+    for (size_t i = 0; i < set->n; i++)
+        write_report(out, &set->v[i]);
+
+    const struct alert_incident *incident = &set->incident;
+    const wall_ms shared[] = { incident->seen_at, incident->began_at,
+                               incident->after,   incident->reopened_at,
+                               set->keep_until,   content ? set->content_at : 0 };
+    const wall_ms local[] = { set->local.received_at, set->local.grace_until,
+                              set->local.withdrawn_at };
+    write_varints(out, FIELD_SHARED_TIMES, shared, ARRAY_LEN(shared));
+    if (to == ALERT_TO_DISK)
+        write_varints(out, FIELD_LOCAL_TIMES, local, ARRAY_LEN(local));
+
+    for (size_t i = 0; i < set->escalations_count && i < ALERT_ESCALATIONS_MAX; i++) {
+        const struct alert_escalation *timer = &set->escalations[i];
+        const int64_t values[] = { (int64_t)timer->route, timer->started_at, timer->reset_at };
+        write_varints(out, FIELD_ESCALATION, values, ARRAY_LEN(values));
     }
-
-    if (is_open)
-        pb_end(out, mark);
+    pb_end(out, mark);
 }
 
 void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
@@ -179,12 +174,6 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
 void alert_record_write_saved(struct buf *out, struct wire_time at)
 {
     buf_byte(out, ALERT_RECORD_SAVED);
-    write_time(out, at);
-}
-
-void alert_record_write_shutdown(struct buf *out, struct wire_time at)
-{
-    buf_byte(out, ALERT_RECORD_SHUTDOWN);
     write_time(out, at);
 }
 
@@ -252,83 +241,110 @@ static bool parse_pairs(struct arena *a, struct str *rest, bool empty_values, st
     return true;
 }
 
-/* Decodes an alert of format version 1 as the record of the source that its generator URL names. */
-static bool parse_whole(struct arena *a, struct str *rest, struct alert_update *update)
+/* Returns true if a time in milliseconds is small enough to be added to another. */
+static bool is_plausible(wall_ms t)
 {
-    struct alert_report *report = ARENA_NEW(a, struct alert_report);
-    struct alert_spec *s = &report->content;
-    uint64_t flags;
-    bool ok = uvarint_take(rest, &flags) && flags <= FLAG && parse_time(rest, &s->starts_at) &&
-              parse_time(rest, &s->ends_at) && parse_time(rest, &s->updated_at) &&
-              parse_offset(rest, s->starts_at, &s->starts_offset_s) &&
-              parse_offset(rest, s->ends_at, &s->ends_offset_s) &&
-              parse_pairs(a, rest, false, &s->labels) &&
-              parse_pairs(a, rest, true, &s->annotations) && parse_text(rest, &s->generator_url);
-    if (!ok || s->labels.n == 0 || wire_time_is_zero(s->ends_at) || s->updated_at.s >= UPDATED_MAX)
-        return false;
+    return t >= 2000 * SECONDS_MIN && t <= 2000 * SECONDS_MAX;
+}
 
-    s->timeout = flags & FLAG;
-    report->has_content = true;
-    report->version = alert_version_of(s, alert_source_of_url(s->generator_url), s->updated_at);
-    report->version.content = alert_content_hash(s);
-    *update = (struct alert_update){ labels_fingerprint(s->labels), report, 1 };
+/* Reads up to n times. Those that the field lacks keep their values. */
+static bool parse_times(struct str field, wall_ms *const *times, size_t n)
+{
+    for (size_t i = 0; i < n && field.n; i++)
+        if (!varint_take(&field, times[i]) || !is_plausible(*times[i]))
+            return false;
     return true;
 }
 
-static bool parse_report(struct arena *a, struct str message, struct labels labels,
-                         struct alert_report *report)
+/* Decodes a report. Format version 2 kept content in each report, which is returned in *content. */
+static bool parse_report(struct str message, struct alert_report *report, struct str *content)
 {
-    struct alert_version *v = &report->version;
-    struct pb_field f[RECORD_FIELDS];
+    struct pb_field f[REPORT_FIELDS];
     if (!pb_last_fields(message, f, ARRAY_LEN(f)) ||
-        !parse_time(&f[RECORD_TIMES].bytes, &v->updated_at) ||
-        !parse_time(&f[RECORD_TIMES].bytes, &v->ends_at) || wire_time_is_zero(v->ends_at) ||
-        v->updated_at.s >= UPDATED_MAX ||
-        pb_u64(&f[RECORD_KEEP_MS]) > (uint64_t)(SECONDS_MAX - SECONDS_MIN) * 2000)
+        !parse_time(&f[REPORT_TIMES].bytes, &report->updated_at) ||
+        !parse_time(&f[REPORT_TIMES].bytes, &report->ends_at))
         return false;
 
-    v->source = pb_u64(&f[RECORD_SOURCE]);
-    v->group = pb_u64(&f[RECORD_GROUP]);
-    v->episode = pb_s64(&f[RECORD_EPISODE]);
-    v->keep_until = wire_time_to_ms(v->ends_at) + pb_i64(&f[RECORD_KEEP_MS]);
-    v->content = pb_u64(&f[RECORD_CONTENT_HASH]);
-    v->timeout = pb_u64(&f[RECORD_FLAGS]) & FLAG_TIMEOUT;
-    v->resolved = pb_u64(&f[RECORD_FLAGS]) & FLAG_RESOLVED;
-    report->first_received = pb_s64(&f[RECORD_FIRST_RECEIVED]);
-    report->cutoff = pb_s64(&f[RECORD_CUTOFF]);
-
-    struct str rest = f[RECORD_CONTENT].bytes;
-    struct alert_spec *s = &report->content;
-    report->has_content = rest.n > 0;
-    s->labels = labels;
-    return !report->has_content ||
-           (labels.n && parse_time(&rest, &s->starts_at) &&
-            parse_offset(&rest, s->starts_at, &s->starts_offset_s) &&
-            parse_offset(&rest, (struct wire_time){ 0 }, &s->ends_offset_s) &&
-            parse_pairs(a, &rest, true, &s->annotations) && parse_text(&rest, &s->generator_url));
+    report->source = pb_u64(&f[REPORT_SOURCE]);
+    report->group = pb_u64(&f[REPORT_GROUP]);
+    report->starts_at = pb_s64(&f[REPORT_STARTS]);
+    report->interval_ms = (uint32_t)pb_u64(&f[REPORT_INTERVAL]);
+    report->timeout = pb_u64(&f[REPORT_FLAGS]) & FLAG_TIMEOUT;
+    report->resolved = pb_u64(&f[REPORT_FLAGS]) & FLAG_RESOLVED;
+    if (f[REPORT_VERSION_2_CONTENT].bytes.n)
+        *content = f[REPORT_VERSION_2_CONTENT].bytes;
+    return !wire_time_is_zero(report->ends_at) && report->updated_at.s < UPDATED_MAX &&
+           is_plausible(report->starts_at);
 }
 
-static bool parse_sources(struct arena *a, struct str message, struct alert_update *update)
+static bool parse_content(struct arena *a, struct str labels, struct str rest,
+                          struct alert_update *update)
 {
-    struct pb_field f[SOURCES_FIELDS];
-    struct labels labels = { 0 };
-    const size_t count = pb_count(message, SOURCES_RECORD);
+    struct alert_spec *spec = ARENA_NEW(a, struct alert_spec);
+    update->content = spec;
+    return parse_pairs(a, &labels, false, &spec->labels) && spec->labels.n > 0 &&
+           labels_fingerprint(spec->labels) == update->fp && parse_time(&rest, &spec->starts_at) &&
+           parse_offset(&rest, spec->starts_at, &spec->starts_offset_s) &&
+           parse_offset(&rest, (struct wire_time){ 0 }, &spec->ends_offset_s) &&
+           parse_pairs(a, &rest, true, &spec->annotations) &&
+           parse_text(&rest, &spec->generator_url);
+}
+
+static bool parse_escalations(struct arena *a, struct str message, struct alert_reports *set)
+{
+    const size_t count = pb_count(message, FIELD_ESCALATION);
+    if (count > ALERT_ESCALATIONS_MAX)
+        return false;
+    set->escalations = arena_alloc_array(a, count, sizeof *set->escalations);
+
+    struct pb_reader reader;
+    struct str field;
+    pb_reader_init(&reader, message);
+    while (count && pb_next_bytes(&reader, FIELD_ESCALATION, &field)) {
+        struct alert_escalation *timer = &set->escalations[set->escalations_count++];
+        wall_ms *const times[] = { &timer->started_at, &timer->reset_at };
+        int64_t route;
+        if (!varint_take(&field, &route) || !parse_times(field, times, ARRAY_LEN(times)))
+            return false;
+        timer->route = (uint64_t)route;
+    }
+    return true;
+}
+
+static bool parse_update(struct arena *a, struct str message, struct alert_update *update)
+{
+    struct pb_field f[ALERT_FIELDS];
+    const size_t count = pb_count(message, FIELD_REPORT);
     if (!pb_last_fields(message, f, ARRAY_LEN(f)) || count > ALERT_SOURCES_MAX)
         return false;
 
-    update->fp = pb_u64(&f[SOURCES_FINGERPRINT]);
-    if (f[SOURCES_LABELS].bytes.n && (!parse_pairs(a, &f[SOURCES_LABELS].bytes, false, &labels) ||
-                                      labels_fingerprint(labels) != update->fp))
+    struct alert_reports *set = arena_alloc(a, sizeof *set + count * sizeof *set->v);
+    struct str content = f[FIELD_CONTENT].bytes, field;
+    struct pb_reader reader;
+    update->fp = pb_u64(&f[FIELD_FINGERPRINT]);
+    update->reports = set;
+
+    pb_reader_init(&reader, message);
+    while (pb_next_bytes(&reader, FIELD_REPORT, &field))
+        if (!parse_report(field, &set->v[set->n++], &content))
+            return false;
+    if (set->n == 0 || (content.n && !parse_content(a, f[FIELD_LABELS].bytes, content, update)))
         return false;
 
-    struct alert_report *reports = arena_alloc_array(a, count, sizeof *reports);
-    struct pb_reader reader;
-    struct str one;
-    update->reports = reports;
-    for (pb_reader_init(&reader, message); pb_next_bytes(&reader, SOURCES_RECORD, &one);)
-        if (!parse_report(a, one, labels, &reports[update->reports_count++]))
-            return false;
-    return update->reports_count > 0;
+    /* Format version 2 has no incident, so the report stands in for it. */
+    struct alert_incident *incident = &set->incident;
+    incident->seen_at = set->content_at = wire_time_to_ms(alert_reports_newest(set)->updated_at);
+    incident->began_at =
+        update->content ? wire_time_to_ms(update->content->starts_at) : set->v[0].starts_at;
+
+    wall_ms *const shared[] = { &incident->seen_at,     &incident->began_at, &incident->after,
+                                &incident->reopened_at, &set->keep_until,    &set->content_at };
+    wall_ms *const local[] = { &set->local.received_at, &set->local.grace_until,
+                               &set->local.withdrawn_at };
+    return parse_times(f[FIELD_SHARED_TIMES].bytes, shared, ARRAY_LEN(shared)) &&
+           parse_times(f[FIELD_LOCAL_TIMES].bytes, local, ARRAY_LEN(local)) &&
+           set->local.withdrawn_at >= 0 && incident->after <= incident->seen_at &&
+           parse_escalations(a, message, set);
 }
 
 static bool parse_timer(struct str *rest, struct alert_timer *t)
@@ -365,28 +381,18 @@ bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *
     struct str rest = str_from(bytes, 1);
     bool ok = false;
     switch (bytes.p[0]) {
-    case ALERT_RECORD_WHOLE:
-        ok = parse_whole(a, &rest, &r->update) && rest.n == 0;
-        break;
-    case ALERT_RECORD_TIMES:
-        ok = rest.n % ALERT_TIMES_BYTES == 0;
-        r->times = rest;
-        break;
     case ALERT_RECORD_TIMER:
         ok = parse_timer(&rest, &r->timer) && rest.n == 0;
         break;
     case ALERT_RECORD_SAVED:
         ok = parse_time(&rest, &r->saved_at) && rest.n == 0;
         break;
-    case ALERT_RECORD_SHUTDOWN:
-        ok = parse_time(&rest, &r->stopped_at) && rest.n == 0;
-        break;
     case ALERT_RECORD_NOTIFIED:
         ok = rest.n % sizeof(uint64_t) == 0;
         r->notified = rest;
         break;
-    case ALERT_RECORD_SOURCES:
-        ok = parse_sources(a, rest, &r->update);
+    case ALERT_RECORD_REPORTS:
+        ok = parse_update(a, rest, &r->update);
         break;
     case ALERT_RECORD_REPLICA:
         ok = rest.n == sizeof r->replica_id;
@@ -406,27 +412,6 @@ bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *
         return err_set(err, ERR_CORRUPT, "record of an alert: damaged, kind %d", (int)bytes.p[0]);
     r->kind = (enum alert_record_kind)bytes.p[0];
     return true;
-}
-
-size_t alert_times_count(const struct alert_record *r)
-{
-    return r->times.n / ALERT_TIMES_BYTES;
-}
-
-static struct wire_time time_of_ns(int64_t ns)
-{
-    int64_t s = ns / 1000000000;
-    int32_t rest = (int32_t)(ns % 1000000000);
-    return rest < 0 ? (struct wire_time){ s - 1, rest + 1000000000 }
-                    : (struct wire_time){ s, rest };
-}
-
-struct alert_times alert_times_at(const struct alert_record *r, size_t i)
-{
-    ASSERT(i < alert_times_count(r));
-    const char *p = r->times.p + i * ALERT_TIMES_BYTES;
-    return (struct alert_times){ get_le64(p), time_of_ns((int64_t)get_le64(p + 8)),
-                                 time_of_ns((int64_t)get_le64(p + 16)) };
 }
 
 /* ---- Snapshot ---- */

@@ -25,8 +25,7 @@ void notified_set_deinit(struct notified_set *t)
 uint64_t notified_set_mark(const struct alert_slot *s, uint64_t group)
 {
     uint64_t h = mix(mix(1, group), s->fp);
-    h = mix(mix(h, (uint64_t)s->ends_at.s), (uint64_t)s->ends_at.ns);
-    return mix(mix(h, (uint64_t)s->updated_at.s), (uint64_t)s->updated_at.ns);
+    return mix(h, (uint64_t)s->incident.seen_at);
 }
 
 void notified_set_add(struct notified_set *t, uint64_t mark)

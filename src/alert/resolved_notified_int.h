@@ -1,7 +1,7 @@
 /* A set of markers that record which groups have sent the resolved notification for an alert.
  *
- * A marker is a hash of the group, the alert and the alert's times. Any update of the alert
- * therefore invalidates it, and markers and alerts can be restored from files in any order. */
+ * A marker is a hash of the group, the alert and its incident. A new incident therefore
+ * invalidates it, and markers and alerts can be restored from files in any order. */
 #ifndef TOCSIN_ALERT_RESOLVED_NOTIFIED_INT_H
 #define TOCSIN_ALERT_RESOLVED_NOTIFIED_INT_H
 

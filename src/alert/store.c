@@ -11,12 +11,10 @@
  *
  * - S1: A listed slot is in the fingerprint index and the label index, and is included in `count`.
  * - S2: An unlisted slot has refs > 0 and is only in the fingerprint index.
- * - S3: An unconfirmed slot is listed.
- * - S4: A listed slot has at least one record, and each of them has a value. An alert has a
- *   tombstone only while it is not listed.
+ * - S3: A listed slot has at least one report. An alert has a tombstone only while it is not listed.
  *
  * The hot path is the unchanged re-send, which costs a fingerprint, one lookup, a comparison of the
- * annotations and the merge of one record. */
+ * annotations and the replacement of one report. */
 #include "alert/store.h"
 
 #include "alert/builtin.h"
@@ -28,28 +26,17 @@
 #include "base/map.h"
 #include "base/mem.h"
 
-#include <stdlib.h>
-
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
 
-/* The time after a suspension in which requests that were queued in sockets are read. */
-static const int64_t BACKLOG_MS = 2000;
+/* A renewal is saved when the saved end is half a lifetime away, and any change after at most this
+ * long. One that could wait less than DEFER_MS_MIN is saved at once. */
+static const int64_t DEFER_MS_MAX = 240000, DEFER_MS_MIN = 2000;
 
-/* A re-send is saved once it extends the saved end by a third of the alert's lifetime, or by this
- * much. Half would be too late, because a rule may re-send just before that point and then only at
- * the end. */
-static const int64_t RENEWAL_LAG_MS_MAX = 120000;
+/* See alert_slot_has_own_content(). With the interval of anti-entropy, it is less than a minute. */
+static const int64_t OWN_CONTENT_MS = 30000;
 
-/* A record that is dated further ahead of the local clock than this stems from a wrong clock. */
-static const int64_t CLOCK_TOLERANCE_MS = 1000;
-
-/* A client that sends no start time starts a new firing with each re-send. Re-sends that follow each
- * other within this time are treated as one firing, which limits their writes. */
-static const int64_t REFIRING_GAP_MS = 1000;
-
-/* A resolution is kept this much longer than the records that it is known to supersede, because
- * another replica may have deferred or lost a renewal. */
-static const int64_t KEEP_MARGIN_MS = 300000;
+/* The longest that senders get to renew an alert that expired during downtime. */
+static const int64_t DOWNTIME_GRACE_MS_MAX = 300000;
 
 /* Tombstones take at most an eighth of the budget, and at most this many bytes. */
 static const size_t TOMBSTONE_BYTES_MAX = 32 << 20;
@@ -71,26 +58,21 @@ struct alert_store {
     uint32_t *free; /* Indexes that can be reused. */
     size_t free_count, free_capacity;
     struct fp_index by_fp;
-    size_t count; /* The number of listed slots. */
-    size_t unconfirmed_count;
-    struct wire_time alive; /* The last time at which the previous process is known to have run. */
-    wall_ms restored_at;    /* The time of the first alert_store_restored() call. */
-    struct wire_time stopped_at; /* Restored records are not newer than this. */
-    bool has_read_disk;
+    size_t count;         /* The number of listed slots. */
+    wall_ms next_save_at; /* See alert_store_take_save_time(). */
     uint64_t version, stamp, replica_id;
     struct alert_schema_table schemas;
     struct label_index labels;
     struct limit limit;
     struct alert_budget *budget;
     struct notified_set notified;
-    fingerprint *unsaved; /* See alert_store_next_unsaved(). */
-    size_t unsaved_count, unsaved_capacity;
-    struct map64 tombstones; /* Maps fingerprints to struct alert_sources. */
+    struct map64 tombstones; /* Maps fingerprints to struct alert_reports. */
     size_t tombstone_bytes, tombstone_bytes_max;
-    size_t copies_bytes; /* The sum of copies_cost() over the listed slots. */
 
-    /* The start and the end of the last suspension. */
-    struct wire_time suspended_at, resumed_at;
+    /* The last gaps: the start of this process, a suspension, and the end of sharing with a peer. */
+    wall_ms started_at, suspended_at, resumed_at, sharing_ended_at;
+    int64_t clock_lag_ms;
+
     bool names_in_metrics;
     struct end_hook hooks[ALERT_CACHE_OWNERS];
     struct alert_stats stats;
@@ -135,35 +117,31 @@ const size_t alert_metrics_named_count = ARRAY_LEN(alert_metrics_named);
 
 /* ---- Tombstones ---- */
 
-static size_t tombstone_cost(const struct alert_sources *set)
+static size_t tombstone_cost(const struct alert_reports *set)
 {
-    return TOMBSTONE_BYTES + set->n * sizeof *set->v;
+    return TOMBSTONE_BYTES + sizeof *set + set->n * sizeof *set->v;
 }
 
 /* Removes the tombstone of an alert and returns it, or returns NULL. */
-static struct alert_sources *tombstone_take(struct alert_store *st, fingerprint fp)
+static struct alert_reports *tombstone_take(struct alert_store *st, fingerprint fp)
 {
-    struct alert_sources *set = map64_remove(&st->tombstones, fp);
+    struct alert_reports *set = map64_remove(&st->tombstones, fp);
     if (set)
         st->tombstone_bytes -= tombstone_cost(set);
     return set;
 }
 
-/* Takes over a set, which may be NULL, and keeps its versions if they are still needed. */
+/* Takes over a set, and keeps it if it is still needed. */
 static void tombstone_put(struct alert_store *st, struct wire_time now, fingerprint fp,
-                          struct alert_sources *set)
+                          struct alert_reports *set)
 {
-    bool needed = alert_sources_must_keep(set, now);
+    bool needed = set->n > 0 && set->keep_until > wire_time_to_ms(now);
     if (!needed || st->tombstone_bytes + tombstone_cost(set) > st->tombstone_bytes_max) {
         counter_add(&st->stats.tombstones_dropped, needed);
-        alert_sources_free(set);
+        alert_reports_free(set);
         return;
     }
 
-    for (struct alert_source *r = set->v; r < set->v + set->n; r++) {
-        alert_release(r->value);
-        *r = (struct alert_source){ .version = r->version };
-    }
     st->tombstone_bytes += tombstone_cost(set);
     map64_put(&st->tombstones, fp, set);
 }
@@ -171,7 +149,7 @@ static void tombstone_put(struct alert_store *st, struct wire_time now, fingerpr
 static void expire_tombstones(struct alert_store *st, struct wire_time now)
 {
     struct map64 all = st->tombstones;
-    struct alert_sources *set;
+    struct alert_reports *set;
     st->tombstones = (struct map64){ 0 };
     st->tombstone_bytes = 0;
     for (size_t cursor = 0; (set = map64_next(&all, &cursor)) != NULL;)
@@ -179,36 +157,21 @@ static void expire_tombstones(struct alert_store *st, struct wire_time now)
     map64_deinit(&all);
 }
 
-struct alert_sources *alert_store_tombstone(const struct alert_store *st, fingerprint fp)
+struct alert_reports *alert_store_tombstone(const struct alert_store *st, fingerprint fp)
 {
     return map64_get(&st->tombstones, fp);
 }
 
-struct alert_sources *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
+struct alert_reports *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
                                                  fingerprint *fp)
 {
-    struct alert_sources *set = map64_next(&st->tombstones, cursor);
+    struct alert_reports *set = map64_next(&st->tombstones, cursor);
     if (set)
         *fp = map64_key_at(&st->tombstones, *cursor);
     return set;
 }
 
 /* ---- Slots ---- */
-
-/* Returns the bytes of an alert's records beyond the one that its charge covers. The text of each
- * exists in the store and in a snapshot that is being written. */
-static size_t copies_cost(const struct alert_sources *set)
-{
-    size_t bytes = 0, least = SIZE_MAX;
-    if (!set || set->n < 2)
-        return 0;
-    for (size_t i = 0; i < set->n; i++) {
-        size_t one = 2 * (sizeof *set->v + set->v[i].text_bytes);
-        bytes += one;
-        least = one < least ? one : least;
-    }
-    return bytes - least;
-}
 
 static struct alert_slot *slot_at(const struct alert_store *st, uint32_t index)
 {
@@ -246,7 +209,7 @@ static void slot_free(struct alert_store *st, struct alert_slot *s)
 {
     ASSERT(!s->listed);
     ASSERT(s->refs == 0);
-    ASSERT(!s->unconfirmed && !s->sources); /* S2, S3 */
+    ASSERT(!s->reports); /* S2 */
     for (size_t i = 0; i < ALERT_CACHE_OWNERS; i++)
         if (s->cache[i] && st->hooks[i].end)
             st->hooks[i].end(st->hooks[i].arg, s);
@@ -298,24 +261,12 @@ static bool slot_has_label(void *arg, uint32_t index, uint32_t hash)
     return s->listed && alert_label_index_has(s->value, hash);
 }
 
-static void slot_set_unconfirmed(struct alert_store *st, struct alert_slot *s, bool unconfirmed)
-{
-    if (s->unconfirmed == unconfirmed)
-        return;
-    ASSERT(s->listed); /* S3 */
-    s->unconfirmed = unconfirmed;
-    st->unconfirmed_count = unconfirmed ? st->unconfirmed_count + 1 : st->unconfirmed_count - 1;
-    ASSERT(st->unconfirmed_count <= st->count);
-}
-
 static void slot_unlist(struct alert_store *st, struct wire_time now, struct alert_slot *s)
 {
     ASSERT(s->listed && st->count > 0); /* S1 */
-    slot_set_unconfirmed(st, s, false);
-    st->copies_bytes -= copies_cost(s->sources);
-    tombstone_put(st, now, s->fp, s->sources);
-    s->sources = NULL;
-    s->held_until = 0;
+    tombstone_put(st, now, s->fp, s->reports);
+    s->reports = NULL;
+    s->save_at = s->disputed_until = s->uncertain_until = 0;
     s->listed = false;
     st->count--;
 
@@ -325,45 +276,34 @@ static void slot_unlist(struct alert_store *st, struct wire_time now, struct ale
         slot_free(st, s);
 }
 
-static bool slot_resolved(const struct alert_slot *s, struct wire_time now)
-{
-    return wire_time_cmp(s->ends_at, now) <= 0 && !wire_time_is_zero(s->ends_at);
-}
-
 enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now)
 {
-    if (!slot_resolved(s, now))
+    if (wire_time_cmp(now, s->ends_at) < 0)
         return ALERT_FIRING;
-    return s->unconfirmed || (s->held_until && wire_time_to_ms(now) < s->held_until)
-               ? ALERT_UNCONFIRMED
-               : ALERT_RESOLVED;
+    const bool is_uncertain = s->uncertain_until && wire_time_to_ms(now) < s->uncertain_until;
+    return is_uncertain ? ALERT_UNCERTAIN : ALERT_RESOLVED;
 }
 
-static void slot_set_value(struct alert_slot *s, const struct alert *value)
+/* Derives the status of a listed slot from its reports. */
+static void slot_derive(struct alert_store *st, struct wire_time now, struct alert_slot *s)
 {
-    if (value == s->value)
-        return;
-    ASSERT(value->fp == s->fp);
-    alert_release(s->value);
-    s->value = alert_retain(value);
-}
+    const struct alert_status status = alert_reports_status(s->reports, now);
+    const struct alert_report *newest = alert_reports_newest(s->reports);
+    s->ends_at = status.ends_at;
+    s->disputed_until = status.disputed_until;
+    s->uncertain_until = status.uncertain_until;
+    s->incident = s->reports->incident;
+    s->updated_at = newest->updated_at;
+    s->timeout = newest->timeout;
 
-/* Derives the status of a listed slot from its records. Returns true if they are disputed. */
-static bool slot_derive(struct alert_slot *s, struct wire_time now)
-{
-    const struct alert_summary sum = alert_sources_summarize(s->sources, now);
-    slot_set_value(s, sum.lead->value);
-    s->ends_at = sum.ends_at;
-    s->updated_at = sum.updated_at;
-    s->confirmed_until = sum.confirmed_until;
-    s->held_until = sum.held_until;
-    s->timeout = sum.lead->version.timeout;
-
-    /* The end and its UTC offset can come from different records. The year must have four digits. */
+    /* The end and its UTC offset can come from different reports. The year must have four digits. */
     int64_t local_s = s->ends_at.s + s->value->ends_offset_s;
     if (UNLIKELY(local_s > SECONDS_MAX || local_s < SECONDS_MIN))
         s->ends_at.s -= s->value->ends_offset_s;
-    return sum.disputed;
+
+    st->version++;
+    if (st->limit.max)
+        alert_limit_moved(&st->limit, slot_name(s), s->ends_at);
 }
 
 /* ---- Lifecycle ---- */
@@ -380,7 +320,7 @@ struct alert_store *alert_store_new(const struct alert_store_options *options)
     st->tombstone_bytes_max = options->bytes_max && options->bytes_max / 8 < TOMBSTONE_BYTES_MAX
                                   ? options->bytes_max / 8
                                   : TOMBSTONE_BYTES_MAX;
-    st->stopped_at = st->resumed_at = WIRE_TIME_ZERO;
+    st->next_save_at = INT64_MAX;
     gauge_set(&st->stats.budget_bytes, (double)options->bytes_max);
     return st;
 }
@@ -394,7 +334,7 @@ void alert_store_free(struct alert_store *st)
         if (slot_at(st, i)->listed)
             slot_unlist(st, WIRE_TIME_ZERO, slot_at(st, i));
     ASSERT(st->free_count == st->used); /* This fails if a reference was not released. */
-    ASSERT(st->count == 0 && st->unconfirmed_count == 0); /* S1, S3 */
+    ASSERT(st->count == 0);             /* S1 */
 
     for (size_t i = 0; i < st->chunks_count; i++)
         mem_free(st->chunks[i]);
@@ -407,7 +347,6 @@ void alert_store_free(struct alert_store *st)
     alert_budget_free(st->budget);
     notified_set_deinit(&st->notified);
     expire_tombstones(st, WIRE_TIME_ZERO);
-    mem_free(st->unsaved);
     metric_stats_deinit(alert_metrics_named, alert_metrics_named_count, &st->stats);
     mem_free(st);
 }
@@ -427,11 +366,6 @@ uint64_t alert_store_replica_id(const struct alert_store *st)
     return st->replica_id;
 }
 
-uint64_t alert_store_local_source(const struct alert_store *st, uint64_t group)
-{
-    return alert_source_of_group(st->replica_id, group);
-}
-
 const struct alert_budget *alert_store_budget(const struct alert_store *st)
 {
     return st->budget;
@@ -440,8 +374,7 @@ const struct alert_budget *alert_store_budget(const struct alert_store *st)
 void alert_store_set_overhead(struct alert_store *st, size_t bytes)
 {
     size_t markers = st->notified.young.count + st->notified.old.count;
-    alert_budget_set_overhead(st->budget, bytes + st->tombstone_bytes + st->copies_bytes +
-                                              markers * MARKER_BYTES);
+    alert_budget_set_overhead(st->budget, bytes + st->tombstone_bytes + markers * MARKER_BYTES);
     gauge_set(&st->stats.used_bytes, (double)alert_budget_used_bytes(st->budget));
 }
 
@@ -457,7 +390,79 @@ void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
     st->hooks[which] = (struct end_hook){ end, arg };
 }
 
-/* ---- Merging ---- */
+/* ---- Saving ---- */
+
+static void save_by(struct alert_store *st, struct alert_slot *s, wall_ms at)
+{
+    s->save_at = s->save_at ? wall_min(s->save_at, at) : at;
+    st->next_save_at = wall_min(st->next_save_at, s->save_at);
+}
+
+/* Schedules the saving of an update that has not changed the state of the alert. */
+static void save_later(struct alert_store *st, struct wire_time now, struct alert_slot *s)
+{
+    const struct alert_unsaved *unsaved = &s->reports->unsaved;
+    const wall_ms now_ms = wire_time_to_ms(now), end = wire_time_to_ms(s->ends_at);
+    wall_ms at = now_ms + DEFER_MS_MAX;
+    if (end > now_ms && end < unsaved->saved_end)
+        at = now_ms;
+    else if (end > now_ms && end > unsaved->saved_end)
+        at = wall_min(at, unsaved->saved_end - (end - now_ms) / 2);
+    save_by(st, s, at < now_ms + DEFER_MS_MIN ? now_ms : at);
+}
+
+wall_ms alert_store_take_save_time(struct alert_store *st)
+{
+    const wall_ms at = st->next_save_at;
+    st->next_save_at = INT64_MAX;
+    return at;
+}
+
+bool alert_reports_are_shared(const struct alert_reports *set)
+{
+    return !set->local.is_private && !set->local.withdrawn_at;
+}
+
+struct alert_save alert_slot_begin_save(struct alert_slot *s, struct wire_time now)
+{
+    struct alert_unsaved *unsaved = &s->reports->unsaved;
+    const wall_ms now_ms = wire_time_to_ms(now);
+    const struct alert_save save = {
+        .with_content = unsaved->content_due && unsaved->content_due <= now_ms,
+        .broadcast = unsaved->needs_broadcast && alert_reports_are_shared(s->reports),
+    };
+
+    unsaved->saved_end = wire_time_to_ms(s->ends_at);
+    unsaved->needs_broadcast = false;
+    if (save.with_content)
+        unsaved->content_due = 0;
+    s->save_at = unsaved->content_due;
+    return save;
+}
+
+bool alert_slot_has_own_content(const struct alert_slot *s, struct wire_time now)
+{
+    return wire_time_to_ms(now) - s->reports->local.received_at < OWN_CONTENT_MS;
+}
+
+void alert_store_changed(struct alert_store *st, struct wire_time now, struct alert_slot *s)
+{
+    slot_derive(st, now, s);
+    save_by(st, s, wire_time_to_ms(now));
+}
+
+void alert_store_withdraw(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+                          wall_ms grace_until)
+{
+    struct alert_local *local = &s->reports->local;
+    if (!local->withdrawn_at)
+        local->withdrawn_at = wire_time_to_ms(now);
+    local->grace_until = grace_until;
+    local->pending_until = 0;
+    alert_store_changed(st, now, s);
+}
+
+/* ---- Updates ---- */
 
 /* Returns true if the limits allow a new alert, and otherwise counts the rejection. */
 static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
@@ -494,57 +499,43 @@ static bool same_content(const struct alert *v, const struct alert_spec *spec)
            same_annotations(v, spec->annotations);
 }
 
-static uint32_t text_bytes_of(const struct alert *v)
+/* Gives a listed alert the content of spec, which was reported at `at`. If the budget has no room for
+ * that, the alert gets the times of spec and keeps its text. Returns true if the content changed. */
+static bool set_content(struct alert_store *st, struct alert_slot *s, const struct alert_spec *spec,
+                        wall_ms at)
 {
-    size_t bytes = v->annotations_at + v->schema->generator_url.n;
-    struct label l;
-    for (struct alert_walk w = alert_walk_annotations(v); alert_walk_next(&w, &l);)
-        bytes += l.value.n;
-    return u32_from_size(bytes);
-}
+    const struct alert *old = s->value;
+    s->reports->content_at = at;
+    if (same_content(old, spec))
+        return false;
 
-/* Gives a record another value and takes over the caller's reference. */
-static void record_set_value(struct alert_source *r, const struct alert *value)
-{
-    alert_release(r->value);
-    r->value = value;
-    r->text_bytes = text_bytes_of(value);
-}
-
-/* Returns a new value with the content of spec for a record of a slot. If the budget has no room for
- * that, the value has the times of spec and the text that the record or the slot already has, and
- * *hash receives its content hash. */
-static struct alert *value_new(struct alert_store *st, struct alert_slot *s,
-                               const struct alert_source *r, const struct alert_spec *spec,
-                               uint64_t *hash)
-{
-    struct alert *value = alert_new(&st->schemas, spec);
-    if (s->sources && s->sources->n > 1) {
-        size_t bytes = text_bytes_of(value), before = r ? r->text_bytes : 0;
-        bool grows = bytes > before + before / 8;
-        if ((!grows || alert_budget_has_room(st->budget, 2 * (bytes - before))) &&
-            alert_budget_charge(st->budget, spec, &s->charge))
-            return value;
-    } else if (alert_budget_charge(st->budget, spec, &s->charge)) {
-        return value;
+    if (alert_budget_charge(st->budget, spec, &s->charge)) {
+        s->value = alert_new(&st->schemas, spec);
+    } else {
+        struct arena arena;
+        arena_init(&arena, ARENA_NO_LIMIT);
+        struct alert_spec truncated = *spec;
+        truncated.annotations = alert_annotations(old, &arena);
+        truncated.generator_url = old->schema->generator_url;
+        s->value = alert_new(&st->schemas, &truncated);
+        arena_deinit(&arena);
+        counter_add(&st->stats.updates_truncated, 1);
     }
-    alert_release(value);
+    alert_release(old);
+    return true;
+}
 
-    const struct alert *old = r && r->value ? r->value : s->value;
-    struct arena arena;
-    arena_init(&arena, ARENA_NO_LIMIT);
-    struct alert_spec truncated = *spec;
-    truncated.annotations = alert_annotations(old, &arena);
-    truncated.generator_url = old->schema->generator_url;
-    value = alert_new(&st->schemas, &truncated);
-    *hash = alert_content_hash(&truncated);
-    arena_deinit(&arena);
-    counter_add(&st->stats.updates_truncated, 1);
-    return value;
+/* Gives spec the start time of the stored alert if that is earlier. */
+static void keep_earlier_start(struct alert_spec *spec, const struct alert *stored)
+{
+    if (wire_time_cmp(stored->starts_at, spec->starts_at) < 0) {
+        spec->starts_at = stored->starts_at;
+        spec->starts_offset_s = stored->starts_offset_s;
+    }
 }
 
 /* Lists an alert with the content of spec. s is its slot if that is still referenced, or NULL. The
- * slot gets the records of the tombstone, and the caller must merge at least one more. */
+ * slot gets the reports of the tombstone, if any, and the caller must establish S3. */
 static enum alert_change list_new(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, fingerprint fp,
                                   struct alert_slot **s)
@@ -567,278 +558,182 @@ static enum alert_change list_new(struct alert_store *st, struct wire_time now,
     }
     slot_list(st, *s);
 
-    struct alert_sources *set = (*s)->sources = tombstone_take(st, fp);
-    for (size_t i = 0; set && i < set->n; i++)
-        record_set_value(&set->v[i], alert_retain((*s)->value));
-    st->copies_bytes += copies_cost(set);
+    struct alert_reports *tombstone = tombstone_take(st, fp);
+    (*s)->reports = tombstone ? tombstone : alert_reports_new();
     return ALERT_NEW;
 }
 
-/* Returns how much of a record must be saved after `old` was replaced by a version with the same
- * content. A renewal can wait while the saved end is far enough ahead. One that is dated in the future
- * cannot, because a peer that lacks it would date a later resolution before it. */
-static enum alert_unsaved unsaved_after(const struct alert_source *r,
-                                        const struct alert_version *old, struct wire_time now)
-{
-    const struct alert_version *v = &r->version;
-    if (v->resolved != old->resolved)
-        return ALERT_UNSAVED_CONTENT;
+/* What an update from a sender or a peer has done to the reports and the content of a slot. */
+struct update_outcome {
+    enum alert_state before;
+    bool newly_listed, new_incident, new_content;
+    bool is_urgent; /* It must be saved at once even if the state is unchanged. */
+};
 
-    int64_t lag_ms = wire_time_to_ms(v->ends_at) - r->saved_end,
-            lifetime_ms = wire_time_to_ms(v->ends_at) - wire_time_to_ms(now);
-    bool can_wait = !v->resolved && v->timeout == old->timeout && lag_ms >= 0 &&
-                    lag_ms <= RENEWAL_LAG_MS_MAX && lag_ms * 3 <= lifetime_ms &&
-                    wire_time_to_ms(v->updated_at) <= wire_time_to_ms(now) + CLOCK_TOLERANCE_MS;
-    return can_wait ? ALERT_UNSAVED_RENEWAL : ALERT_UNSAVED_VERSION;
+/* Derives the status after an update, schedules its saving and classifies it. */
+static enum alert_change finish_update(struct alert_store *st, struct wire_time now,
+                                       struct alert_slot *s, struct update_outcome outcome)
+{
+    slot_derive(st, now, s);
+    const wall_ms now_ms = wire_time_to_ms(now);
+    const enum alert_state state = alert_slot_state(s, now);
+    const bool new_state = outcome.newly_listed || outcome.new_incident || state != outcome.before;
+
+    struct alert_unsaved *unsaved = &s->reports->unsaved;
+    if (new_state)
+        unsaved->content_due = now_ms;
+    else if (outcome.new_content && !unsaved->content_due)
+        unsaved->content_due = now_ms + DEFER_MS_MAX;
+
+    if (new_state || outcome.is_urgent)
+        save_by(st, s, now_ms);
+    else
+        save_later(st, now, s);
+
+    if (outcome.newly_listed)
+        return ALERT_NEW;
+    if (new_state && state == ALERT_FIRING)
+        return ALERT_FIRES_AGAIN;
+    return new_state || outcome.new_content ? ALERT_CHANGED : ALERT_RESENT;
 }
 
-/* Merges one record into a listed slot. Returns ALERT_OLDER, ALERT_RESENT or ALERT_CHANGED. The
- * content hash of a sender's report is computed here, and only if the content is new. */
-static enum alert_change merge_record(struct alert_store *st, struct wire_time now,
-                                      struct alert_slot *s, const struct alert_report *report,
-                                      enum alert_origin origin)
+/* A peer whose clock is behind takes a resolution for a firing report, and may log it as one. The
+ * log then does not show whether the end of the last incident was notified. */
+static void distrust_log_if_clocks_differ(const struct alert_store *st, struct alert_slot *s,
+                                          enum alert_state state)
 {
-    struct alert_version version = report->version;
-    struct alert_source *r = alert_sources_find(s->sources, version.source);
-    const struct alert_version old = r ? r->version : (struct alert_version){ 0 };
-    const bool is_known = r != NULL, is_firing = wire_time_cmp(version.ends_at, now) > 0;
-
-    const bool same = r && (report->has_content ? same_content(r->value, &report->content)
-                                                : old.content == version.content);
-    if (!same && !report->has_content && is_firing && !version.resolved)
-        return ALERT_OLDER; /* Anti-entropy fetches the record with its content. */
-    if (origin == ALERT_FROM_SENDER)
-        version.content = same && r->saved_end ? old.content : alert_content_hash(&report->content);
-
-    r = alert_sources_merge(&s->sources, &version);
-    if (!r)
-        return ALERT_OLDER;
-
-    uint64_t stored_hash = version.content;
-    if (!same && report->has_content && !same_content(s->value, &report->content))
-        record_set_value(r, value_new(st, s, r, &report->content, &stored_hash));
-    else if (!same && (report->has_content || !is_known))
-        record_set_value(r, alert_retain(s->value));
-
-    /* A peer's record keeps its hash even if its text was truncated, or it would be fetched again. */
-    if (origin == ALERT_FROM_SENDER)
-        r->version.content = stored_hash;
-
-    /* A record without a saved end is new or comes from the tombstone. */
-    const bool is_new = !r->saved_end || r->version.content != old.content;
-    const enum alert_unsaved unsaved = is_new ? ALERT_UNSAVED_CONTENT : unsaved_after(r, &old, now);
-    r->unsaved = origin == ALERT_FROM_DISK ? ALERT_SAVED
-                 : unsaved > r->unsaved    ? (uint8_t)unsaved
-                                           : r->unsaved;
-    if (r->unsaved != ALERT_UNSAVED_RENEWAL)
-        r->saved_end = wire_time_to_ms(version.ends_at);
-
-    if (origin == ALERT_FROM_DISK && wire_time_cmp(version.updated_at, st->stopped_at) > 0 &&
-        wire_time_cmp(version.updated_at, now) <= 0)
-        st->stopped_at = version.updated_at;
-    st->has_read_disk |= origin == ALERT_FROM_DISK;
-    r->cutoff = report->cutoff;
-    if (!r->cutoff && origin == ALERT_FROM_PEER &&
-        wire_time_cmp(version.updated_at, st->stopped_at) <= 0)
-        r->cutoff = wire_time_to_ms(st->stopped_at);
-    if (is_firing || version.resolved)
-        slot_set_unconfirmed(st, s, false);
-    return is_new || version.timeout != old.timeout ? ALERT_CHANGED : ALERT_RESENT;
+    if (st->clock_lag_ms && state != ALERT_FIRING && s->reports->n > 0)
+        s->reports->local.withheld = true;
 }
 
-/* Returns when a replica first received the firing that a record reports. A clock that is ahead
- * must not postpone an escalation, so the result is not in the future. */
-static wall_ms first_received_of(const struct alert_report *report, struct wire_time now)
+/* ---- Updates from peers and from the disk ---- */
+
+/* Returns true if a peer's update has news about an unlisted alert that may need a notification. */
+static bool is_worth_listing(const struct alert_store *st, struct wire_time now,
+                             const struct alert_update *update)
 {
-    const wall_ms at = report->first_received > 0 ? report->first_received
-                                                  : wire_time_to_ms(report->version.updated_at);
-    return at < wire_time_to_ms(now) ? at : wire_time_to_ms(now);
-}
-
-/* Updates first_received after a merge. Within one firing it only decreases. A start time that has
- * moved past it reveals a new firing, even if this replica missed the resolution in between. */
-static void update_first_received(struct alert_slot *s, wall_ms reported, bool was_resolved,
-                                  struct wire_time previous_start)
-{
-    wall_ms *first = &s->sources->first_received;
-    const bool restarted = wire_time_cmp(s->value->starts_at, previous_start) > 0 &&
-                           wire_time_to_ms(s->value->starts_at) > *first;
-    if (was_resolved || restarted || *first == 0 || reported < *first)
-        *first = reported;
-}
-
-/* Merges records into a listed slot and updates everything that depends on them. */
-static enum alert_change merge_records(struct alert_store *st, struct wire_time now,
-                                       struct alert_slot *s, const struct alert_update *update,
-                                       enum alert_origin origin)
-{
-    const bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
-    const struct wire_time previous_start = s->value->starts_at;
-    enum alert_change change = ALERT_OLDER;
-    const struct alert_report *firing = NULL; /* A record that has won and is no resolution. */
-
-    st->copies_bytes -= copies_cost(s->sources);
-    for (size_t i = 0; i < update->reports_count; i++) {
-        enum alert_change one = merge_record(st, now, s, &update->reports[i], origin);
-        change = one == ALERT_OLDER || change == ALERT_CHANGED ? change : one;
-        if (one != ALERT_OLDER && !update->reports[i].version.resolved)
-            firing = &update->reports[i];
-    }
-    st->copies_bytes += copies_cost(s->sources);
-    if (change == ALERT_OLDER)
-        return ALERT_OLDER;
-
-    /* While the sources disagree, the order of their updates decides whether the alert inhibits. */
-    if (slot_derive(s, now) && origin == ALERT_FROM_SENDER) {
-        struct alert_source *r = alert_sources_find(s->sources, update->reports->version.source);
-        if (r->unsaved == ALERT_UNSAVED_RENEWAL)
-            r->unsaved = ALERT_UNSAVED_VERSION;
-    }
-
-    if (firing)
-        update_first_received(s, first_received_of(firing, now), was_resolved, previous_start);
-
-    st->version++;
-    if (st->limit.max)
-        alert_limit_moved(&st->limit, slot_name(s), s->ends_at);
-
-    const bool is_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
-    if (was_resolved != is_resolved)
-        return ALERT_CHANGED;
-
-    /* The groups may have notified the resolution already, and must not get the alert again. */
-    return is_resolved && origin == ALERT_FROM_PEER ? ALERT_OLDER : change;
-}
-
-/* Returns true if a version would win against a set. */
-static bool supersedes(struct alert_sources *set, const struct alert_version *version)
-{
-    const struct alert_source *r = alert_sources_find(set, version->source);
-    if (r)
-        return alert_version_compare(version, &r->version) > 0;
-    for (size_t i = 0; set && set->n == ALERT_SOURCES_MAX && i < set->n; i++)
-        if (alert_version_compare(version, &set->v[i].version) > 0)
-            return true;
-    return !set || set->n < ALERT_SOURCES_MAX;
-}
-
-/* Returns the record that causes an unlisted alert to be listed, or NULL. */
-static const struct alert_report *listing_report(const struct alert_store *st, struct wire_time now,
-                                                 const struct alert_update *update,
-                                                 enum alert_origin origin)
-{
+    const struct alert_reports *tombstone = alert_store_tombstone(st, update->fp);
     const struct wire_time recent = wire_time_add_ms(now, -ALERT_RECENT_MS);
-    for (size_t i = 0; i < update->reports_count; i++) {
-        const struct alert_report *report = &update->reports[i];
-        if (report->has_content &&
-            (origin != ALERT_FROM_PEER || wire_time_cmp(report->version.ends_at, recent) > 0) &&
-            (origin == ALERT_FROM_SENDER ||
-             supersedes(alert_store_tombstone(st, update->fp), &report->version)))
-            return report;
+    for (size_t i = 0; i < update->reports->n; i++) {
+        const struct alert_report *report = &update->reports->v[i];
+        if (wire_time_cmp(report->ends_at, recent) > 0 &&
+            (!tombstone || alert_reports_accepts(tombstone, report)))
+            return true;
     }
-    return NULL;
+    return false;
 }
 
-/* Merges the records of an unlisted alert that have ended into its tombstone. */
+/* Keeps the reports of an unlisted alert that has ended. Anti-entropy fetches one that has not. */
 static void merge_into_tombstone(struct alert_store *st, struct wire_time now,
                                  const struct alert_update *update)
 {
-    struct alert_sources *set = tombstone_take(st, update->fp);
-    for (size_t i = 0; i < update->reports_count; i++) {
-        const struct alert_version *version = &update->reports[i].version;
-        if (version->resolved || wire_time_cmp(version->ends_at, now) <= 0)
-            (void)alert_sources_merge(&set, version);
-    }
+    if (alert_reports_state(update->reports, now) != ALERT_RESOLVED)
+        return;
+    struct alert_reports *set = tombstone_take(st, update->fp);
+    if (!set)
+        set = alert_reports_new();
+    alert_reports_restore(&set, now, update->reports);
     tombstone_put(st, now, update->fp, set);
 }
 
-/* Implements alert_store_merge() for the slot in *slot, which may be NULL. */
-static enum alert_change merge(struct alert_store *st, struct wire_time now,
-                               const struct alert_update *update, enum alert_origin origin,
-                               struct alert_slot **slot)
+static void merge_from_disk(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+                            const struct alert_update *update)
 {
-    struct alert_slot *s = *slot;
-    if (s && s->listed)
-        return merge_records(st, now, s, update, origin);
+    if (update->content && update->reports->content_at >= s->reports->content_at)
+        (void)set_content(st, s, update->content, update->reports->content_at);
+    alert_reports_restore(&s->reports, now, update->reports);
+    slot_derive(st, now, s);
+    s->reports->unsaved.saved_end = wire_time_to_ms(s->ends_at);
+}
 
-    *slot = NULL;
-    const struct alert_report *first = listing_report(st, now, update, origin);
-    if (!first) {
-        merge_into_tombstone(st, now, update);
-        return update->reports[0].has_content ? ALERT_OLDER : ALERT_UNKNOWN;
-    }
+static enum alert_change merge_from_peer(struct alert_store *st, struct wire_time now,
+                                         struct alert_slot *s, const struct alert_update *update,
+                                         struct update_outcome outcome)
+{
+    const struct alert_reports *peer = update->reports;
+    const struct alert_incident previous = s->reports->incident;
+    const uint64_t hash_before = alert_reports_hash(s->reports, now);
+    distrust_log_if_clocks_differ(st, s, outcome.before);
+    const bool merged = alert_reports_merge(&s->reports, now, peer);
 
-    struct alert_spec content = first->content;
-    content.ends_at = first->version.ends_at;
-    const enum alert_change change = list_new(st, now, &content, update->fp, &s);
-    if (change == ALERT_NEW) {
-        (void)merge_records(st, now, s, update, origin);
-        ASSERT(s->sources); /* S4 */
-        *slot = s;
+    struct alert_reports *set = s->reports;
+    const enum alert_state state = alert_reports_state(set, now);
+    outcome.new_incident = set->incident.seen_at > previous.seen_at;
+    outcome.is_urgent = alert_reports_hash(set, now) != hash_before;
+
+    /* The peer may be waiting for a report that this replica has deferred. */
+    if (set->unsaved.needs_broadcast && alert_reports_state(peer, now) != state)
+        save_by(st, s, wire_time_to_ms(now));
+
+    const bool new_state = outcome.newly_listed || outcome.new_incident || state != outcome.before;
+    const bool is_newer = peer->content_at > set->content_at && !alert_slot_has_own_content(s, now);
+    if (update->content && (new_state || is_newer)) {
+        struct alert_spec content = *update->content;
+        if (!outcome.newly_listed && !outcome.new_incident &&
+            peer->incident.after <= previous.seen_at)
+            keep_earlier_start(&content, s->value);
+        outcome.new_content = set_content(st, s, &content, peer->content_at);
     }
-    return change;
+    if (!merged && !outcome.new_content && !outcome.newly_listed)
+        return ALERT_OLDER;
+
+    /* The groups may have notified the resolution already, and must not get the alert again. */
+    const enum alert_change change = finish_update(st, now, s, outcome);
+    return state == ALERT_RESOLVED && !new_state ? ALERT_OLDER : change;
 }
 
 enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
                                     const struct alert_update *update, enum alert_origin origin,
                                     struct alert_slot **slot)
 {
-    ASSERT(update->reports_count > 0 && origin != ALERT_FROM_SENDER);
-    *slot = alert_store_get(st, update->fp);
-    return merge(st, now, update, origin, slot);
+    ASSERT(update->reports->n > 0 && origin != ALERT_FROM_SENDER);
+    *slot = NULL;
+    if (origin == ALERT_FROM_PEER && alert_reports_are_from_future(update->reports, now))
+        return ALERT_OLDER;
+
+    struct alert_slot *s = alert_store_get(st, update->fp);
+    struct update_outcome outcome = { .before = ALERT_RESOLVED, .newly_listed = !s || !s->listed };
+    if (!outcome.newly_listed) {
+        outcome.before = alert_slot_state(s, now);
+    } else if (update->content &&
+               (origin == ALERT_FROM_DISK || is_worth_listing(st, now, update))) {
+        struct alert_spec content = *update->content;
+        content.ends_at = alert_reports_status(update->reports, now).ends_at;
+        const enum alert_change change = list_new(st, now, &content, update->fp, &s);
+        if (change != ALERT_NEW)
+            return change;
+    } else {
+        merge_into_tombstone(st, now, update);
+        return update->content ? ALERT_OLDER : ALERT_UNKNOWN;
+    }
+
+    *slot = s;
+    if (origin == ALERT_FROM_PEER)
+        return merge_from_peer(st, now, s, update, outcome);
+    merge_from_disk(st, now, s, update);
+    return outcome.newly_listed ? ALERT_NEW : ALERT_CHANGED;
 }
 
 /* ---- Updates from senders ---- */
 
-void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now)
-{
-    st->suspended_at = since;
-    st->resumed_at = now;
-}
-
-void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
-{
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;)
-        if (!slot_resolved(s, now))
-            (void)slot_derive(s, now);
-    st->version++;
-}
-
-/* Returns true if an update may have been queued in a socket during a suspension. Only a Prometheus
- * server is known to repeat an update that loses for this reason. */
-static bool is_backlog(const struct alert_store *st, struct wire_time now,
-                       const struct alert_spec *spec)
-{
-    return spec->source && !spec->group &&
-           llabs(wire_time_to_ms(now) - wire_time_to_ms(st->resumed_at)) < BACKLOG_MS;
-}
-
-/* Returns true if a Prometheus server sent the update before the stored record `own`. It has a
+/* Returns true if a Prometheus server sent the update before its stored report `own`. It has a
  * queue for each replica, so a lagging queue can deliver the resolution of an earlier firing. */
-static bool is_delayed(const struct alert_store *st, struct wire_time now,
-                       const struct alert_spec *spec, const struct alert_source *own)
+static bool is_delayed(struct wire_time now, const struct alert_spec *spec,
+                       const struct alert_report *own)
 {
-    if (!spec->source || spec->group || !own)
-        return false;
-    const struct alert_version *v = &own->version;
-    if (is_backlog(st, now, spec) && wire_time_to_ms(spec->starts_at) <= v->episode &&
-        wire_time_cmp(v->updated_at, wire_time_add_ms(st->suspended_at, BACKLOG_MS)) > 0)
-        return true;
-
-    /* An episode in the future may come from a wrong start time, which the sender can correct. */
-    return wire_time_to_ms(spec->ends_at) < v->episode && v->episode <= wire_time_to_ms(now) &&
-           wire_time_cmp(v->ends_at, now) > 0;
+    /* A start in the future may be a mistake, which the sender can correct. */
+    return spec->source && own && wire_time_to_ms(spec->ends_at) < own->starts_at &&
+           own->starts_at <= wire_time_to_ms(now) && wire_time_cmp(own->ends_at, now) > 0;
 }
 
-/* Returns true if a pending rule keeps the alert firing. That is the case after a restart, which
- * resets the rule's `for` period. An alert that expired during downtime does not qualify, because
- * the peers may have notified its resolution. */
-static bool pending_extends(const struct alert_slot *s, const struct alert_source *own,
-                            struct wire_time now)
+/* Returns true if an update that has ended by the local clock may be a firing report by the clock of
+ * a peer. One that shortens the stored report `own` is a resolution by any clock. */
+static bool has_ended_only_here(const struct alert_store *st, struct wire_time now,
+                                const struct alert_spec *spec, const struct alert_report *own)
 {
-    return s && s->listed && !(own && own->version.resolved) &&
-           alert_slot_state(s, now) != ALERT_RESOLVED && !(s->unconfirmed && slot_resolved(s, now));
+    const bool shortens = own && !own->resolved && wire_time_cmp(spec->ends_at, own->ends_at) < 0;
+    return !spec->group && !shortens &&
+           wire_time_to_ms(spec->ends_at) > wire_time_to_ms(now) - st->clock_lag_ms;
 }
 
 /* Applies alert_spec_merge() to a stored time range and an update. */
@@ -855,239 +750,271 @@ static struct alert_spec merge_range(const struct alert *value, struct wire_time
     return alert_spec_merge(&stored, fresh, now);
 }
 
-/* Returns the value with the earliest start among the one that is shown and those of the replicas on
- * which the rule group fires. Each replica mostly shows its own, so that one is not enough. */
-static const struct alert *earliest_value(const struct alert_slot *s, uint64_t group,
-                                          struct wire_time now)
-{
-    const struct alert *earliest = s->value;
-    const bool may_be_overruled = s->sources->v[0].version.source == 0;
-    for (size_t i = 0; group && !may_be_overruled && i < s->sources->n; i++) {
-        const struct alert_source *r = &s->sources->v[i];
-        if (r->version.group == group && !r->version.resolved &&
-            wire_time_cmp(r->version.ends_at, now) > 0 &&
-            wire_time_cmp(r->value->starts_at, earliest->starts_at) < 0)
-            earliest = r->value;
-    }
-    return earliest;
-}
-
-/* Returns the content and the times of the record that an update creates. The end is merged with
- * the source's own record. The start is merged with the whole alert, so that it stays the same
- * while sources come and go. */
-static struct alert_spec merged_spec(const struct alert_slot *s, const struct alert_source *own,
+/* Returns the content and the times of a listed alert after an update within one incident. The end
+ * is merged with the source's own report. The start is merged with the whole alert, so that it stays
+ * the same while sources come and go. */
+static struct alert_spec merged_spec(const struct alert_slot *s, const struct alert_report *own,
                                      const struct alert_spec *spec, struct wire_time now)
 {
-    if (!s || !s->listed)
-        return *spec;
+    struct alert_spec merged = *spec;
+    if (own && !s->reports->local.withdrawn_at)
+        merged = merge_range(s->value, own->ends_at, own->timeout, spec, now);
 
-    struct alert_spec merged =
-        own ? merge_range(own->value, own->version.ends_at, own->version.timeout, spec, now)
-            : *spec;
-    if (LIKELY(own && s->sources->n == 1 && !spec->group))
-        return merged;
-
-    const struct alert *earliest = earliest_value(s, spec->group, now);
-    const struct alert_spec whole = merge_range(earliest, s->ends_at, s->timeout, spec, now);
-    const bool was_held = spec->group && alert_slot_state(s, now) == ALERT_UNCONFIRMED;
-    if (spec->pending ||
-        wire_time_cmp(was_held ? earliest->starts_at : whole.starts_at, merged.starts_at) < 0) {
-        merged.starts_at = earliest->starts_at;
-        merged.starts_offset_s = earliest->starts_offset_s;
-    }
+    const struct alert_spec whole = merge_range(s->value, s->ends_at, s->timeout, spec, now);
+    const bool peer_was_faster =
+        own && own->is_copy && wire_time_cmp(own->ends_at, spec->ends_at) == 0;
+    if (wire_time_cmp(whole.starts_at, spec->starts_at) < 0 || peer_was_faster ||
+        alert_slot_state(s, now) == ALERT_UNCERTAIN)
+        keep_earlier_start(&merged, s->value);
     return merged;
 }
 
-/* Returns the version of the record that an update creates. It supersedes the source's own record
- * even if a peer's clock is ahead, and is not the record that a full set would drop. */
-static struct alert_version next_version(const struct alert_store *st, struct wire_time now,
-                                         const struct alert_sources *set, uint64_t source,
-                                         const struct alert_spec *spec, struct wire_time ends_at)
+/* Sets the time of a sender's report. Returns false if the report must stay on this replica.
+ *
+ * Just after a suspension, a request may have waited in a socket, and a rule may have read old
+ * samples. Such a report gets the earliest time at which it can have been made, so that it loses to
+ * what the peers have received since. An anonymous client may never repeat a report that loses, so
+ * one without a usable start time is applied as Alertmanager would, but is not shared. */
+static bool date_report(const struct alert_store *st, struct wire_time now,
+                        const struct alert_reports *set, struct alert_report *report)
 {
-    const bool backlog = is_backlog(st, now, spec);
-    struct alert_spec dated = *spec;
-    dated.ends_at = ends_at;
-    struct alert_version v = alert_version_of(&dated, source, now);
-    if (backlog)
-        v.updated_at = st->suspended_at;
+    const int64_t since_resumed_ms = wire_time_to_ms(now) - st->resumed_at;
+    const bool may_be_old =
+        since_resumed_ms >= 0 && since_resumed_ms < alert_report_wait_ms(report->interval_ms);
+    const wall_ms not_before =
+        report->resolved ? wire_time_to_ms(report->ends_at) : report->starts_at;
 
-    wall_ms superseded_until = wire_time_to_ms(now);
-    for (size_t i = 0; set && i < set->n; i++) {
-        const struct alert_version *other = &set->v[i].version;
-        const bool is_own = other->source == source;
-        if ((is_own || !backlog || set->n == ALERT_SOURCES_MAX) &&
-            wire_time_cmp(other->updated_at, v.updated_at) >= 0)
-            v.updated_at = wire_time_add_ns(other->updated_at, 1);
-        if ((is_own || set->n == ALERT_SOURCES_MAX) && other->episode > v.episode)
-            v.episode = other->episode;
-        if (wire_time_to_ms(other->ends_at) > superseded_until)
-            superseded_until = wire_time_to_ms(other->ends_at);
+    if (!may_be_old || not_before >= st->resumed_at || set->local.is_private) {
+        alert_report_date_after(report, set);
+        const bool is_undated = report->source == 0 && !report->resolved;
+        return !may_be_old || !(is_undated || set->local.is_private);
     }
 
-    if (v.resolved)
-        v.keep_until = superseded_until + KEEP_MARGIN_MS;
-    return v;
+    report->updated_at = wire_time_from_ms(wall_max(st->suspended_at, not_before));
+    for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
+        if (!other->is_copy && wire_time_cmp(other->updated_at, report->updated_at) >= 0)
+            report->updated_at = wire_time_add_ns(other->updated_at, 1);
+    return true;
 }
 
-/* Returns true if an anonymous client reports a firing that started after its stored record `own`.
- * Another replica may have received a resolution in between, and the client may never post again. */
-static bool may_fire_again(struct wire_time now, const struct alert_spec *spec,
-                           const struct alert_source *own)
+/* Returns true if peers or the next process need a sender's report at once, even if it leaves the
+ * state unchanged. The report is not stored yet. */
+static bool is_urgent(const struct alert_reports *set, const struct alert_report *report)
 {
-    if (!own || own->version.source)
-        return false;
-    const struct wire_time after = wire_time_add_ms(own->version.updated_at, REFIRING_GAP_MS);
-    return wire_time_cmp(spec->starts_at, after) > 0 && wire_time_cmp(now, after) > 0;
+    const struct alert_report *own = alert_reports_find(set, report->source);
+    if (!own || own->resolved != report->resolved || alert_reports_is_copy(set) ||
+        set->local.is_private)
+        return true;
+
+    /* While the sources disagree, the order of their reports decides the state. */
+    for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
+        if (!report->resolved && other->resolved &&
+            wire_time_to_ms(report->updated_at) - wire_time_to_ms(other->updated_at) < DEFER_MS_MAX)
+            return true;
+    return false;
+}
+
+/* Returns true if the limit per alertname allows a resolved alert to fire again. It may have been
+ * replaced in the limit, so it must be admitted like a new one. */
+static bool readmit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
+                    const struct alert_slot *s)
+{
+    alert_limit_forget(&st->limit, slot_name(s), s->fp);
+    return admit(st, now, spec, s->fp);
 }
 
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot)
 {
+    static const struct alert_reports no_reports;
     ASSERT(!wire_time_is_zero(spec->ends_at));
     const fingerprint fp = labels_fingerprint(spec->labels);
     const uint64_t source =
-        spec->group && !spec->source ? alert_store_local_source(st, spec->group) : spec->source;
+        spec->group ? alert_source_of_group(st->replica_id, spec->group) : spec->source;
     const bool resolves = wire_time_cmp(spec->ends_at, now) <= 0;
 
     struct alert_slot *s = alert_store_get(st, fp);
     const bool listed = s && s->listed;
-    struct alert_sources *set = listed ? s->sources : alert_store_tombstone(st, fp);
-    struct alert_source *own = alert_sources_find(set, source);
-
-    /* A rule repeats a resolution, which must not list a collected alert again. */
+    const enum alert_state before = listed ? alert_slot_state(s, now) : ALERT_RESOLVED;
+    const struct alert_reports *set = listed ? s->reports : alert_store_tombstone(st, fp);
+    if (!set)
+        set = &no_reports;
+    const struct alert_report *own = alert_reports_find(set, source);
     *slot = listed ? s : NULL;
-    if ((spec->pending && !pending_extends(s, own, now)) || (spec->active && resolves) ||
-        (spec->group && resolves && !listed) || is_delayed(st, now, spec, own))
+
+    /* Some updates are no evidence of a firing or of an end, and can only prolong uncertainty. */
+    if (spec->pending) {
+        if (listed && !resolves) {
+            alert_reports_note_pending(s->reports, now, spec->interval_ms);
+            slot_derive(st, now, s);
+        }
+        return ALERT_OLDER;
+    }
+    if (resolves && before != ALERT_FIRING && has_ended_only_here(st, now, spec, own)) {
+        if (before == ALERT_UNCERTAIN && own && !own->resolved) {
+            s->reports->local.grace_until = wire_time_to_ms(spec->ends_at) + st->clock_lag_ms;
+            slot_derive(st, now, s);
+        }
+        return ALERT_OLDER;
+    }
+    if ((spec->active && resolves) || is_delayed(now, spec, own))
         return ALERT_OLDER;
 
-    if (UNLIKELY(st->limit.max) && listed && !resolves &&
-        alert_slot_state(s, now) == ALERT_RESOLVED) {
-        /* The alert may have been replaced in the limit, so it must be admitted like a new one. */
-        alert_limit_forget(&st->limit, slot_name(s), fp);
-        if (!admit(st, now, spec, fp)) {
-            *slot = NULL;
-            return ALERT_REJECTED;
-        }
-    }
+    struct alert_spec content = listed ? merged_spec(s, own, spec, now) : *spec;
+    struct alert_report report = { .source = source,
+                                   .group = spec->group,
+                                   .starts_at = wire_time_to_ms(spec->starts_at),
+                                   .updated_at = spec->updated_at,
+                                   .ends_at = content.ends_at,
+                                   .interval_ms = spec->interval_ms,
+                                   .timeout = spec->timeout,
+                                   .resolved = resolves };
+    const bool is_shared = date_report(st, now, set, &report);
+    if (!alert_reports_accepts(set, &report))
+        return ALERT_OLDER;
 
-    struct alert_report report = { .has_content = true, .content = merged_spec(s, own, spec, now) };
-    report.version = next_version(st, now, set, source, spec, report.content.ends_at);
-    if (listed && may_fire_again(now, spec, own) && own->unsaved < ALERT_UNSAVED_VERSION)
-        own->unsaved = ALERT_UNSAVED_VERSION;
+    struct update_outcome outcome = { .before = before,
+                                      .newly_listed = !listed,
+                                      .is_urgent = is_urgent(set, &report) };
+    *slot = NULL;
+    if (!listed) {
+        const enum alert_change change = list_new(st, now, spec, fp, &s);
+        if (change != ALERT_NEW)
+            return change;
+    } else if (st->limit.max && !resolves && before != ALERT_FIRING && !readmit(st, now, spec, s)) {
+        return ALERT_REJECTED;
+    }
     *slot = s;
-    return merge(st, now, &(struct alert_update){ fp, &report, 1 }, ALERT_FROM_SENDER, slot);
+
+    distrust_log_if_clocks_differ(st, s, before);
+    outcome.new_incident = alert_reports_receive(&s->reports, now, &report);
+    s->reports->local.is_private = !is_shared;
+    s->reports->unsaved.needs_broadcast = true;
+    if (outcome.new_incident && before == ALERT_UNCERTAIN) {
+        content.starts_at = spec->starts_at;
+        content.starts_offset_s = spec->starts_offset_s;
+    }
+    outcome.new_content = set_content(st, s, &content, wire_time_to_ms(report.updated_at));
+    return finish_update(st, now, s, outcome);
 }
 
-/* ---- Downtime ---- */
+/* ---- Gaps ---- */
 
-/* Returns true if the alert expired during the downtime, or has less time left than a long downtime
- * lasted. Its sender's next re-send may then come too late. */
-static bool expired_by_downtime(const struct alert_slot *s, struct wire_time alive,
-                                struct wire_time now)
+static void extend_grace(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+                         wall_ms until)
 {
-    struct wire_time since = wire_time_cmp(s->updated_at, alive) > 0 ? s->updated_at : alive;
-    int64_t gap_ms = wire_time_to_ms(now) - wire_time_to_ms(since);
-    return wire_time_cmp(s->ends_at, alive) > 0 &&
-           slot_resolved(s, wire_time_add_ms(now, gap_ms < ALERT_LONG_GAP_MS ? 0 : gap_ms));
+    if (until <= s->reports->local.grace_until)
+        return;
+    s->reports->local.grace_until = until;
+    alert_store_changed(st, now, s);
 }
 
-/* Gives a cutoff to the records that have none and were not updated after `updated_until`. */
-static void set_cutoffs(struct alert_store *st, struct wire_time now, struct wire_time cutoff,
-                        wall_ms updated_until)
+/* Gives the senders one lifetime to renew the alerts that expired while the process was not running,
+ * or that have less time left than the gap lasted. */
+static void excuse_downtime(struct alert_store *st, struct wire_time since, struct wire_time now)
 {
+    const wall_ms now_ms = wire_time_to_ms(now);
     struct alert_slot *s;
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        for (struct alert_source *r = s->sources->v; r < s->sources->v + s->sources->n; r++)
-            if (!r->cutoff && wire_time_to_ms(r->version.updated_at) <= updated_until)
-                r->cutoff = wire_time_to_ms(cutoff);
-        s->confirmed_until = alert_sources_summarize(s->sources, now).confirmed_until;
+        const struct alert_report *newest = alert_reports_newest(s->reports);
+        const wall_ms gap_start = wall_max(wire_time_to_ms(since), wire_time_to_ms(s->updated_at));
+        const bool expires_soon = wire_time_to_ms(s->ends_at) - now_ms <= now_ms - gap_start;
+        if (!newest->resolved && expires_soon && alert_slot_state(s, since) != ALERT_RESOLVED)
+            extend_grace(st, now, s,
+                         now_ms +
+                             wall_min(alert_report_lifetime_ms(newest), DOWNTIME_GRACE_MS_MAX));
     }
 }
 
-struct wire_time alert_store_stopped_at(const struct alert_store *st)
+void alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
 {
-    return st->stopped_at;
-}
+    st->started_at = wire_time_to_ms(now);
+    excuse_downtime(st, alive, now);
 
-void alert_store_restore_shutdown(struct alert_store *st, struct wire_time stopped_at,
-                                  struct wire_time now)
-{
-    /* After a crash, the snapshot can be newer than the journal that is replayed over it. */
-    set_cutoffs(st, now, stopped_at, wire_time_to_ms(stopped_at));
-}
-
-size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
-{
+    /* The disk does not say what the last flushes of the previous process withheld. */
     struct alert_slot *s;
-
-    /* If alerts are still unconfirmed from earlier downtime, keep that earlier time. */
-    if (st->unconfirmed_count == 0)
-        st->alive = alive;
-    if (!st->restored_at) {
-        st->restored_at = wire_time_to_ms(now);
-        if (wire_time_cmp(alive, st->stopped_at) > 0 && wire_time_cmp(alive, now) <= 0)
-            st->stopped_at = alive;
-        if (st->has_read_disk)
-            set_cutoffs(st, now, st->stopped_at, INT64_MAX);
-    }
-
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        bool resolved_by_sender = wire_time_cmp(s->ends_at, s->updated_at) <= 0;
-        if (!resolved_by_sender && expired_by_downtime(s, alive, now))
-            slot_set_unconfirmed(st, s, true);
+        struct alert_local *local = &s->reports->local;
+        local->withheld = alert_slot_state(s, now) != ALERT_FIRING;
+        local->received_at = wall_min(local->received_at, st->started_at - 1);
     }
-    st->version++;
-    return st->unconfirmed_count;
 }
 
-bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s)
+void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now)
 {
-    /* Only rule groups are certain to report again after a suspension. */
-    return wire_time_to_ms(s->updated_at) < st->restored_at ||
-           (s->held_until && wire_time_cmp(s->updated_at, st->resumed_at) < 0);
+    st->suspended_at = wire_time_to_ms(since);
+    st->resumed_at = wire_time_to_ms(now);
+    excuse_downtime(st, since, now);
 }
 
-struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now)
+void alert_store_sharing_ended(struct alert_store *st, struct wire_time now,
+                               enum alert_sharing_end why)
 {
-    return st->unconfirmed_count ? st->alive : now;
-}
-
-void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s)
-{
-    slot_set_unconfirmed(st, s, false);
-    s->held_until = 0;
-    st->version++;
-}
-
-size_t alert_store_resolve_unconfirmed(struct alert_store *st)
-{
-    size_t released = st->unconfirmed_count;
+    st->sharing_ended_at = wire_time_to_ms(now);
     struct alert_slot *s;
-    for (uint32_t i = 0; st->unconfirmed_count && (s = alert_store_next(st, &i)) != NULL;)
-        slot_set_unconfirmed(st, s, false);
-    ASSERT(st->unconfirmed_count == 0); /* S3 */
-    if (released)
-        st->version++;
-    return released;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
+        if (alert_slot_state(s, now) != ALERT_FIRING || !alert_reports_is_copy(s->reports))
+            continue;
+        if (why == ALERT_PEER_DIFFERS)
+            alert_store_withdraw(st, now, s, wire_time_to_ms(now) + ALERT_GRACE_MS_MAX);
+        else
+            extend_grace(st, now, s, wire_time_to_ms(s->ends_at) + ALERT_GRACE_MS_MAX);
+    }
 }
 
-bool alert_slot_may_inhibit(const struct alert_slot *source, const struct alert_slot *target,
-                            struct wire_time now)
+void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
 {
-    return wire_time_to_ms(now) < source->confirmed_until ||
-           alert_sources_inhibit(source->sources, now, target->value->starts_at);
+    const wall_ms now_ms = wire_time_to_ms(now);
+    st->started_at = wall_min(st->started_at, now_ms);
+    st->sharing_ended_at = wall_min(st->sharing_ended_at, now_ms);
+    st->resumed_at = 0;
+
+    struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
+        alert_reports_correct_clock(s->reports, now);
+        alert_store_changed(st, now, s);
+    }
+    struct alert_reports *tombstone;
+    for (size_t cursor = 0; (tombstone = map64_next(&st->tombstones, &cursor)) != NULL;)
+        alert_reports_correct_clock(tombstone, now);
+}
+
+void alert_store_set_clock_lag(struct alert_store *st, int64_t lag_ms)
+{
+    st->clock_lag_ms = lag_ms;
+}
+
+bool alert_store_was_received(const struct alert_store *st, const struct alert_slot *s)
+{
+    if (!s->listed || alert_reports_is_copy(s->reports))
+        return false;
+    return s->reports->local.received_at != 0 && s->reports->local.received_at >= st->started_at;
+}
+
+/* Returns the end of the last gap that can have hidden a report of the alert. */
+static wall_ms last_gap(const struct alert_store *st, const struct alert_slot *s)
+{
+    const bool is_copy = s->listed && alert_reports_is_copy(s->reports);
+    return is_copy ? wall_max(st->started_at, st->sharing_ended_at) : st->started_at;
+}
+
+bool alert_store_predates_gap(const struct alert_store *st, const struct alert_slot *s)
+{
+    return wire_time_to_ms(s->updated_at) < last_gap(st, s) && !alert_store_was_received(st, s);
+}
+
+bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_slot *source,
+                             const struct alert_slot *target, struct wire_time now)
+{
+    if (alert_slot_state(source, now) != ALERT_FIRING)
+        return false;
+
+    /* A target that only peers have received is theirs to notify if they disagree. */
+    return !alert_store_predates_gap(st, source) ||
+           target->incident.seen_at < last_gap(st, source) || !alert_store_was_received(st, target);
 }
 
 /* ---- Garbage collection ---- */
-
-/* Removes the records of sources that have stopped reporting an alert which is still in use. */
-static void slot_prune(struct alert_store *st, struct wire_time now, struct alert_slot *s)
-{
-    st->copies_bytes -= copies_cost(s->sources);
-    if (alert_sources_prune(s->sources, now))
-        (void)slot_derive(s, now);
-    st->copies_bytes += copies_cost(s->sources);
-}
 
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max)
@@ -1095,9 +1022,9 @@ bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_tim
     alert_schema_table_sweep(&st->schemas, slots_max);
     for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
         struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (s->listed && which == ALERT_GC_ALL && !slot_resolved(s, now))
-            slot_prune(st, now, s);
-        if (!s->listed || s->unconfirmed || alert_slot_state(s, now) != ALERT_RESOLVED ||
+        if (s->listed && which == ALERT_GC_ALL && alert_slot_state(s, now) == ALERT_FIRING)
+            alert_reports_prune(s->reports, now);
+        if (!s->listed || alert_slot_state(s, now) != ALERT_RESOLVED ||
             (which == ALERT_GC_UNUSED && s->refs > 0))
             continue;
         slot_unlist(st, now, s);
@@ -1116,24 +1043,6 @@ bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_tim
 void alert_store_mark_notified(struct alert_store *st, const struct alert_slot *s, uint64_t group)
 {
     notified_set_add(&st->notified, notified_set_mark(s, group));
-
-    for (size_t i = 0; s->listed && i < s->sources->n; i++) {
-        if (s->sources->v[i].unsaved != ALERT_UNSAVED_RENEWAL)
-            continue;
-        s->sources->v[i].unsaved = ALERT_UNSAVED_VERSION;
-        MEM_RESERVE(st->unsaved, st->unsaved_capacity, st->unsaved_count + 1);
-        st->unsaved[st->unsaved_count++] = s->fp;
-    }
-}
-
-struct alert_slot *alert_store_next_unsaved(struct alert_store *st)
-{
-    while (st->unsaved_count) {
-        struct alert_slot *s = alert_store_get(st, st->unsaved[--st->unsaved_count]);
-        if (s && s->listed)
-            return s;
-    }
-    return NULL;
 }
 
 bool alert_store_was_notified(const struct alert_store *st, const struct alert_slot *s,
@@ -1162,11 +1071,6 @@ void alert_store_restore_notified(struct alert_store *st, struct str marks)
 size_t alert_store_count(const struct alert_store *st)
 {
     return st->count;
-}
-
-size_t alert_store_unconfirmed_count(const struct alert_store *st)
-{
-    return st->unconfirmed_count;
 }
 
 uint64_t alert_store_version(const struct alert_store *st)

@@ -1,18 +1,18 @@
 /* The alert store holds the known alerts by fingerprint.
  *
- * Each alert has one slot. It holds the alert's records (sources.h), which are the only state that
- * is replicated and persisted, and caches the status that they imply. The value (alert.h) is
- * immutable and excludes the times that every re-send changes, so an unchanged re-send allocates
- * nothing. Groups, the inhibitor and the silencer refer to slots and copy nothing.
+ * Each alert has one slot. It holds the alert's reports (reports.h) and caches the status that they
+ * imply. The value (alert.h) has the content of the newest report. It is immutable and excludes the
+ * times that every re-send changes, so an unchanged re-send allocates nothing. Groups, the inhibitor
+ * and the silencer refer to slots and copy nothing.
  *
- * An update from a sender becomes a record that supersedes the stored one of its source. From then
- * on it is merged like a record from a peer or from the disk.
+ * The store also decides when a change is journaled and broadcast. A change of state is saved at
+ * once. A renewal or a change of annotations can wait, because senders repeat them to every replica.
  *
  * A slot lives while the store lists it or a reference to it exists. Garbage collection unlists
  * resolved alerts. An unlisted slot that is still referenced can be found by fingerprint, and is
  * reused if the alert returns, so a fingerprint never has two slots. Each module in enum
- * alert_cache_owner may keep one cache entry per slot. The versions of an unlisted alert remain as a
- * tombstone until the records that they supersede have expired.
+ * alert_cache_owner may keep one cache entry per slot. The reports of an unlisted alert remain as a
+ * tombstone until the reports that they supersede have expired.
  *
  * Times are wall-clock times with nanosecond resolution. The store must be used on the alert
  * thread; other threads get views (dispatch/dispatch.h). It holds at most ALERT_SLOTS_MAX alerts,
@@ -23,7 +23,7 @@
 
 #include "alert/alert.h"
 #include "alert/budget.h"
-#include "alert/sources.h"
+#include "alert/reports.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/metric.h"
@@ -44,30 +44,26 @@ enum alert_cache_owner {
 enum alert_mark { ALERT_UNPROCESSED, ALERT_ACTIVE, ALERT_SUPPRESSED };
 
 struct alert_slot {
-    struct alert_sources *sources; /* NULL if the slot is not listed. */
-
-    /* These fields are derived from the records. See struct alert_summary. */
+    struct alert_reports *reports; /* NULL if the slot is not listed. */
     const struct alert *value;
-    struct wire_time ends_at, updated_at;
-    wall_ms confirmed_until, held_until;
 
+    /* These fields are derived from the reports. See struct alert_status. */
+    struct wire_time ends_at, updated_at;
+    wall_ms disputed_until, uncertain_until;
+    struct alert_incident incident;
+
+    wall_ms save_at; /* When the reports must be saved, or 0 if they have no unsaved change. */
     fingerprint fp;
     struct alert_charge charge;
-    uint32_t index; /* The dense slot number, which is reused after the slot is freed. */
-    uint32_t refs;  /* References held by groups and the inhibitor. */
-    bool timeout;   /* ends_at was derived from resolve_timeout. */
-    bool listed;    /* False if the alert was garbage-collected but is still referenced. */
-
-    /* The alert's expiry is not trusted, because this process was down. See alert_store_restored().
-     */
-    bool unconfirmed;
+    uint32_t index;       /* The dense slot number, which is reused after the slot is freed. */
+    uint32_t refs;        /* References held by groups and the inhibitor. */
+    bool timeout;         /* ends_at was derived from resolve_timeout. */
+    bool listed;          /* False if the alert was garbage-collected but is still referenced. */
     enum alert_mark mark; /* The state that the last flush found, for metrics. */
     void *cache[ALERT_CACHE_OWNERS];
 };
 
-/* An unconfirmed alert has expired, but may still be firing. It causes no notification. This applies
- * to a held alert (sources.h) and to one that expired during downtime. */
-enum alert_state { ALERT_FIRING, ALERT_UNCONFIRMED, ALERT_RESOLVED };
+/* Returns the state of an alert at `now`, which is not before its last change. */
 enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now);
 
 struct alert_stats {
@@ -100,9 +96,6 @@ struct alert_stats *alert_store_stats(struct alert_store *st);
 void alert_store_set_replica_id(struct alert_store *st, uint64_t id);
 uint64_t alert_store_replica_id(const struct alert_store *st);
 
-/* Returns the source of this replica's records for a rule group. */
-uint64_t alert_store_local_source(const struct alert_store *st, uint64_t group);
-
 /* Returns the memory budget, which the store owns. */
 const struct alert_budget *alert_store_budget(const struct alert_store *st);
 
@@ -122,7 +115,8 @@ void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
 
 enum alert_change {
     ALERT_RESENT,      /* The alert was known, and only its times changed. */
-    ALERT_CHANGED,     /* The alert was known, and its value or its firing state changed. */
+    ALERT_CHANGED,     /* The alert was known, and its value or its state changed. */
+    ALERT_FIRES_AGAIN, /* The alert was known, and has resumed firing or has a new incident. */
     ALERT_NEW,         /* The alert was not listed before. */
     ALERT_OLDER,       /* The update has no effect on notifications. */
     ALERT_REJECTED,    /* A limit was reached. The caller logs it. */
@@ -130,70 +124,98 @@ enum alert_change {
     ALERT_UNKNOWN,     /* The alert is not listed, and the update has no content. */
 };
 
-/* Stores an alert from a sender, after merging it with the record of its source by
- * alert_spec_merge(). spec->updated_at must be the time of receipt, and spec->ends_at must be set.
- * *slot receives the slot, without a reference, or NULL. An update of a stored alert never fails for
- * lack of memory: if larger annotations do not fit, the alert gets the new times and keeps its text.
- *
- * The changed record is marked as unsaved. The caller writes it with alert_record_write(). */
+enum alert_origin { ALERT_FROM_SENDER, ALERT_FROM_PEER, ALERT_FROM_DISK };
+
+/* Stores an alert from a sender, after merging its times with the stored ones by alert_spec_merge().
+ * spec->updated_at must be the time of receipt, and spec->ends_at must be set. *slot receives the
+ * slot, without a reference, or NULL. An update of a stored alert never fails for lack of memory: if
+ * larger annotations do not fit, the alert gets the new times and keeps its text. */
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot);
 
-/* Merges records from a peer or from the disk, with the same results as alert_store_put(). A firing
- * record without content is ignored unless the stored record has that content. Records from a peer
- * do not list an alert that ended more than ALERT_RECENT_MS ago. */
-enum alert_origin { ALERT_FROM_SENDER, ALERT_FROM_PEER, ALERT_FROM_DISK };
+/* The state of one alert, from a peer or from the disk. */
+struct alert_update {
+    fingerprint fp;
+    const struct alert_reports *reports; /* Not empty. */
+
+    /* The labels, annotations, generator URL, start time and UTC offsets, or NULL. */
+    const struct alert_spec *content;
+};
+
+/* Merges an update from a peer or from the disk, with the same results as alert_store_put(). Only an
+ * update with content can list an alert, and one from a peer only if it has not ended more than
+ * ALERT_RECENT_MS ago. */
 enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
                                     const struct alert_update *update, enum alert_origin origin,
                                     struct alert_slot **slot);
 
+/* Derives the status of a listed alert again and schedules its saving, after the caller has changed
+ * the local state or an escalation timer in s->reports. */
+void alert_store_changed(struct alert_store *st, struct wire_time now, struct alert_slot *s);
+
+/* Makes the firing reports of a listed alert stop counting on this replica. The alert is uncertain
+ * until grace_until, which may be 0, or until a newer report arrives. */
+void alert_store_withdraw(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+                          wall_ms grace_until);
+
+/* ---- Saving ---- */
+
+/* Returns the earliest save_at that has been set since the previous call, or INT64_MAX. */
+wall_ms alert_store_take_save_time(struct alert_store *st);
+
+/* What the caller must do with the reports of an alert, besides journaling them. */
+struct alert_save {
+    bool with_content, broadcast;
+};
+
+/* Marks a listed alert as saved. The caller writes it with alert_record_write(). */
+struct alert_save alert_slot_begin_save(struct alert_slot *s, struct wire_time now);
+
+/* Returns false if peers must not get the reports, because this replica does not trust them. */
+bool alert_reports_are_shared(const struct alert_reports *set);
+
+/* Returns true if a sender has reported a listed alert to this replica so recently that it does not
+ * need a peer's annotations. */
+bool alert_slot_has_own_content(const struct alert_slot *s, struct wire_time now);
+
+/* ---- Gaps, in which this replica may have missed reports. Each call scans all alerts. ---- */
+
+/* Reports that all alerts have been read from the disk. `alive` is the last time at which the
+ * previous process is known to have run. */
+void alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
+
 /* Reports that the process was suspended from `since` until `now`. Requests that were queued in
- * sockets meanwhile are about to be read. Those of a Prometheus server are dated `since`, so that
- * they do not supersede what it has sent to the peers later. */
+ * sockets meanwhile are about to be read. */
 void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now);
 
-/* Derives the status of the alerts again after the wall clock has moved backwards. Otherwise an alert
- * that a rule group has resolved would fire until the clock reached that time again. */
+/* Reports that a peer's alerts no longer arrive, which affects the alerts that only peers have
+ * received. If the peer is lost, they fire until they expire. If it delivers differently, they
+ * stop firing here, because they were not sent to this configuration. */
+enum alert_sharing_end { ALERT_PEER_LOST, ALERT_PEER_DIFFERS };
+void alert_store_sharing_ended(struct alert_store *st, struct wire_time now,
+                               enum alert_sharing_end why);
+
+/* Corrects the stored times after the wall clock has moved backwards. */
 void alert_store_clock_set_back(struct alert_store *st, struct wire_time now);
 
-/* alert_store_restored() marks alerts as unconfirmed after a restart, and returns their total
- * number. `alive` is the last time at which the previous process is known to have run.
- *
- * An alert is unconfirmed if it expired between `alive` and `now` and no sender resolved it. It is
- * shown as firing, but causes neither a firing nor a resolved notification until a sender or a peer
- * extends or resolves it. After downtime of at least ALERT_LONG_GAP_MS, alerts with less time left than the
- * downtime also become unconfirmed when they expire. */
-#define ALERT_LONG_GAP_MS 30000
-size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
+/* Sets how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if none
+ * is. It is unknown which of the two is wrong. This call takes constant time. */
+void alert_store_set_clock_lag(struct alert_store *st, int64_t lag_ms);
 
-/* Returns the time of the last shutdown, which the first alert_store_restored() call has made the
- * cutoff of all records that had none. The caller journals it as ALERT_RECORD_SHUTDOWN. */
-struct wire_time alert_store_stopped_at(const struct alert_store *st);
+/* Returns true if a sender has reported the current incident to this process. Alertmanager would
+ * have the alert only in that case. */
+bool alert_store_was_received(const struct alert_store *st, const struct alert_slot *s);
 
-/* Replays an earlier shutdown. Its time becomes the cutoff of the older records that have none. */
-void alert_store_restore_shutdown(struct alert_store *st, struct wire_time stopped_at,
-                                  struct wire_time now);
+/* Returns true if the alert has not been reported since a restart or, if only peers have received it,
+ * since sharing with a peer ended. */
+bool alert_store_predates_gap(const struct alert_store *st, const struct alert_slot *s);
 
-/* Returns true if the alert has not been updated since this process started or, for an alert of a
- * rule group, since it resumed from a suspension. */
-bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s);
+/* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it has
+ * not been reported since a gap, the target must have been known before that. */
+bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_slot *source,
+                             const struct alert_slot *target, struct wire_time now);
 
-/* Returns the time to persist in ALERT_RECORD_SAVED. This is `now`, or the previous process's time
- * while alerts are unconfirmed, so that they are unconfirmed again after another restart. */
-struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now);
-
-/* Ends the grace period, resolve_timeout after the node became ready. All unconfirmed alerts then
- * count as resolved once they have expired. Returns their number. */
-size_t alert_store_resolve_unconfirmed(struct alert_store *st);
-
-/* Ends the grace period of one alert, because a peer that was running saw it end. */
-void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s);
-
-/* Returns true if the alert `source` is certain enough at `now` to inhibit `target`. A record with a
- * cutoff inhibits only alerts that had started by then. An expired alert inhibits nothing, even while
- * it is unconfirmed. */
-bool alert_slot_may_inhibit(const struct alert_slot *source, const struct alert_slot *target,
-                            struct wire_time now);
+/* ---- Garbage collection ---- */
 
 /* alert_store_gc() unlists resolved alerts. It examines at most slots_max slots from *cursor, which
  * starts at 0, and returns true if more remain. ALERT_GC_UNUSED removes only unreferenced alerts
@@ -202,19 +224,19 @@ enum alert_gc { ALERT_GC_ALL, ALERT_GC_UNUSED };
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max);
 
-/* Returns the tombstone of an unlisted alert, or NULL. Its records have no values. */
-struct alert_sources *alert_store_tombstone(const struct alert_store *st, fingerprint fp);
+/* Returns the tombstone of an unlisted alert, or NULL. */
+struct alert_reports *alert_store_tombstone(const struct alert_store *st, fingerprint fp);
 
 /* Returns the next tombstone and sets *fp, or returns NULL at the end. *cursor starts at 0. The
  * store must not change between calls. */
-struct alert_sources *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
+struct alert_reports *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
                                                  fingerprint *fp);
 
 /* ---- Resolved notifications ---- */
 
 /* Records that a group has sent the resolved notification and dropped the alert, so that routing
  * all alerts again does not repeat it. `group` is an ID that is stable across restarts. The marker
- * is valid until the alert is updated or garbage-collected. */
+ * is valid until the alert fires again or is garbage-collected. */
 void alert_store_mark_notified(struct alert_store *st, const struct alert_slot *s, uint64_t group);
 bool alert_store_was_notified(const struct alert_store *st, const struct alert_slot *s,
                               uint64_t group);
@@ -222,10 +244,6 @@ bool alert_store_was_notified(const struct alert_store *st, const struct alert_s
 /* Returns the buffer of new markers, 8 bytes each. The caller journals them and resets the buffer.
  */
 struct buf *alert_store_new_notified(struct alert_store *st);
-
-/* Returns the next alert with a new marker and a record that is now marked as unsaved, or NULL. A
- * marker covers the exact times, so a deferred renewal must be journaled with it. */
-struct alert_slot *alert_store_next_unsaved(struct alert_store *st);
 
 /* Appends all markers to out, in the form that alert_store_restore_notified() reads. */
 void alert_store_write_notified(const struct alert_store *st, struct buf *out);
@@ -241,7 +259,6 @@ struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp)
 
 /* Returns the number of listed alerts. */
 size_t alert_store_count(const struct alert_store *st);
-size_t alert_store_unconfirmed_count(const struct alert_store *st);
 
 /* Returns a number that increases with every change, including re-sends. */
 uint64_t alert_store_version(const struct alert_store *st);

@@ -186,7 +186,9 @@ static void encode_entry(struct buf *b, struct alert_sync_entry e)
 
 static struct alert_sync_entry decode_entry(const char *p)
 {
-    return (struct alert_sync_entry){ get_le64(p), (wall_ms)get_le64(p + 8), get_le64(p + 16) };
+    return (struct alert_sync_entry){ .fp = get_le64(p),
+                                      .ends_at = (wall_ms)get_le64(p + 8),
+                                      .hash = get_le64(p + 16) };
 }
 
 /* ---- Peers ---- */
@@ -386,7 +388,8 @@ static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs
     if (ours.hash == 0)
         return theirs.ends_at > s->now_wall - ALERT_RECENT_MS &&
                !(st->was_rejected && st->was_rejected(st->arg, theirs.fp));
-    return theirs.hash != ours.hash ||
+    const uint64_t compared = ours.has_own_content ? ~ALERT_SYNC_CONTENT_BITS : UINT64_MAX;
+    return ((theirs.hash ^ ours.hash) & compared) != 0 ||
            (ours.ends_at <= s->now_wall + expiry_horizon_ms(s) && theirs.ends_at > ours.ends_at &&
             theirs.ends_at > s->now_wall);
 }

@@ -2,8 +2,8 @@
  * This is a pure state machine that runs on the alert thread. It reads the store through callbacks
  * and returns the messages to send. Alertmanager has no equivalent.
  *
- * The caller broadcasts new, changed and resolved alerts immediately under ALERT_SYNC_RECORDS. This
- * module repairs lost broadcasts and spreads the re-sends that were not broadcast. Each node pulls
+ * The caller broadcasts new and resolved alerts immediately under ALERT_SYNC_RECORDS. This
+ * module repairs lost broadcasts and spreads changed annotations. Each node pulls
  * what it needs:
  *
  * 1. Every ALERT_SYNC_INTERVAL_MS, the node sends ALERT_SYNC_DIGEST to its tocsin peers, or to a
@@ -21,7 +21,7 @@
 #ifndef TOCSIN_CLUSTER_ALERT_SYNC_H
 #define TOCSIN_CLUSTER_ALERT_SYNC_H
 
-#include "alert/sources.h"
+#include "alert/reports.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/metric.h"
@@ -41,10 +41,15 @@
 
 #define ALERT_SYNC_BUCKETS 256 /* The bucket of an alert is the top byte of its fingerprint. */
 
+#define ALERT_SYNC_CONTENT_BITS UINT64_C(0xffffffff)
+
 struct alert_sync_entry {
     uint64_t fp;
     wall_ms ends_at;
-    uint64_t hash; /* See alert_sources_hash(). */
+
+    /* The result of alert_reports_hash(), with a hash of the annotations in ALERT_SYNC_CONTENT_BITS. */
+    uint64_t hash;
+    bool has_own_content; /* See alert_slot_has_own_content(). It is not transmitted. */
 };
 
 /* Access to the alert store. The callbacks are only invoked from alert_sync_step(). */

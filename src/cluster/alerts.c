@@ -1,11 +1,12 @@
 /* Stores alerts from senders, rule groups and peers, and journals and broadcasts the records that
  * change. The file also gives anti-entropy (alert_sync.h) its view of the store.
  *
- * The store decides which changes must be saved (alert/sources.h). They are encoded once, and the
- * same bytes go to the journal and, if a sender caused them, to the peers. Records from peers are
- * not relayed, because anti-entropy repairs what a broadcast misses. */
+ * The store decides when a change must be saved. Those that can wait are found by a scan. A change
+ * is broadcast only if it originated on this replica, because anti-entropy repairs what a broadcast
+ * misses. Anti-entropy also carries new annotations to the replicas that do not receive them. */
 #include "cluster/engine_int.h"
 
+#include "base/crypto/hash.h"
 #include "base/wire/pb.h"
 
 /* Encoded records are journaled and broadcast once they reach this size. */
@@ -14,8 +15,9 @@ static const size_t BATCH_BYTES_MAX = 256 * 1024;
 /* The most bytes of an alertname that an error message shows. */
 static const size_t NAME_SHOWN_BYTES = 100;
 
-/* The interval at which the alerts of removed rule groups are checked for expiry. */
-static const int64_t REMOVED_GROUPS_INTERVAL_MS = 1000;
+/* The least time between the starts of two scans, and the alerts that one step of a scan visits. */
+static const int64_t SCAN_GAP_MS = 1000;
+static const size_t SCAN_SLICE = 2000;
 
 /* ---- Rejected alerts ----
  *
@@ -47,9 +49,8 @@ static bool was_rejected(void *arg, uint64_t fp)
     return found;
 }
 
-void engine_alerts_collected(struct alert_engine *engine, struct engine_time now)
+void engine_alerts_collected(struct alert_engine *engine)
 {
-    rule_groups_prune(engine->rule_groups, now.wall);
     if (!engine->gc_early || !alert_budget_is_tight(alert_store_budget(engine->alerts))) {
         mem_free(engine->rejected);
         engine->rejected = NULL;
@@ -58,32 +59,71 @@ void engine_alerts_collected(struct alert_engine *engine, struct engine_time now
 
 /* ---- Changes ---- */
 
-static void save_records(struct alert_engine *engine, enum alert_origin origin)
+static void submit_records(struct alert_engine *engine)
 {
-    struct buf *records = &engine->scratch_records;
-    if (records->n == 0)
-        return;
-    engine_journal_append(engine, JOURNAL_SOURCES, buf_view(records));
-    if (origin == ALERT_FROM_SENDER)
+    if (engine->disk_records.n)
+        engine_journal_append(engine, JOURNAL_SOURCES, buf_view(&engine->disk_records));
+    if (engine->peer_records.n)
         engine_emit_record(engine, ENGINE_EFFECT_BROADCAST, STR(ALERT_SYNC_RECORDS),
-                           buf_view(records));
-    buf_reset(records);
+                           buf_view(&engine->peer_records));
+    buf_reset(&engine->disk_records);
+    buf_reset(&engine->peer_records);
 }
 
-static void write_unsaved(struct alert_engine *engine, struct alert_slot *s,
-                          enum alert_origin origin)
+/* Encodes an alert for submit_records() if its saving is due. */
+static void save_if_due(struct alert_engine *engine, struct engine_time now, struct alert_slot *s)
 {
-    alert_record_write(&engine->scratch_records, s->fp, s->sources, ALERT_WRITE_UNSAVED);
-    if (engine->scratch_records.n >= BATCH_BYTES_MAX)
-        save_records(engine, origin);
+    if (s->save_at == 0 || s->save_at > wire_time_to_ms(now.wall))
+        return;
+
+    const struct alert_save save = alert_slot_begin_save(s, now.wall);
+    const struct alert *content = save.with_content ? s->value : NULL;
+    alert_record_write(&engine->disk_records, s->fp, s->reports, content, ALERT_TO_DISK);
+    if (save.broadcast && engine->o.clustered)
+        alert_record_write(&engine->peer_records, s->fp, s->reports, content, ALERT_TO_PEERS);
+    if (engine->disk_records.n >= BATCH_BYTES_MAX)
+        submit_records(engine);
 }
 
-void engine_save_notified_alerts(struct alert_engine *engine)
+static void scan_by(struct alert_engine *engine, struct engine_time now, wall_ms at)
 {
-    struct alert_slot *s;
-    while ((s = alert_store_next_unsaved(engine->alerts)) != NULL)
-        write_unsaved(engine, s, ALERT_FROM_DISK);
-    save_records(engine, ALERT_FROM_DISK);
+    engine->scan_at = mono_min(engine->scan_at, mono_add(now.mono, at - wire_time_to_ms(now.wall)));
+}
+
+void engine_schedule_saves(struct alert_engine *engine, struct engine_time now)
+{
+    const wall_ms at = alert_store_take_save_time(engine->alerts);
+    if (at != INT64_MAX)
+        scan_by(engine, now, at);
+}
+
+mono_ms engine_scan_deadline(const struct alert_engine *engine)
+{
+    if (engine->scan_cursor)
+        return (mono_ms){ 0 };
+    const mono_ms earliest = mono_add(engine->scanned_at, SCAN_GAP_MS);
+    return mono_before(engine->scan_at, earliest) ? earliest : engine->scan_at;
+}
+
+void engine_scan_alerts(struct alert_engine *engine, struct engine_time now)
+{
+    if (engine->scan_cursor == 0) {
+        engine->scanned_at = now.mono;
+        engine->scan_at = MONO_NEVER;
+    }
+
+    for (size_t i = 0; i < SCAN_SLICE; i++) {
+        struct alert_slot *s = alert_store_next(engine->alerts, &engine->scan_cursor);
+        if (!s) {
+            engine->scan_cursor = 0;
+            break;
+        }
+        rule_groups_review(engine->rule_groups, now.wall, s);
+        save_if_due(engine, now, s);
+        if (s->save_at)
+            scan_by(engine, now, s->save_at);
+    }
+    submit_records(engine);
 }
 
 /* Passes at most DISPATCH_ALERTS_MAX alerts to the dispatcher, and saves and reports the changes. */
@@ -101,9 +141,8 @@ static void apply_slice(struct alert_engine *engine, struct engine_time now,
         struct alert_slot *s = alerts[i].slot;
         if (!s)
             continue;
-        write_unsaved(engine, s, origin);
-        rule_groups_track(engine->rule_groups, s);
-        if (alerts[i].change != ALERT_NEW && alerts[i].change != ALERT_CHANGED)
+        save_if_due(engine, now, s);
+        if (alerts[i].change == ALERT_RESENT || alerts[i].change == ALERT_OLDER)
             continue;
 
         struct engine_effect *e = engine_add_effect(engine, ENGINE_EFFECT_ALERT);
@@ -112,70 +151,13 @@ static void apply_slice(struct alert_engine *engine, struct engine_time now,
         e->ended = wire_time_to_ms(wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at
                                                                                 : s->updated_at);
     }
-    save_records(engine, origin);
+    submit_records(engine);
 }
 
 void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
                           const struct alert_spec *spec)
 {
     apply_slice(engine, now, &(struct dispatch_alert){ .spec = spec }, 1, ALERT_FROM_SENDER);
-}
-
-/* ---- Rule groups ---- */
-
-/* Resolves alerts on behalf of the rule groups of this or a departed replica, and frees the list. */
-static void resolve_ended(struct alert_engine *engine, struct engine_time now,
-                          struct alert_list *ended)
-{
-    struct arena *arena = &engine->record_arena;
-    for (size_t at = 0; at < ended->n;) {
-        struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
-        const struct alert *values[DISPATCH_ALERTS_MAX];
-        size_t n = 0;
-        arena_reset(arena);
-
-        for (; at < ended->n && n < ARRAY_LEN(slice); at++, n++) {
-            const struct alert_list_entry *entry = &ended->v[at];
-            const struct alert *v = alert_store_get(engine->alerts, entry->fp)->value;
-            struct alert_spec *spec = ARENA_NEW(arena, struct alert_spec);
-            *spec = (struct alert_spec){
-                .labels = alert_labels(v, arena),
-                .annotations = alert_annotations(v, arena),
-                .generator_url = v->schema->generator_url,
-                .starts_at = wire_time_cmp(v->starts_at, now.wall) < 0 ? v->starts_at : now.wall,
-                .starts_offset_s = v->starts_offset_s,
-                .ends_at = now.wall,
-                .updated_at = now.wall,
-                .source = entry->source,
-                .group = entry->group,
-            };
-            values[n] = alert_retain(v); /* The update replaces the value that spec borrows from. */
-            slice[n] = (struct dispatch_alert){ .spec = spec };
-        }
-
-        apply_slice(engine, now, slice, n, ALERT_FROM_SENDER);
-        while (n > 0)
-            alert_release(values[--n]);
-    }
-    mem_free(ended->v);
-}
-
-void engine_sweep_removed_groups(struct alert_engine *engine, struct engine_time now)
-{
-    struct alert_list ended = { 0 };
-    bool more = rule_groups_sweep_removed(engine->rule_groups, now.wall, &ended);
-    engine->removed_groups_at = more ? mono_add(now.mono, REMOVED_GROUPS_INTERVAL_MS) : MONO_NEVER;
-    resolve_ended(engine, now, &ended);
-}
-
-static void end_publication(struct alert_engine *engine, struct engine_time now,
-                            const struct alert_publication *p)
-{
-    struct alert_list ended = { 0 };
-    if (p->group == 0)
-        engine->removed_groups_at = now.mono;
-    rule_groups_end(engine->rule_groups, now.wall, p, &ended);
-    resolve_ended(engine, now, &ended);
 }
 
 /* ---- Senders ---- */
@@ -200,8 +182,12 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
     const struct alert_spec *first_rejected = NULL;
     request->over_budget = 0;
-    if (publication)
-        rule_groups_begin(engine->rule_groups, publication);
+    if (publication) {
+        /* The time is that of the reports, which may have waited in the mailbox. */
+        const struct wire_time at = request->specs_count ? request->specs[0].updated_at : now.wall;
+        if (rule_groups_record(engine->rule_groups, at, publication))
+            engine->scan_at = now.mono;
+    }
 
     for (size_t at = 0; at < request->specs_count;) {
         size_t n = 0;
@@ -210,16 +196,11 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
         apply_slice(engine, now, slice, n, ALERT_FROM_SENDER);
 
         for (const struct dispatch_alert *a = slice; a < slice + n; a++) {
-            if (publication)
-                rule_groups_published(engine->rule_groups, publication->group,
-                                      a->slot ? a->slot->fp : labels_fingerprint(a->spec->labels));
             if (a->change == ALERT_OVER_BUDGET && request->over_budget++ == 0)
                 first_rejected = a->spec;
         }
     }
 
-    if (publication)
-        end_publication(engine, now, publication);
     engine_heartbeats_receive(engine, now, request);
     if (first_rejected)
         report_over_budget(engine, request, first_rejected);
@@ -248,7 +229,7 @@ bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time n
          i++) {
         struct alert_record *record = ARENA_NEW(&engine->record_arena, struct alert_record);
         ok = alert_record_parse(&engine->record_arena, encoded, record, err);
-        if (ok && record->kind == ALERT_RECORD_SOURCES)
+        if (ok && record->kind == ALERT_RECORD_REPORTS)
             slice[n++] = (struct dispatch_alert){ .update = &record->update };
     }
 
@@ -258,36 +239,52 @@ bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time n
         if (slice[i].change == ALERT_OVER_BUDGET || slice[i].change == ALERT_REJECTED)
             remember_rejected(engine, slice[i].update->fp);
 
-    /* The records may belong to a rule group that this replica does not have. */
-    engine->removed_groups_at =
-        mono_min(engine->removed_groups_at, mono_add(now.mono, REMOVED_GROUPS_INTERVAL_MS));
     return ok && (!truncated || err_set(err, ERR_CORRUPT, "alert record is truncated"));
 }
 
 /* ---- Anti-entropy ---- */
 
-static struct alert_sync_entry entry_of(fingerprint fp, const struct alert_sources *set,
-                                        wall_ms now)
+/* Returns a hash of the annotation values of an alert. */
+static uint64_t annotations_hash(const struct alert *alert)
 {
-    const struct wire_time at = wire_time_from_ms(now);
-    return (struct alert_sync_entry){ fp, wire_time_to_ms(alert_sources_summarize(set, at).ends_at),
-                                      alert_sources_hash(set, at) };
+    struct alert_walk walk = alert_walk_annotations(alert);
+    const char *first = walk.value;
+    for (struct label annotation; alert_walk_next(&walk, &annotation);)
+        continue;
+    return hash_xxh64(str_of(first, (size_t)(walk.value - first)));
 }
 
-/* Returns the records of a listed alert or of its tombstone, or NULL. */
-static struct alert_sources *records_of(const struct alert_engine *engine, fingerprint fp)
+static struct alert_sync_entry entry_of_slot(const struct alert_slot *s, wall_ms now)
 {
-    const struct alert_slot *s = alert_store_get(engine->alerts, fp);
-    return s && s->listed ? s->sources : alert_store_tombstone(engine->alerts, fp);
+    const struct wire_time at = wire_time_from_ms(now);
+    struct alert_sync_entry entry = {
+        .fp = s->fp,
+        .ends_at = wire_time_to_ms(s->ends_at),
+        .hash = alert_reports_hash(s->reports, at) & ~ALERT_SYNC_CONTENT_BITS,
+        .has_own_content = alert_slot_has_own_content(s, at),
+    };
+    if (alert_slot_state(s, at) == ALERT_FIRING)
+        entry.hash |= annotations_hash(s->value) & ALERT_SYNC_CONTENT_BITS;
+    return entry;
+}
+
+static struct alert_sync_entry entry_of_tombstone(fingerprint fp, const struct alert_reports *set,
+                                                  wall_ms now)
+{
+    const struct wire_time at = wire_time_from_ms(now);
+    return (struct alert_sync_entry){
+        .fp = fp,
+        .ends_at = wire_time_to_ms(alert_reports_status(set, at).ends_at),
+        .hash = alert_reports_hash(set, at) & ~ALERT_SYNC_CONTENT_BITS,
+    };
 }
 
 static void sync_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS])
 {
     const struct alert_engine *engine = arg;
-    const struct wire_time at = wire_time_from_ms(now);
     const struct alert_slot *s;
     for (uint32_t cursor = 0; (s = alert_store_next(engine->alerts, &cursor)) != NULL;) {
-        uint64_t hash = alert_sources_hash(s->sources, at);
+        uint64_t hash = entry_of_slot(s, now).hash;
         if (hash)
             out[s->fp >> 56] ^= alert_sync_mix(s->fp, hash);
     }
@@ -300,13 +297,13 @@ static void sync_list(void *arg, wall_ms now, unsigned bucket,
     const struct alert_slot *s;
     for (uint32_t cursor = 0; (s = alert_store_next(engine->alerts, &cursor)) != NULL;)
         if (s->fp >> 56 == bucket)
-            visit(visit_arg, entry_of(s->fp, s->sources, now));
+            visit(visit_arg, entry_of_slot(s, now));
 
-    const struct alert_sources *set;
+    const struct alert_reports *set;
     fingerprint fp;
     for (size_t cursor = 0; (set = alert_store_next_tombstone(engine->alerts, &cursor, &fp));)
         if (fp >> 56 == bucket)
-            visit(visit_arg, entry_of(fp, set, now));
+            visit(visit_arg, entry_of_tombstone(fp, set, now));
 }
 
 static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
@@ -318,7 +315,7 @@ static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
     for (uint32_t cursor = 0; max > 0 && (s = alert_store_next(engine->alerts, &cursor)) != NULL;) {
         wall_ms ends = wire_time_to_ms(s->ends_at);
         if (ends > now && ends <= before) {
-            visit(visit_arg, entry_of(s->fp, s->sources, now));
+            visit(visit_arg, entry_of_slot(s, now));
             max--;
         }
     }
@@ -326,18 +323,30 @@ static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
 
 static bool sync_lookup(void *arg, wall_ms now, uint64_t fp, struct alert_sync_entry *e)
 {
-    const struct alert_sources *set = records_of(arg, fp);
-    if (set)
-        *e = entry_of(fp, set, now);
-    return set != NULL;
+    const struct alert_engine *engine = arg;
+    const struct alert_slot *s = alert_store_get(engine->alerts, fp);
+    if (s && s->listed) {
+        *e = entry_of_slot(s, now);
+        return true;
+    }
+
+    const struct alert_reports *tombstone = alert_store_tombstone(engine->alerts, fp);
+    if (tombstone)
+        *e = entry_of_tombstone(fp, tombstone, now);
+    return tombstone != NULL;
 }
 
 static bool sync_encode(void *arg, uint64_t fp, struct buf *out)
 {
-    struct alert_sources *set = records_of(arg, fp);
-    if (set)
-        alert_record_write(out, fp, set, ALERT_WRITE_ALL);
-    return set != NULL;
+    const struct alert_engine *engine = arg;
+    const struct alert_slot *s = alert_store_get(engine->alerts, fp);
+    const bool listed = s && s->listed;
+    const struct alert_reports *set =
+        listed ? s->reports : alert_store_tombstone(engine->alerts, fp);
+    if (!set || !alert_reports_are_shared(set))
+        return false;
+    alert_record_write(out, fp, set, listed ? s->value : NULL, ALERT_TO_PEERS);
+    return true;
 }
 
 struct alert_sync_store alert_engine_sync_store(struct alert_engine *engine)

@@ -109,7 +109,6 @@ static void journal_dispatch_step(struct alert_engine *engine, size_t from)
     buf_reset(timers);
 
     if (notified->n) {
-        engine_save_notified_alerts(engine);
         buf_reset(&engine->scratch);
         alert_record_write_notified(&engine->scratch, buf_view(notified));
         engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
@@ -123,6 +122,7 @@ void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time
     size_t from = engine->out.notify.n;
     dispatch_step(engine->dispatch, now.mono, now.wall, ev, &engine->out.notify);
     journal_dispatch_step(engine, from);
+    engine_schedule_saves(engine, now);
     if (ev && ev->kind == DISPATCH_CONFIG)
         engine_heartbeats_configure(engine, ev->config);
     if (ev && ev->kind == DISPATCH_LOW_MEMORY && !engine->gc_under_way)
@@ -197,7 +197,7 @@ static void collect_alerts(struct alert_engine *engine, struct engine_time now)
             alert_store_gc(engine->alerts, ALERT_GC_ALL, now.wall, &engine->gc_cursor, GC_SLOTS);
     engine->gc_cursor = engine->gc_under_way ? engine->gc_cursor : 0;
     if (!engine->gc_under_way)
-        engine_alerts_collected(engine, now);
+        engine_alerts_collected(engine);
 }
 
 void alert_engine_step(struct alert_engine *engine, struct engine_time now)
@@ -208,8 +208,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
     engine_disk_step(engine, now);
     if (is_due(budget_deadline(engine), now))
         relieve_budget(engine, now);
-    if (is_due(engine->removed_groups_at, now))
-        engine_sweep_removed_groups(engine, now);
+    if (is_due(engine_scan_deadline(engine), now))
+        engine_scan_alerts(engine, now);
     if (is_due(engine->heartbeats_at, now))
         engine_heartbeats_step(engine, now);
     collect_alerts(engine, now);
@@ -225,7 +225,7 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
     if (engine->merge_queue || engine->gc_under_way)
         return (mono_ms){ 0 };
     mono_ms own = mono_min(engine->maintenance_at, engine->gc_at);
-    own = mono_min(own, mono_min(budget_deadline(engine), engine->removed_groups_at));
+    own = mono_min(own, mono_min(budget_deadline(engine), engine_scan_deadline(engine)));
     own = mono_min(own, engine->heartbeats_at);
     return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
@@ -239,7 +239,7 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     engine->o = *options;
     engine->alerts = alert_store_new(&options->alerts);
     engine->rule_groups = rule_groups_new(engine->alerts, options->shard);
-    engine->removed_groups_at = engine->heartbeats_at = MONO_NEVER;
+    engine->scan_at = engine->heartbeats_at = MONO_NEVER;
     metric_stats_init(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
     engine->silences = silence_store_new(&options->silences);
     engine->nflog = nflog_new(options->retention_ms);
@@ -291,7 +291,8 @@ void alert_engine_free(struct alert_engine *engine)
     arena_deinit(&engine->out.arena);
     arena_deinit(&engine->arena);
     buf_deinit(&engine->scratch);
-    buf_deinit(&engine->scratch_records);
+    buf_deinit(&engine->disk_records);
+    buf_deinit(&engine->peer_records);
     arena_deinit(&engine->record_arena);
     buf_deinit(&engine->disk_error);
     mem_free(engine->out.v);

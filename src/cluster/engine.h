@@ -6,7 +6,8 @@
  * The creation, update or expiry of a silence is applied, broadcast and acknowledged only after its
  * record has been synced. A rejected change leaves no trace. Alerts and notification log entries
  * apply immediately, are written before the response, and are synced within
- * ENGINE_SYNC_INTERVAL_MS. A re-send that extends an alert only a little is not written. If the write fails, they stay in memory until the disk recovers. On a
+ * ENGINE_SYNC_INTERVAL_MS. A re-send is written later (alert/store.h).
+ * If the write fails, they stay in memory until the disk recovers. On a
  * full disk, silences are written to the journal's reserve for as long as that has room.
  *
  * Every request gets a response within ENGINE_REQUEST_TIMEOUT_MS, even if the disk is stalled.
@@ -166,7 +167,7 @@ struct engine_effect {
 };
 
 /* The effects produced since the last reset. The engine has already journaled the dispatcher's
- * notification log records, so the caller only broadcasts NOTIFY_RECORD and NOTIFY_RECORD_AGAIN. */
+ * notification log records, so the caller only broadcasts NOTIFY_RECORD. */
 struct engine_output {
     struct notify_out notify;
     struct engine_effect *v;
@@ -233,7 +234,7 @@ void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time
 MUST_CHECK bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time now,
                                           struct str *records, struct err *err);
 
-/* Processes silences, notification log entries or lease messages from a peer, according to key. The
+/* Processes silences or notification log entries from a peer, according to key. The
  * engine takes ownership of bytes. Records must have passed the check function of their replicated
  * state. */
 void alert_engine_receive(struct alert_engine *engine, struct engine_time now, struct str key,

@@ -72,9 +72,10 @@ struct alert_engine {
 
     /* Owned by alerts.c. */
     struct rule_groups *rule_groups;
-    mono_ms removed_groups_at; /* When engine_sweep_removed_groups() is due. */
-    uint8_t *rejected;         /* The filter of rejected alerts, or NULL if it is empty. */
-    struct buf scratch_records;
+    mono_ms scan_at, scanned_at; /* The next and the last start of engine_scan_alerts(). */
+    uint32_t scan_cursor;        /* 0 unless a scan is in progress. */
+    uint8_t *rejected;           /* The filter of rejected alerts, or NULL if it is empty. */
+    struct buf disk_records, peer_records;
     struct arena record_arena;
 
     /* Owned by heartbeats.c. */
@@ -155,14 +156,15 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
 void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
                           const struct alert_spec *spec);
 
-/* Journals the records that alert_store_next_unsaved() names. */
-void engine_save_notified_alerts(struct alert_engine *engine);
+/* Schedules a scan for the changes that the store has deferred since the last call. */
+void engine_schedule_saves(struct alert_engine *engine, struct engine_time now);
 
-/* Resolves the expired alerts of rule groups that are no longer configured. */
-void engine_sweep_removed_groups(struct alert_engine *engine, struct engine_time now);
+/* Performs one slice of the scan that applies rule_groups_review() and saves deferred changes. */
+void engine_scan_alerts(struct alert_engine *engine, struct engine_time now);
+mono_ms engine_scan_deadline(const struct alert_engine *engine);
 
 /* Reports that a garbage collection of alerts has ended. */
-void engine_alerts_collected(struct alert_engine *engine, struct engine_time now);
+void engine_alerts_collected(struct alert_engine *engine);
 
 /* ---- heartbeats.c ---- */
 

@@ -9,7 +9,6 @@
  * resolution by any replica therefore ends it, even if the replica that fired it has failed. */
 #include "cluster/engine_int.h"
 
-#include "dispatch/nflog/lease_message.h"
 #include "model/duration.h"
 
 enum {
@@ -29,8 +28,7 @@ struct heartbeat {
         struct buf key;
         wall_ms logged; /* The timestamp that was last read, or 0. */
 
-        /* That timestamp, but no later than when this replica first read it. A peer's clock that is
-         * ahead must not suppress the alert. */
+        /* That time by the local clock. A peer's clock must neither raise nor suppress the alert. */
         wall_ms at;
     } entries[ENTRY_KINDS];
 };
@@ -51,8 +49,16 @@ static wall_ms entry_read(const struct alert_engine *engine, struct engine_time 
     const wall_ms logged = nflog_timestamp(engine->nflog, buf_view(&e->key), &timestamp)
                                ? wire_time_to_ms(timestamp)
                                : 0;
-    if (logged != e->logged)
-        e->logged = e->at = logged;
+    if (logged != e->logged) {
+        struct arena arena;
+        struct nflog_entry entry;
+        arena_init(&arena, ARENA_NO_LIMIT);
+        e->logged = logged;
+        e->at = 0;
+        if (logged && nflog_query(engine->nflog, &arena, buf_view(&e->key), &entry))
+            e->at = nflog_entry_local_time(&entry, dispatch_clock_lag_ms(engine->dispatch));
+        arena_deinit(&arena);
+    }
     if (e->at > wire_time_to_ms(now.wall))
         e->at = wire_time_to_ms(now.wall);
     return e->at;
@@ -191,8 +197,7 @@ static void resolve_alert(struct alert_engine *engine, struct engine_time now,
                           const struct heartbeat *h, wall_ms starts_at)
 {
     struct buf record = { 0 };
-    if (nflog_newer(engine->nflog, lease_key(buf_view(&h->entries[ENTRY_RECEIVED].key)),
-                    WIRE_TIME_ZERO, &record))
+    if (nflog_record(engine->nflog, buf_view(&h->entries[ENTRY_RECEIVED].key), &record))
         broadcast_record(engine, buf_view(&record));
     buf_deinit(&record);
     put_alert(engine, now, h, starts_at, now.wall);

@@ -190,7 +190,7 @@ void alert_engine_flush(struct alert_engine *engine, struct engine_time now)
 struct str engine_saved_record(struct alert_engine *engine, struct engine_time now)
 {
     buf_reset(&engine->scratch);
-    alert_record_write_saved(&engine->scratch, alert_store_alive(engine->alerts, now.wall));
+    alert_record_write_saved(&engine->scratch, now.wall);
     return buf_view(&engine->scratch);
 }
 

@@ -2,13 +2,12 @@
  *
  * A peer's records are already durable on that peer, so they apply immediately and are journaled
  * afterwards. Silences and notification log entries are merged SLICE_RECORDS at a time and relayed
- * if they changed anything. Lease messages go to the dispatcher.
+ * if they changed anything.
  *
  * Invariant P1: a message larger than MERGE_BYTES_MAX is queued, and so is whatever remains of a
  * smaller one after its first slice. Each step merges one slice of the oldest entry. */
 #include "cluster/engine_int.h"
 
-#include "dispatch/nflog/lease_message.h"
 #include "gossip/gossip.h"
 
 /* The merge of a message up to this size starts immediately. */
@@ -114,29 +113,11 @@ static void receive_records(struct alert_engine *engine, struct engine_time now,
         engine_emit_record(engine, ENGINE_EFFECT_RELAY, r->key, buf_view(bytes));
 }
 
-static void receive_leases(struct alert_engine *engine, struct engine_time now, struct str bytes)
-{
-    struct lease_message v[LEASE_BATCH_MAX];
-    struct lease_reader reader;
-    size_t n = 0;
-    for (lease_reader_init(&reader, bytes); n < ARRAY_LEN(v) && lease_reader_next(&reader, &v[n]);)
-        n++;
-
-    if (n)
-        alert_engine_dispatch_event(
-            engine, now,
-            &(struct dispatch_event){ .kind = DISPATCH_LEASES, .leases = v, .leases_count = n });
-    if (reader.failed)
-        ENGINE_LOG(engine, LOG_DEBUG, "Failed to decode lease messages", LOG_INT("bytes", bytes.n));
-}
-
 void alert_engine_receive(struct alert_engine *engine, struct engine_time now, struct str key,
                           struct buf *bytes)
 {
     const struct replicated_state *r = alert_engine_replicated_state(engine, key);
     if (r)
         receive_records(engine, now, r, bytes);
-    else if (str_eq(key, STR(LEASE_GOSSIP_KEY)))
-        receive_leases(engine, now, buf_view(bytes));
     buf_deinit(bytes);
 }

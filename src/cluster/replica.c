@@ -3,13 +3,11 @@
  * 1. It checks the clocks, so that a replica that was suspended holds its notifications before it
  *    acts on stale state.
  * 2. It passes the event to the component that it concerns.
- * 3. It converts the engine's output into effects. Records and lease messages become events for the
+ * 3. It converts the engine's output into effects. Records and statuses become events for the
  *    gossip side here, so the driver never decides what is sent to peers. */
 #include "cluster/replica_int.h"
 
 #include "cluster/engine_int.h"
-
-#define LEASE_BATCH_GAP_MS 10 /* The minimum interval between batches of lease messages. */
 
 #define PHASE_METRIC(value, name)                                                                  \
     METRIC(GAUGE, struct replica_stats, phase[value], "tocsin_replica_phase",                      \
@@ -36,6 +34,9 @@ static const struct metric_desc replica_metrics[] = {
            "tocsin peer."),
     METRIC(COUNTER, struct replica_stats, messages_dropped, "tocsin_alert_sync_dropped_total",
            "Alert messages from peers that were dropped because too many were waiting."),
+    METRIC(COUNTER, struct replica_stats, messages_mistimed, "tocsin_alert_sync_mistimed_total",
+           "Alert messages from peers that were discarded because they were delayed or the clocks "
+           "differ."),
     PEERS_METRIC(GOSSIP_SHARING_ACTIVE, "active"),
     PEERS_METRIC(GOSSIP_SHARING_CONFIG_DIFFERS, "different-configuration"),
     PEERS_METRIC(GOSSIP_SHARING_DISABLED, "disabled"),
@@ -71,30 +72,16 @@ void replica_send(struct replica *r, struct str to, struct str key, struct str b
                                                 .bytes = arena_str(&r->effects_arena, bytes) });
 }
 
-static void send_lease_batch(void *arg, struct str to, struct str bytes)
-{
-    replica_send(arg, to, STR(LEASE_GOSSIP_KEY), bytes);
-}
-
-static mono_ms leases_deadline(const struct replica *r)
-{
-    return lease_outbox_is_empty(&r->leases) ? MONO_NEVER
-                                             : mono_add(r->leases_sent_at, LEASE_BATCH_GAP_MS);
-}
-
 static void collect_notify_effect(struct replica *r, struct notify_effect *e)
 {
     switch (e->kind) {
     case NOTIFY_RECORD:
-    case NOTIFY_RECORD_AGAIN:
-        if (e->kind == NOTIFY_RECORD)
-            replica_exchange_logged(r);
+        replica_exchange_logged(r);
         replica_to_gossip(r, (struct gossip_event){
                                  .kind = GOSSIP_BROADCAST, .key = STR("nfl"), .bytes = e->bytes });
         break;
-    case NOTIFY_LEASE:
-        if (r->o.engine.clustered)
-            lease_outbox_add(&r->leases, e->to, &e->lease);
+    case NOTIFY_STATUS:
+        replica_send(r, STR_EMPTY, STR(SENDER_STATUS_GOSSIP_KEY), e->bytes);
         break;
     case NOTIFY_ATTEMPT:
     case NOTIFY_CANCEL:
@@ -108,6 +95,8 @@ static void collect_notify_effect(struct replica *r, struct notify_effect *e)
 static void collect_engine_effect(struct replica *r, struct engine_effect *e)
 {
     if (e->kind == ENGINE_EFFECT_BROADCAST || e->kind == ENGINE_EFFECT_RELAY) {
+        if (str_eq(e->key, STR(ALERT_SYNC_RECORDS)))
+            e->bytes = replica_alerts_stamp(r, e->bytes);
         replica_to_gossip(r, (struct gossip_event){ .kind = GOSSIP_BROADCAST,
                                                     .key = e->key,
                                                     .bytes = e->bytes,
@@ -157,7 +146,8 @@ void replica_advance_startup(struct replica *r, struct startup_event ev)
     const enum startup_action action = startup_transition(&r->startup, r->now.mono, ev);
     const bool hold = r->startup.phase == REPLICA_SYNCING;
     if (ev.kind == STARTUP_ON_SUSPENDED)
-        dispatch(r, (struct dispatch_event){ .kind = DISPATCH_PAUSED, .hold = hold });
+        dispatch(r, (struct dispatch_event){
+                        .kind = DISPATCH_PAUSED, .hold = hold, .paused_at = ev.suspended_at });
     else if (action != STARTUP_CONTINUE)
         dispatch(r, (struct dispatch_event){ .kind = DISPATCH_HOLD, .hold = hold });
 
@@ -173,6 +163,7 @@ void replica_advance_startup(struct replica *r, struct startup_event ev)
 
 static void check_clocks(struct replica *r)
 {
+    const wall_ms previous_step = r->startup.stepped_wall;
     const struct startup_clocks clocks =
         startup_observe_clocks(&r->startup, r->now.mono, wire_time_to_ms(r->now.wall));
     if (clocks.set_back) {
@@ -180,7 +171,8 @@ static void check_clocks(struct replica *r)
         alert_store_clock_set_back(alert_engine_alerts(r->engine), r->now.wall);
     }
     if (clocks.suspended)
-        replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_SUSPENDED });
+        replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_SUSPENDED,
+                                                           .suspended_at = previous_step });
 }
 
 /* ---- Messages from the gossip side ---- */
@@ -215,8 +207,10 @@ static void receive_data(struct replica *r, struct replica_message *m)
 {
     if (str_eq(m->key, STR(PEER_STATUS_GOSSIP_KEY))) {
         replica_status_receive(r, buf_view(&m->bytes));
-    } else if (str_eq(m->key, STR(LEASE_GOSSIP_KEY)) ||
-               alert_engine_replicated_state(r->engine, m->key)) {
+    } else if (str_eq(m->key, STR(SENDER_STATUS_GOSSIP_KEY))) {
+        dispatch(r,
+                 (struct dispatch_event){ .kind = DISPATCH_STATUS, .status = buf_view(&m->bytes) });
+    } else if (alert_engine_replicated_state(r->engine, m->key)) {
         if (str_eq(m->key, STR("sil")))
             replica_status_changed(r);
         alert_engine_receive(r->engine, r->now, m->key, &m->bytes);
@@ -352,11 +346,6 @@ struct replica_effects replica_step(struct replica *r, struct engine_time now,
 
     on_event(r, ev);
     collect_engine_output(r);
-
-    if (ev->kind == REPLICA_FLUSH && replica_is_due(r, leases_deadline(r))) {
-        r->leases_sent_at = now.mono;
-        lease_outbox_flush(&r->leases);
-    }
     return (struct replica_effects){ r->effects, r->effects_count };
 }
 
@@ -365,7 +354,7 @@ mono_ms replica_deadline(const struct replica *r)
     if (r->tasks)
         return (mono_ms){ 0 };
     mono_ms at = mono_min(alert_engine_deadline(r->engine), startup_deadline(&r->startup));
-    at = mono_min(at, mono_min(leases_deadline(r), replica_alerts_deadline(r)));
+    at = mono_min(at, replica_alerts_deadline(r));
     return mono_min(at, mono_min(replica_exchange_deadline(r), replica_status_deadline(r)));
 }
 
@@ -384,7 +373,6 @@ struct replica *replica_new(const struct replica_options *options, mono_ms now)
     r->now.mono = now;
     r->engine = alert_engine_new(&options->engine, now);
     r->tasks_last = &r->tasks;
-    r->leases = (struct lease_outbox){ .send = send_lease_batch, .arg = r };
     r->view.name = r->o.name;
     r->push_log_at = r->status_at = r->early_status_at = MONO_NEVER;
     r->peer_status = peer_status_table_new(options->missing_ms);
@@ -407,7 +395,6 @@ void replica_free(struct replica *r)
     replica_alerts_deinit(r);
     replica_members_deinit(r);
     peer_status_table_free(r->peer_status);
-    lease_outbox_deinit(&r->leases);
     alert_engine_free(r->engine);
 
     buf_deinit(&r->state);

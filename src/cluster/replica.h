@@ -109,7 +109,7 @@ struct gossip_node_events replica_port_events(struct replica_port *port);
 enum replica_event_kind {
     REPLICA_START,   /* Must be the first event, and is sent once. */
     REPLICA_TIMER,   /* replica_deadline() has been reached. */
-    REPLICA_FLUSH,   /* A batch of events has ended. Submits the journal and lease batches. */
+    REPLICA_FLUSH,   /* A batch of events has ended. Submits the journal batch. */
     REPLICA_MESSAGE, /* `message` from the gossip side. The replica takes ownership. */
 
     /* Activates `config`, which must stay valid until the replica is freed or dispatch_loaded() is
@@ -166,7 +166,7 @@ enum replica_effect_kind {
      */
     REPLICA_EFFECT_ENGINE,
 
-    /* The send order has changed to `members`, with one entry in `display_names` for each. */
+    /* The membership has changed to `members`, with one entry in `display_names` for each. */
     REPLICA_EFFECT_MEMBERS,
 
     /* A peer sent `bytes` under a `key` that the replica does not use, such as a history event. */
@@ -183,7 +183,7 @@ struct replica_effect {
     struct buf *state;
     struct notify_effect *notify;
     struct engine_effect *engine;
-    const struct lease_members *members;
+    const struct sender_members *members;
     const struct str *display_names;
     struct str key, bytes;
 };

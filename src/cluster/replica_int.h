@@ -12,7 +12,6 @@
 
 #include "base/map.h"
 #include "cluster/alert_sync.h"
-#include "cluster/lease_outbox.h"
 #include "cluster/peer_status.h"
 #include "cluster/replica.h"
 #include "cluster/startup.h"
@@ -49,7 +48,7 @@ struct replica_message {
 
 struct replica_stats {
     struct gauge phase[REPLICA_ACTIVE + 1], clock_skew_seconds;
-    struct counter syncs, messages_dropped;
+    struct counter syncs, messages_dropped, messages_mistimed;
     struct gauge peers[GOSSIP_SHARING_ACTIVE + 1], tcp_fallback_peers, problems[GOSSIP_PROBLEMS];
 };
 
@@ -72,8 +71,6 @@ struct replica {
     bool started;
     struct startup startup;
     struct replica_message *tasks, **tasks_last;
-    struct lease_outbox leases;
-    mono_ms leases_sent_at;
 
     /* Owned by replica_members.c. */
     struct replica_message *view_message; /* Holds the strings of view. */
@@ -82,17 +79,17 @@ struct replica {
     /* What this replica announces. It is zero before the first configuration. */
     struct gossip_meta meta;
 
-    /* Maps names to struct tocsin_member, for tocsin peers that are members or that failed recently
-     * and still hold a position. */
+    /* Maps names to struct tocsin_member, for the members that run tocsin. */
     struct map tocsin;
 
-    /* Some members are Alertmanagers. They do not support leases and exchange the notification log
-     * only by random gossip. */
+    /* Some members are Alertmanagers. They exchange the notification log only by random gossip. */
     bool has_upstream;
 
     /* Owned by replica_alerts.c. */
     struct alert_sync *sync; /* NULL without clustering. */
     struct alert_sync_out sync_out;
+    mono_ms
+        discard_reported_until; /* A discarded message is not reported to the store before this. */
 
     /* Owned by replica_exchange.c. */
     struct buf state;     /* The state that the current step returns. */
@@ -113,11 +110,8 @@ struct replica {
 /* A tocsin peer. */
 struct tocsin_member {
     struct buf name;
-    bool up;                 /* False if the peer failed recently. */
-    struct gossip_meta meta; /* As of the last view in which the peer was a member. */
-    bool shares_alerts;      /* Anti-entropy runs with the peer. */
-    bool differs;            /* The log has reported that the peer's delivery hash differs. */
-    uint64_t replica_id;     /* From its last status message, or 0. */
+    bool shares_alerts; /* Anti-entropy runs with the peer. */
+    bool differs;       /* The log has reported that the peer's delivery hash differs. */
 };
 
 /* Returns true if the deadline has been reached at the time of the current step. */
@@ -160,6 +154,9 @@ void replica_members_deinit(struct replica *r);
 
 void replica_alerts_init(struct replica *r);
 void replica_alerts_deinit(struct replica *r);
+
+/* Returns an alert message with the local time before it. It is valid until the next step. */
+struct str replica_alerts_stamp(struct replica *r, struct str bytes);
 
 /* Runs a step of anti-entropy and sends its messages. It does nothing without clustering. */
 void replica_alerts_sync(struct replica *r, const struct alert_sync_event *ev);

@@ -1,17 +1,15 @@
 /* Maintains the replica's view of the cluster. The gossip side reports each member and then the
  * complete view. This file remembers which peers run tocsin, and derives the list of members that
- * the dispatcher uses for its peer wait and its send leases.
+ * the dispatcher uses to decide when it sends.
  *
  * It also decides what the replica shares with each peer, from the metadata of both (gossip/meta.h).
- * A peer that delivers differently gets no alerts and takes no part in this replica's leases, so the
- * two behave towards each other as Alertmanagers do. The gossip side applies the same rule to each
+ * A peer that delivers differently gets no alerts.
+ * The gossip side applies the same rule to each
  * message that carries alerts. */
 #include "cluster/replica_int.h"
 
 #include "base/mem.h"
 #include "cluster/engine_int.h"
-
-#include <stdlib.h>
 
 /* ---- Sharing ---- */
 
@@ -40,6 +38,8 @@ static void set_sharing(struct replica *r, struct tocsin_member *t, bool shares_
     if (t->shares_alerts == shares_alerts)
         return;
     t->shares_alerts = shares_alerts;
+    if (!shares_alerts)
+        alert_store_sharing_ended(alert_engine_alerts(r->engine), r->now.wall, ALERT_PEER_LOST);
     replica_alerts_sync(r, &(struct alert_sync_event){ .kind = shares_alerts ? ALERT_SYNC_PEER_UP
                                                                              : ALERT_SYNC_PEER_DOWN,
                                                        .name = buf_view(&t->name) });
@@ -50,13 +50,18 @@ static void update_sharing(struct replica *r, const struct replica_member *membe
                            const struct gossip_meta *meta)
 {
     struct tocsin_member *t = map_get(&r->tocsin, member->name);
-    if (!t || !t->up)
+    if (!t)
         return;
-    t->meta = *meta;
-    set_sharing(r, t, member->sharing == GOSSIP_SHARING_ACTIVE);
 
     /* A peer has no hash for a moment while it starts. */
     const bool differs = member->sharing == GOSSIP_SHARING_CONFIG_DIFFERS && meta->delivery_hash;
+    set_sharing(r, t, member->sharing == GOSSIP_SHARING_ACTIVE);
+    if (differs && !t->differs) {
+        /* The peers that still share alerts restore the copies that came from them. */
+        alert_store_sharing_ended(alert_engine_alerts(r->engine), r->now.wall, ALERT_PEER_DIFFERS);
+        replica_alerts_sync(r, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
+    }
+
     if (differs && !t->differs)
         ENGINE_LOG(r->engine, LOG_WARN,
                    "Not sharing alerts with a peer because its routes, receivers, inhibition "
@@ -71,57 +76,24 @@ static void update_sharing(struct replica *r, const struct replica_member *membe
 
 /* ---- Members ---- */
 
-void replica_member_changed(struct replica *r, const struct replica_message *m)
-{
-    struct tocsin_member *known = map_get(&r->tocsin, m->name);
-    if ((known && known->up) == m->up)
-        return;
-
-    if (!known) {
-        known = MEM_NEW(struct tocsin_member);
-        buf_str(&known->name, m->name);
-        map_put(&r->tocsin, buf_view(&known->name), known);
-    }
-    known->up = m->up;
-    if (known->replica_id && m->up)
-        rule_groups_replica_present(r->engine->rule_groups, known->replica_id);
-    else if (known->replica_id)
-        rule_groups_replica_departed(r->engine->rule_groups, known->replica_id);
-    set_sharing(r, known, false); /* The view that follows decides for a new member. */
-}
-
-static int compare_names(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
-/* Returns the name's entry in the send order, or NULL. */
-static const struct str *find_position(const struct peer_view *v, struct str name)
-{
-    if (v->send_order_count == 0)
-        return NULL;
-    return bsearch(&name, v->send_order, v->send_order_count, sizeof name, compare_names);
-}
-
 static void tocsin_member_free(struct tocsin_member *t)
 {
     buf_deinit(&t->name);
     mem_free(t);
 }
 
-/* Removes one peer that is no longer a member and holds no position, and returns true if it found
- * one. The map cannot be modified during iteration, so the caller repeats the call. */
-static bool forget_one(struct replica *r, const struct peer_view *v)
+void replica_member_changed(struct replica *r, const struct replica_message *m)
 {
-    struct tocsin_member *t;
-    for (size_t cursor = 0; (t = map_next(&r->tocsin, &cursor)) != NULL;) {
-        if (!t->up && !find_position(v, buf_view(&t->name))) {
-            map_remove(&r->tocsin, buf_view(&t->name));
-            tocsin_member_free(t);
-            return true;
-        }
+    struct tocsin_member *known = map_get(&r->tocsin, m->name);
+    if (m->up && !known) { /* The view that follows decides whether it shares alerts. */
+        known = MEM_NEW(struct tocsin_member);
+        buf_str(&known->name, m->name);
+        map_put(&r->tocsin, buf_view(&known->name), known);
+    } else if (!m->up && known) {
+        set_sharing(r, known, false);
+        map_remove(&r->tocsin, m->name);
+        tocsin_member_free(known);
     }
-    return false;
 }
 
 static void store_view(struct replica *r, struct replica_message *m)
@@ -130,11 +102,10 @@ static void store_view(struct replica *r, struct replica_message *m)
     struct replica_member *members =
         arena_alloc_array(&m->arena, v->members_count, sizeof *members);
     for (size_t i = 0; i < v->members_count; i++) {
-        const struct str *position = find_position(v, v->members[i].name);
         members[i] = (struct replica_member){
             .name = v->members[i].name,
             .address = v->members[i].address,
-            .host = position ? v->display_names[position - v->send_order] : v->members[i].name,
+            .host = v->display_names[i],
             .capabilities = v->members[i].meta.capabilities,
             .sharing = gossip_meta_sharing(&r->meta, &v->members[i].meta),
             .tcp_fallback = v->members[i].tcp_fallback,
@@ -169,7 +140,7 @@ static void update_gauges(struct replica *r)
 
 /* Passes the members to the startup sequence and then to the dispatcher. In this order, the
  * dispatcher is already held when it learns that gossip has settled. */
-static void apply_members(struct replica *r, const struct lease_members *members, bool settled)
+static void apply_members(struct replica *r, const struct sender_members *members, bool settled)
 {
     replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_VIEW,
                                                        .settled = settled,
@@ -184,29 +155,28 @@ void replica_view_changed(struct replica *r, struct replica_message *m)
     const struct peer_view *v = &m->view;
     store_view(r, m);
     update_gauges(r);
-    while (forget_one(r, v))
-        continue;
     if (v->members_count == 0)
         return;
 
     for (size_t i = 0; i < v->members_count; i++)
         update_sharing(r, &r->view.members[i], &v->members[i].meta);
 
-    struct lease_member *members =
-        arena_alloc_array(&m->arena, v->send_order_count, sizeof *members);
+    struct sender_member *members = arena_alloc_array(&m->arena, v->members_count, sizeof *members);
     r->has_upstream = false;
-    for (size_t i = 0; i < v->send_order_count; i++) {
-        const struct tocsin_member *t = map_get(&r->tocsin, v->send_order[i]);
-        const bool self = i == v->send_position;
-        const bool participates = !self && t && gossip_meta_shares_leases(&r->meta, &t->meta);
-        members[i] = (struct lease_member){ .name = v->send_order[i],
-                                            .uses_leases = self || (participates && t->up),
-                                            .absent = participates && !t->up };
+    for (size_t i = 0; i < v->members_count; i++) {
+        const struct tocsin_member *t = map_get(&r->tocsin, v->members[i].name);
+        const bool self = i == v->position;
+        members[i] = (struct sender_member){
+            .name = v->members[i].name,
+            .sends_status =
+                t && (v->members[i].meta.capabilities & GOSSIP_CAPABILITY_SENDER_STATUS),
+            .differs = gossip_meta_differs(&r->meta, &v->members[i].meta),
+        };
         r->has_upstream = r->has_upstream || (!self && !t);
     }
 
-    struct lease_members *all = ARENA_NEW(&m->arena, struct lease_members);
-    *all = (struct lease_members){ members, v->send_order_count, v->send_position };
+    struct sender_members *all = ARENA_NEW(&m->arena, struct sender_members);
+    *all = (struct sender_members){ members, v->members_count, v->position };
     struct replica_effect *e = replica_add_effect(r, REPLICA_EFFECT_MEMBERS);
     e->members = all;
     e->display_names = v->display_names;
@@ -217,8 +187,8 @@ void replica_view_changed(struct replica *r, struct replica_message *m)
 
 void replica_stand_alone(struct replica *r)
 {
-    const struct lease_member self = { .name = STR("self"), .uses_leases = true };
-    apply_members(r, &(struct lease_members){ &self, 1, 0 }, true);
+    const struct sender_member self = { .name = STR("self") };
+    apply_members(r, &(struct sender_members){ &self, 1, 0 }, true);
 }
 
 const struct replica_view *replica_view(const struct replica *r)

@@ -122,8 +122,7 @@ static void on_view(void *arg, const struct peer_view *v)
     m->view.members = members;
     for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
         m->view.problems[i] = arena_str(&m->arena, v->problems[i]);
-    m->view.send_order = copy_strings(&m->arena, v->send_order, v->send_order_count);
-    m->view.display_names = copy_strings(&m->arena, v->display_names, v->send_order_count);
+    m->view.display_names = copy_strings(&m->arena, v->display_names, v->members_count);
     port->post(port->arg, m);
 }
 

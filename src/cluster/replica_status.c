@@ -1,5 +1,5 @@
 /* Broadcasts this replica's status (peer_status.h) and evaluates the clocks that peers report.
- * Clock skew is only measured. No decision of the replica depends on it. */
+ * This measurement serves only the log, the metrics and the status API. */
 #include "cluster/replica_int.h"
 
 #include "cluster/engine_int.h"
@@ -95,16 +95,6 @@ void replica_status_receive(struct replica *r, struct str bytes)
 {
     peer_status_receive(r->peer_status, r->now.mono, r->o.name, bytes);
     (void)measure_skew_ms(r);
-
-    struct replica_status status;
-    struct tocsin_member *from =
-        peer_status_decode(bytes, &status) ? map_get(&r->tocsin, status.name) : NULL;
-    if (from && from->up) {
-        if (from->replica_id && from->replica_id != status.replica_id) /* It has lost its disk. */
-            rule_groups_replica_departed(r->engine->rule_groups, from->replica_id);
-        from->replica_id = status.replica_id;
-        rule_groups_replica_present(r->engine->rule_groups, status.replica_id);
-    }
 }
 
 /* ---- Schedule ---- */

@@ -71,41 +71,17 @@ static void drop_long_expired(struct restoring *r)
 static void restore_update(struct restoring *r, const struct alert_update *update)
 {
     struct alert_slot *s;
-    make_room(r, update->reports[0].version.updated_at);
+    make_room(r, alert_reports_newest(update->reports)->updated_at);
     dispatch_update_budget(r->k->dispatch);
     (void)alert_store_merge(r->k->alerts, r->now, update, ALERT_FROM_DISK, &s);
-}
-
-/* Applies a re-send of format version 1, which names no source, to the alert's latest record. */
-static void restore_times(struct restoring *r, struct alert_times times)
-{
-    const struct alert_slot *s = alert_store_get(r->k->alerts, times.fp);
-    if (!s || !s->listed)
-        return;
-
-    const struct alert_source *latest = s->sources->v;
-    while (wire_time_cmp(latest->version.updated_at, s->updated_at) < 0)
-        latest++;
-    struct alert_report report = { .version = latest->version };
-    report.version.updated_at = times.updated_at;
-    report.version.ends_at = times.ends_at;
-    report.version.keep_until = wire_time_to_ms(times.ends_at);
-    report.version.resolved = wire_time_cmp(times.ends_at, times.updated_at) <= 0;
-    (void)alert_store_merge(r->k->alerts, r->now, &(struct alert_update){ times.fp, &report, 1 },
-                            ALERT_FROM_DISK, &(struct alert_slot *){ NULL });
 }
 
 static void restore_alert_record(struct restoring *r, const struct alert_record *rec)
 {
     struct alert_store *alerts = r->k->alerts;
     switch (rec->kind) {
-    case ALERT_RECORD_SOURCES:
-    case ALERT_RECORD_WHOLE:
+    case ALERT_RECORD_REPORTS:
         restore_update(r, &rec->update);
-        return;
-    case ALERT_RECORD_TIMES:
-        for (size_t i = 0; i < alert_times_count(rec); i++)
-            restore_times(r, alert_times_at(rec, i));
         return;
     case ALERT_RECORD_TIMER:
         dispatch_restore_timer(r->k->dispatch, &rec->timer);
@@ -113,9 +89,6 @@ static void restore_alert_record(struct restoring *r, const struct alert_record 
     case ALERT_RECORD_SAVED:
         if (wire_time_cmp(rec->saved_at, r->alive) > 0)
             r->alive = rec->saved_at;
-        return;
-    case ALERT_RECORD_SHUTDOWN:
-        alert_store_restore_shutdown(alerts, rec->stopped_at, r->now);
         return;
     case ALERT_RECORD_NOTIFIED:
         alert_store_restore_notified(alerts, rec->notified);
@@ -443,16 +416,6 @@ static void journal_replica_id(struct alert_engine *engine)
     buf_deinit(&framed);
 }
 
-/* Journals the cutoff of the restored records, so that another restart does not move it. */
-static void journal_shutdown(struct alert_engine *engine)
-{
-    if (alert_store_count(engine->alerts) == 0)
-        return;
-    buf_reset(&engine->scratch);
-    alert_record_write_shutdown(&engine->scratch, alert_store_stopped_at(engine->alerts));
-    engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
-}
-
 /* Writes the first records. A full disk is tolerated because space may become available. Any other
  * error, such as missing permissions, fails the start. */
 static bool begin_journal(struct alert_engine *engine, struct engine_time now, struct str dir,
@@ -462,7 +425,6 @@ static bool begin_journal(struct alert_engine *engine, struct engine_time now, s
     struct err full = { 0 };
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     journal_replica_id(engine);
-    journal_shutdown(engine);
     bool has_batch = journal_next_batch(engine->journal, &batch);
     ASSERT(has_batch); /* No other batch is outstanding, and no failure has occurred yet. */
     bool ok = journal_write(engine->journal, &batch, true, &full);
@@ -477,16 +439,14 @@ static bool begin_journal(struct alert_engine *engine, struct engine_time now, s
     return true;
 }
 
-static void log_restored(struct alert_engine *engine, const struct journal_stats *stats,
-                         size_t unconfirmed)
+static void log_restored(struct alert_engine *engine, const struct journal_stats *stats)
 {
     if (stats->lost_bytes)
         ENGINE_LOG(engine, LOG_WARN, "Journal is truncated or corrupt, some records were lost",
                    LOG_INT("lost_bytes", stats->lost_bytes), LOG_INT("records", stats->records));
     if (alert_store_count(engine->alerts))
         ENGINE_LOG(engine, LOG_INFO, "Restored alerts",
-                   LOG_INT("alerts", alert_store_count(engine->alerts)),
-                   LOG_INT("held", unconfirmed));
+                   LOG_INT("alerts", alert_store_count(engine->alerts)));
 }
 
 bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str dir, struct str owner,
@@ -517,10 +477,12 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
         return false;
 
     drop_long_expired(&r);
-    const struct alert_slot *s;
-    for (uint32_t cursor = 0; (s = alert_store_next(engine->alerts, &cursor)) != NULL;)
-        rule_groups_track(engine->rule_groups, s);
+    alert_store_restored(engine->alerts, r.alive, now.wall);
+    log_restored(engine, &stats);
 
-    log_restored(engine, &stats, alert_store_restored(engine->alerts, r.alive, now.wall));
+    /* The alerts that became uncertain are journaled before the record that ends the downtime. */
+    do
+        engine_scan_alerts(engine, now);
+    while (engine->scan_cursor);
     return begin_journal(engine, now, dir, err);
 }

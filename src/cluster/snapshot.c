@@ -72,7 +72,7 @@ static bool encode_alerts(struct alert_engine *engine, struct engine_time now)
         struct alert_slot *s = alert_store_next(engine->alerts, &engine->alert_cursor);
         if (!s)
             return false;
-        alert_record_write(out, s->fp, s->sources, ALERT_WRITE_ALL);
+        alert_record_write(out, s->fp, s->reports, s->value, ALERT_TO_DISK);
     }
     return true;
 }
@@ -87,10 +87,10 @@ static uint32_t file_checksum(const struct engine_file *f)
 static void end_alerts(struct alert_engine *engine, struct engine_file *files)
 {
     struct buf notified = { 0 }, *out = &files[ENGINE_FILE_ALERTS].bytes;
-    struct alert_sources *set;
+    struct alert_reports *set;
     fingerprint fp;
     for (size_t cursor = 0; (set = alert_store_next_tombstone(engine->alerts, &cursor, &fp));)
-        alert_record_write(out, fp, set, ALERT_WRITE_ALL);
+        alert_record_write(out, fp, set, NULL, ALERT_TO_DISK);
 
     alert_store_write_notified(engine->alerts, &notified);
     for (struct str rest = buf_view(&notified); rest.n;

@@ -14,7 +14,7 @@ void startup_init(struct startup *s, mono_ms now, wall_ms wall)
     *s = (struct startup){ .phase = REPLICA_STARTING,
                            .timeout_at = MONO_NEVER,
                            .complete_at = MONO_NEVER,
-                           .rejoin_at = now,
+                           .next_sync_at = now,
                            .tick_ms = STARTUP_TICK_MS,
                            .stepped_at = now,
                            .stepped_wall = wall };
@@ -32,12 +32,10 @@ struct startup_clocks startup_observe_clocks(struct startup *s, mono_ms now, wal
     };
 }
 
-/* Enters SYNCING, or starts it again. The result of an earlier pull no longer counts. */
+/* Enters SYNCING. The result of an earlier pull no longer counts. */
 static enum startup_action begin_pull(struct startup *s, mono_ms now)
 {
-    s->restarts = s->phase == REPLICA_SYNCING ? s->restarts + 1 : 0;
-    if (s->restarts <= STARTUP_RESTARTS_MAX)
-        s->timeout_at = mono_add(now, STARTUP_SYNC_MS);
+    s->timeout_at = mono_add(now, STARTUP_SYNC_MS);
     s->phase = REPLICA_SYNCING;
     s->complete_at = MONO_NEVER;
     s->pull_id++;
@@ -51,6 +49,15 @@ static enum startup_action activate(struct startup *s)
     return STARTUP_ACTIVATE;
 }
 
+/* Interrupts ACTIVE, because the replica may have missed the updates of its peers. */
+static enum startup_action catch_up(struct startup *s, mono_ms now)
+{
+    if (s->phase != REPLICA_ACTIVE || !s->has_peers || mono_before(now, s->next_sync_at))
+        return STARTUP_CONTINUE;
+    s->next_sync_at = mono_add(now, STARTUP_SYNC_GAP_MS);
+    return begin_pull(s, now);
+}
+
 static enum startup_action on_view(struct startup *s, mono_ms now, struct startup_event ev)
 {
     const bool rejoined = ev.has_peers && !s->has_peers;
@@ -58,10 +65,7 @@ static enum startup_action on_view(struct startup *s, mono_ms now, struct startu
 
     if (s->phase == REPLICA_STARTING && ev.settled)
         return s->has_peers ? begin_pull(s, now) : activate(s);
-    if (s->phase != REPLICA_ACTIVE || !rejoined || mono_before(now, s->rejoin_at))
-        return STARTUP_CONTINUE;
-    s->rejoin_at = mono_add(now, STARTUP_REJOIN_GAP_MS);
-    return begin_pull(s, now);
+    return rejoined ? catch_up(s, now) : STARTUP_CONTINUE;
 }
 
 enum startup_action startup_transition(struct startup *s, mono_ms now, struct startup_event ev)
@@ -71,9 +75,7 @@ enum startup_action startup_transition(struct startup *s, mono_ms now, struct st
     case STARTUP_ON_VIEW:
         return on_view(s, now, ev);
     case STARTUP_ON_SUSPENDED:
-        if (s->phase != REPLICA_STARTING && s->has_peers)
-            return begin_pull(s, now);
-        break;
+        return catch_up(s, now);
     case STARTUP_ON_PULLED:
         if (s->phase == REPLICA_SYNCING && ev.pull_id == s->pull_id)
             s->complete_at = mono_add(now, STARTUP_ALERTS_MS);

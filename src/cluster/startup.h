@@ -9,9 +9,8 @@
  *          +---------------------- gossip settled, no peers ---------------------------+
  *
  * The sequence delays notifications but never cancels them, and the delay is bounded. STARTING ends
- * by --cluster.settle-timeout. SYNCING ends after STARTUP_SYNC_MS. A suspension during SYNCING
- * restarts that time, at most STARTUP_RESTARTS_MAX times. A rejoin interrupts ACTIVE at most once
- * per STARTUP_REJOIN_GAP_MS.
+ * by --cluster.settle-timeout. SYNCING ends after STARTUP_SYNC_MS. ACTIVE is interrupted at most
+ * once per STARTUP_SYNC_GAP_MS, so a replica that is suspended again and again still notifies.
  *
  * This is also the only place in the alerting code that detects a suspension. The module does no
  * I/O and must be used on the alert thread. */
@@ -21,9 +20,8 @@
 #include "base/clock.h"
 #include "cluster/replica.h"
 
-#define STARTUP_SYNC_MS       3000
-#define STARTUP_RESTARTS_MAX  3
-#define STARTUP_REJOIN_GAP_MS 10000
+#define STARTUP_SYNC_MS     3000
+#define STARTUP_SYNC_GAP_MS 10000
 
 /* The time that anti-entropy for alerts gets after the push/pull has ended. It starts at the same
  * time, but needs a few round trips. */
@@ -41,12 +39,11 @@
 struct startup {
     enum replica_phase phase;
     bool has_peers;
-    uint64_t pull_id;    /* Identifies the latest pull. The first ID is 1. */
-    unsigned restarts;   /* The number of suspensions in the current SYNCING phase. */
-    mono_ms timeout_at;  /* The latest end of SYNCING. */
-    mono_ms complete_at; /* The time at which the pull counts as complete, or MONO_NEVER. */
-    mono_ms rejoin_at;   /* An earlier rejoin does not interrupt ACTIVE. */
-    int64_t tick_ms;     /* STARTUP_TICK_MS, unless the owner changes it after startup_init(). */
+    uint64_t pull_id;     /* Identifies the latest pull. The first ID is 1. */
+    mono_ms timeout_at;   /* The latest end of SYNCING. */
+    mono_ms complete_at;  /* The time at which the pull counts as complete, or MONO_NEVER. */
+    mono_ms next_sync_at; /* ACTIVE is not interrupted before this time. */
+    int64_t tick_ms;      /* STARTUP_TICK_MS, unless the owner changes it after startup_init(). */
     mono_ms stepped_at;
     wall_ms stepped_wall;
 };
@@ -60,6 +57,7 @@ enum startup_event_kind {
 struct startup_event {
     enum startup_event_kind kind;
     bool settled, has_peers, merging;
+    wall_ms suspended_at; /* The time of the last step before a suspension. */
     uint64_t pull_id;
 };
 

@@ -42,9 +42,6 @@ static const size_t BACKLOG_MAX = 256;
 
 static const size_t LARGE_BLOCK_BYTES = 8192;
 
-/* After a suspension this long, requests that were queued meanwhile may be outdated. */
-static const int64_t STALE_SOURCES_MS = 5000;
-
 #define DISPATCH_METRICS(alerts_labels)                                                            \
     METRIC_VEC(GAUGE, struct dispatch_stats, alerts, "alertmanager_alerts",                        \
                "Firing alerts on this replica, by whether they are muted.", alerts_labels),        \
@@ -79,9 +76,9 @@ static const int64_t STALE_SOURCES_MS = 5000;
         METRIC(COUNTER, struct dispatch_stats, fallbacks_sent,                                     \
                "tocsin_fallback_notifications_total",                                              \
                "Notifications that this replica delivered to a fallback receiver."),               \
-        METRIC(GAUGE, struct dispatch_stats, unconfirmed, "tocsin_alerts_unconfirmed",             \
-               "Alerts that expired while this process was down and are kept until their senders " \
-               "have had time to repeat them.")
+        METRIC(GAUGE, struct dispatch_stats, uncertain, "tocsin_alerts_uncertain",                 \
+               "Alerts that are not firing, but whose resolution is withheld because it may be "   \
+               "false.")
 
 const struct metric_desc dispatch_metrics[] = { DISPATCH_METRICS("state") };
 const size_t dispatch_metrics_count = ARRAY_LEN(dispatch_metrics);
@@ -101,12 +98,11 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     d->log = log;
     d->silencer = silencer_new(silences, alerts);
     struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics,
-                                 options->events };
+                                 options->events, options->failover_timeout_ms };
     d->notifier = notifier_new(&no, alerts, d->silencer, log, &d->options.rng);
 
     d->start_at = mono_add(now, options->start_delay_ms);
     d->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
-    d->grace_until = MONO_NEVER;
     arena_init(&d->scratch, ARENA_NO_LIMIT);
 
     d->pool = dispatch_view_pool_new();
@@ -305,17 +301,16 @@ static enum alert_change store_alert(struct dispatch *d, struct dispatch_alert *
 {
     if (from_peer)
         return alert_store_merge(d->alerts, d->wall, a->update, ALERT_FROM_PEER, &a->slot);
-    if (a->spec->pending && (!d->settled || d->held))
-        return ALERT_OLDER; /* It could prolong an alert that peers know has resolved. */
     return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
 }
 
 /* Passes a stored alert to the inhibitor and adds it to its groups. */
-static void route_alert(struct dispatch *d, struct alert_slot *s)
+static void route_alert(struct dispatch *d, struct alert_slot *s, enum alert_origin origin,
+                        enum alert_change change)
 {
     ASSERT(s->listed); /* D2 */
     inhibitor_put(d->inhibitor, s);
-    dispatch_group_route(d, s);
+    dispatch_group_route(d, s, origin, change);
 }
 
 /* Returns the cost of routing and inhibition so far under the active configuration. */
@@ -352,7 +347,7 @@ static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bo
             continue;
 
         if (routing_steps(d) < steps_end || dispatch_route_cache_get(d, v[i].slot))
-            route_alert(d, v[i].slot);
+            route_alert(d, v[i].slot, from_peer ? ALERT_FROM_PEER : ALERT_FROM_SENDER, v[i].change);
         else
             defer_routing(d, v[i].slot);
     }
@@ -389,32 +384,10 @@ static void on_stop(struct dispatch *d, struct notify_out *out)
         d->phase = PHASE_STOPPED;
 }
 
-/* ---- Suspension ---- */
-
-/* Marks the alerts that expired during a suspension or clock jump as unconfirmed, and restarts the
- * grace period. They may still be firing, and their senders need time to resend them. */
-static void mark_expired_unconfirmed(struct dispatch *d)
-{
-    size_t held = alert_store_unconfirmed_count(d->alerts);
-    if (d->phase != PHASE_RUNNING ||
-        alert_store_restored(d->alerts, d->stepped_wall, d->wall) == held || !d->grace_begun)
-        return;
-    d->grace_over = false;
-    d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
-}
-
 static void set_hold(struct dispatch *d, bool hold)
 {
     d->held = hold && d->phase != PHASE_STOPPED;
     notifier_hold(d->notifier, d->now, d->held);
-}
-
-static void on_suspension(struct dispatch *d)
-{
-    notifier_paused(d->notifier, d->now);
-    mark_expired_unconfirmed(d);
-    if (d->has_peers && !mono_before(d->now, mono_add(d->stepped_at, STALE_SOURCES_MS)))
-        alert_store_resumed(d->alerts, d->stepped_wall, d->wall);
 }
 
 static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct notify_out *out)
@@ -423,7 +396,7 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
     case DISPATCH_TIMER:
         break;
     case DISPATCH_PAUSED:
-        on_suspension(d);
+        alert_store_resumed(d->alerts, wire_time_from_ms(ev->paused_at), d->wall);
         set_hold(d, ev->hold);
         break;
     case DISPATCH_HOLD:
@@ -445,9 +418,8 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
     case DISPATCH_RESULT:
         notifier_result(d->notifier, d->now, d->wall, ev->result, out);
         break;
-    case DISPATCH_LEASES:
-        for (size_t i = 0; i < ev->leases_count; i++)
-            notifier_receive_lease(d->notifier, d->now, &ev->leases[i], out);
+    case DISPATCH_STATUS:
+        notifier_receive_status(d->notifier, d->wall, ev->status);
         break;
     case DISPATCH_LOW_MEMORY:
         dispatch_view_release(d->view);
@@ -523,7 +495,7 @@ static void unrouted_slice(struct dispatch *d)
         if (dispatch_route_cache_get(d, s))
             continue;
 
-        dispatch_group_route(d, s);
+        dispatch_group_route(d, s, ALERT_FROM_DISK, ALERT_RESENT);
         if (--d->unrouted_count == 0)
             return;
     }
@@ -540,13 +512,10 @@ static void load_slice(struct dispatch *d)
         if (!s) {
             d->phase = PHASE_RUNNING;
             free_next_config(d);
-
-            /* During the grace period, alerts that arrive late still need the restored timers. */
-            if (d->grace_over)
-                free_restored(d);
+            free_restored(d);
             return;
         }
-        route_alert(d, s);
+        route_alert(d, s, ALERT_FROM_DISK, ALERT_RESENT);
     }
 }
 
@@ -583,28 +552,21 @@ static void collect_finished_flushes(struct dispatch *d)
     }
 }
 
-/* Starts and ends the grace period of unconfirmed alerts, and runs the inhibitor's garbage
- * collection when it is due. */
-static void housekeeping(struct dispatch *d)
+static void collect_inhibitor_garbage(struct dispatch *d)
 {
-    if (!d->grace_begun && d->phase == PHASE_RUNNING && d->settled) {
-        d->grace_begun = true;
-        d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
-    }
+    if (mono_before(d->now, d->inhibit_gc_at))
+        return;
+    d->inhibit_gc_at = mono_add(d->now, INHIBIT_GC_INTERVAL_MS);
+    if (d->inhibitor)
+        inhibitor_gc(d->inhibitor, d->wall);
+}
 
-    if (!mono_before(d->now, d->grace_until)) {
-        ASSERT(d->grace_begun && !d->grace_over);
-        d->grace_over = true;
-        d->grace_until = MONO_NEVER;
-        alert_store_resolve_unconfirmed(d->alerts);
-        free_restored(d);
-    }
-
-    if (!mono_before(d->now, d->inhibit_gc_at)) {
-        d->inhibit_gc_at = mono_add(d->now, INHIBIT_GC_INTERVAL_MS);
-        if (d->inhibitor)
-            inhibitor_gc(d->inhibitor, d->wall);
-    }
+/* Returns true if peers should wait for this replica. That includes a reload and a hold, which are
+ * short. Peers that did not wait would overlap with its first attempts. */
+static bool is_ready_to_send(const struct dispatch *d)
+{
+    const bool is_configured = d->phase == PHASE_LOADING || d->phase == PHASE_RUNNING;
+    return is_configured && d->settled && !mono_before(d->now, d->start_at);
 }
 
 void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
@@ -622,17 +584,15 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
         load_slice(d);
     else if (d->phase == PHASE_RUNNING && d->unrouted_count)
         unrouted_slice(d);
-    housekeeping(d);
+    collect_inhibitor_garbage(d);
     if (dispatch_is_active(d))
         flush_slice(d);
 
+    notifier_set_ready(d->notifier, is_ready_to_send(d));
     notifier_step(d->notifier, now, wall, SLICE, out);
     collect_finished_flushes(d);
     silencer_step(d->silencer, SLICE);
     dispatch_update_budget(d);
-
-    d->stepped_at = now;
-    d->stepped_wall = wall;
 }
 
 mono_ms dispatch_next_dedup_time(const struct dispatch *d)
@@ -647,12 +607,16 @@ mono_ms dispatch_deadline(const struct dispatch *d)
         silencer_pending(d->silencer) || (d->due_first && may_flush))
         return (mono_ms){ 0 };
 
-    mono_ms at =
-        mono_min(notifier_deadline(d->notifier), mono_min(d->grace_until, d->inhibit_gc_at));
+    mono_ms at = mono_min(notifier_deadline(d->notifier), d->inhibit_gc_at);
 
     if (!may_flush)
         return at; /* Only an event can allow flushing. */
     return mono_min(at, mono_before(d->now, d->start_at) ? d->start_at : timer_next(&d->timers));
+}
+
+int64_t dispatch_clock_lag_ms(const struct dispatch *d)
+{
+    return notifier_clock_lag_ms(d->notifier);
 }
 
 bool dispatch_loaded(const struct dispatch *d)
@@ -754,21 +718,25 @@ static void collect_by_group(struct dispatch *d, struct wire_time now)
     }
 }
 
-static size_t count_acknowledged(struct dispatch *d, struct wire_time now)
+static void collect_extension_gauges(struct dispatch *d, struct wire_time now)
 {
     const struct ack_index *acks = silencer_acks(d->silencer, now);
     const struct alert_slot *s;
-    size_t count = 0;
-    for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;)
-        count += alert_slot_state(s, now) != ALERT_RESOLVED && ack_index_find(acks, s->value, now);
-    return count;
+    size_t acknowledged = 0, uncertain = 0;
+    for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;) {
+        const enum alert_state state = alert_slot_state(s, now);
+        uncertain += state == ALERT_UNCERTAIN;
+        acknowledged +=
+            state != ALERT_RESOLVED && ack_index_find(acks, s->fp, s->incident.began_at, now);
+    }
+    gauge_set(&d->stats.uncertain, (double)uncertain);
+    gauge_set(&d->stats.acknowledged, (double)acknowledged);
 }
 
 void dispatch_collect(struct dispatch *d, struct wire_time now)
 {
     gauge_set(&d->stats.groups, (double)d->groups_count);
-    gauge_set(&d->stats.unconfirmed, (double)alert_store_unconfirmed_count(d->alerts));
-    gauge_set(&d->stats.acknowledged, (double)count_acknowledged(d, now));
+    collect_extension_gauges(d, now);
 
     if (d->phase == PHASE_IDLE)
         return;

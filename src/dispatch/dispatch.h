@@ -3,7 +3,7 @@
  * starts flushes in the notification pipeline (dispatch/notify/pipeline.h), and removes resolved
  * alerts from a group after a successful flush.
  *
- *   event, now -> dispatch_step() -> effects (attempts, log records, leases, notices), deadline
+ *   event, now -> dispatch_step() -> effects (attempts, log records, status, notices), deadline
  *
  * The dispatcher never reads a clock or blocks, and each step does a bounded amount of work. If
  * more remains, for example after a reload with 100,000 alerts, dispatch_deadline() is already due.
@@ -20,7 +20,7 @@
  *
  * A reload matches the stored alerts against the new routes, while the old ones remain active, and
  * then rebuilds the groups. Attempts in flight continue; their success
- * is logged, and no other attempt starts for the same key until they end.
+ * is logged.
  *
  * All functions must be called on the alert thread. Views may be read and released on any thread.
  */
@@ -44,7 +44,7 @@
 
 struct dispatch_options {
     int64_t start_delay_ms; /* Counted from dispatch_new(). */
-    int64_t peer_timeout_ms;
+    int64_t peer_timeout_ms, failover_timeout_ms;
     bool receiver_names_in_metrics;
     bool group_keys_in_metrics;
     struct rng rng;             /* Source of retry jitter. */
@@ -60,7 +60,7 @@ struct dispatch_config {
     size_t rules_count;
     const struct heartbeat_config *heartbeats; /* For the alert engine. */
     size_t heartbeats_count;
-    int64_t resolve_timeout_ms; /* Also the grace period of unconfirmed alerts. */
+    int64_t resolve_timeout_ms;
 
     /* Hash of the configuration text. A restart with a different hash counts as a reload. */
     uint64_t hash;
@@ -75,7 +75,7 @@ struct dispatch_stats {
     struct histogram processing; /* Seconds per alert, exported as a summary. */
     struct counter group_limit_reached, group_creation_retries, group_creation_given_up;
     struct counter writes_dispatcher, writes_inhibitor;
-    struct gauge unconfirmed;  /* Unconfirmed alerts. */
+    struct gauge uncertain;    /* Uncertain alerts. */
     struct gauge acknowledged; /* Firing alerts that an acknowledgement covers. */
     struct counter escalations_sent, fallbacks_sent;
 };
@@ -125,12 +125,11 @@ enum dispatch_event_kind {
     DISPATCH_PEER_ALERTS, /* `alerts` replicated from a peer. */
     DISPATCH_PEERS,       /* `members` or `settled` has changed. */
     DISPATCH_RESULT,      /* `result` of an attempt. */
-    /* `leases` from a peer. They are passed as a batch because every step also does other work. */
-    DISPATCH_LEASES,
+    DISPATCH_STATUS,      /* A peer's encoded sender `status`. */
     /* Holds or releases all flushes and deliveries, according to `hold`. Those that were waiting
      * check their silences and the notification log again. */
     DISPATCH_HOLD,
-    DISPATCH_PAUSED, /* Like DISPATCH_HOLD, and the process was suspended since the last step. */
+    DISPATCH_PAUSED, /* Like DISPATCH_HOLD, and the process was suspended since `paused_at`. */
     /* Memory is low. The cached view and the inhibitor release their resolved alerts. */
     DISPATCH_LOW_MEMORY,
     /* Stops flushing. Attempts in flight finish and are logged; a second DISPATCH_STOP cancels
@@ -144,12 +143,12 @@ struct dispatch_event {
     const struct dispatch_config *config;
     struct dispatch_alert *alerts;
     size_t alerts_count;
-    const struct lease_members *members; /* The dispatcher copies the list. */
+    const struct sender_members *members; /* The dispatcher copies the list. */
     bool settled;
     const struct notify_result *result;
-    const struct lease_message *leases;
-    size_t leases_count;
+    struct str status;
     bool hold;
+    wall_ms paused_at;
 };
 
 /* Applies ev, does a bounded amount of pending work and appends the effects to out. `now` and
@@ -164,6 +163,9 @@ mono_ms dispatch_deadline(const struct dispatch *d);
 /* Returns when a waiting delivery next checks the notification log, or MONO_NEVER. Entries from
  * peers should have been merged by then. */
 mono_ms dispatch_next_dedup_time(const struct dispatch *d);
+
+/* See notifier_clock_lag_ms(). */
+int64_t dispatch_clock_lag_ms(const struct dispatch *d);
 
 /* Returns true while the dispatcher is running and all stored alerts are routed. GET /alerts/groups
  * waits until this is first true. */
@@ -211,11 +213,12 @@ bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire
 struct dispatch_alert_row {
     const struct alert *alert; /* Retained. Its times may be stale; use the two below. */
     struct wire_time ends_at, updated_at;
+    wall_ms began_at; /* See struct alert_incident. */
     fingerprint inhibited_by;
     const struct str *silenced_by;  /* Silence IDs, in order. */
     const struct route_set *routes; /* NULL if the alert is not routed yet. */
     uint32_t silenced_by_count;
-    bool unconfirmed; /* Unconfirmed, and therefore listed although ends_at has passed. */
+    bool uncertain; /* If so, ends_at is in the future only while its sources disagree. */
     bool inhibited;
 };
 struct dispatch_group_row {

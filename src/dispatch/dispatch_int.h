@@ -34,6 +34,14 @@ struct group {
     bool failed;
     bool gained; /* Alerts were added since the last flush. */
 
+    /* Alertmanager would have this group too. If not, it would create the group at the next report
+     * from a sender, and flush it after group_wait. */
+    bool exists_upstream;
+
+    /* The last flush had nothing but uncertain alerts to keep, or withheld the notification of one.
+     * The group is flushed early when an alert starts or resumes firing. */
+    bool awaits_firing;
+
     /* restored_tick is valid; cleared by the first flush after a restart. */
     bool has_restored_tick;
     mono_ms restored_tick; /* When the flush was scheduled before the restart. */
@@ -138,13 +146,10 @@ struct dispatch {
     struct timer_heap timers;
     struct due_queue *due_queues; /* Two per route. */
     struct due_queue *due_first, *due_last;
-    bool settled, grace_begun, grace_over;
+    bool settled;
     bool has_peers;
-    bool held;          /* See DISPATCH_HOLD. */
-    mono_ms stepped_at; /* Time of the last step. */
-    struct wire_time stepped_wall;
-    mono_ms start_at;    /* End of the start delay. */
-    mono_ms grace_until; /* End of the grace period of unconfirmed alerts. */
+    bool held;        /* See DISPATCH_HOLD. */
+    mono_ms start_at; /* End of the start delay. */
     mono_ms inhibit_gc_at;
     struct map64 timers_restored; /* Group ID to struct restored_timer. */
     struct buf timer_records;     /* See dispatch_timer_records(). */
@@ -174,8 +179,13 @@ struct restored_timer {
 /* ---- group.c ---- */
 
 /* Adds an alert to its group at each matching route where it is not a member yet, creating groups
- * as needed. */
-void dispatch_group_route(struct dispatch *d, struct alert_slot *s);
+ * as needed. `origin` and `change` describe the update that caused this. An alert that was stored
+ * earlier is routed as ALERT_FROM_DISK and ALERT_RESENT. */
+void dispatch_group_route(struct dispatch *d, struct alert_slot *s, enum alert_origin origin,
+                          enum alert_change change);
+
+/* The progress callback of every flush, whose argument is the dispatcher and whose owner is the group. */
+notify_progress_fn dispatch_group_progress;
 
 /* Marks g as due for the flush scheduled at `tick`, and queues it unless a flush is in progress. */
 void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick);
@@ -217,12 +227,16 @@ struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *d,
 /* ---- derived.c ---- */
 
 /* Schedules the flush for a member of a derived group that has been updated, or added if is_new is set. */
-void dispatch_derived_alert_updated(struct dispatch *d, struct group *g, const struct alert_slot *s,
+void dispatch_derived_alert_updated(struct dispatch *d, struct group *g, struct alert_slot *s,
                                     bool is_new);
 
 /* Schedules the following flush of a derived group whose flush is starting. Returns the number of alerts that have become due since the previous one. */
 size_t dispatch_derived_flush_started(struct dispatch *d, struct group *g,
-                                      const struct notify_alert *alerts, size_t n);
+                                      struct notify_alert *alerts, size_t n);
+
+/* Stops the escalation timers of the resolved alerts in the flush that a configured route starts. */
+void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g,
+                                       const struct notify_alert *alerts, size_t n);
 
 /* Applies the outcome of any group's flush to its own timer and to its fallback. */
 void dispatch_derived_flush_done(struct dispatch *d, struct group *g, const struct notify_flush *f);

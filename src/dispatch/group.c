@@ -279,8 +279,7 @@ void dispatch_group_free_retired(struct dispatch *d, struct group *g)
 
 /* ---- Membership ---- */
 
-/* Returns true if the alert is resolved and left this group before the restart or reload, with no
- * update since. */
+/* Returns true if the alert is resolved and left this group before the restart or reload. */
 static bool resolution_was_notified(const struct dispatch *d, const struct alert_slot *s,
                                     const struct route *r, fingerprint labels)
 {
@@ -295,7 +294,21 @@ static struct event_group event_group_of(const struct group *g)
                                  .labels = g->identity->labels };
 }
 
-void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
+/* Flushes g no later than Alertmanager would flush a group that it creates for this update. */
+static void flush_like_new_group(struct dispatch *d, struct group *g, const struct alert_slot *s,
+                                 enum alert_origin origin, enum alert_change change)
+{
+    const bool starts_firing = change == ALERT_NEW || change == ALERT_FIRES_AGAIN;
+    const bool is_awaited = g->awaits_firing && starts_firing;
+    const bool creates_upstream =
+        !g->exists_upstream && origin != ALERT_FROM_PEER && alert_store_was_received(d->alerts, s);
+    g->exists_upstream |= creates_upstream;
+    if (is_awaited || (creates_upstream && origin == ALERT_FROM_SENDER))
+        dispatch_group_flush_by(d, g, first_tick(d, g->route, s));
+}
+
+void dispatch_group_route(struct dispatch *d, struct alert_slot *s, enum alert_origin origin,
+                          enum alert_change change)
 {
     struct route_cache_entry *m = dispatch_route_cache_get(d, s);
     if (!m)
@@ -307,7 +320,7 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
     struct group **groups = cached_groups(m);
     for (size_t i = m->set->n; i < m->set->n_all; i++)
         if (groups[i])
-            dispatch_derived_alert_updated(d, groups[i], s, false);
+            dispatch_derived_alert_updated(d, groups[i], s, change == ALERT_FIRES_AGAIN);
 
     for (size_t i = 0; i < m->set->n_all && m->groups != m->set->n_all; i++) {
         if (groups[i])
@@ -318,7 +331,7 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
         struct labels labels =
             route_group_labels(&d->scratch, r, alert_labels(s->value, &d->scratch));
         fingerprint fp = labels_fingerprint(labels);
-        if (resolution_was_notified(d, s, r, fp))
+        if (origin != ALERT_FROM_SENDER && resolution_was_notified(d, s, r, fp))
             continue;
 
         struct group *g = map64_get(&d->by_route[r->index], fp);
@@ -340,9 +353,13 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
         m->groups++;
         d->version++;
     }
+
+    for (size_t i = 0; i < m->set->n_all; i++)
+        if (groups[i])
+            flush_like_new_group(d, groups[i], s, origin, change);
 }
 
-/* Removes a resolved alert from g and records that its resolution was handled for that group. */
+/* Removes a resolved alert from g. */
 static void remove_member(struct dispatch *d, struct group *g, struct alert_slot *s)
 {
     struct route_cache_entry *m = dispatch_route_cache_get(d, s);
@@ -362,7 +379,6 @@ static void remove_member(struct dispatch *d, struct group *g, struct alert_slot
     const struct event_group event_group = event_group_of(g);
     if (g->route->kind == ROUTE_CONFIGURED)
         events_alert_resolved(d->options.events, d->wall, &event_group, s->value, s->ends_at);
-    alert_store_mark_notified(d->alerts, s, g->id);
     alert_slot_release(d->alerts, s);
 }
 
@@ -435,6 +451,35 @@ mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
     return !g ? MONO_NEVER : g->due || g->flush ? g->tick : g->timer.deadline;
 }
 
+/* Notes how the flush that is starting differs from Alertmanager's, which would have resolved the
+ * uncertain alerts and would lack those that no sender has reported to this process. */
+static void note_uncertain_alerts(struct dispatch *d, struct group *g,
+                                  const struct notify_alert *alerts, size_t n)
+{
+    bool any_firing = false, any_received = false, any_uncertain = false;
+    for (size_t i = 0; i < n; i++) {
+        struct alert_slot *s = alerts[i].slot;
+        if (alerts[i].state == ALERT_FIRING) {
+            any_firing = true;
+            any_received = any_received || alert_store_was_received(d->alerts, s);
+        } else if (alerts[i].state == ALERT_UNCERTAIN) {
+            any_uncertain = true;
+            s->reports->local.withheld |= g->route->kind == ROUTE_CONFIGURED;
+        }
+    }
+
+    g->awaits_firing = any_uncertain && !any_firing;
+    if (any_firing || any_uncertain)
+        g->exists_upstream = any_received;
+}
+
+void dispatch_group_progress(void *arg, void *owner, enum notify_progress progress)
+{
+    struct group *g = owner;
+    g->awaits_firing |= progress == NOTIFY_PROGRESS_WITHHELD;
+    dispatch_derived_progress(arg, g, progress);
+}
+
 void dispatch_group_start_flush(struct dispatch *d, struct group *g)
 {
     ASSERT(g->due && !g->flush && !g->queued); /* G3 */
@@ -459,10 +504,13 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
     struct alert_slot *s;
     while ((s = group_members_next(&g->members, &at)) != NULL) {
         alert_slot_retain(s);
-        alerts[n++] =
-            (struct notify_alert){ s, s->updated_at, alert_slot_state(s, d->wall), false };
+        alerts[n++] = (struct notify_alert){ .slot = s,
+                                             .updated_at = s->updated_at,
+                                             .state = alert_slot_state(s, d->wall) };
     }
     ASSERT(n == g->members.count);
+    note_uncertain_alerts(d, g, alerts, n);
+    dispatch_escalation_stop_resolved(d, g, alerts, n);
 
     const bool is_derived = r->kind != ROUTE_CONFIGURED;
     if (is_derived)
@@ -490,7 +538,7 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
         .taken = d->wall,
         .inhibitor = d->inhibitor,
         .select = is_derived ? dispatch_derived_select : NULL,
-        .progress = is_derived || r->fallback ? dispatch_derived_progress : NULL,
+        .progress = dispatch_group_progress,
         .arg = d,
     };
     g->flush = notifier_flush(d->notifier, d->now, &spec, alerts, n);
@@ -539,9 +587,17 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
     /* After a success, remove the resolved alerts that were not updated during the flush. */
     for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
-        if (alerts[i].state == ALERT_RESOLVED &&
-            wire_time_cmp(alerts[i].updated_at, s->updated_at) == 0)
-            remove_member(d, g, s);
+        if (alerts[i].state != ALERT_RESOLVED || alert_slot_state(s, d->wall) != ALERT_RESOLVED ||
+            wire_time_cmp(alerts[i].updated_at, s->updated_at) != 0)
+            continue;
+        remove_member(d, g, s);
+
+        /* A muted resolution was not sent. As in Alertmanager, a reload gives it another chance. */
+        if (alerts[i].muted || g->muted_by_count)
+            continue;
+        alert_store_mark_notified(d->alerts, s, g->id);
+        if (s->listed && dispatch_route_cache_get(d, s)->groups == 0)
+            s->reports->local.withheld = false;
     }
 
     if (g->members.count == 0) {

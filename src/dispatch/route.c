@@ -228,6 +228,9 @@ static bool derive_routes(struct compiler *c, struct route *r, const struct rout
     if (!derive_fallbacks(c, r))
         return false;
 
+    /* The ID is stored and replicated. Sibling routes can have the same key. */
+    r->escalation_id =
+        steps->escalation_count ? (sender_key(r->key) ^ sender_key(r->receiver)) | 1 : 0;
     for (size_t i = 0; i < steps->escalation_count; i++) {
         const struct delayed_receiver *config = &steps->escalation[i];
         size_t use = 1;

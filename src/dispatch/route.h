@@ -24,7 +24,7 @@ struct route_config;
 
 /* The tree also has a derived route for each escalation step of a configured route, and for the
  * fallback of every route's receiver. A derived route has the settings of the configured one, with
- * another receiver, key and ID. Its groups therefore have their own timers, log entries and leases.
+ * another receiver, key and ID. Its groups therefore have their own timers and log entries.
  * Derived routes are numbered after the configured ones and are not children of any route. */
 enum route_kind { ROUTE_CONFIGURED, ROUTE_ESCALATION, ROUTE_FALLBACK };
 
@@ -59,6 +59,9 @@ struct route {
     /* For an escalation step and its fallbacks, the step's number from 1 and its `after`. */
     uint32_t step;
     int64_t step_after_ms;
+
+    /* Names the escalation timer of a route with steps and of its derived routes. Otherwise it is 0. */
+    uint64_t escalation_id;
 };
 struct route_tree;
 

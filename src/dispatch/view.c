@@ -122,13 +122,21 @@ static void set_row(struct view_builder *m, size_t i, struct alert_slot *s)
     set_alert(m->c, i, row, s);
     row->ends_at = s->ends_at;
     row->updated_at = s->updated_at;
-    row->unconfirmed = s->unconfirmed;
+    row->began_at = s->incident.began_at;
+    row->uncertain = alert_slot_state(s, m->now) == ALERT_UNCERTAIN;
+
+    /* An alert whose sources disagree stays listed, so that it does not come and go. */
+    if (row->uncertain && s->disputed_until > wire_time_to_ms(m->now))
+        row->ends_at = wire_time_from_ms(s->disputed_until);
+
     row->inhibited_by = 0;
     row->inhibited = inhibitor_query(m->d->inhibitor, m->now, s, &row->inhibited_by);
     set_silences(m, row, s);
 
-    if (wire_time_cmp(s->ends_at, m->valid_until) < 0 && wire_time_cmp(s->ends_at, m->now) > 0)
-        m->valid_until = s->ends_at;
+    const struct wire_time changes_at =
+        row->uncertain ? wire_time_from_ms(s->uncertain_until) : s->ends_at;
+    if (wire_time_cmp(changes_at, m->valid_until) < 0 && wire_time_cmp(changes_at, m->now) > 0)
+        m->valid_until = changes_at;
 
     const struct route_cache_entry *cached = dispatch_route_cache_get(m->d, s);
     row->routes = cached ? cached->set : NULL;

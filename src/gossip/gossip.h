@@ -213,7 +213,6 @@ enum gossip_effect_kind {
      * be suspended or partitioned. Otherwise it left gracefully or its address refuses connections.
      */
     GOSSIP_MEMBER_LEFT,
-    GOSSIP_MEMBER_ENDED,   /* The process of the dead node `name` is now known to have exited. */
     GOSSIP_MEMBER_UPDATED, /* A member's metadata changed. */
     GOSSIP_JOINED, /* The GOSSIP_JOIN `tag` has ended. Unless `ok` is set, `bytes` is the error. */
     GOSSIP_COMPARED, /* The GOSSIP_COMPARE `tag` has ended. */

@@ -454,7 +454,6 @@ static bool create_node(struct gossip_io *io, const struct gossip_io_options *o,
     p.settle_timeout_ms = o->settle_timeout_ms;
     p.reconnect_interval_ms = o->reconnect_interval_ms;
     p.reconnect_timeout_ms = o->reconnect_timeout_ms;
-    p.linger_ms = peer_linger_ms(o->peer_timeout_ms, o->probe_interval_ms);
 
     struct buf meta = { 0 };
     gossip_meta_encode(&meta, &o->meta);

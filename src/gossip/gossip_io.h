@@ -41,10 +41,6 @@ struct gossip_io_options { /* gossip_io_open() copies the options, except where 
     int64_t gossip_interval_ms, pushpull_interval_ms, tcp_timeout_ms, probe_timeout_ms,
         probe_interval_ms;
     int64_t resolve_timeout_ms, settle_timeout_ms, reconnect_interval_ms, reconnect_timeout_ms;
-
-    /* --cluster.peer-timeout, which determines how long a failed peer keeps its position (peer.h).
-     */
-    int64_t peer_timeout_ms;
     size_t backlog_bytes_max;       /* See struct gossip_config. */
     struct gossip_keyring *keyring; /* Ownership is transferred, even on failure. May be NULL. */
     struct tls_client *tls_client;  /* Set both or neither. Both are retained. */

@@ -461,13 +461,10 @@ void members_rejected(struct gossip *g, struct gossip_addr addr)
 {
     for (size_t i = 0; i < g->nodes_count; i++) {
         struct node *n = g->nodes[i];
-        if (n == g->self || n->ended || !gossip_addr_eq(n->addr, addr))
-            continue;
 
-        /* For a member, the owner learns this later from the GOSSIP_MEMBER_LEFT effect. */
-        n->ended = true;
-        if (n->state == GOSSIP_DEAD)
-            notify_owner(g, GOSSIP_MEMBER_ENDED, n);
+        /* The owner learns this later from the GOSSIP_MEMBER_LEFT effect. */
+        if (n != g->self && gossip_addr_eq(n->addr, addr))
+            n->ended = true;
     }
 }
 

@@ -8,6 +8,8 @@ enum { FIELD_CAPABILITIES = 1, FIELD_DELIVERY_HASH = 2, FIELD_SHARING_DISABLED =
 
 const char *gossip_capability_name(uint64_t bit)
 {
+    if (bit == GOSSIP_CAPABILITY_SENDER_STATUS)
+        return "sender-status";
     return bit == GOSSIP_CAPABILITY_ALERT_RECORDS ? "alert-records" : NULL;
 }
 
@@ -80,8 +82,7 @@ uint64_t gossip_meta_sharing_group(const struct gossip_meta *m)
     return gossip_meta_sharing(m, m) == GOSSIP_SHARING_ACTIVE ? m->delivery_hash : 0;
 }
 
-bool gossip_meta_shares_leases(const struct gossip_meta *a, const struct gossip_meta *b)
+bool gossip_meta_differs(const struct gossip_meta *a, const struct gossip_meta *b)
 {
-    return a->tocsin && b->tocsin &&
-           (!a->delivery_hash || !b->delivery_hash || a->delivery_hash == b->delivery_hash);
+    return a->delivery_hash && b->delivery_hash && a->delivery_hash != b->delivery_hash;
 }

@@ -23,12 +23,16 @@
 
 /* The bits of gossip_meta.capabilities. A bit is never reused for another meaning. */
 enum gossip_capability {
-    /* The node replicates alerts as one record per alert and source (docs/formats/alerts.md). */
-    GOSSIP_CAPABILITY_ALERT_RECORDS = 1 << 0,
+    /* The node replicates alerts in format version 3 (docs/formats/alerts.md). Bit 0 was version 2. */
+    GOSSIP_CAPABILITY_ALERT_RECORDS = 1 << 1,
+
+    /* The node broadcasts its sender status (docs/formats/sender-order.md). */
+    GOSSIP_CAPABILITY_SENDER_STATUS = 1 << 2,
 };
 
 /* All capabilities that this build knows. */
-#define GOSSIP_CAPABILITIES ((uint64_t)GOSSIP_CAPABILITY_ALERT_RECORDS)
+#define GOSSIP_CAPABILITIES                                                                        \
+    ((uint64_t)(GOSSIP_CAPABILITY_ALERT_RECORDS | GOSSIP_CAPABILITY_SENDER_STATUS))
 
 /* Returns the name of a single capability bit in the API, or NULL if this build does not know it. */
 const char *gossip_capability_name(uint64_t bit);
@@ -71,9 +75,7 @@ enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struc
 /* Returns a value that is equal for nodes that share alerts, or 0 for a node that shares none. */
 uint64_t gossip_meta_sharing_group(const struct gossip_meta *m);
 
-/* Returns whether two nodes coordinate their notifications with send leases. They do if both run
- * tocsin, unless they are known to deliver differently: waiting for a peer that notifies another
- * receiver would only delay the notification. */
-bool gossip_meta_shares_leases(const struct gossip_meta *a, const struct gossip_meta *b);
+/* Returns whether two nodes are known to deliver alerts differently. */
+bool gossip_meta_differs(const struct gossip_meta *a, const struct gossip_meta *b);
 
 #endif

@@ -138,11 +138,6 @@ static void perform(struct gossip_node *node, const struct gossip_effect *e)
     case GOSSIP_MEMBER_UPDATED:
         report_member(node, e);
         break;
-    case GOSSIP_MEMBER_ENDED: {
-        struct peer_event ended = { .kind = PEER_MEMBER_ENDED, .name = e->name };
-        run_peer_step(node, &ended);
-        break;
-    }
     case GOSSIP_JOINED:
         report_join_result(node, e->tag, e->ok, e->bytes);
         break;

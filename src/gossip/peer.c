@@ -11,9 +11,7 @@
  * - L2: `failed` holds each address at most once, and never the address of a member.
  * - L3: A join stays in `joins` until its result arrives. Joins beyond JOINS_MAX are postponed to
  *   the next round of their task.
- * - L4: `lingering` holds no name of a member. Failed peers beyond LINGERING_MAX lose their
- *   position immediately.
- * - L5: At most FAILED_MAX failed peers are kept, and the oldest is evicted first. This prevents a
+ * - L4: At most FAILED_MAX failed peers are kept, and the oldest is evicted first. This prevents a
  *   large DNS answer from causing six hours of connection attempts.
  * - L6: Every failed address is in the last answer for a target. Any other address may have passed to
  *   another cluster, which a reconnection would merge with this one. */
@@ -33,7 +31,6 @@
 #define SETTLE_INTERVALS 10 /* Gossip intervals between two settle polls. */
 #define JOINS_MAX        256
 #define FAILED_MAX       1024
-#define LINGERING_MAX    64
 #define RECONNECTS_MAX   128 /* The limit per round. */
 
 enum phase { PEER_NEW, PEER_RESOLVING, PEER_JOINING, PEER_RUNNING, PEER_STOPPED };
@@ -65,11 +62,6 @@ struct member {
     char host[HOSTNAME_BYTES_MAX + GOSSIP_ADDR_TEXT_MAX + 3]; /* "name (address)" or the address. */
 };
 
-struct lingering_peer { /* A recently failed member that keeps its position in the send order. */
-    struct member *member;
-    mono_ms until;
-};
-
 struct failed_peer {
     struct gossip_addr addr;
     mono_ms since;
@@ -90,8 +82,6 @@ struct peer {
 
     struct member **members;
     size_t members_count, members_capacity, position;
-    struct lingering_peer lingering[LINGERING_MAX];
-    size_t lingering_count;
     struct failed_peer *failed;
     size_t failed_count, failed_capacity, reconnect_at;
 
@@ -102,8 +92,8 @@ struct peer {
     bool started, ready;
 
     struct peer_member *view;
-    struct str *send_order, *display_names;
-    size_t view_capacity, send_order_capacity, display_names_capacity;
+    struct str *display_names;
+    size_t view_capacity, display_names_capacity;
     struct peer_out *out;
 };
 
@@ -158,11 +148,6 @@ static void PRINTF_LIKE(4, 5) add_message(struct peer *p, enum peer_effect_kind 
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------------------------------ */
-int64_t peer_linger_ms(int64_t peer_timeout_ms, int64_t probe_interval_ms)
-{
-    int64_t left_ms = peer_timeout_ms - suspicion_timeout_ms(1, probe_interval_ms);
-    return left_ms > 0 ? left_ms : 0;
-}
 
 static bool target_init(struct target *t, struct str text, struct err *err)
 {
@@ -209,8 +194,6 @@ void peer_free(struct peer *p)
         return;
     for (size_t i = 0; i < p->members_count; i++)
         mem_free(p->members[i]);
-    for (size_t i = 0; i < p->lingering_count; i++)
-        mem_free(p->lingering[i].member);
 
     for (size_t i = 0; i < p->targets_count; i++)
         mem_free(p->targets[i].addrs);
@@ -219,7 +202,6 @@ void peer_free(struct peer *p)
     mem_free(p->members);
     mem_free(p->failed);
     mem_free(p->view);
-    mem_free(p->send_order);
     mem_free(p->display_names);
     mem_free(p);
 }
@@ -287,10 +269,10 @@ static void failed_add(struct peer *p, struct gossip_addr addr, const struct mem
         return; /* L6 */
     (void)failed_remove(p, addr);
     if (p->failed_count == FAILED_MAX)
-        failed_remove_at(p, 0); /* L5 */
+        failed_remove_at(p, 0); /* L4 */
     MEM_RESERVE(p->failed, p->failed_capacity, p->failed_count + 1);
     p->failed[p->failed_count++] = (struct failed_peer){ addr, p->now, former != NULL };
-    ASSERT(p->failed_count <= FAILED_MAX); /* L5 */
+    ASSERT(p->failed_count <= FAILED_MAX); /* L4 */
     gauge_set(&p->stats->failed_peers, (double)p->failed_count);
 }
 
@@ -304,34 +286,6 @@ static void view_changed(struct peer *p)
         ASSERT_SLOW(str_cmp(p->members[i - 1]->name, p->members[i]->name) < 0); /* L1 */
     gauge_set(&p->stats->position, (double)p->position);
     add_effect(p, PEER_CHANGED);
-}
-
-static void lingering_remove_at(struct peer *p, size_t i)
-{
-    ASSERT(i < p->lingering_count);
-    mem_free(p->lingering[i].member);
-    p->lingering[i] = p->lingering[--p->lingering_count];
-}
-
-static void lingering_expire(struct peer *p)
-{
-    size_t before = p->lingering_count;
-    for (size_t i = p->lingering_count; i-- > 0;)
-        if (!mono_before(p->now, p->lingering[i].until))
-            lingering_remove_at(p, i);
-    if (p->lingering_count < before)
-        view_changed(p);
-}
-
-static bool lingering_remove(struct peer *p, struct str name)
-{
-    for (size_t i = p->lingering_count; i-- > 0;) {
-        if (str_eq(p->lingering[i].member->name, name)) {
-            lingering_remove_at(p, i);
-            return true;
-        }
-    }
-    return false;
 }
 
 /* Returns whether a host name that a peer sent is safe to show. */
@@ -376,8 +330,7 @@ static void member_joined(struct peer *p, struct str name, struct str hostname,
     else
         snprintf(m->host, sizeof m->host, "%s", m->address);
 
-    bool was_missing = lingering_remove(p, name); /* L4 */
-    if (failed_remove(p, addr) || was_missing)
+    if (failed_remove(p, addr))
         add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has rejoined the cluster",
                     STR_ARG(display_name(m)));
     else if (!found && !str_eq(name, p->name))
@@ -404,11 +357,7 @@ static void member_left(struct peer *p, struct str name, bool dead)
                 STR_ARG(display_name(m)));
     failed_add(p, m->addr, m);
 
-    if (dead && p->config.linger_ms > 0 && p->lingering_count < LINGERING_MAX)
-        p->lingering[p->lingering_count++] =
-            (struct lingering_peer){ m, mono_add(p->now, p->config.linger_ms) };
-    else
-        mem_free(m);
+    mem_free(m);
     view_changed(p);
 }
 
@@ -803,16 +752,11 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
         counter_add(&p->stats->left, 1);
         member_left(p, ev->name, ev->dead);
         break;
-    case PEER_MEMBER_ENDED:
-        if (lingering_remove(p, ev->name))
-            view_changed(p);
-        break;
     case PEER_STOP:
         p->phase = PEER_STOPPED;
         break;
     }
 
-    lingering_expire(p);
     run_tasks(p);
     p->out = NULL;
 }
@@ -820,8 +764,6 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
 mono_ms peer_deadline(const struct peer *p)
 {
     mono_ms next = MONO_NEVER;
-    for (size_t i = 0; i < p->lingering_count; i++)
-        next = mono_min(next, p->lingering[i].until);
 
     if (p->phase == PEER_RESOLVING)
         next = mono_min(
@@ -835,32 +777,6 @@ mono_ms peer_deadline(const struct peer *p)
     return p->ready ? next : mono_min(next, mono_min(p->settle_next, p->settle_end));
 }
 
-/* Builds the sorted list of members and lingering peers, and returns the local node's index. */
-static size_t build_send_order(struct peer *p)
-{
-    size_t n = p->members_count;
-    MEM_RESERVE(p->send_order, p->send_order_capacity, n + p->lingering_count);
-    MEM_RESERVE(p->display_names, p->display_names_capacity, n + p->lingering_count);
-    for (size_t i = 0; i < n; i++) {
-        p->send_order[i] = p->members[i]->name;
-        p->display_names[i] = display_name(p->members[i]);
-    }
-
-    size_t own = p->position;
-    for (size_t k = 0; k < p->lingering_count; k++) {
-        struct str name = p->lingering[k].member->name;
-        size_t at = n++;
-        for (; at > 0 && str_cmp(name, p->send_order[at - 1]) < 0; at--) {
-            p->send_order[at] = p->send_order[at - 1];
-            p->display_names[at] = p->display_names[at - 1];
-        }
-        p->send_order[at] = name;
-        p->display_names[at] = display_name(p->lingering[k].member);
-        own += str_cmp(name, p->name) < 0;
-    }
-    return own;
-}
-
 void peer_view_get(struct peer *p, struct peer_view *view)
 {
     MEM_RESERVE(p->view, p->view_capacity, p->members_count);
@@ -868,16 +784,17 @@ void peer_view_get(struct peer *p, struct peer_view *view)
         p->view[i] = (struct peer_member){ .name = p->members[i]->name,
                                            .address = str_c(p->members[i]->address) };
 
+    MEM_RESERVE(p->display_names, p->display_names_capacity, p->members_count);
+    for (size_t i = 0; i < p->members_count; i++)
+        p->display_names[i] = display_name(p->members[i]);
+
     *view = (struct peer_view){
         .name = p->name,
         .ready = p->ready,
         .position = p->position,
         .members = p->view,
         .members_count = p->members_count,
-        .send_position = build_send_order(p),
-        .send_order_count = p->members_count + p->lingering_count,
         .failed_count = p->failed_count,
     };
-    view->send_order = p->send_order;
     view->display_names = p->display_names;
 }

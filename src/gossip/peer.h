@@ -27,9 +27,6 @@ struct peer_config {
     int64_t resolve_timeout_ms, gossip_interval_ms, settle_timeout_ms, reconnect_interval_ms,
         reconnect_timeout_ms;
     int64_t refresh_interval_ms; /* Alertmanager uses a fixed 15 s. */
-
-    /* How long a failed peer stays in the view's send order. The default is 0. */
-    int64_t linger_ms;
 };
 struct peer_config peer_config_default(void);
 
@@ -50,7 +47,6 @@ enum peer_event_kind {
     PEER_JOIN_RESULT, /* The result of PEER_JOIN `tag`: `ok`, or an error in `bytes`. */
     PEER_MEMBER_JOINED,
     PEER_MEMBER_LEFT,
-    PEER_MEMBER_ENDED, /* A failed peer's process has exited, so it loses its position. */
     PEER_MEMBER_UPDATED,
     PEER_STOP, /* The node is leaving. Reconnecting, refreshing and settling stop. */
 };
@@ -96,10 +92,6 @@ struct peer_out {
 void peer_out_reset(struct peer_out *out);
 void peer_out_deinit(struct peer_out *out);
 
-/* Returns how long a failed peer keeps its position: the peer timeout minus the shortest suspicion,
- * or 0. At least that much of the peer timeout has already passed when a peer is declared dead. */
-int64_t peer_linger_ms(int64_t peer_timeout_ms, int64_t probe_interval_ms);
-
 struct peer;
 
 /* Creates an instance. stats must outlive it. Returns NULL with ERR_INVALID if a peer has no valid
@@ -131,14 +123,7 @@ struct peer_view {
     struct peer_member *members; /* Sorted by name, including the local node. */
     size_t members_count;
 
-    /* The sorted names of the members and of peers that failed less than linger_ms ago.
-     * send_position is the index of the local node. A suspended peer may still be sending, so no
-     * other peer moves into its position before the peer timeout has passed. A peer whose address
-     * refuses connections has exited and is not listed. */
-    const struct str *send_order;
-    size_t send_order_count, send_position;
-
-    /* How to refer to each entry of send_order in text for people: by its name if that was
+    /* How to refer to each member in text for people: by its name if that was
      * configured, and otherwise by host name and address, as in "web-1 (10.0.0.1:9094)". */
     const struct str *display_names;
     size_t failed_count;

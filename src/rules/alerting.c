@@ -21,7 +21,8 @@
  *   reads them.
  * - A4: A sink that supports it also gets all pending and firing alerts at every evaluation. An
  *   alert that was firing before a restart is pending again, often for longer than the copy sent
- *   earlier is valid. Prometheus lets that copy expire, but the sink can keep it firing.
+ *   earlier is valid. Prometheus lets that copy expire, but the sink can withhold its
+ *   resolution. For the same purpose, a rule that fails publishes its firing alerts as pending.
  */
 #include "rules/rules_int.h"
 
@@ -275,6 +276,12 @@ static int64_t lifetime_ns(const struct rule_eval *e)
     return 4 * (interval_ms > resend_ms ? interval_ms : resend_ms) * RULE_NS_PER_MS;
 }
 
+static uint32_t report_interval_ms(const struct rule_eval *e)
+{
+    const int64_t interval_ms = e->group->spec.interval_ms;
+    return interval_ms < UINT32_MAX ? (uint32_t)interval_ms : UINT32_MAX;
+}
+
 /* Returns true if the alert has to be sent in this evaluation (A1). */
 static bool needs_sending(const struct rule_alert *a, rule_time now, int64_t resend_ns)
 {
@@ -327,6 +334,7 @@ static void send_due_alerts(struct rule_eval *e)
             .generator_url = url,
             .pending = is_pending,
             .active = is_active,
+            .interval_ms = report_interval_ms(e),
             .starts_at = rule_time_to_wire(is_pending ? a->active_at : a->fired_at),
             .ends_at = rule_time_to_wire(is_active ? now + lifetime_ns(e) : a->resolved_at)
         };
@@ -344,6 +352,32 @@ static void send_due_alerts(struct rule_eval *e)
         env->sink->publish(env->sink->arg, all, all_count);
     if (due_count)
         alert_sink_send(env->sink, due, due_count);
+}
+
+void alerting_publish_unknown(struct rule_eval *e)
+{
+    const struct alert_sink *sink = e->env->sink;
+    const struct rule *r = e->rule;
+    if (!sink || !sink->publish)
+        return;
+
+    struct alert_spec *specs = arena_alloc_array(&e->arena, r->active.n, sizeof *specs);
+    size_t count = 0;
+    for (size_t i = 0; i < r->active.n; i++) {
+        const struct rule_alert *a = r->active.v[i];
+        if (a->state == RULE_INACTIVE)
+            continue;
+        specs[count++] = (struct alert_spec){
+            .labels = a->labels,
+            .pending = true,
+            .active = true,
+            .interval_ms = report_interval_ms(e),
+            .starts_at = rule_time_to_wire(a->active_at),
+            .ends_at = rule_time_to_wire(e->tick->at + lifetime_ns(e)),
+        };
+    }
+    if (count)
+        sink->publish(sink->arg, specs, count);
 }
 
 /* ---- The ALERTS and ALERTS_FOR_STATE series ---- */

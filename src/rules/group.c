@@ -288,6 +288,8 @@ static void evaluate_rule(struct rule_eval *e)
                                 : record_result(e, &found, &err));
     ASSERT(!ok || !e->rejected);
     r->failed = !ok && !e->rejected;
+    if (r->spec.is_alert && !e->alerts_sent)
+        alerting_publish_unknown(e);
 
     if (r->failed && err.code != ERR_CANCELLED)
         rule_report(e, "Evaluating rule failed", &err, NULL);
@@ -329,8 +331,7 @@ struct group_eval {
     const struct rule_tick *tick;
     int64_t query_ms;
     size_t first; /* The start of the current batch in group->order. */
-    _Atomic size_t samples,
-        published; /* The latter counts the rules that have no alerts left to send. */
+    _Atomic size_t samples;
 };
 
 static void run_rule(struct group_eval *t, const struct rule_env *env, size_t i)
@@ -344,7 +345,6 @@ static void run_rule(struct group_eval *t, const struct rule_env *env, size_t i)
         return;
     evaluate_rule(&e);
     atomic_fetch_add(&t->samples, e.rule->failed ? 0 : e.samples);
-    atomic_fetch_add(&t->published, e.alerts_sent || !e.rule->spec.is_alert);
 }
 
 static void run_ordered(void *ctx, size_t i)
@@ -421,7 +421,7 @@ bool rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
         g->evaluations_until_restore--;
     else if (g->evaluations_until_restore && restore_alerts(g, env, tick))
         g->evaluations_until_restore = 0;
-    return t.published == g->spec.rules_count;
+    return !rule_is_cancelled(env);
 }
 
 /* ---- Reloads ---- */

@@ -171,8 +171,7 @@ struct rule_group *rule_group_retain(struct rule_group *g);
 void rule_group_release(struct rule_group *g);
 
 /* Evaluates all rules of the group. A rule that fails writes nothing. Its error is passed to the
- * report callback and is available in rule_view. Returns true if every alerting rule has passed
- * its alerts to the sink, so that those are the whole active set of the group. */
+ * report callback and is available in rule_view. Returns false if the evaluation was cancelled. */
 bool rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
                          const struct rule_tick *tick);
 

@@ -215,6 +215,9 @@ struct labels alerting_labels(struct rule_eval *e, const struct rule_element *x)
 /* Returns the alert with this label hash, or NULL. */
 struct rule_alert *alerting_find(const struct rule *r, uint64_t key);
 
+/* Publishes the active alerts of a rule whose evaluation has failed as pending (A4 of alerting.c). */
+void alerting_publish_unknown(struct rule_eval *e);
+
 /* Adds a pending alert with a new key and copies the label sets. The caller holds the group's lock.
  */
 struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels,

@@ -627,6 +627,7 @@ static bool check_options(const struct options *o, const struct features *f, boo
         check_positive("dispatch maintenance interval", o->dispatch_maintenance_interval_ns, err);
     if (ok && o->cluster_listen_address.n)
         ok = check_positive("cluster peer timeout", o->cluster_peer_timeout_ns, err) &&
+             check_positive("--cluster.failover-timeout", o->cluster_failover_timeout_ns, err) &&
              check_positive("cluster peers resolve timeout", o->cluster_peers_resolve_timeout_ns,
                             err) &&
              check_positive("cluster gossip interval", o->cluster_gossip_interval_ns, err) &&

@@ -24,8 +24,8 @@
 /* The main process disconnects clients that do not read, so this limit is only a last resort. */
 #define WRITE_TIMEOUT_MS (3600 * 1000)
 
-/* A rule sends an alert with an end time that is this many intervals ahead. */
-#define ALERT_LIFETIME_INTERVALS 4
+/* The time that service discovery gets to find the targets after a start. */
+#define DISCOVERY_MS 5000
 
 #define CONDITIONS_INTERVAL_MS 2000
 
@@ -150,31 +150,13 @@ static void end_reports(void *arg)
     loop_timer_stop(a->process.loop, &a->conditions_timer);
 }
 
-static void note_interval(void *arg, const struct rule_group_view *g)
-{
-    int64_t *longest_ms = arg;
-    if (g->interval_ms > *longest_ms)
-        *longest_ms = g->interval_ms;
-}
-
-/* Returns the time after which an alert that the rules have not sent again has really ended. It
- * allows for one scrape, and then for the usual lifetime of an alert or two evaluations of the
- * slowest group, whichever is longer. */
+/* Returns the time after which the rules have fresh samples. A rate needs two scrapes. */
 static int64_t settle_ms(struct app *a)
 {
-    const struct api_v1 *api = prometheus_api(a->prometheus);
-    struct rule_list *groups = api->rules(api->rules_arg);
-    int64_t longest_ms = 0;
-    for (size_t i = 0; groups && i < groups->n; i++)
-        rule_group_read(groups->v[i],
-                        &(struct rule_reader){ .arg = &longest_ms, .group = note_interval });
-    rule_list_release(groups);
-
     const struct config *c = reload_config(a->process.reload);
-    const int64_t scrape_ms = c->global.prometheus.scrape.interval_ms,
-                  lifetime_ms = ALERT_LIFETIME_INTERVALS * a->o->rules_resend_delay_ms;
+    const int64_t scrape_ms = c->global.prometheus.scrape.interval_ms;
     config_release(c);
-    return scrape_ms + (lifetime_ms > 2 * longest_ms ? lifetime_ms : 2 * longest_ms);
+    return DISCOVERY_MS + 2 * scrape_ms;
 }
 
 static bool open_routes(void *arg, struct err *err)

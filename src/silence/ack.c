@@ -177,22 +177,21 @@ void ack_index_free(struct ack_index *index)
     mem_free(index);
 }
 
-const struct ack *ack_index_find(const struct ack_index *index, const struct alert *alert,
+const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, wall_ms began_at,
                                  struct wire_time now)
 {
     size_t first = 0;
     for (size_t end = index->entries_count; first < end;) {
         size_t middle = first + (end - first) / 2;
-        if (index->entries[middle].fp < alert->fp)
+        if (index->entries[middle].fp < fp)
             first = middle + 1;
         else
             end = middle;
     }
 
-    for (size_t i = first; i < index->entries_count && index->entries[i].fp == alert->fp; i++) {
+    for (size_t i = first; i < index->entries_count && index->entries[i].fp == fp; i++) {
         const struct ack *ack = index->entries[i].ack;
-        if (wire_time_cmp(alert->starts_at, ack->created_at) <= 0 &&
-            wire_time_cmp(now, ack->expires_at) < 0)
+        if (began_at <= wire_time_to_ms(ack->created_at) && wire_time_cmp(now, ack->expires_at) < 0)
             return ack;
     }
     return NULL;

@@ -159,9 +159,10 @@ void alert_fixture_configure(struct alert_fixture *w, const char *yaml)
     notify_receivers_release(dc.receivers);
 }
 
-void alert_fixture_peers(struct alert_fixture *w, const struct lease_members *members, bool settled)
+void alert_fixture_peers(struct alert_fixture *w, const struct sender_members *members,
+                         bool settled)
 {
-    struct lease_members alone = { 0 };
+    struct sender_members alone = { 0 };
     alert_fixture_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEERS,
                                                     .members = members ? members : &alone,
                                                     .settled = settled });
@@ -324,7 +325,6 @@ static void perform_attempt(struct alert_fixture *w, const struct notify_attempt
         s->cancelled = true;
     }
     add_pending(w, when, w->sent_count++);
-    atomic_store(&at->n->begun, true);
     notification_release(at->n);
     notify_receivers_release(at->receivers);
 }
@@ -340,16 +340,6 @@ static void cancel(struct alert_fixture *w, uint64_t id)
         w->pending[i].at = w->now;
         s->cancelled = true;
     }
-}
-
-static void send_lease_message(struct alert_fixture *w, const struct lease_message *claim,
-                               struct str to)
-{
-    struct lease_batch b = { 0 };
-    bool ok = lease_batch_add(&b, claim);
-    ASSERT(ok);
-    w->on_lease_message(w->peer_arg, to, buf_view(&b.bytes));
-    lease_batch_deinit(&b);
 }
 
 static void perform(struct alert_fixture *w)
@@ -370,14 +360,9 @@ static void perform(struct alert_fixture *w)
             if (w->on_record)
                 w->on_record(w->peer_arg, e->bytes);
             break;
-        case NOTIFY_RECORD_AGAIN:
-            if (w->on_record)
-                w->on_record(w->peer_arg, e->bytes);
-            break;
-        case NOTIFY_LEASE:
-            w->lease_messages++;
-            if (w->on_lease_message)
-                send_lease_message(w, &e->lease, e->to);
+        case NOTIFY_STATUS:
+            if (w->on_status)
+                w->on_status(w->peer_arg, e->bytes);
             break;
         case NOTIFY_NOTICE:
             w->notices[e->notice.kind]++;
@@ -412,6 +397,11 @@ static void respond(struct alert_fixture *w, size_t sent)
         .data_count = s->data_count,
         .seconds = (double)(w->now.ms - ALERT_FIXTURE_START - s->at_ms) / 1000,
     };
+    if (s->retry_after_ms && !s->cancelled) {
+        r.reason = SEND_REASON_RATE_LIMITED;
+        r.error = STR("unexpected status code 429");
+        r.retry_after_ms = s->retry_after_ms > 0 ? s->retry_after_ms : 0;
+    }
     alert_fixture_step(w, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
 }
 

@@ -41,6 +41,8 @@ struct alert_fixture_sent {
     const struct nflog_value *data;
     size_t data_count;
     enum send_outcome outcome; /* The outcome that the receiver returned. */
+    int64_t
+        retry_after_ms; /* If not 0, the outcome is a rate limit. -1 requests no specific pause. */
     bool responded, cancelled;
 };
 
@@ -73,12 +75,12 @@ struct alert_fixture {
     size_t sent_count, sent_capacity;
     struct alert_fixture_pending *pending;
     size_t pending_count, pending_capacity;
-    size_t records, lease_messages, notices[NOTIFY_NOTICE_ALERT_REJECTED + 1];
+    size_t records, notices[NOTIFY_NOTICE_ALERT_REJECTED + 1];
     struct buf record_bytes; /* The bytes of all NOTIFY_RECORD effects. */
     struct buf last_error;   /* The error of the latest NOTIFY_NOTICE_FLUSH_FAILED. */
 
-    /* Receives encoded lease messages for the peer `to`, or for all peers if `to` is empty. */
-    void (*on_lease_message)(void *arg, struct str to, struct str bytes);
+    /* Receive the sender statuses and the log records that the replica broadcasts. */
+    void (*on_status)(void *arg, struct str bytes);
     void (*on_record)(void *arg, struct str bytes);
     void *peer_arg;
     size_t steps;
@@ -104,7 +106,7 @@ void alert_fixture_configure(struct alert_fixture *w, const char *yaml);
 struct dispatch_config alert_fixture_read(const char *yaml);
 
 /* Reports the cluster membership, and whether gossip has settled, to the dispatcher. */
-void alert_fixture_peers(struct alert_fixture *w, const struct lease_members *members,
+void alert_fixture_peers(struct alert_fixture *w, const struct sender_members *members,
                          bool settled);
 
 /* Return the virtual wall time, either now or at an offset from now. */

@@ -5,36 +5,44 @@
 #include "alert/record.h"
 #include "base/mem.h"
 
-/* Returns the record that spec->source creates at spec->updated_at. It borrows from spec. */
-static inline struct alert_report report_of_spec(const struct alert_spec *spec)
-{
-    struct alert_report report = { .version =
-                                       alert_version_of(spec, spec->source, spec->updated_at),
-                                   .has_content = true,
-                                   .content = *spec };
-    report.version.content = alert_content_hash(spec);
-    return report;
-}
-
-/* Returns an update with that record, in the arena. */
+/* Returns the update of a replica that received spec at spec->updated_at. It is allocated in the arena
+ * and borrows the strings of spec. */
 static inline struct alert_update *update_of_spec(struct arena *a, const struct alert_spec *spec)
 {
-    struct alert_report *report = ARENA_NEW(a, struct alert_report);
+    const struct alert_report report = { .source = spec->source,
+                                         .group = spec->group,
+                                         .starts_at = wire_time_to_ms(spec->starts_at),
+                                         .updated_at = spec->updated_at,
+                                         .ends_at = spec->ends_at,
+                                         .interval_ms = spec->interval_ms,
+                                         .timeout = spec->timeout,
+                                         .resolved =
+                                             wire_time_cmp(spec->ends_at, spec->updated_at) <= 0 };
+    struct alert_reports *set = alert_reports_new();
+    (void)alert_reports_receive(&set, spec->updated_at, &report);
+    set->content_at = wire_time_to_ms(spec->updated_at);
+
+    const size_t bytes = sizeof *set + sizeof report;
+    struct alert_spec *content = ARENA_NEW(a, struct alert_spec);
     struct alert_update *update = ARENA_NEW(a, struct alert_update);
-    *report = report_of_spec(spec);
-    *update = (struct alert_update){ labels_fingerprint(spec->labels), report, 1 };
+    *content = *spec;
+    *update = (struct alert_update){ labels_fingerprint(spec->labels),
+                                     memcpy(arena_alloc(a, bytes), set, bytes), content };
+    alert_reports_free(set);
     return update;
 }
 
-/* Merges that record into a store, as if it came from a peer or from the disk. */
+/* Merges that update into a store, as if it came from a peer or from the disk. */
 static inline enum alert_change merge_spec_from(struct alert_store *st, struct wire_time now,
                                                 const struct alert_spec *spec,
                                                 enum alert_origin origin, struct alert_slot **slot)
 {
-    const struct alert_report report = report_of_spec(spec);
-    return alert_store_merge(st, now,
-                             &(struct alert_update){ labels_fingerprint(spec->labels), &report, 1 },
-                             origin, slot);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const enum alert_change change =
+        alert_store_merge(st, now, update_of_spec(&arena, spec), origin, slot);
+    arena_deinit(&arena);
+    return change;
 }
 
 static inline enum alert_change merge_spec(struct alert_store *st, struct wire_time now,
@@ -43,15 +51,16 @@ static inline enum alert_change merge_spec(struct alert_store *st, struct wire_t
     return merge_spec_from(st, now, spec, ALERT_FROM_PEER, slot);
 }
 
-/* Appends that record in its length-prefixed encoding. */
+/* Appends that update in its length-prefixed encoding. */
 static inline void write_spec(struct buf *out, const struct alert_spec *spec)
 {
-    const struct alert_report report = report_of_spec(spec);
-    struct alert_sources *set = NULL;
-    struct alert_source *r = alert_sources_merge(&set, &report.version);
-    r->value = alert_new(NULL, spec);
-    alert_record_write(out, r->value->fp, set, ALERT_WRITE_ALL);
-    alert_sources_free(set);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct alert *value = alert_new(NULL, spec);
+    alert_record_write(out, value->fp, update_of_spec(&arena, spec)->reports, value,
+                       ALERT_TO_PEERS);
+    alert_release(value);
+    arena_deinit(&arena);
 }
 
 #endif

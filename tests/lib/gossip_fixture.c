@@ -351,9 +351,6 @@ static void perform(struct gossip_sim *w, size_t i, const struct gossip_effect *
         if (app->member)
             app->member(app->arg, w, i, e);
         break;
-    case GOSSIP_MEMBER_ENDED:
-        report_peer(w, i, PEER_MEMBER_ENDED, e);
-        break;
     case GOSSIP_JOINED:
         report_peer(w, i, PEER_JOIN_RESULT, e);
         break;
@@ -528,8 +525,6 @@ static void peer_begin(struct gossip_sim *w, size_t i)
     config.advertise = addr_of(i);
     config.peers = peers;
     config.peers_count = w->config.nodes;
-    config.linger_ms =
-        w->config.peer_timeout_ms ? peer_linger_ms(w->config.peer_timeout_ms, 1000) : 0;
     n->peer = peer_new(&config, &n->peer_stats, &err);
     ASSERT(n->peer != NULL);
     mem_free(peers);

@@ -56,9 +56,8 @@ struct gossip_sim_config {
      */
     size_t upstream, upstream_from;
     int64_t probe_interval_ms, pushpull_interval_ms; /* An interval of 0 selects the default. */
-    bool peers;              /* Runs the peer layer, which joins, reconnects and refreshes. */
-    int64_t peer_timeout_ms; /* How long an unresponsive peer keeps its position. */
-    bool skew;               /* Clocks differ and drift by up to 1 %. */
+    bool peers; /* Runs the peer layer, which joins, reconnects and refreshes. */
+    bool skew;  /* Clocks differ and drift by up to 1 %. */
     bool encrypted;
     struct gossip_sim_app app;
 };

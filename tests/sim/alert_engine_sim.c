@@ -640,7 +640,7 @@ static void start(struct sim *s, bool power_cut)
     check_silences(s, true);
     end_doubts(s);
     check_alerts(s, power_cut);
-    const struct lease_members alone = { 0 };
+    const struct sender_members alone = { 0 };
     alert_engine_dispatch_event(
         s->k, now(s),
         &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });

@@ -162,15 +162,15 @@ static void repair(struct sim *s)
 static void tell_members(struct sim *s)
 {
     for (size_t i = 0; i < s->nodes_count; i++) {
-        struct lease_member v[NODES_MAX];
-        struct lease_members m = { v, 0, 0 };
+        struct sender_member v[NODES_MAX];
+        struct sender_members m = { v, 0, 0 };
         for (size_t k = 0; k < s->nodes_count; k++) {
             bool seen = s->nodes[k].up && !(s->parted && (i == 0) != (k == 0));
             if (!seen && k != i)
                 continue;
             if (k == i)
                 m.self = m.n;
-            v[m.n++] = (struct lease_member){ names[k], true, false };
+            v[m.n++] = (struct sender_member){ names[k], true, false };
         }
         if (s->nodes[i].up)
             alert_fixture_peers(&s->nodes[i].w, &m, true);

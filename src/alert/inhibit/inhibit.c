@@ -284,7 +284,7 @@ static const struct alert_slot *first_source(struct inhibitor *in, const struct 
         in->steps += LOOKUP_STEPS;
         if (alert_slot_state(link->slot, now) == ALERT_RESOLVED)
             link_remove(link); /* I2 */
-        else if (alert_slot_may_inhibit(link->slot, target, now))
+        else if (alert_store_may_inhibit(in->alerts, link->slot, target, now))
             return link->slot;
     }
     return NULL;

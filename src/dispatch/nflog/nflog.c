@@ -20,7 +20,6 @@
 #include "base/wire/pb.h"
 #include "base/wire/pb_time.h"
 #include "base/wire/varint.h"
-#include "dispatch/nflog/lease_message.h"
 
 enum entry_origin {
     ORIGIN_OTHER,     /* A peer or a file. */
@@ -32,15 +31,13 @@ struct stored_entry {
     size_t at; /* Index in nflog.slots. */
     struct str key, record;
     struct wire_time timestamp, expires_at;
+    wall_ms received_at;
     bool unverified;
     enum entry_origin origin;
 };
 struct nflog {
     int64_t retention_ms;
     struct map by_key;
-
-    /* Indexed by lease_key(). On a collision only one entry is found. */
-    struct map64 by_lease_key;
     struct stored_entry **slots;
     size_t slots_count, slots_capacity;
     size_t *free;
@@ -345,7 +342,6 @@ void nflog_free(struct nflog *l)
     mem_free(l->slots);
     mem_free(l->free);
     map_deinit(&l->by_key);
-    map64_deinit(&l->by_lease_key);
     buf_deinit(&l->scratch);
     mem_free(l);
 }
@@ -379,8 +375,6 @@ static void remove_entry(struct nflog *l, struct stored_entry *p)
 {
     const struct stored_entry *keyed = map_remove(&l->by_key, p->key);
     ASSERT(keyed == p && l->slots[p->at] == p); /* N1, N2 */
-    if (map64_get(&l->by_lease_key, lease_key(p->key)) == p)
-        map64_remove(&l->by_lease_key, lease_key(p->key));
     l->slots[p->at] = NULL;
     MEM_RESERVE(l->free, l->free_capacity, l->free_count + 1);
     l->free[l->free_count++] = p->at;
@@ -398,8 +392,7 @@ size_t nflog_peak_bytes(const struct nflog *l)
 
 /* Stores a copy of record under key, replacing any existing entry. */
 static void store_record(struct nflog *l, struct str key, struct str record,
-                         struct wire_time timestamp, struct wire_time expires_at,
-                         enum entry_origin origin)
+                         const struct nflog_entry *times, enum entry_origin origin)
 {
     struct stored_entry *p = mem_alloc(sizeof *p + key.n + record.n);
     char *text = (char *)(p + 1);
@@ -407,8 +400,9 @@ static void store_record(struct nflog *l, struct str key, struct str record,
     memcpy(text + key.n, record.p, record.n);
     p->key = str_of(text, key.n);
     p->record = str_of(text + key.n, record.n);
-    p->timestamp = timestamp;
-    p->expires_at = expires_at;
+    p->timestamp = times->timestamp;
+    p->expires_at = times->expires_at;
+    p->received_at = times->received_at;
     p->unverified = false;
     p->origin = origin;
 
@@ -416,12 +410,11 @@ static void store_record(struct nflog *l, struct str key, struct str record,
     ASSERT(!before || l->slots[before->at] == before); /* N1 */
 
     /* Otherwise peers would keep the previous record. */
-    ASSERT(!before || before->unverified || wire_time_cmp(before->timestamp, timestamp) < 0);
+    ASSERT(!before || before->unverified || wire_time_cmp(before->timestamp, p->timestamp) < 0);
 
     p->at = before ? before->at : allocate_slot(l);
     l->slots[p->at] = p;
     ASSERT(l->by_key.count + l->free_count == l->slots_count); /* N2 */
-    map64_put(&l->by_lease_key, lease_key(p->key), p);
     l->text_bytes += key.n + record.n;
     l->text_bytes -= before ? before->key.n + before->record.n : 0;
     mem_free(before);
@@ -445,11 +438,18 @@ static bool append_record(struct str record, struct buf *out)
     return true;
 }
 
-bool nflog_newer(const struct nflog *l, uint64_t key_hash, struct wire_time seen,
-                 struct buf *record)
+bool nflog_record(const struct nflog *l, struct str key, struct buf *record)
 {
-    const struct stored_entry *p = map64_get(&l->by_lease_key, key_hash);
-    return p && wire_time_cmp(p->timestamp, seen) > 0 && append_record(p->record, record);
+    const struct stored_entry *p = map_get(&l->by_key, key);
+    return p && append_record(p->record, record);
+}
+
+wall_ms nflog_entry_local_time(const struct nflog_entry *e, int64_t clock_lag_ms)
+{
+    const wall_ms written_at = wire_time_to_ms(e->timestamp);
+    if (e->received_at == INT64_MAX)
+        return written_at;
+    return written_at + clock_lag_ms < e->received_at ? written_at + clock_lag_ms : e->received_at;
 }
 
 void nflog_entry_set_unordered(struct nflog_entry *e)
@@ -471,6 +471,7 @@ bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_
         bool ok = parse_record(p->record, &parsed, &err);
         ASSERT(ok); /* The record was validated before it was stored. */
         *e = parsed.entry;
+        e->received_at = p->received_at;
         e->firing = read_list(a, parsed.body, 6, &e->firing_count);
         e->resolved = read_list(a, parsed.body, 7, &e->resolved_count);
         e->data = read_data(a, parsed.body, &e->data_count);
@@ -492,6 +493,7 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
 
     struct nflog_entry e = *entry;
     e.timestamp = now;
+    e.received_at = wire_time_to_ms(now);
     struct wire_time stored;
     if (nflog_timestamp(l, buf_view(&key), &stored) && wire_time_cmp(stored, now) >= 0)
         e.timestamp = wire_time_add_ns(stored, 1);
@@ -507,7 +509,7 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
     buf_reset(&l->scratch);
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
-    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at, ORIGIN_LOCAL);
+    store_record(l, buf_view(&key), buf_view(&l->scratch), &e, ORIGIN_LOCAL);
     buf_deinit(&key);
 }
 
@@ -528,7 +530,7 @@ void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entr
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
     const struct stored_entry *stored = map_get(&l->by_key, buf_view(&key));
-    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at,
+    store_record(l, buf_view(&key), buf_view(&l->scratch), &e,
                  stored ? stored->origin : ORIGIN_OTHER);
     buf_deinit(&key);
 }
@@ -616,7 +618,8 @@ static bool merge_record(struct nflog *l, struct str record, bool loading, struc
     if (!supersedes(stored, e->timestamp, record))
         return false;
 
-    store_record(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at,
+    p.entry.received_at = loading ? INT64_MAX : wire_time_to_ms(now);
+    store_record(l, buf_view(&l->scratch), record, e,
                  loading ? ORIGIN_OTHER : origin_after_merge(stored, &p, now));
     if (l->merged && !loading)
         l->merged(l->merged_arg, buf_view(&l->scratch));

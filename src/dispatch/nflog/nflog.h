@@ -48,7 +48,12 @@ struct nflog_entry {
     size_t firing_count, resolved_count;
     const struct nflog_value *data;
     size_t data_count;
+    wall_ms received_at; /* When this process wrote or merged it, or INT64_MAX if it was loaded. */
 };
+
+/* Returns the time of an entry by the local clock, given that the clock of its writer may be behind by
+ * up to clock_lag_ms. A timestamp from a clock that is ahead counts as the time of receipt. */
+wall_ms nflog_entry_local_time(const struct nflog_entry *e, int64_t clock_lag_ms);
 
 /* A hash that matches no alert. */
 extern const uint64_t nflog_no_alert;
@@ -92,10 +97,9 @@ MUST_CHECK bool nflog_query(struct nflog *l, struct arena *a, struct str key,
  */
 MUST_CHECK bool nflog_timestamp(const struct nflog *l, struct str key, struct wire_time *timestamp);
 
-/* Appends the length-prefixed record of the entry whose lease_key() is key_hash. Returns false if
- * there is no entry newer than `seen`, or if it is too large to send. */
-MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t key_hash, struct wire_time seen,
-                            struct buf *record);
+/* Appends the length-prefixed record of the entry for key. Returns false if there is none, or if it is
+ * too large to send. */
+MUST_CHECK bool nflog_record(const struct nflog *l, struct str key, struct buf *record);
 
 /* Records a notification. The timestamp is max(now, stored timestamp + 1 ns), and the entry expires
  * min(retention, 2 * repeat interval) later, or at entry->expires_at if that is later still.

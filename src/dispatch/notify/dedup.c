@@ -1,8 +1,8 @@
 /* Decides whether a group needs a notification, by comparing sorted sets of alert hashes with its
  * log entry.
  *
- * An unconfirmed alert expired while this process was not running, and was part of earlier
- * notifications. It counts as firing when deciding whether the group has resolved, but is ignored
+ * An uncertain alert was part of the last notification and may still be firing.
+ * It counts as firing when deciding whether the group has resolved, but is ignored
  * when deciding whether anything is new. */
 #include "dispatch/notify/pipeline.h"
 
@@ -22,7 +22,7 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
 
 enum notify_reason notify_decide(const struct notify_dedup_input *q)
 {
-    bool any_firing = q->firing_count || q->unconfirmed_count;
+    bool any_firing = q->firing_count || q->uncertain_count;
     if (!q->has_entry)
         return q->firing_count ? NOTIFY_REASON_FIRST : NOTIFY_REASON_NONE;
 

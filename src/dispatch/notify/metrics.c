@@ -33,24 +33,19 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
                "Integrations of the receivers in the active configuration."),                      \
         METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight",    \
                "Delivery attempts that have started and have no result yet."),                     \
-        METRIC(COUNTER, struct notify_stats, skipped,                                              \
-               "tocsin_notification_attempts_skipped_total",                                       \
-               "Delivery attempts skipped by the circuit breaker after consecutive failures of "   \
-               "an integration."),                                                                 \
-        METRIC(COUNTER, struct notify_stats, lease_messages_sent,                                  \
-               "tocsin_lease_messages_sent_total", "Send lease messages sent to peers."),          \
-        METRIC(COUNTER, struct notify_stats, lease_messages_received,                              \
-               "tocsin_lease_messages_received_total",                                             \
-               "Send lease messages from peers that carried new information."),                    \
-        METRIC(COUNTER, struct notify_stats, lease_waits, "tocsin_lease_waits_total",              \
-               "Delivery attempts postponed because a peer held the send lease."),                 \
+        METRIC(                                                                                    \
+            COUNTER, struct notify_stats, pauses, "tocsin_notification_pauses_total",              \
+            "Times that an integration was paused because its receiver reported a rate limit."),   \
+        METRIC(COUNTER, struct notify_stats, takeovers, "tocsin_notification_takeovers_total",     \
+               "Deliveries attempted before the end of the peer wait, because the earlier "        \
+               "replicas could not send."),                                                        \
         METRIC(COUNTER, struct notify_stats, repeats_acknowledged,                                 \
                "tocsin_notification_repeats_skipped_total",                                        \
                "Number of times a due repeat was not sent because all firing alerts of the group " \
                "were acknowledged."),                                                              \
-        METRIC(COUNTER, struct notify_stats, lease_timeouts,                                       \
-               "tocsin_lease_request_timeouts_total",                                              \
-               "Delivery attempts started after a request for the send lease timed out.")
+        METRIC(GAUGE, struct notify_stats, unresponsive_peers,                                     \
+               "tocsin_cluster_unresponsive_peers",                                                \
+               "Members whose alerting loop has not reported within --cluster.failover-timeout.")
 
 #define INTEGRATION_METRICS(labels, failed_labels)                                                 \
     METRIC_VEC(COUNTER, struct notify_stats, notifications, "alertmanager_notifications_total",    \
@@ -111,7 +106,7 @@ static void create_series(struct notifier *nt, struct str name, struct str recei
 void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers)
 {
     bool named = nt->options.receiver_names_in_metrics;
-    notify_health_reload(nt);
+    notify_load_reset_all(nt);
 
     if (named) {
         metric_vec_clear(nt->stats.notifications);
@@ -154,7 +149,7 @@ void notify_count_attempt(struct notifier *nt, const struct delivery *r,
 {
     const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.requests, v), res->requests ? res->requests : 1);
-    if (res->outcome != SEND_DONE && (attempt_has_stalled(&r->attempt) || !r->attempt.superseded))
+    if (res->outcome != SEND_DONE && (r->attempt.stalled || !r->attempt.superseded))
         counter_add(metric_vec_counter(nt->stats.requests_failed, v), 1);
     histogram_observe(metric_vec_histogram(nt->stats.latency, v), res->seconds);
 }

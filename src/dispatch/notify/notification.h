@@ -37,9 +37,6 @@ struct notification_alert {
 
 struct notification {
     atomic_uint refs;
-
-    /* Set when the send thread dequeues the attempt. No other data changes after sharing. */
-    atomic_bool begun;
     struct arena arena;  /* Owns all strings and arrays below. */
     struct str receiver; /* Receiver name, without regex escaping. */
     struct str group_key;

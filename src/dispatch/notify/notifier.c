@@ -21,8 +21,6 @@
  * active at once. */
 static const size_t FLUSH_BLOCK_BYTES = 304;
 
-/* A new or resumed coordinator probes its peers for this long. */
-static const int64_t PROBE_PERIOD_MS = 500;
 static const double BACKOFF_FIRST_MS = 500, BACKOFF_FACTOR = 1.5, BACKOFF_MAX_MS = 60000,
                     BACKOFF_JITTER = 0.5;
 
@@ -147,13 +145,12 @@ static void work_remove(struct work_queue *q, struct work *w)
 static void on_log_merge(void *arg, struct str key)
 {
     struct notifier *nt = arg;
-    uint64_t key_hash = lease_key(key);
-    lease_record_logged(nt->leases, key_hash, notify_entry_time(nt, key));
+    uint64_t key_hash = sender_key(key);
 
-    for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same) {
+    for (struct delivery *t = map64_get(&nt->by_key, key_hash); t; t = t->same) {
         ASSERT(t->key_hash == key_hash);
         t->undecided = true;
-        lease_transition(&t->lease, (struct lease_event){ .kind = LEASE_ON_LOG_ENTRY });
+        t->turn.failed_peers = 0;
         if (attempt_is_open(&t->attempt))
             notify_work_push(&nt->deliveries, &t->work);
     }
@@ -170,8 +167,9 @@ struct notifier *notifier_new(const struct notify_options *options, struct alert
     nt->log = log;
     nt->rng = rng;
     nflog_on_merge(log, on_log_merge, nt);
-    nt->leases = lease_table_new();
-    nt->alone = true;
+    if (nt->options.failover_timeout_ms == 0)
+        nt->options.failover_timeout_ms = SENDER_FAILOVER_TIMEOUT_MS;
+    nt->order.regular_at = nt->order.extra_at = MONO_NEVER;
     nt->done_last = &nt->done;
     arena_init(&nt->scratch, ARENA_NO_LIMIT);
     metric_stats_init(nt->options.receiver_names_in_metrics ? notify_metrics_named : notify_metrics,
@@ -193,19 +191,20 @@ static void delivery_free(struct delivery *r)
         gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     }
 
-    ASSERT((r->same_prev ? *r->same_prev : map64_get(&nt->by_lease_key, r->key_hash)) == r);
+    ASSERT((r->same_prev ? *r->same_prev : map64_get(&nt->by_key, r->key_hash)) == r);
     if (r->same_prev) {
         *r->same_prev = r->same;
         if (r->same)
             r->same->same_prev = r->same_prev;
     } else if (r->same) {
-        map64_put(&nt->by_lease_key, r->key_hash, r->same);
+        map64_put(&nt->by_key, r->key_hash, r->same);
         r->same->same_prev = NULL;
     } else {
-        map64_remove(&nt->by_lease_key, r->key_hash);
+        map64_remove(&nt->by_key, r->key_hash);
     }
 
-    notify_breaker_leave(r);
+    notify_turn_forget(r);
+    notify_load_detach(r);
     buf_deinit(&r->last_error);
     notification_release(r->n);
 }
@@ -233,13 +232,6 @@ void notify_flush_free(struct notifier *nt, struct notify_flush *f)
     mem_free(f);
 }
 
-static void members_free(struct lease_members *m)
-{
-    for (size_t i = 0; i < m->n; i++)
-        mem_free((void *)(uintptr_t)m->v[i].name.p);
-    mem_free((void *)(uintptr_t)m->v);
-}
-
 void notifier_free(struct notifier *nt)
 {
     if (!nt)
@@ -248,16 +240,16 @@ void notifier_free(struct notifier *nt)
     while (nt->all)
         notify_flush_free(nt, nt->all);
     ASSERT(nt->by_attempt.count == 0);
-    ASSERT(nt->by_lease_key.count == 0);
+    ASSERT(nt->by_key.count == 0);
     ASSERT(!nt->flushes.first && !nt->deliveries.first);
 
     nflog_on_merge(nt->log, NULL, NULL);
-    lease_table_free(nt->leases);
-    members_free(&nt->members);
+    notify_turn_free_peers(&nt->order);
+    map64_deinit(&nt->order.failed);
 
     map64_deinit(&nt->by_attempt);
-    map64_deinit(&nt->by_lease_key);
-    notify_health_free(nt);
+    map64_deinit(&nt->by_key);
+    notify_load_reset_all(nt);
     timer_heap_deinit(&nt->stall_timers);
     timer_heap_deinit(&nt->delivery_timers);
     timer_heap_deinit(&nt->flush_timers);
@@ -307,9 +299,17 @@ static void flush_finish(struct notify_flush *f, bool ok)
 
 void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash)
 {
-    for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same)
+    for (struct delivery *t = map64_get(&nt->by_key, key_hash); t; t = t->same)
         if (!t->over && !attempt_is_open(&t->attempt))
             notify_work_push(&nt->deliveries, &t->work);
+}
+
+bool notify_has_delivery(const struct notifier *nt, uint64_t key_hash)
+{
+    const struct delivery *delivery = map64_get(&nt->by_key, key_hash);
+    while (delivery && delivery->over)
+        delivery = delivery->same;
+    return delivery != NULL;
 }
 
 /* Decrements the count of open deliveries, and finishes the flush when it reaches zero. */
@@ -338,7 +338,8 @@ static void delivery_finish(struct stage_call *c, struct delivery *r, bool ok)
     r->over = true;
     r->ok = ok;
     timer_disarm(&c->nt->delivery_timers, &r->timer);
-    notify_breaker_leave(r);
+    notify_turn_forget(r);
+    notify_load_leave(r);
     work_remove(&c->nt->deliveries, &r->work);
     delivery_closed(c, f);
 }
@@ -406,7 +407,7 @@ static void delivery_step(struct stage_call *c, struct delivery *r)
 }
 
 /* Creates and queues one delivery per integration of the receiver. */
-static void create_deliveries(struct notify_flush *f)
+static void create_deliveries(struct notify_flush *f, mono_ms now)
 {
     struct notifier *nt = f->nt;
     ASSERT(f->stage == AT_WAIT && !f->deliveries);
@@ -420,17 +421,20 @@ static void create_deliveries(struct notify_flush *f)
         r->integration = &f->receiver->v[i];
         r->stage = f->stage;
         r->hashes = &f->hashes;
-        r->retry.backoff_ms = BACKOFF_FIRST_MS;
+        r->undecided = true;
+        r->muted_at = now;
+        r->left = f->left;
+        r->turn.position = nt->order.position;
 
         struct nflog_receiver receiver = { f->receiver->name, str_c(r->integration->name),
                                            r->integration->idx };
         buf_reset(&nt->text);
         nflog_key_write(&nt->text, f->group_key, &receiver);
         r->key = arena_str(&f->arena, buf_view(&nt->text));
-        r->key_hash = lease_key(r->key);
-        r->health_key = lease_key(str_from(r->key, f->group_key.n));
+        r->key_hash = sender_key(r->key);
+        notify_load_attach(r);
 
-        r->same = map64_put(&nt->by_lease_key, r->key_hash, r);
+        r->same = map64_put(&nt->by_key, r->key_hash, r);
         if (r->same)
             r->same->same_prev = &r->same;
         notify_work_push(&nt->deliveries, &r->work);
@@ -463,12 +467,14 @@ static void flush_step(struct stage_call *c, struct notify_flush *f)
             return;
     }
 
+    notify_report_progress(f, NOTIFY_PROGRESS_FILTERED);
+
     /* From here on, each delivery checks the deadline itself. */
     timer_disarm(&c->nt->flush_timers, &f->timer);
     if (f->receiver->n == 0)
         flush_finish(f, true);
     else
-        create_deliveries(f);
+        create_deliveries(f, c->now);
 }
 
 /* ---- Flushes ---- */
@@ -501,7 +507,12 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
     f->timeout_ms = spec->timeout_ms;
     f->tick = spec->tick;
     f->taken = spec->taken;
-    f->deadline = mono_add(now, spec->timeout_ms + notify_peer_wait_ms(nt, nt->members.self));
+    f->deadline = mono_add(now, spec->timeout_ms + notify_peer_wait_ms(nt, nt->order.position));
+
+    /* Alertmanager has no hold, so the time in one counts towards the peer wait. */
+    const mono_ms due = mono_add(now, wire_time_to_ms(spec->tick) - wire_time_to_ms(spec->taken));
+    f->wait_from = mono_before(due, nt->held_until) ? notify_later(due, nt->held_from) : now;
+
     f->inhibitor = spec->inhibitor;
     f->alerts = alerts;
     f->alerts_count = f->left = alerts_count;
@@ -593,46 +604,15 @@ const struct notify_alert *notify_flush_alerts(const struct notify_flush *f, siz
 
 /* ---- Events ---- */
 
-/* Queues every unfinished flush and delivery that has no attempt in flight. */
-static void wake_all(struct notifier *nt)
+void notify_wake_all(struct notifier *nt)
 {
     for (struct notify_flush *f = nt->all; f; f = f->next) {
-        if (f->over)
-            continue;
-        if (!f->deliveries)
+        if (!f->over && !f->deliveries)
             notify_work_push(&nt->flushes, &f->work);
-        for (size_t i = 0; i < f->deliveries_count; i++) {
-            if (f->deliveries[i].over || attempt_is_open(&f->deliveries[i].attempt))
-                continue;
-
-            lease_transition(&f->deliveries[i].lease,
-                             (struct lease_event){ .kind = LEASE_ON_MEMBERS });
-            notify_work_push(&nt->deliveries, &f->deliveries[i].work);
-        }
+        for (size_t i = 0; i < f->deliveries_count; i++)
+            if (!f->deliveries[i].over && !attempt_is_open(&f->deliveries[i].attempt))
+                notify_work_push(&nt->deliveries, &f->deliveries[i].work);
     }
-}
-
-static bool members_same(const struct lease_members *a, const struct lease_members *b)
-{
-    if (a->n != b->n || a->self != b->self)
-        return false;
-    for (size_t i = 0; i < a->n; i++)
-        if (a->v[i].uses_leases != b->v[i].uses_leases || a->v[i].absent != b->v[i].absent ||
-            !str_eq(a->v[i].name, b->v[i].name))
-            return false;
-    return true;
-}
-
-/* Finds the coordinator and this replica's position in the member list. */
-static void find_positions(struct notifier *nt)
-{
-    const struct lease_members *m = &nt->members;
-    nt->coordinator = nt->position = 0;
-    while (nt->coordinator < m->n && !m->v[nt->coordinator].uses_leases &&
-           !m->v[nt->coordinator].absent)
-        nt->coordinator++;
-    for (size_t i = 0; i < m->self && i < m->n; i++)
-        nt->position += !m->v[i].absent;
 }
 
 /* Restarts a flush at its first stage, because the results so far are stale. */
@@ -645,158 +625,83 @@ static void restart_flush(struct notify_flush *f)
         f->alerts[i].muted = false;
 }
 
-/* Discards all open lease requests, since the coordinator may have changed. */
-static void reset_lease_requests(struct notifier *nt, mono_ms now)
-{
-    nt->coordinator_unresponsive = false;
-    nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
-    for (struct notify_flush *f = nt->all; f; f = f->next)
-        for (size_t i = 0; i < f->deliveries_count; i++)
-            lease_transition(&f->deliveries[i].lease,
-                             (struct lease_event){ .kind = LEASE_ON_NEW_COORDINATOR });
-}
-
-static bool coordinator_is_absent(const struct notifier *nt)
-{
-    return nt->coordinator < nt->members.n && nt->members.v[nt->coordinator].absent;
-}
-
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct lease_members *members,
+void notifier_set_peers(struct notifier *nt, mono_ms now, const struct sender_members *members,
                         bool settled)
 {
-    if (settled == nt->settled && members_same(&nt->members, members))
-        return;
-
-    struct lease_member *v = mem_alloc_array(members->n, sizeof *v);
-    size_t others = 0, coordinator = nt->coordinator, n = nt->members.n;
-    bool absent = coordinator_is_absent(nt);
-    for (size_t i = 0; i < members->n; i++) {
-        struct str name = members->v[i].name;
-        v[i] = members->v[i];
-        v[i].name = str_of(mem_dup(name.p, name.n), name.n);
-        others += i != members->self && (v[i].uses_leases || v[i].absent);
-    }
-
-    members_free(&nt->members);
-    nt->members = (struct lease_members){ v, members->n, members->self };
-    nt->alone = others == 0 || members->self >= members->n;
-
-    /* A peer that does not yet know that this replica is back may have started an attempt. */
-    if (settled && !nt->settled)
-        nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
+    notify_turn_set_members(nt, now, members);
     nt->settled = settled;
-
-    find_positions(nt);
-    ASSERT(nt->alone || nt->coordinator < nt->members.n);
-    if (nt->coordinator != coordinator || nt->members.n != n)
-        reset_lease_requests(nt, now);
-    else if (coordinator_is_absent(nt) != absent)
-        nt->coordinator_unresponsive =
-            false; /* It may still be sending, so wait for its reply once more. */
-
-    wake_all(nt);
+    notify_wake_all(nt);
 }
 
-/* Discards the lease state and the deduplication result of r, which are stale after a pause. */
-static void invalidate_delivery(struct delivery *r)
+int64_t notifier_clock_lag_ms(const struct notifier *nt)
 {
-    r->needs_refresh = r->undecided = true;
-    lease_transition(&r->lease, (struct lease_event){ .kind = LEASE_ON_HOLD });
-}
-
-void notifier_paused(struct notifier *nt, mono_ms now)
-{
-    struct delivery *r;
-    for (size_t i = 0; (r = map64_next(&nt->by_attempt, &i)) != NULL;)
-        notify_attempt_suspended(nt, now, r);
+    return nt->order.clock_lag_ms;
 }
 
 void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
 {
     if (!nt->held && !hold)
         return;
+    if (!nt->held)
+        nt->held_from = now;
+    nt->held_until = now;
     nt->held = hold; /* Continue even if already held, because this may be a second pause. */
-    nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
 
     for (struct notify_flush *f = nt->all; hold && f; f = f->next) {
         for (size_t i = 0; i < f->deliveries_count; i++)
-            invalidate_delivery(&f->deliveries[i]);
+            f->deliveries[i].needs_refresh = f->deliveries[i].undecided = true;
         if (!f->deliveries && !f->over)
             restart_flush(f);
     }
     if (!hold)
-        wake_all(nt);
+        notify_wake_all(nt);
 }
 
-/* Schedules the next attempt for a jittered interval after `tried_at`, the start of the one that
- * failed. The circuit breaker may wake the delivery earlier. */
-static void back_off(struct notifier *nt, struct delivery *r, mono_ms tried_at)
+int64_t notify_backoff_ms(struct notifier *nt, uint32_t earlier)
 {
-    ASSERT(!r->retry.admitted); /* Each attempt needs its own admission. */
-    r->retry.tries++;
-    notify_breaker_leave(r);
-    notify_breaker_join(r);
-
-    double jitter = 1 - BACKOFF_JITTER + 2 * BACKOFF_JITTER * rng_unit(nt->rng);
-    r->retry.next_at = mono_add(tried_at, (int64_t)(r->retry.backoff_ms * jitter));
-    r->retry.backoff_ms *= BACKOFF_FACTOR;
-    if (r->retry.backoff_ms > BACKOFF_MAX_MS)
-        r->retry.backoff_ms = BACKOFF_MAX_MS;
+    double backoff_ms = BACKOFF_FIRST_MS;
+    for (uint32_t i = 0; i < earlier && backoff_ms < BACKOFF_MAX_MS; i++)
+        backoff_ms *= BACKOFF_FACTOR;
+    if (backoff_ms > BACKOFF_MAX_MS)
+        backoff_ms = BACKOFF_MAX_MS;
+    const double jitter = 1 - BACKOFF_JITTER + 2 * BACKOFF_JITTER * rng_unit(nt->rng);
+    return (int64_t)(backoff_ms * jitter);
 }
 
-void notify_skip_attempt(struct stage_call *c, struct delivery *r)
+/* Sets the time of the attempt after a failed one. Attempts before the scheduled time are additional:
+ * they neither postpone the scheduled attempt nor lengthen the backoff after it. */
+static void schedule_retry(struct stage_call *c, struct delivery *r, enum send_outcome outcome)
 {
-    struct notifier *nt = c->nt;
-    ASSERT(!attempt_is_open(&r->attempt) && r->lease.state != LEASE_REQUESTED);
-    notify_lease_attempt_skipped(c, r);
-    counter_add(&nt->stats.skipped, 1);
-    notify_breaker_copy_error(r);
-    back_off(nt, r, c->now);
+    const mono_ms scheduled = notify_scheduled_time(r);
+    const int64_t backoff_ms = notify_backoff_ms(c->nt, r->backoffs++);
+    r->retry_at = notify_later(c->now, mono_add(r->attempt.started_at, backoff_ms));
+    if (notify_attempt_was_early(r) &&
+        (outcome == SEND_FAIL || mono_before(scheduled, r->retry_at))) {
+        r->retry_at = scheduled;
+        r->backoffs = 0;
+    }
 }
 
-/* Records the error and returns r to the wait stage. A retry is reported only if the error has
- * changed. */
-static void queue_retry(struct stage_call *c, struct delivery *r, const struct notify_result *res)
+void notify_set_error(struct stage_call *c, struct delivery *r, enum send_reason reason,
+                      struct str error)
 {
-    ASSERT(!r->flush->abandoned); /* E4 */
-    if (!r->last_error.n || !str_eq(buf_view(&r->last_error), res->error))
-        notify_notice(c->out, NOTIFY_NOTICE_RETRY, r->flush, r, res->error);
+    if (!r->last_error.n || !str_eq(buf_view(&r->last_error), error)) {
+        struct str text = error;
+        const long long pause_s = (r->load->paused_until.ms - c->now.ms + 999) / 1000;
+        if (reason == SEND_REASON_RATE_LIMITED && pause_s > 0)
+            text = arena_printf(&c->out->arena, "%.*s; this integration is paused for %llds",
+                                STR_ARG(str_trim(error)), pause_s);
+        notify_notice(c->out, NOTIFY_NOTICE_RETRY, r->flush, r, text);
+    }
 
     buf_reset(&r->last_error);
-    buf_str(&r->last_error, res->error);
-    r->reason = res->reason;
-    r->stage = AT_WAIT;
-    notify_work_push(&c->nt->deliveries, &r->work);
+    buf_str(&r->last_error, error);
+    r->reason = reason;
 }
 
-static void result_retry(struct stage_call *c, struct delivery *r, const struct notify_result *res)
+static void fail_permanently(struct stage_call *c, struct delivery *r,
+                             const struct notify_result *res)
 {
-    struct notify_flush *f = r->flush;
-
-    /* An abandoned flush belongs to an old configuration, whose failures no longer count. */
-    if (!f->abandoned)
-        notify_breaker_failed(r, res);
-    if (f->abandoned || !mono_before(c->now, f->deadline)) {
-        delivery_cancel(c, r);
-        return;
-    }
-    back_off(c->nt, r, r->attempt.started_at);
-    queue_retry(c, r, res);
-}
-
-/* Handles a permanent failure. It ends the delivery unless the attempt was an early one. */
-static void result_fail(struct stage_call *c, struct delivery *r, const struct notify_result *res)
-{
-    ASSERT(!r->retry.waits_for); /* It left the wait list when the attempt began. */
-    notify_report_progress(r->flush, NOTIFY_PROGRESS_REJECTED);
-    if (!r->flush->abandoned &&
-        mono_before(r->attempt.started_at, notify_peer_wait_end(r))) { /* U5 of lease_protocol.c */
-        r->retry.tries++;
-        r->retry.next_at = notify_peer_wait_end(r);
-        queue_retry(c, r, res);
-        return;
-    }
-
     flush_error(
         r->flush,
         "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
@@ -804,7 +709,38 @@ static void result_fail(struct stage_call *c, struct delivery *r, const struct n
         (unsigned)r->attempt.number, STR_ARG(res->error));
     notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r, res->error);
     notify_count_failed(c->nt, r, res->reason);
+    notify_turn_gave_up(c, r);
     delivery_finish(c, r, false);
+}
+
+/* Retries or ends a delivery whose attempt has not succeeded. */
+static void handle_failure(struct stage_call *c, struct delivery *r,
+                           const struct notify_result *res)
+{
+    const struct notify_flush *f = r->flush;
+    const bool was_withdrawn = r->attempt.paused && res->reason == SEND_REASON_CANCELED;
+    const bool is_paused = was_withdrawn || res->reason == SEND_REASON_RATE_LIMITED;
+    const bool is_permanent = res->outcome == SEND_FAIL && !is_paused;
+    if (is_permanent)
+        notify_report_progress(f, NOTIFY_PROGRESS_REJECTED);
+    if (!is_paused && !r->attempt.stalled)
+        notify_turn_failed(c, r);
+
+    if (is_permanent && (f->abandoned || !notify_attempt_was_early(r))) {
+        fail_permanently(c, r, res);
+        return;
+    }
+    if (f->abandoned || !mono_before(c->now, f->deadline)) {
+        delivery_cancel(c, r);
+        return;
+    }
+
+    if (!is_paused)
+        schedule_retry(c, r, res->outcome);
+    if (!was_withdrawn)
+        notify_set_error(c, r, res->reason, res->error);
+    r->stage = AT_WAIT;
+    notify_work_push(&c->nt->deliveries, &r->work);
 }
 
 /* Writes the event for a successful notification. */
@@ -851,7 +787,8 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
 
     notify_attempt_end(&c, r, res);
     gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
-    notify_count_attempt(nt, r, res);
+    if (!r->attempt.paused || res->reason != SEND_REASON_CANCELED)
+        notify_count_attempt(nt, r, res);
 
     if (res->outcome == SEND_DONE) {
         r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
@@ -862,17 +799,13 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
         if (nt->options.events)
             record_notification_event(nt, wall, r);
 
-        if (!r->flush->abandoned)
-            notify_breaker_succeeded(now, r);
         notify_report_progress(r->flush, NOTIFY_PROGRESS_SENT);
         r->stage = AT_RECORD;
         delivery_step(&c, r);
     } else if (r->attempt.superseded) {
         delivery_finish(&c, r, true);
-    } else if (res->outcome == SEND_FAIL) {
-        result_fail(&c, r, res);
     } else {
-        result_retry(&c, r, res);
+        handle_failure(&c, r, res);
     }
 
     notify_wake_deliveries(nt, key_hash);
@@ -912,6 +845,7 @@ void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size
     run_queue(&c, &nt->deliveries);
     run_queue(&c, &nt->flushes);
     run_queue(&c, &nt->deliveries);
+    notify_turn_step(&c);
 }
 
 size_t notifier_backlog(const struct notifier *nt)
@@ -928,6 +862,7 @@ mono_ms notifier_deadline(const struct notifier *nt)
 {
     if (nt->deliveries.first || nt->flushes.first)
         return (mono_ms){ 0 };
-    return mono_min(timer_next(&nt->stall_timers),
+    const mono_ms status_at = mono_min(nt->order.regular_at, nt->order.extra_at);
+    return mono_min(mono_min(status_at, timer_next(&nt->stall_timers)),
                     mono_min(timer_next(&nt->delivery_timers), timer_next(&nt->flush_timers)));
 }

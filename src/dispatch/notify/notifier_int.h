@@ -6,10 +6,7 @@
 
 #include "base/heap.h"
 #include "base/map.h"
-#include "dispatch/notify/attempt_state.h"
-#include "dispatch/notify/lease_state.h"
 #include "dispatch/notify/pipeline.h"
-#include "dispatch/notify/receiver_health.h"
 
 enum stage_result {
     STAGE_PASS, /* Continue with the next stage. */
@@ -29,28 +26,92 @@ struct work_queue {
 };
 
 /* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry, and
- * log_firing includes unconfirmed alerts. The other lists are sorted, for deduplication. */
+ * log_firing includes uncertain alerts. The other lists are sorted, for deduplication. */
 struct hash_lists {
-    uint64_t *log_firing, *log_resolved, *firing, *resolved, *unconfirmed;
-    size_t log_firing_count, resolved_count, firing_count, unconfirmed_count;
+    uint64_t *log_firing, *log_resolved, *firing, *resolved, *uncertain;
+    size_t log_firing_count, resolved_count, firing_count, uncertain_count;
     struct wire_time taken; /* When the alert states were read. */
 };
 
 /* The peer wait counts at most this many positions. An untrusted peer could otherwise announce
  * hundreds of members and delay every notification. */
-#define PEER_WAIT_POSITIONS_MAX 8
+#define POSITION_MAX 8
 
-/* The backoff of a delivery and its standing with the circuit breaker. */
-struct delivery_retry {
-    uint32_t tries;    /* Attempts that failed or that the circuit breaker skipped. */
-    mono_ms next_at;   /* End of the current backoff; valid if tries is not 0. */
-    double backoff_ms; /* Length of the next backoff, before jitter. */
-    bool admitted;     /* The circuit breaker allows the next attempt. */
-    bool woken;        /* The circuit breaker ended the backoff early. */
+/* The longest that taking turns delays an attempt beyond the time at which Alertmanager would make
+ * it. The notification guarantee allows five seconds. */
+#define TURN_DELAY_MS_MAX 4000
 
-    /* The receiver in whose wait list the delivery is, or NULL, and the links of that list. */
-    struct receiver_health *waits_for;
-    struct delivery *prev, *next;
+/* One of the first POSITION_MAX + 1 members, which may be this replica. */
+struct sender_peer {
+    struct buf name;
+    bool sends_status, differs;  /* See struct sender_member. Both are false for this replica. */
+    unsigned missed;             /* Regular statuses that this replica has sent since the peer's. */
+    int64_t clock_lag_ms;        /* How far its clock is behind the local one. */
+    struct sender_status status; /* The last one. */
+};
+
+/* The state of turn.c. */
+struct sender_order {
+    struct sender_peer *peers;
+    size_t peers_count;
+    size_t position;      /* The index of this replica among all members. */
+    uint32_t generation;  /* Changes when a peer gets another index. */
+    int64_t clock_lag_ms; /* See notifier_clock_lag_ms(). */
+
+    bool ready;
+    mono_ms sent_at, regular_at, extra_at; /* The last status, and the next of either kind. */
+    struct map64 failed; /* Maps key_hash to an unfinished delivery that has failed an attempt. */
+
+    /* A ring of the deliveries that ended with a permanent error, which are listed a little longer. */
+    struct given_up {
+        uint64_t key;
+        mono_ms until;
+    } given_up[SENDER_ITEMS_MAX];
+    size_t given_up_next;
+};
+
+/* What turn.c knows about the attempts of all replicas for one delivery. */
+struct delivery_turn {
+    size_t position; /* The position of this replica when the delivery began. */
+    uint8_t failures;
+    bool failure_reported;             /* A status has listed the last failure. */
+    unsigned failed_peers, busy_peers; /* One bit for each index in sender_order.peers. */
+    uint32_t generation;               /* The generation to which those indexes refer. */
+    mono_ms attempt_ended_at;          /* The end of the last attempt of any replica, or 0. */
+    mono_ms entry_due_by;              /* A peer's log entry is expected until this time. */
+};
+
+/* The current or last attempt of a delivery. */
+struct delivery_attempt {
+    uint64_t id;     /* Not 0 exactly while the result is outstanding. */
+    uint32_t number; /* Counts the attempts of the delivery, starting at 1. */
+    bool stalled;    /* See attempt.c. */
+    bool superseded; /* Another delivery has sent, or will send, the same alerts. */
+    bool paused;     /* It was withdrawn because the integration is rate limited. */
+    mono_ms started_at;
+    struct wire_time started_wall;
+};
+
+static inline bool attempt_is_open(const struct delivery_attempt *attempt)
+{
+    return attempt->id != 0;
+}
+
+/* The attempts of all groups to one integration. See load.c. */
+struct integration_load {
+    uint64_t key;      /* Identifies the integration across reloads and replicas. */
+    size_t deliveries; /* The deliveries that point to this struct. */
+    size_t open;       /* Their open attempts. */
+    bool stall_logged;
+
+    bool has_queue;         /* Many attempts were open at once, and some still are. */
+    mono_ms advances_until; /* The last success counts as progress until this time. */
+
+    size_t window;   /* The most open attempts while rate limited, and otherwise 0. */
+    uint32_t pauses; /* The pauses without Retry-After since the last success. */
+    mono_ms paused_until;
+    mono_ms started_at;            /* The start of the latest attempt. */
+    struct delivery *first, *last; /* The deliveries that wait for the rate limit. */
 };
 
 /* The delivery of one flush to one integration. */
@@ -59,23 +120,19 @@ struct delivery {
     struct timer_entry timer;
     struct notify_flush *flush;
     const struct notify_integration *integration;
-    struct str key;    /* Key of the log entry. */
-    uint64_t key_hash; /* lease_key(key). */
-
-    /* Hash of the key without the group; identifies the integration across reloads. */
-    uint64_t health_key;
+    struct str key;                     /* Key of the log entry. */
+    uint64_t key_hash;                  /* sender_key(key). */
     struct delivery *same, **same_prev; /* List of deliveries with the same key_hash. */
     size_t stage;                       /* Index in notify_stages. */
     bool over, ok;
 
-    /* These fields are set when the delivery first enters the wait stage. */
-    bool begun;
-    mono_ms begun_at;
-    size_t position; /* Position of this replica in the cluster at that time. */
-
-    struct delivery_lease lease;
+    struct delivery_turn turn;
     struct delivery_attempt attempt;
-    struct delivery_retry retry;
+    mono_ms retry_at; /* The end of the backoff after a failure. */
+    uint32_t backoffs;
+
+    struct integration_load *load;
+    struct delivery *previous_waiting, *next_waiting; /* Links from load->first. */
 
     /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
     bool undecided;
@@ -91,8 +148,8 @@ struct delivery {
     /* Timestamp of the log entry that last caused the alert states to be read again. */
     struct wire_time refreshed_for;
 
-    /* The enum alert_state of each alert of the flush, or NULL if the states were not read again.
-     */
+    /* For each alert of the flush, its enum alert_state or STATE_OMITTED of stages.c. NULL if the
+     * states of the flush apply. */
     const uint8_t *states;
     struct notification *n;
     struct wire_time n_entry;       /* Timestamp of the entry that n was built for. */
@@ -127,6 +184,7 @@ struct notify_flush {
     size_t active_count, mute_count;
     int64_t repeat_interval_ms, timeout_ms; /* As in the flush's specification. */
     struct wire_time tick;
+    mono_ms wait_from; /* When Alertmanager would have begun its peer wait. */
     mono_ms deadline;
     struct inhibitor *inhibitor;
     struct notify_alert *alerts;
@@ -148,26 +206,18 @@ struct notifier {
     struct silencer *silencer;
     struct nflog *log;
     struct rng *rng;
-    struct lease_table *leases;
-    struct lease_members members;  /* The names are owned copies. */
-    size_t coordinator;            /* Index of the first member that uses leases. */
-    size_t position;               /* Position in the cluster, not counting failed members. */
-    bool coordinator_unresponsive; /* The coordinator did not reply to the last request. */
-    bool alone;                    /* No other member uses leases. */
+    struct sender_order order;
     bool settled, held;
-
-    /* Until then, a new or resumed coordinator probes its peers and grants no lease. */
-    mono_ms probe_until;
+    mono_ms held_from, held_until; /* The last hold. */
     struct work_queue flushes, deliveries;
 
     /* stall_timers holds the deliveries that have an attempt in flight. */
     struct timer_heap delivery_timers, flush_timers, stall_timers;
     struct notify_flush *all, *done, **done_last;
-    struct map64 by_attempt;   /* Attempt ID to struct delivery. */
-    struct map64 by_lease_key; /* Lease key to the first delivery with that key. */
-    struct map64 health;       /* health_key to struct receiver_health. */
+    struct map64 by_attempt; /* Attempt ID to struct delivery. */
+    struct map64 by_key;     /* key_hash to the first delivery with that key. */
+    struct map64 loads;      /* Its key to struct integration_load. */
     uint64_t last_attempt;
-    uint32_t last_serial;
     struct arena scratch; /* Reset before each step of a flush or delivery. */
     struct buf text;
     struct notify_stats stats;
@@ -233,113 +283,97 @@ static inline void notify_report_progress(const struct notify_flush *f,
 /* Appends w to q unless it is already queued. */
 void notify_work_push(struct work_queue *q, struct work *w);
 
-/* Queues every unfinished delivery with this lease key that has no attempt in flight. */
+/* Queues every unfinished delivery with this key that has no attempt in flight. */
 void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash);
+
+/* Queues every unfinished flush and delivery that has no attempt in flight. */
+void notify_wake_all(struct notifier *nt);
+
+/* Returns true if an unfinished delivery has this key. */
+bool notify_has_delivery(const struct notifier *nt, uint64_t key_hash);
+
+/* Records why a delivery has to try again, and reports that unless the error is unchanged. */
+void notify_set_error(struct stage_call *c, struct delivery *r, enum send_reason reason,
+                      struct str error);
+
+/* Returns the length of a backoff that follows `earlier` others, with jitter. */
+int64_t notify_backoff_ms(struct notifier *nt, uint32_t earlier);
 
 static inline mono_ms notify_later(mono_ms a, mono_ms b)
 {
     return mono_before(a, b) ? b : a;
 }
 
-static inline int64_t notify_clamp(int64_t v, int64_t low, int64_t high)
-{
-    return v < low ? low : v > high ? high : v;
-}
+/* ---- Taking turns (turn.c) ---- */
 
-/* ---- Send leases (lease_protocol.c) ---- */
+/* Replaces the table of peers, and keeps the status of those that remain. */
+void notify_turn_set_members(struct notifier *nt, mono_ms now,
+                             const struct sender_members *members);
+void notify_turn_free_peers(struct sender_order *order);
+
+/* Broadcasts this replica's status if it is due, and finds the peers that have stopped doing so. */
+void notify_turn_step(struct stage_call *c);
+
+/* Schedules an additional status. */
+void notify_turn_announce(struct notifier *nt);
+
+/* Report to the peers that an attempt has failed or stalled, that no further one will follow, and
+ * that the delivery no longer needs them. */
+void notify_turn_failed(struct stage_call *c, struct delivery *delivery);
+void notify_turn_gave_up(struct stage_call *c, const struct delivery *delivery);
+void notify_turn_forget(struct delivery *delivery);
 
 /* Returns the peer wait for a position in the cluster. */
 int64_t notify_peer_wait_ms(const struct notifier *nt, size_t position);
 
-/* Returns how long a reply may take, which is also how long a grant stays valid. It is never 0. */
-int64_t notify_reply_timeout_ms(const struct notifier *nt);
+/* Returns when Alertmanager would make the first attempt. */
+mono_ms notify_scheduled_time(const struct delivery *delivery);
 
-/* Returns when the peer wait of r ends, which is when Alertmanager would make the first attempt. */
-mono_ms notify_peer_wait_end(const struct delivery *r);
-
-/* Returns when r should next act, by making an attempt or requesting the lease. May emit a probe,
- * or cancel a stalled attempt that predates a reload. */
-mono_ms notify_lease_next_action(struct stage_call *c, struct delivery *r);
-
-/* Returns true if r must request the lease before it makes an attempt. */
-bool notify_lease_needs_request(const struct stage_call *c, const struct delivery *r);
-
-/* Requests the lease if necessary. Returns a time not after now if r may send, and otherwise the
- * time to call again. */
-mono_ms notify_lease_request(struct stage_call *c, struct delivery *r);
-
-/* Returns true if the coordinator offers the lease to its peers first because its last attempt to
- * this receiver stalled. This happens once per delivery. */
-bool notify_lease_is_offered_first(const struct stage_call *c, const struct delivery *r);
-
-/* Releases the lease of r and announces that to the peers. */
-void notify_lease_release(struct stage_call *c, const struct delivery *r);
-
-/* Releases the lease after a failed attempt. After a slow failure, also yields to the peers. */
-void notify_lease_release_failed(struct stage_call *c, const struct delivery *r);
-
-/* Offers the lease to the peers if this replica is the coordinator and has skipped an attempt. */
-void notify_lease_attempt_skipped(struct stage_call *c, struct delivery *r);
+/* Returns when the delivery may make its next attempt. It is woken when that time changes. */
+mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery);
 
 /* ---- Attempts (attempt.c) ---- */
 
-/* Opens a new attempt, which uses up the grant, and starts its stall timer. The caller emits the
- * NOTIFY_ATTEMPT effect. */
-void notify_attempt_start(struct stage_call *c, struct delivery *r);
+/* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */
+void notify_attempt_start(struct stage_call *c, struct delivery *delivery);
 
-/* Checks the open attempt of r. Releases the lease if the attempt has stalled, and withdraws the
- * attempt if a peer has already sent the same alerts. */
-void notify_attempt_step(struct stage_call *c, struct delivery *r);
+/* Checks whether the open attempt has stalled, and withdraws it if a peer has sent the same alerts. */
+void notify_attempt_step(struct stage_call *c, struct delivery *delivery);
 
-/* Returns the other local delivery that has an open attempt for the log entry of r, or NULL. It
- * belongs to an abandoned flush or a sibling route. r itself must have no open attempt. */
-struct delivery *notify_concurrent_attempt(const struct delivery *r);
+/* Closes the open attempt. */
+void notify_attempt_end(struct stage_call *c, struct delivery *delivery,
+                        const struct notify_result *result);
 
-/* Cancels the open attempt of r if it has stalled and predates a reload, since the reload may have
- * fixed the cause. The caller has a delivery that replaces it. */
-void notify_attempt_replace_if_stale(struct stage_call *c, struct delivery *r);
+/* Returns true if the last attempt started before the scheduled time. */
+bool notify_attempt_was_early(const struct delivery *delivery);
 
-/* Extends the stall timer of the open attempt after the process was suspended. */
-void notify_attempt_suspended(struct notifier *nt, mono_ms now, struct delivery *r);
+/* Returns a local delivery whose attempt for the same log entry is open and has not stalled, or NULL.
+ * It belongs to an abandoned flush or a sibling route. */
+struct delivery *notify_concurrent_attempt(const struct delivery *delivery);
 
-/* Closes the attempt, updates the receiver's latency, and releases the lease on failure. */
-void notify_attempt_end(struct stage_call *c, struct delivery *r, const struct notify_result *res);
+/* ---- Queues and rate limits (load.c) ---- */
 
-/* ---- Receiver health and circuit breakers (circuit_breaker.c) ---- */
+/* Set delivery->load, and give it up before the delivery is freed. */
+void notify_load_attach(struct delivery *delivery);
+void notify_load_detach(struct delivery *delivery);
 
-/* Both functions return the health of r's integration, which is valid until the next reload. If the
- * integration has no record yet, the first returns a constant and the second creates one. */
-const struct receiver_health *notify_health_get(const struct delivery *r);
-struct receiver_health *notify_health_ensure(const struct delivery *r);
+/* Ends all pauses, and frees the records that no delivery uses. */
+void notify_load_reset_all(struct notifier *nt);
 
-/* Closes all circuit breakers and empties their wait lists, because the configuration changed. */
-void notify_health_reload(struct notifier *nt);
+/* Returns true if the integration has a queue of attempts, of which one has succeeded recently. */
+bool notify_load_queue_advances(const struct integration_load *load, mono_ms now);
 
-/* Frees all health records. Their wait lists must be empty. */
-void notify_health_free(struct notifier *nt);
+/* Returns when the rate limit allows an attempt, or MONO_NEVER if the delivery will be woken. The
+ * delivery keeps its place among those that wait until it starts an attempt or leaves. */
+mono_ms notify_load_wait(struct delivery *delivery, mono_ms now);
+void notify_load_leave(struct delivery *delivery);
 
-/* Returns true if the circuit breaker allows an attempt now. If the breaker is open, this uses up
- * its next probe. */
-bool notify_breaker_admits(mono_ms now, const struct delivery *r);
+/* Count an attempt. A result with SEND_REASON_RATE_LIMITED pauses the integration. */
+void notify_load_attempt_started(struct delivery *delivery);
+void notify_load_attempt_ended(struct stage_call *c, const struct delivery *delivery,
+                               const struct notify_result *result);
 
-/* Counts a failure of r's integration and keeps a copy of the error. */
-void notify_breaker_failed(const struct delivery *r, const struct notify_result *res);
-
-/* Closes the circuit breaker and wakes some of the deliveries that wait for it. */
-void notify_breaker_succeeded(mono_ms now, const struct delivery *r);
-
-/* Sets the last error of r to that of its integration, whose circuit breaker must be open. */
-void notify_breaker_copy_error(struct delivery *r);
-
-/* Adds r, which is backing off, to the deliveries that are woken when the integration recovers. */
-void notify_breaker_join(struct delivery *r);
-
-/* Removes r from the wait list, if it is in one. */
-void notify_breaker_leave(struct delivery *r);
-
-/* Counts the attempt that is due as failed without making it, because the circuit breaker is open.
- */
-void notify_skip_attempt(struct stage_call *c, struct delivery *r);
+/* ---- Metrics (metrics.c) ---- */
 
 void notify_count_notification(struct notifier *nt, const struct delivery *r);
 void notify_count_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason);

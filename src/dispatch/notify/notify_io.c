@@ -25,6 +25,7 @@
 #include "dispatch/notify/render_data.h"
 #include "dispatch/notify/send.h"
 #include "dispatch/notify/test_report.h"
+#include "io/http/retry_after.h"
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
@@ -219,6 +220,7 @@ static void report_result(struct active_attempt *r, enum send_outcome outcome,
         .attempt = r->a.id,
         .outcome = outcome,
         .reason = why->reason,
+        .retry_after_ms = why->retry_after_ms,
         .error = report_template_error(r, outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
         .data = r->work ? r->work->at.data : NULL,
         .data_count = r->work ? r->work->at.data_count : 0,
@@ -387,6 +389,16 @@ static void step_attempt(struct active_attempt *r, const struct send_response *r
         err_set(&why.err, ERR_LIMIT, "more than %d requests in one attempt", STEPS_MAX);
         outcome = SEND_FAIL;
     }
+
+    /* A rate limit is temporary for every integration. */
+    if (outcome != SEND_DONE && res && res->status == 429) {
+        outcome = SEND_RETRY;
+        why.reason = SEND_REASON_RATE_LIMITED;
+        if (why.retry_after_ms == 0)
+            why.retry_after_ms = http_retry_after_ms(
+                http_header_get(res->headers, res->headers_count, STR("Retry-After")),
+                wire_time_to_ms(w->at.now));
+    }
     finish_attempt(r, outcome, &why);
 }
 
@@ -438,7 +450,6 @@ static void begin_attempt(struct active_attempt *r)
     struct attempt_state *w = ARENA_NEW(&r->arena, struct attempt_state);
     r->work = w;
     r->watch = stopwatch_start();
-    atomic_store_explicit(&a->n->begun, true, memory_order_relaxed);
 
     w->at = (struct send_attempt){ .env = io->o.env(a->receivers),
                                    .type = a->integration->type,
@@ -472,20 +483,6 @@ static void unlink_waiting(struct attempt_queue *l, struct active_attempt *r)
     r->prev = r->next = NULL;
 }
 
-/* Returns true if r has been queued past begin_by, for example behind thousands of attempts to a
- * slow receiver. Peers are waiting for its lease, so it is failed to let them send. */
-static bool is_late(const struct active_attempt *r)
-{
-    return r->a.begin_by.ms != 0 && mono_before(r->a.begin_by, clock_mono());
-}
-
-static void finish_late(struct active_attempt *r)
-{
-    struct send_error why = { .reason = SEND_REASON_OTHER };
-    err_set(&why.err, ERR_LIMIT, "timed out in the send queue behind other notifications");
-    finish_attempt(r, SEND_RETRY, &why);
-}
-
 /* Begins queued attempts while there is room, and frees the queue if it is empty. An attempt may
  * finish inside begin_attempt() and re-enter this function; `advancing` prevents the recursion. */
 static void advance_queue(struct notify_io *io, struct attempt_queue *l)
@@ -496,10 +493,6 @@ static void advance_queue(struct notify_io *io, struct attempt_queue *l)
 
     while (l->head && l->ready < READY_MAX) {
         struct active_attempt *r = l->head;
-        if (is_late(r)) {
-            finish_late(r);
-            continue;
-        }
         unlink_waiting(l, r);
         l->ready++;
         begin_attempt(r);
@@ -561,7 +554,7 @@ void notify_io_test(struct notify_io *io, const struct notify_attempt *a,
     struct active_attempt *r = attempt_new(io, a);
     r->report = report;
     r->a.id = UINT64_MAX - ++io->tests_count; /* The pipeline counts its IDs upward. */
-    r->a.deadline = r->a.begin_by = mono_add(clock_mono(), TEST_TIMEOUT_MS);
+    r->a.deadline = mono_add(clock_mono(), TEST_TIMEOUT_MS);
     (void)map64_put(&io->running, r->a.id, r);
     join_queue(r);
 }

@@ -3,13 +3,13 @@
  *
  * A flush runs through a table of stages. The stages up to "hash" run once per flush. The others
  * run concurrently for each integration of the receiver; each such run is a delivery. A stage
- * passes, ends the work because nothing is left to send, or waits for a timer, a lease or a result.
+ * passes, ends the work because nothing is left to send, or waits for a timer, a peer or a result.
  *
  *   settle -> select -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ]
  *                                                                 ^________________| retry
  *
- * A replica has at most one attempt per log key in flight. Send leases (dispatch/nflog/lease.h)
- * extend this to all tocsin replicas. Deduplication is repeated before every attempt.
+ * Replicas take turns in making attempts (docs/formats/sender-order.md).
+ * Deduplication is repeated before every attempt.
  *
  * The pipeline never reads a clock, blocks or sends. It emits attempts as effects and receives
  * their results as events. It must be used on the alert thread. */
@@ -23,11 +23,11 @@
 #include "base/err.h"
 #include "base/metric.h"
 #include "base/rng.h"
-#include "dispatch/nflog/lease.h"
 #include "dispatch/nflog/nflog.h"
 #include "dispatch/notify/events.h"
 #include "dispatch/notify/notification.h"
 #include "dispatch/notify/receiver.h"
+#include "dispatch/notify/sender_status.h"
 #include "model/timeinterval.h"
 #include "silence/silence.h"
 
@@ -86,10 +86,6 @@ struct notify_attempt {
     const struct notify_receiver *receiver;
     const struct notify_integration *integration;
     mono_ms deadline;
-
-    /* An attempt that is still queued at this time fails unsent, which releases the lease. 0 means
-     * no limit. */
-    mono_ms begin_by;
     uint32_t number; /* Attempt number within the delivery, starting at 1. */
 };
 
@@ -104,8 +100,7 @@ enum notify_notice_kind {
     NOTIFY_NOTICE_RECOVERED, /* A retry succeeded. */
     NOTIFY_NOTICE_SENT,      /* The first attempt succeeded. */
     NOTIFY_NOTICE_FLUSHING,  /* A flush has started. */
-    /* An attempt takes much longer than usual. Reported once until the integration responds again.
-     */
+    /* An attempt has had no response for a peer timeout. Reported once until one succeeds. */
     NOTIFY_NOTICE_STALLED,
     NOTIFY_NOTICE_RESPONSIVE,     /* A stalled integration has responded again. */
     NOTIFY_NOTICE_ALERT_REJECTED, /* The alert store rejected an alert. */
@@ -135,19 +130,13 @@ enum notify_effect_kind {
     NOTIFY_CANCEL,   /* Cancel attempt.id. A result is still required. */
     NOTIFY_WITHDRAW, /* Cancel attempt.id unless its request has been sent. */
     NOTIFY_RECORD,   /* Journal and broadcast `bytes`, a length-prefixed notification log record. */
-    /* Broadcast `bytes`, an existing record that a peer has missed, without journaling it. */
-    NOTIFY_RECORD_AGAIN,
-    /* Send `lease` under LEASE_GOSSIP_KEY to the member `to`, or to all participants if `to` is
-     * empty. */
-    NOTIFY_LEASE,
-    NOTIFY_NOTICE, /* Log `notice`. */
+    NOTIFY_STATUS,   /* Broadcast `bytes` under SENDER_STATUS_GOSSIP_KEY. */
+    NOTIFY_NOTICE,   /* Log `notice`. */
 };
 struct notify_effect {
     enum notify_effect_kind kind;
     struct notify_attempt attempt;
     struct str bytes;
-    struct lease_message lease;
-    struct str to;
     struct notify_notice notice;
 };
 
@@ -169,6 +158,7 @@ struct notify_result {
     uint64_t attempt;
     enum send_outcome outcome; /* SEND_DONE, SEND_RETRY or SEND_FAIL. */
     enum send_reason reason;   /* Category of a failure. */
+    int64_t retry_after_ms;    /* See struct send_error. */
 
     /* On failure, the error in Alertmanager's wording. On success, the template error, if any. */
     struct str error;
@@ -181,10 +171,10 @@ struct notify_result {
 /* ---- Deduplication ---- */
 
 /* The current alerts of a group and its log entry. Hash lists are sorted in ascending order and may
- * contain duplicates. Unconfirmed alerts keep a group firing but never trigger a notification. */
+ * contain duplicates. Uncertain alerts keep a group firing but never trigger a notification. */
 struct notify_dedup_input {
-    const uint64_t *firing, *resolved, *unconfirmed; /* firing excludes unconfirmed alerts. */
-    size_t firing_count, resolved_count, unconfirmed_count;
+    const uint64_t *firing, *resolved, *uncertain; /* firing excludes uncertain alerts. */
+    size_t firing_count, resolved_count, uncertain_count;
     bool has_entry;
     const uint64_t *entry_firing, *entry_resolved;
     size_t entry_firing_count, entry_resolved_count;
@@ -208,11 +198,9 @@ struct notify_stats {
         suppressed_active_time;
     struct counter repeats_acknowledged;
     struct gauge receivers, integrations;
-    struct counter lease_messages_sent, lease_messages_received, lease_waits, lease_timeouts;
+    struct counter takeovers, pauses;
+    struct gauge unresponsive_peers;
     struct gauge in_flight; /* Attempts without a result. */
-
-    /* Attempts that the circuit breaker skipped. */
-    struct counter skipped;
 };
 extern const struct metric_desc notify_metrics[]; /* Without the receiver_name label. */
 extern const size_t notify_metrics_count;
@@ -224,7 +212,8 @@ extern const size_t notify_metrics_named_count;
 struct notify_options {
     int64_t peer_timeout_ms;
     bool receiver_names_in_metrics;
-    struct event_lines *events; /* Destination of recorded events, or NULL. */
+    struct event_lines *events;  /* Destination of recorded events, or NULL. */
+    int64_t failover_timeout_ms; /* 0 means SENDER_FAILOVER_TIMEOUT_MS. */
 };
 struct notifier;
 
@@ -242,10 +231,16 @@ struct notify_alert {
     struct wire_time updated_at;
     enum alert_state state;
     bool muted; /* A stage has inhibited or silenced the alert, or has not selected it. */
+
+    /* For an escalation step, a notification from before this time belongs to an earlier run of the
+     * steps. Otherwise it is 0. */
+    wall_ms restarted_at;
 };
 struct notify_flush;
 
 enum notify_progress {
+    NOTIFY_PROGRESS_FILTERED, /* Muting has been applied, and some alerts remain. */
+    NOTIFY_PROGRESS_WITHHELD, /* An uncertain alert would have been notified if it were firing. */
     NOTIFY_PROGRESS_NEEDED, /* A delivery has something to send. This may be reported repeatedly. */
     NOTIFY_PROGRESS_REJECTED, /* An attempt has failed with a permanent error. */
     NOTIFY_PROGRESS_SENT,     /* An attempt has succeeded. */
@@ -288,36 +283,38 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
                                     struct notify_alert *alerts, size_t alerts_count);
 
 /* Gives up a flush on reload or shutdown; the caller must not use f again. Attempts in flight
- * continue. Their success is still recorded, and no other attempt starts for the same key until
- * they end. */
+ * continue. Their success is still recorded, and a new attempt for the same key waits a few
+ * seconds for them. */
 void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify_out *out);
 
-/* Applies a new configuration: updates the metric series and resets the circuit breakers. */
+/* Applies a new configuration: updates the metric series and ends the pauses for status 429. */
 void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers);
 
 /* Emits NOTIFY_CANCEL for every attempt in flight, at shutdown. Their results are still expected.
  */
 void notifier_cancel_all(struct notifier *nt, struct notify_out *out);
 
-/* Reports that the process or its machine was suspended, so that the delay is not attributed to
- * receivers. */
-void notifier_paused(struct notifier *nt, mono_ms now);
-
 /* Pauses or resumes the pipeline. No decision is made and no attempt starts while it is paused.
  * Alerts and silences are read again afterwards. */
 void notifier_hold(struct notifier *nt, mono_ms now, bool hold);
 
 /* Copies the cluster membership. Flushes wait until `settled` is true. */
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct lease_members *members,
+void notifier_set_peers(struct notifier *nt, mono_ms now, const struct sender_members *members,
                         bool settled);
 
 /* Processes the result of an attempt. An unknown attempt ID is ignored. */
 void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
                      const struct notify_result *r, struct notify_out *out);
 
-/* Processes a lease message. Messages from unknown members are ignored. */
-void notifier_receive_lease(struct notifier *nt, mono_ms now, const struct lease_message *m,
-                            struct notify_out *out);
+/* Processes a peer's sender status. One that is malformed or not from a member is ignored. */
+void notifier_receive_status(struct notifier *nt, struct wire_time wall, struct str bytes);
+
+/* Sets whether peers should wait for this replica to send. */
+void notifier_set_ready(struct notifier *nt, bool ready);
+
+/* Returns how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if none
+ * is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
+int64_t notifier_clock_lag_ms(const struct notifier *nt);
 
 /* Runs expired timers and queued work for about `budget` alerts, appending effects to out. */
 void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,

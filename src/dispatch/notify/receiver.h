@@ -69,6 +69,7 @@ struct send_response {
 struct send_error {
     enum send_reason reason;
     struct err err;
+    int64_t retry_after_ms; /* For SEND_REASON_RATE_LIMITED, the requested pause, or 0. */
 };
 
 struct send_cache;

@@ -25,6 +25,9 @@ static const size_t BUILD_SLICE = 8192;
 /* Maximum number of silences per alert for which an event is recorded. */
 enum { SILENCE_EVENTS_MAX = 16 };
 
+/* The state, for one delivery, of an uncertain alert that its receiver does not know as firing. */
+enum { STATE_OMITTED = ALERT_RESOLVED + 1 };
+
 /* A delivery that has waited this long checks the silences again. */
 enum { SILENCES_AGE_MS = 1000 };
 
@@ -37,7 +40,7 @@ static void spend_budget(struct stage_call *c, size_t n)
 
 /* Waits until the cluster has settled and the pipeline is not held. notifier_set_peers() and
  * notifier_hold() wake the flush; the deadline ends the wait. */
-static enum stage_result stage_flush_series(struct stage_call *c, struct notify_flush *f)
+static enum stage_result stage_settle(struct stage_call *c, struct notify_flush *f)
 {
     (void)f;
     bool ready = c->nt->settled && !c->nt->held;
@@ -81,10 +84,14 @@ static void read_notified(struct stage_call *c, struct notify_flush *f)
     spend_budget(c, n / 4);
 }
 
+static bool contains(const uint64_t *sorted, size_t n, uint64_t hash)
+{
+    return n && bsearch(&hash, sorted, n, sizeof hash, compare_hashes);
+}
+
 static bool was_notified(const struct notify_flush *f, uint64_t hash)
 {
-    return f->notified_count &&
-           bsearch(&hash, f->notified, f->notified_count, sizeof hash, compare_hashes);
+    return contains(f->notified, f->notified_count, hash);
 }
 
 static bool is_selected(const struct notify_flush *f, const struct alert_slot *s)
@@ -232,21 +239,21 @@ static enum stage_result stage_time(struct stage_call *c, struct notify_flush *f
 
 static void lists_init(struct hash_lists *l, struct arena *a, size_t n)
 {
-    uint64_t **lists[] = { &l->firing, &l->resolved, &l->unconfirmed, &l->log_firing,
+    uint64_t **lists[] = { &l->firing, &l->resolved, &l->uncertain, &l->log_firing,
                            &l->log_resolved };
     for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         *lists[i] = arena_alloc_array(a, n, sizeof(uint64_t));
 }
 
-static void pagination_add_query(struct hash_lists *l, enum alert_state state, uint64_t hash)
+static void lists_add(struct hash_lists *l, enum alert_state state, uint64_t hash)
 {
     switch (state) {
     case ALERT_FIRING:
         l->firing[l->firing_count++] = hash;
         l->log_firing[l->log_firing_count++] = hash;
         break;
-    case ALERT_UNCONFIRMED:
-        l->unconfirmed[l->unconfirmed_count++] = hash;
+    case ALERT_UNCERTAIN:
+        l->uncertain[l->uncertain_count++] = hash;
         l->log_firing[l->log_firing_count++] = hash;
         break;
     case ALERT_RESOLVED:
@@ -258,9 +265,9 @@ static void pagination_add_query(struct hash_lists *l, enum alert_state state, u
 
 static void lists_sort(struct hash_lists *l, struct arena *scratch)
 {
-    ASSERT(l->firing_count + l->unconfirmed_count == l->log_firing_count);
+    ASSERT(l->firing_count + l->uncertain_count == l->log_firing_count);
     notify_sort_hashes(scratch, l->firing, l->firing_count);
-    notify_sort_hashes(scratch, l->unconfirmed, l->unconfirmed_count);
+    notify_sort_hashes(scratch, l->uncertain, l->uncertain_count);
     notify_sort_hashes(scratch, l->resolved, l->resolved_count);
 }
 
@@ -276,7 +283,7 @@ static enum stage_result stage_hash(struct stage_call *c, struct notify_flush *f
         --*c->budget;
         const struct notify_alert *a = &f->alerts[f->cursor];
         if (!a->muted)
-            pagination_add_query(&f->hashes, a->state, a->slot->value->nflog_hash);
+            lists_add(&f->hashes, a->state, a->slot->value->nflog_hash);
     }
 
     ASSERT(f->hashes.log_firing_count + f->hashes.resolved_count == f->left); /* T1 */
@@ -307,8 +314,15 @@ static bool read_entry(struct stage_call *c, const struct delivery *r, struct nf
     return has_entry;
 }
 
+static bool is_omitted(const struct delivery *r, size_t i)
+{
+    return r->states && r->states[i] == STATE_OMITTED;
+}
+
 static enum alert_state state_seen(const struct delivery *r, size_t i)
 {
+    if (is_omitted(r, i))
+        return ALERT_UNCERTAIN;
     return r->states ? (enum alert_state)r->states[i] : r->flush->alerts[i].state;
 }
 
@@ -337,62 +351,75 @@ static void apply_new_selection(struct stage_call *c, struct notify_flush *f)
     spend_budget(c, f->alerts_count / 4);
 }
 
-/* The alerts that the last notification reported as resolved, and its time. */
-struct logged_resolutions {
-    struct wire_time at;
-    const uint64_t *hashes; /* In ascending order. */
-    size_t n;
-};
-
-static bool resolution_is_logged(const struct logged_resolutions *logged,
-                                 const struct alert_slot *s)
+/* Returns when the notification of an entry was sent, by the local clock. */
+static wall_ms logged_at(const struct stage_call *c, const struct nflog_entry *entry)
 {
-    return logged->n && bsearch(&s->value->nflog_hash, logged->hashes, logged->n,
-                                sizeof *logged->hashes, compare_hashes);
+    const wall_ms at = nflog_entry_local_time(entry, c->nt->order.clock_lag_ms);
+    return at <= wire_time_to_ms(c->wall) ? at : 0;
 }
 
-/* Returns true if the alert fires only because of an update that predates a notification of its
- * resolution.
- *
- * A replica that was away may have received a later resend than its peers, or may have missed the
- * resolution if alerts are not replicated. Senders resend alerts that still fire, so the
- * caller waits for the next resend instead of notifying. This does not apply in three cases:
- * - The alert was received since startup from a sender that may send it only once.
- * - The alert was received since startup and is too young to have expired, so it is firing again.
- * - The entry's timestamp is in the future, so no resend could be newer. */
-static bool is_stale_firing(const struct stage_call *c, const struct logged_resolutions *logged,
-                            const struct alert_slot *s)
+/* Returns true if a notification from this time was about an earlier incident of the alert, or
+ * belonged to an earlier run of its escalation steps. */
+static bool is_news_since(const struct notify_alert *a, wall_ms notified_at)
 {
-    if (wire_time_cmp(s->updated_at, logged->at) >= 0 || wire_time_cmp(logged->at, c->wall) > 0)
-        return false;
-
-    int64_t lasts_ms = wire_time_to_ms(s->ends_at) - wire_time_to_ms(s->updated_at);
-    bool young = wire_time_to_ms(logged->at) - wire_time_to_ms(s->value->starts_at) < lasts_ms;
-    return resolution_is_logged(logged, s) &&
-           (alert_store_predates_restart(c->nt->alerts, s) ||
-            (!young && alert_source_of_url(s->value->schema->generator_url)));
+    const wall_ms since = wall_max(a->slot->incident.reopened_at, a->restarted_at);
+    return since != 0 && since > notified_at;
 }
 
-/* Returns true if alert i was resolved at the flush but has fired again before the first attempt.
- * The opposite change is ignored, because the firing alert would otherwise never be notified. */
-static bool fires_again(const struct stage_call *c, const struct delivery *r, size_t i)
+/* Ends each alert whose resolution a peer has notified since its last report, if this replica only
+ * remembers the alert or has it from a peer. It has then missed the resolution. */
+static void apply_logged_resolutions(struct stage_call *c, struct delivery *r,
+                                     const struct nflog_entry *entry)
 {
-    return !r->attempt.number && state_seen(r, i) == ALERT_RESOLVED &&
-           alert_slot_state(r->flush->alerts[i].slot, c->wall) == ALERT_FIRING;
+    for (size_t i = 0; entry->resolved_count && i < r->flush->alerts_count; i++) {
+        struct alert_slot *s = r->flush->alerts[i].slot;
+        const enum alert_state state = alert_slot_state(s, c->wall);
+        if (state == ALERT_RESOLVED || !s->listed ||
+            wire_time_to_ms(s->updated_at) >= logged_at(c, entry) ||
+            !contains(entry->resolved, entry->resolved_count, s->value->nflog_hash))
+            continue;
+        if (state == ALERT_UNCERTAIN || alert_store_predates_gap(c->nt->alerts, s)) {
+            alert_store_withdraw(c->nt->alerts, c->wall, s, 0);
+            r->needs_refresh = true;
+        }
+    }
 }
 
-static bool any_fires_again(const struct stage_call *c, const struct delivery *r)
+/* Returns the state in which r would now send alert i. If reread is false, that is the state of the
+ * flush, because an alert that has ended during the wait would otherwise never be notified. Only an
+ * alert that fires again before the first attempt is then updated. */
+static uint8_t current_state(const struct stage_call *c, const struct delivery *r, size_t i,
+                             const struct nflog_entry *entry, bool reread)
 {
-    for (size_t i = 0; r->hashes->resolved_count && i < r->flush->alerts_count; i++)
-        if (fires_again(c, r, i))
+    const struct alert_slot *s = r->flush->alerts[i].slot;
+    enum alert_state state = state_seen(r, i);
+    if (reread)
+        state = alert_slot_state(s, c->wall);
+    else if (state != ALERT_FIRING && !r->attempt.number &&
+             alert_slot_state(s, c->wall) == ALERT_FIRING)
+        state = ALERT_FIRING;
+
+    if (state == ALERT_UNCERTAIN &&
+        !contains(entry->firing, entry->firing_count, s->value->nflog_hash))
+        return STATE_OMITTED;
+    return (uint8_t)state;
+}
+
+static bool any_state_changed(const struct stage_call *c, const struct delivery *r,
+                              const struct nflog_entry *entry)
+{
+    for (size_t i = 0; i < r->flush->alerts_count; i++) {
+        const uint8_t seen = r->states ? r->states[i] : (uint8_t)r->flush->alerts[i].state;
+        if (seen != ALERT_FIRING && current_state(c, r, i, entry, false) != seen)
             return true;
+    }
     return false;
 }
 
 /* Rebuilds the hash lists of r from the alerts that are not muted, and discards its notification.
- * If reread_states is true, the state of every alert is read again. */
+ * See current_state() for reread. */
 static void refresh_alerts(struct stage_call *c, struct delivery *r,
-                           const struct logged_resolutions *logged, bool reread_states)
+                           const struct nflog_entry *entry, bool reread)
 {
     struct notify_flush *f = r->flush;
     ASSERT(f->left <= r->left); /* A muted alert stays muted. */
@@ -401,20 +428,22 @@ static void refresh_alerts(struct stage_call *c, struct delivery *r,
     lists_init(l, &f->arena, f->left);
 
     for (size_t i = 0; i < f->alerts_count; i++) {
-        const struct notify_alert *a = &f->alerts[i];
-        enum alert_state state = reread_states || fires_again(c, r, i)
-                                     ? alert_slot_state(a->slot, c->wall)
-                                     : state_seen(r, i);
-        if (state == ALERT_FIRING && is_stale_firing(c, logged, a->slot))
-            state = ALERT_UNCONFIRMED;
-        states[i] = (uint8_t)state;
-        if (!a->muted)
-            pagination_add_query(l, state, a->slot->value->nflog_hash);
+        struct alert_slot *s = f->alerts[i].slot;
+        states[i] = current_state(c, r, i, entry, reread);
+        if (f->alerts[i].muted || states[i] == STATE_OMITTED)
+            continue;
+        lists_add(l, (enum alert_state)states[i], s->value->nflog_hash);
+
+        /* Alertmanager would still send the resolution, and then notify the new incident. */
+        if (state_seen(r, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING && s->listed) {
+            s->reports->incident.reopened_at =
+                wall_min(s->incident.seen_at, wire_time_to_ms(c->wall));
+            alert_store_changed(c->nt->alerts, c->wall, s);
+        }
     }
 
-    ASSERT(l->log_firing_count + l->resolved_count == f->left);
     lists_sort(l, &c->nt->scratch);
-    l->taken = reread_states ? c->wall : r->hashes->taken;
+    l->taken = reread ? c->wall : r->hashes->taken;
     r->hashes = l;
     r->states = states;
     r->left = f->left;
@@ -422,6 +451,52 @@ static void refresh_alerts(struct stage_call *c, struct delivery *r,
     notification_release(r->n);
     r->n = NULL;
     spend_budget(c, f->alerts_count);
+}
+
+/* Returns the firing alerts of an entry, without those that r has to notify again. The list is
+ * sorted and is valid as long as the scratch arena. */
+static const uint64_t *still_notified(struct stage_call *c, const struct delivery *r,
+                                      const struct nflog_entry *entry, size_t *count)
+{
+    const struct notify_flush *f = r->flush;
+    const wall_ms notified_at = logged_at(c, entry);
+    uint64_t *news = NULL;
+    size_t news_count = 0, capacity = 0;
+    for (size_t i = 0; entry->firing_count && i < f->alerts_count; i++) {
+        const struct notify_alert *a = &f->alerts[i];
+        if (a->muted || state_seen(r, i) != ALERT_FIRING || !is_news_since(a, notified_at) ||
+            (!f->abandoned && !is_selected(f, a->slot)))
+            continue;
+        ARENA_RESERVE(&c->nt->scratch, news, capacity, news_count + 1);
+        news[news_count++] = a->slot->value->nflog_hash;
+    }
+
+    *count = entry->firing_count;
+    if (news_count == 0)
+        return entry->firing;
+
+    notify_sort_hashes(&c->nt->scratch, news, news_count);
+    uint64_t *kept = arena_alloc_array(&c->nt->scratch, entry->firing_count, sizeof *kept);
+    *count = 0;
+    for (size_t i = 0; i < entry->firing_count; i++)
+        if (!contains(news, news_count, entry->firing[i]))
+            kept[(*count)++] = entry->firing[i];
+    return kept;
+}
+
+/* Returns true if an uncertain alert of r would cause a notification if it were firing. */
+static bool withholds_alert(const struct stage_call *c, const struct delivery *r,
+                            const struct nflog_entry *entry)
+{
+    const struct notify_flush *f = r->flush;
+    const bool repeat_is_due =
+        wire_time_cmp(entry->timestamp, wire_time_add_ms(f->tick, -f->repeat_interval_ms)) < 0;
+    for (size_t i = 0; r->hashes->firing_count < f->left && i < f->alerts_count; i++)
+        if (!f->alerts[i].muted && state_seen(r, i) == ALERT_UNCERTAIN &&
+            (repeat_is_due || is_omitted(r, i) ||
+             is_news_since(&f->alerts[i], logged_at(c, entry))))
+            return true;
+    return false;
 }
 
 /* Compares the alerts of r with the log entry and returns the reason to notify, if any. */
@@ -435,11 +510,9 @@ static enum notify_reason compare_with_entry(struct stage_call *c, const struct 
         .firing_count = l->firing_count,
         .resolved = l->resolved,
         .resolved_count = l->resolved_count,
-        .unconfirmed = l->unconfirmed,
-        .unconfirmed_count = l->unconfirmed_count,
+        .uncertain = l->uncertain,
+        .uncertain_count = l->uncertain_count,
         .has_entry = has_entry,
-        .entry_firing = entry->firing,
-        .entry_firing_count = entry->firing_count,
         .entry_resolved = entry->resolved,
         .entry_resolved_count = entry->resolved_count,
         .entry_timestamp = entry->timestamp,
@@ -448,6 +521,7 @@ static enum notify_reason compare_with_entry(struct stage_call *c, const struct 
         .now = f->tick,
         .repeat_interval_ms = f->repeat_interval_ms,
     };
+    q.entry_firing = still_notified(c, r, entry, &q.entry_firing_count);
     spend_budget(c, 1 + (f->left + entry->firing_count + entry->resolved_count) / 4);
     return notify_decide(&q);
 }
@@ -460,24 +534,6 @@ bool notify_is_superseded(struct stage_call *c, struct delivery *r)
     struct nflog_entry entry;
     r->undecided = false;
     return read_entry(c, r, &entry) && compare_with_entry(c, r, true, &entry) == NOTIFY_REASON_NONE;
-}
-
-/* Releases each unconfirmed alert whose resolution a peer has notified after its end time, since
- * that peer was running when it expired. Requests a refresh if this, or a stale firing alert,
- * changes what r would send. */
-static void apply_logged_resolutions(struct stage_call *c, struct delivery *r,
-                                     const struct logged_resolutions *logged)
-{
-    for (size_t i = 0; logged->n && i < r->flush->alerts_count; i++) {
-        struct alert_slot *s = r->flush->alerts[i].slot;
-        enum alert_state seen = state_seen(r, i);
-        bool released = seen == ALERT_UNCONFIRMED && wire_time_cmp(logged->at, s->ends_at) >= 0 &&
-                        resolution_is_logged(logged, s);
-        if (released)
-            alert_store_confirm_end(c->nt->alerts, s);
-        r->needs_refresh =
-            r->needs_refresh || released || (seen == ALERT_FIRING && is_stale_firing(c, logged, s));
-    }
 }
 
 /* Passes the notification log record in nt->text, if there is one, to the journal and the peers. */
@@ -497,7 +553,7 @@ static bool all_acknowledged(struct stage_call *c, const struct delivery *r)
     for (size_t i = 0; i < f->alerts_count; i++) {
         const struct notify_alert *a = &f->alerts[i];
         if (!a->muted && state_seen(r, i) == ALERT_FIRING && is_selected(f, a->slot) &&
-            !ack_index_find(acks, a->slot->value, c->wall))
+            !ack_index_find(acks, a->slot->fp, a->slot->incident.began_at, c->wall))
             return false;
         spend_budget(c, 1);
     }
@@ -554,7 +610,7 @@ static enum notify_reason decide(struct stage_call *c, struct delivery *r,
     const struct notify_flush *f = r->flush;
 
     /* An open attempt must be logged as it was sent. */
-    ASSERT(r->begun && !attempt_is_open(&r->attempt));
+    ASSERT(!attempt_is_open(&r->attempt));
     bool has_entry = read_entry(c, r, entry);
 
     /* If a peer has notified since the alerts were read, their states may be older than its
@@ -567,17 +623,20 @@ static enum notify_reason decide(struct stage_call *c, struct delivery *r,
 
     apply_new_silences(c, r);
     apply_new_selection(c, r->flush);
-    const struct logged_resolutions logged = { entry->timestamp, entry->resolved,
-                                               entry->resolved_count };
-    apply_logged_resolutions(c, r, &logged);
-    if (overtaken || r->needs_refresh || f->left < r->left || any_fires_again(c, r))
-        refresh_alerts(c, r, &logged, overtaken || r->needs_refresh);
+    apply_logged_resolutions(c, r, entry);
+    if (overtaken || r->needs_refresh || f->left < r->left || any_state_changed(c, r, entry))
+        refresh_alerts(c, r, entry, overtaken || r->needs_refresh);
     r->needs_refresh = false;
+    if (withholds_alert(c, r, entry))
+        notify_report_progress(f, NOTIFY_PROGRESS_WITHHELD);
 
+    const bool has_alerts = r->hashes->log_firing_count || r->hashes->resolved_count;
     enum notify_reason reason =
-        f->left ? compare_with_entry(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
-    if (reason == NOTIFY_REASON_NONE && r->hashes->firing_count > 0 &&
-        expires_before_repeat(f, entry))
+        has_alerts ? compare_with_entry(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
+
+    /* Uncertain alerts are not repeated, but their resolution still needs the entry. */
+    if (reason == NOTIFY_REASON_NONE && r->hashes->log_firing_count > 0 &&
+        (r->hashes->firing_count == 0 || expires_before_repeat(f, entry)))
         extend_entry(c, r, entry);
     if (reason == NOTIFY_REASON_NONE ||
         (reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry)))
@@ -594,14 +653,6 @@ static void count_once(struct stage_call *c, struct delivery *r)
     r->counted = true;
 }
 
-/* Returns true if the circuit breaker forbids the attempt that is due. */
-static bool is_skipped(struct stage_call *c, struct delivery *r)
-{
-    r->retry.admitted =
-        r->retry.admitted || r->lease.state == LEASE_REQUESTED || notify_breaker_admits(c->now, r);
-    return !r->retry.admitted;
-}
-
 static bool is_redundant(struct stage_call *c, struct delivery *r)
 {
     struct nflog_entry entry;
@@ -609,37 +660,28 @@ static bool is_redundant(struct stage_call *c, struct delivery *r)
     return decide(c, r, &entry) == NOTIFY_REASON_NONE;
 }
 
-/* Waits for the peer wait, the backoff, the circuit breaker and the lease. A delivery that has
- * nothing to send ends here without waiting or requesting a lease. */
+/* Waits for this replica's turn, which includes the backoff, and then for the rate limit. A delivery
+ * that has nothing to send ends here without waiting. */
 static enum stage_result stage_wait(struct stage_call *c, struct delivery *r)
 {
-    if (!r->begun) {
-        r->begun = r->undecided = true;
-        r->begun_at = r->muted_at = c->now;
-        r->position = c->nt->position;
-        r->left = r->flush->left;
-    }
+    mono_ms at = notify_turn_time(c, r);
+    const bool has_turn = !mono_before(c->now, at);
+    if (has_turn)
+        at = notify_load_wait(r, c->now);
+    else
+        notify_load_leave(r);
 
-    mono_ms act_at = notify_lease_next_action(c, r);
-    bool due = !mono_before(c->now, act_at), skipped = due && is_skipped(c, r);
-    bool waits =
-        !due || skipped || notify_lease_needs_request(c, r) || notify_lease_is_offered_first(c, r);
-    if (waits && (r->undecided || skipped) && is_redundant(c, r))
+    if (!mono_before(c->now, at))
+        return STAGE_PASS;
+    if (r->undecided && is_redundant(c, r))
         return STAGE_END;
 
-    if (!due) {
-        r->retry.admitted = false;
-    } else if (skipped) {
+    if (has_turn && r->last_error.n == 0) {
         count_once(c, r);
-        notify_skip_attempt(c, r);
-        act_at = r->retry.next_at;
-    } else {
-        act_at = notify_lease_request(c, r);
+        notify_set_error(c, r, SEND_REASON_RATE_LIMITED,
+                         STR("the receiver has reported a rate limit"));
     }
-
-    if (!mono_before(c->now, act_at))
-        return STAGE_PASS;
-    timer_arm(&c->nt->delivery_timers, &r->timer, mono_min(act_at, r->flush->deadline));
+    timer_arm(&c->nt->delivery_timers, &r->timer, mono_min(at, r->flush->deadline));
     return STAGE_WAIT;
 }
 
@@ -695,7 +737,7 @@ static bool build_notification(struct stage_call *c, struct delivery *r)
     for (; r->built < end; r->built++) {
         const struct notify_alert *a = &f->alerts[r->built];
         bool resolved = state_seen(r, r->built) == ALERT_RESOLVED;
-        if (a->muted || (resolved && !r->integration->send_resolved))
+        if (a->muted || is_omitted(r, r->built) || (resolved && !r->integration->send_resolved))
             continue;
         v[n->alerts_count++] =
             (struct notification_alert){ alert_retain(a->slot->value), a->slot->ends_at, resolved };
@@ -738,8 +780,8 @@ static enum stage_result stage_send(struct stage_call *c, struct delivery *r)
     if (!r->n)
         return STAGE_PASS; /* There is nothing to send, but the log is still updated. */
 
-    /* Building takes time, so a peer may have acquired the lease since the wait stage. */
-    if (mono_before(c->now, notify_lease_next_action(c, r)) || notify_lease_needs_request(c, r)) {
+    /* Building takes time, so a peer may have begun an attempt since the wait stage. */
+    if (mono_before(c->now, notify_turn_time(c, r))) {
         r->stage = AT_WAIT;
         return STAGE_MORE;
     }
@@ -747,10 +789,6 @@ static enum stage_result stage_send(struct stage_call *c, struct delivery *r)
     ASSERT(!attempt_is_open(&r->attempt) && !f->abandoned);              /* E3, E4 */
     ASSERT(r->why != NOTIFY_REASON_NONE && r->built == f->alerts_count); /* T2 */
     ASSERT(!nt->held);
-    ASSERT(r->retry.admitted); /* O1 of circuit_breaker.c */
-
-    r->retry.admitted = false;
-    notify_breaker_leave(r);
     notify_attempt_start(c, r);
 
     struct notify_effect *e = notify_out_add(c->out, NOTIFY_ATTEMPT);
@@ -761,7 +799,6 @@ static enum stage_result stage_send(struct stage_call *c, struct delivery *r)
         .receiver = f->receiver,
         .integration = r->integration,
         .deadline = f->deadline,
-        .begin_by = !nt->alone ? mono_add(c->now, LEASE_AGE_MAX_MS / 4) : (mono_ms){ 0 },
         .number = r->attempt.number,
     };
     return STAGE_WAIT; /* notifier_result() resumes the delivery. */
@@ -786,6 +823,18 @@ static bool crossed_with_peer(struct stage_call *c, const struct delivery *r)
                    entry.firing_count * sizeof *entry.firing) != 0);
 }
 
+/* Returns true if an alert that was sent as uncertain has a new incident by now. The entry must not
+ * make that incident look notified. */
+static bool was_reopened_in_flight(const struct delivery *r)
+{
+    const struct notify_flush *f = r->flush;
+    for (size_t i = 0; r->hashes->uncertain_count && i < f->alerts_count; i++)
+        if (!f->alerts[i].muted && !is_omitted(r, i) && state_seen(r, i) == ALERT_UNCERTAIN &&
+            f->alerts[i].slot->incident.reopened_at >= wire_time_to_ms(r->hashes->taken))
+            return true;
+    return false;
+}
+
 /* Logs a successful delivery and publishes the record. */
 static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
 {
@@ -795,7 +844,7 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
     /* A response that is read after a pause is old, so it is logged with the time of the attempt
      * and a newer entry that a peer has logged since then wins. The exception is a request that had
      * stalled before the pause: the kernel kept sending it, so it may have arrived last. */
-    bool old = c->nt->held && (!attempt_has_stalled(&r->attempt) || r->attempt.suspended);
+    bool old = c->nt->held && !r->attempt.stalled;
     struct wire_time sent_at = old ? r->attempt.started_wall : c->wall;
     const struct wire_time logged = notify_entry_time(c->nt, r->key);
     if (old && wire_time_cmp(logged, r->n_entry) > 0 && wire_time_cmp(logged, sent_at) > 0)
@@ -812,7 +861,7 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
         .data_count = r->data_count,
     };
 
-    if (crossed_with_peer(c, r))
+    if (crossed_with_peer(c, r) || was_reopened_in_flight(r))
         nflog_entry_set_unordered(&entry);
 
     if (entry.firing_count > 0)
@@ -821,21 +870,15 @@ static enum stage_result stage_record(struct stage_call *c, struct delivery *r)
     buf_reset(&c->nt->text);
     nflog_log(c->nt->log, sent_at, &entry, f->repeat_interval_ms, &c->nt->text);
     publish_record(c);
-    lease_record_logged(c->nt->leases, r->key_hash, notify_entry_time(c->nt, r->key));
     return STAGE_END;
 }
 
 /* ---- Stage table ---- */
 
 const struct stage notify_stages[STAGES] = {
-    [AT_SETTLE].flush = stage_flush_series,
-    [AT_SELECT].flush = stage_select,
-    [AT_INHIBIT].flush = stage_inhibit,
-    [AT_TIME].flush = stage_time,
-    [AT_SILENCE].flush = stage_silence,
-    [AT_HASH].flush = stage_hash,
-    [AT_WAIT].run = stage_wait,
-    [AT_DEDUP].run = stage_dedup,
-    [AT_SEND].run = stage_send,
-    [AT_RECORD].run = stage_record,
+    [AT_SETTLE].flush = stage_settle,   [AT_SELECT].flush = stage_select,
+    [AT_INHIBIT].flush = stage_inhibit, [AT_TIME].flush = stage_time,
+    [AT_SILENCE].flush = stage_silence, [AT_HASH].flush = stage_hash,
+    [AT_WAIT].run = stage_wait,         [AT_DEDUP].run = stage_dedup,
+    [AT_SEND].run = stage_send,         [AT_RECORD].run = stage_record,
 };

@@ -454,6 +454,7 @@ static struct replica *create_replica(struct alert_thread *t)
         .retention_ms = flags->data_retention_ns / ms,
         .dispatch = { .start_delay_ms = flags->dispatch_start_delay_ns / ms,
                       .peer_timeout_ms = t->gossip ? flags->cluster_peer_timeout_ns / ms : 0,
+                      .failover_timeout_ms = flags->cluster_failover_timeout_ns / ms,
                       .receiver_names_in_metrics = feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS),
                       .group_keys_in_metrics = feature_on(f, FEATURE_GROUP_KEY_IN_METRICS),
                       .events = t->recorder ? &t->events : NULL },

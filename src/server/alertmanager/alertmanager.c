@@ -269,7 +269,7 @@ struct labels alertmanager_route_labels(void *arg, struct arena *arena,
     for (size_t i = 0; i < g->alerts_count; i++) {
         const struct dispatch_alert_row *row = &v->alerts[g->alerts[i]];
         alerts[i] = (struct notification_alert){ alert_retain(row->alert), row->ends_at,
-                                                 !row->unconfirmed &&
+                                                 !row->uncertain &&
                                                      wire_time_cmp(row->ends_at, v->now) <= 0 };
     }
 

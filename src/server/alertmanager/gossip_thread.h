@@ -2,7 +2,7 @@
  * Received data is posted to the alert thread, so merging never delays failure detection.
  *
  * Silences and notification log entries use Alertmanager's wire format. tocsin's own messages, such
- * as alerts and leases, are exchanged if the cluster has a secret. Without a secret, they are
+ * as alerts and statuses, are exchanged if the cluster has a secret. Without a secret, they are
  * exchanged only if the web API is unauthenticated too (see docs/concepts/security.md).
  *
  * The main thread starts, joins and leaves. The alert thread sends, unless noted. */

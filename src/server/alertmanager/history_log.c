@@ -380,7 +380,7 @@ static bool sorted_contains(const struct str *names, size_t n, size_t *at, struc
     return *at < n && str_eq(names[*at], name);
 }
 
-void history_log_members(struct history_log *l, wall_ms now, const struct lease_members *members,
+void history_log_members(struct history_log *l, wall_ms now, const struct sender_members *members,
                          const struct str *display_names)
 {
     if (l->retention_ms == 0)
@@ -399,7 +399,7 @@ void history_log_members(struct history_log *l, wall_ms now, const struct lease_
         if (l->members.n && is_new)
             history_add(l->history, &(struct history_event){
                                         .kind = HISTORY_JOINED, .at = now, .text = hosts[i] });
-        if (i != members->self && members->v[i].uses_leases && is_new)
+        if (i != members->self && members->v[i].sends_status && is_new)
             joined[joined_count++] = names[i];
     }
 

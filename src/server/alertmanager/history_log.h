@@ -14,7 +14,6 @@
 #include "base/err.h"
 #include "base/fs.h"
 #include "cluster/engine.h"
-#include "dispatch/nflog/lease.h"
 #include "dispatch/notify/pipeline.h"
 #include "io/os/loop.h"
 
@@ -52,7 +51,7 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
 void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires,
                        wall_ms ended);
 void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c);
-void history_log_members(struct history_log *l, wall_ms now, const struct lease_members *members,
+void history_log_members(struct history_log *l, wall_ms now, const struct sender_members *members,
                          const struct str *display_names);
 
 /* Drops events past the retention and returns a view, which the caller frees with

@@ -28,6 +28,7 @@ struct listing {
     struct dispatch_view *view;
     struct wire_time now;
     struct matchers filters;
+    bool lists_uncertain;            /* Expired alerts are included while they are uncertain. */
     const struct config *config;     /* Retained. It may be NULL. */
     struct regex *receiver;          /* NULL matches any receiver. */
     struct matchers receiver_labels; /* An empty list matches any receiver. */

@@ -44,8 +44,6 @@ static void step(struct simulation *s, const struct dispatch_event *event)
     /* Discard what a server would write to its journal. */
     notify_out_reset(&s->out);
     buf_reset(dispatch_timer_records(s->dispatch));
-    while (alert_store_next_unsaved(s->alerts))
-        continue;
 }
 
 struct simulation *simulation_new(const struct simulation_options *options)
@@ -64,8 +62,8 @@ struct simulation *simulation_new(const struct simulation_options *options)
     rng_seed(&dispatch.rng, 1);
     s->dispatch = dispatch_new(&dispatch, (mono_ms){ s->now_ms }, s->alerts, s->silences, s->log);
 
-    const struct lease_member self = { .name = STR("backtest") };
-    const struct lease_members alone = { .v = &self, .n = 1 };
+    const struct sender_member self = { .name = STR("backtest") };
+    const struct sender_members alone = { .v = &self, .n = 1 };
     step(s, &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = options->config });
     step(s, &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
     return s;

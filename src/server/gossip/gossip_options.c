@@ -73,7 +73,6 @@ bool gossip_options_fill(const struct options *o, struct fs *fs, struct gossip_i
     io->settle_timeout_ms = o->cluster_settle_timeout_ns / ms;
     io->reconnect_interval_ms = o->cluster_reconnect_interval_ns / ms;
     io->reconnect_timeout_ms = o->cluster_reconnect_timeout_ns / ms;
-    io->peer_timeout_ms = o->cluster_peer_timeout_ns / ms;
 
     bool ok = o->cluster_tls_config.n == 0 || load_tls(o->cluster_tls_config, fs, io, err);
     if (ok && o->cluster_secret_key_file.n) {

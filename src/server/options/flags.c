@@ -167,6 +167,9 @@ static const struct flag flags[] = {
     F(GO_DURATION, cluster_peer_timeout_ns, "cluster.peer-timeout", "15s",
       "How long a replica waits for each replica ahead of it to send a notification before it "
       "sends the notification itself."),
+    F(GO_DURATION, cluster_failover_timeout_ns, "cluster.failover-timeout", "1s",
+      "How long a tocsin replica may be unresponsive before the next one sends its notifications. "
+      "Use the same value on all replicas, and at least three times their round-trip time."),
     F(GO_DURATION, cluster_settle_timeout_ns, "cluster.settle-timeout", "1m0s",
       "Longest time after startup for which notifications are held while the member list is still "
       "changing."),

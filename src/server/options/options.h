@@ -55,7 +55,7 @@ struct options {
     struct str cluster_advertise_address;
     struct str cluster_peer_name;
     struct str_list cluster_peers;
-    int64_t cluster_peer_timeout_ns;
+    int64_t cluster_peer_timeout_ns, cluster_failover_timeout_ns;
     int64_t cluster_peers_resolve_timeout_ns;
     int64_t cluster_gossip_interval_ns;
     int64_t cluster_pushpull_interval_ns;

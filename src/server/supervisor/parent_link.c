@@ -47,7 +47,6 @@ struct message_queue {
 /* The unsent alerts of a rule group, under the key of the group. */
 struct keyed_list {
     uint64_t key;
-    uint64_t parts; /* The messages that were begun. The parent notices if one is dropped. */
     struct buf encoded;
 };
 
@@ -218,7 +217,7 @@ static void end_evaluation(void *arg, uint64_t group, bool complete)
     if (held)
         message = held->encoded;
     if (message.n == 0)
-        protocol_alerts_begin(&message, group, held ? held->parts : 0);
+        protocol_alerts_begin(&message, group);
     if (complete)
         protocol_alerts_end(&message);
     send_locked(l, MESSAGE_ALERTS, &message);
@@ -240,7 +239,7 @@ static void publish(void *arg, uint64_t group, const struct alert_spec *alerts, 
         struct keyed_list *list = list_for(&l->evaluations, group);
         struct buf *held = &list->encoded;
         if (held->n == 0)
-            protocol_alerts_begin(held, group, list->parts++);
+            protocol_alerts_begin(held, group);
         buf_str(held, buf_view(&part));
         if (held->n >= ALERTS_PART_BYTES)
             send_locked(l, MESSAGE_ALERTS, held);

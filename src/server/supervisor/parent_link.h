@@ -32,8 +32,8 @@ void parent_link_set_gossip_receiver(struct parent_link *l,
  * it behind config_fs. It also joins the reloads, so all other participants must have been added. */
 void parent_link_opened(struct parent_link *l);
 
-/* Reports that the first configuration is applied. Every rule will have been evaluated, and every
- * alert that is still active sent again, within settle_ms. */
+/* Reports that the first configuration is applied. The rules will have fresh samples after
+ * settle_ms. */
 void parent_link_ready(struct parent_link *l, int64_t settle_ms);
 
 /* Puts the files of the reload that the parent has requested behind config_fs. The reload's load

@@ -4,7 +4,7 @@
 #include "base/utf8.h"
 #include "base/wire/pb.h"
 
-enum { ALERTS_GROUP = 1, ALERTS_ALERT, ALERTS_COMPLETE, ALERTS_PART };
+enum { ALERTS_GROUP = 1, ALERTS_ALERT, ALERTS_COMPLETE };
 enum {
     ALERT_LABEL = 1,
     ALERT_ANNOTATION,
@@ -13,6 +13,7 @@ enum {
     ALERT_ENDS_MS,
     ALERT_PENDING,
     ALERT_ACTIVE,
+    ALERT_INTERVAL_MS,
     ALERT_FIELDS
 };
 
@@ -65,10 +66,9 @@ static struct labels read_annotations(struct arena *a, struct str message)
 
 /* ---- alerts ---- */
 
-void protocol_alerts_begin(struct buf *out, uint64_t group, uint64_t part)
+void protocol_alerts_begin(struct buf *out, uint64_t group)
 {
     pb_write_u64(out, ALERTS_GROUP, group);
-    pb_write_u64(out, ALERTS_PART, part);
 }
 
 void protocol_alerts_write(struct buf *out, const struct alert_spec *alert)
@@ -81,6 +81,7 @@ void protocol_alerts_write(struct buf *out, const struct alert_spec *alert)
     pb_write_i64(out, ALERT_ENDS_MS, wire_time_to_ms(alert->ends_at));
     pb_write_bool(out, ALERT_PENDING, alert->pending);
     pb_write_bool(out, ALERT_ACTIVE, alert->active);
+    pb_write_u64(out, ALERT_INTERVAL_MS, alert->interval_ms);
     pb_end(out, mark);
 }
 
@@ -107,6 +108,7 @@ static bool read_alert(struct arena *a, struct str message, struct alert_spec *o
     *out = (struct alert_spec){ .labels = read_labels(a, message, ALERT_LABEL),
                                 .annotations = read_annotations(a, message),
                                 .generator_url = valid_text(a, f[ALERT_GENERATOR_URL].bytes),
+                                .interval_ms = (uint32_t)pb_u64(&f[ALERT_INTERVAL_MS]),
                                 .pending = pb_bool(&f[ALERT_PENDING]),
                                 .active = pb_bool(&f[ALERT_PENDING]) || pb_bool(&f[ALERT_ACTIVE]) };
     return out->labels.n && read_time(&f[ALERT_STARTS_MS], &out->starts_at) &&
@@ -125,8 +127,6 @@ struct group_alerts protocol_alerts_read(struct arena *a, struct str message)
         struct alert_spec alert;
         if (f.number == ALERTS_GROUP) {
             g.group = pb_u64(&f);
-        } else if (f.number == ALERTS_PART) {
-            g.part = pb_u64(&f);
         } else if (f.number == ALERTS_COMPLETE) {
             g.complete = pb_bool(&f);
         } else if (f.number == ALERTS_ALERT && f.type == PB_LEN && read_alert(a, f.bytes, &alert)) {

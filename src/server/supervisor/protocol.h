@@ -62,8 +62,9 @@ enum message_type {
 /* MESSAGE_ALERTS reports that one evaluation of a rule group produced these alerts. */
 struct group_alerts {
     uint64_t group; /* See alerting_link.publish. */
-    uint64_t part;  /* An evaluation is divided if it is slow or has very many alerts. */
-    bool complete;  /* This is the last part, and no alerting rule has failed. */
+
+    /* This is the last part of the evaluation, which is divided if it is slow or very large. */
+    bool complete;
     struct alert_spec *alerts;
     size_t alerts_count;
     size_t invalid_count; /* The alerts that the decoder left out. */
@@ -71,7 +72,7 @@ struct group_alerts {
 
 /* Encode a MESSAGE_ALERTS: begin once, write each alert, and end if the evaluation is complete.
  * Times are truncated to milliseconds. */
-void protocol_alerts_begin(struct buf *out, uint64_t group, uint64_t part);
+void protocol_alerts_begin(struct buf *out, uint64_t group);
 void protocol_alerts_write(struct buf *out, const struct alert_spec *alert);
 void protocol_alerts_end(struct buf *out);
 

@@ -111,10 +111,10 @@ void relay_alerts(struct supervisor *s, struct str message)
                  LOG_INT("count", g.invalid_count));
 
     r->publication = (struct alert_publication){ .group = group_id(s, g.group),
-                                                 .part = g.part,
+
                                                  .complete = g.complete,
                                                  .run = s->run,
-                                                 .settled = s->child.is_settled };
+                                                 .fresh = s->child.is_settled };
 
     for (struct alert_spec *a = g.alerts; a < g.alerts + g.alerts_count; a++) {
         a->updated_at = r->op.now;
@@ -137,9 +137,9 @@ void relay_groups(struct supervisor *s)
     for (size_t i = 0; i < n; i++)
         ids[i] = group_id(s, get_le64(s->groups.p + i * sizeof *ids));
 
-    r->publication = (struct alert_publication){ .settled = s->child.is_settled,
-                                                 .configured = ids,
-                                                 .configured_count = n };
+    r->publication = (struct alert_publication){
+        .fresh = s->child.is_settled, .run = s->run, .configured = ids, .configured_count = n
+    };
     submit_publication(s, r, s->groups.n);
 }
 

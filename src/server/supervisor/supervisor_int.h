@@ -40,7 +40,7 @@ struct child {
     struct liveness liveness;
     bool stop_requested;
     bool is_trusted;         /* The process is ready and its heartbeats are on time. */
-    bool is_settled;         /* It has been trusted for settle_ms, so a missing alert has ended. */
+    bool is_settled;         /* It has been trusted for settle_ms, so its samples are fresh. */
     bool has_groups;         /* It has reported its rule groups, which are in supervisor.groups. */
     int64_t settle_ms;       /* See parent_link_ready(). */
     int64_t ready_ms;        /* For how long the process was ready. It is set when it exits. */

@@ -273,7 +273,7 @@ static void each_record_kind_has_expected_bytes(void **state)
                                             "\5" FP "\11" FP);
     struct buf b = { 0 };
     struct err err;
-    struct alert_sources *tombstone = NULL;
+    struct alert_reports *tombstone = NULL;
     (void)alert_sources_merge(&tombstone, &(struct alert_version){ .source = 7,
                                                                    .episode = 1,
                                                                    .updated_at = { 3, 0 },

@@ -32,9 +32,9 @@ static struct alert_version random_version(struct rng *rng, uint64_t sources)
                                    .resolved = rng_below(rng, 2) };
 }
 
-static struct alert_sources *random_set(struct rng *rng, uint64_t sources)
+static struct alert_reports *random_set(struct rng *rng, uint64_t sources)
 {
-    struct alert_sources *set = NULL;
+    struct alert_reports *set = NULL;
     for (uint64_t n = 1 + rng_below(rng, 2 * sources); n > 0; n--) {
         const struct alert_version v = random_version(rng, sources);
         (void)alert_sources_merge(&set, &v);
@@ -42,9 +42,9 @@ static struct alert_sources *random_set(struct rng *rng, uint64_t sources)
     return set;
 }
 
-static struct alert_sources *join(const struct alert_sources *a, const struct alert_sources *b)
+static struct alert_reports *join(const struct alert_reports *a, const struct alert_reports *b)
 {
-    struct alert_sources *set = NULL;
+    struct alert_reports *set = NULL;
     for (size_t i = 0; i < a->n + b->n; i++)
         (void)alert_sources_merge(&set, i < a->n ? &a->v[i].version : &b->v[i - a->n].version);
     return set;
@@ -52,7 +52,7 @@ static struct alert_sources *join(const struct alert_sources *a, const struct al
 
 /* A source that a full set has dropped loses its keep_until, so that is compared only below the
  * limit. The fields are compared one by one, so that a key missing from the order is noticed. */
-static void assert_same(const struct alert_sources *a, const struct alert_sources *b)
+static void assert_same(const struct alert_reports *a, const struct alert_reports *b)
 {
     assert_int_equal(a->n, b->n);
     assert_true(a->n <= ALERT_SOURCES_MAX);
@@ -74,16 +74,16 @@ static void merge_is_commutative_associative_and_idempotent(void **state)
     rng_seed(&rng, 1);
     for (int round = 0; round < 4000; round++) {
         const uint64_t sources = round % 20 ? 3 : 2 * ALERT_SOURCES_MAX;
-        struct alert_sources *a = random_set(&rng, sources), *b = random_set(&rng, sources),
+        struct alert_reports *a = random_set(&rng, sources), *b = random_set(&rng, sources),
                              *c = random_set(&rng, sources);
-        struct alert_sources *ab = join(a, b), *ba = join(b, a), *bc = join(b, c), *aa = join(a, a);
-        struct alert_sources *ab_c = join(ab, c), *a_bc = join(a, bc);
+        struct alert_reports *ab = join(a, b), *ba = join(b, a), *bc = join(b, c), *aa = join(a, a);
+        struct alert_reports *ab_c = join(ab, c), *a_bc = join(a, bc);
 
         assert_same(ab, ba);
         assert_same(ab_c, a_bc);
         assert_same(aa, a);
 
-        struct alert_sources *all[] = { a, b, c, ab, ba, bc, aa, ab_c, a_bc };
+        struct alert_reports *all[] = { a, b, c, ab, ba, bc, aa, ab_c, a_bc };
         for (size_t i = 0; i < ARRAY_LEN(all); i++)
             alert_sources_free(all[i]);
     }
@@ -328,7 +328,7 @@ static void expired_rule_alert_is_held_until_a_later_resolution(void **state)
     (void)state;
     struct alert_store *st = new_store();
     (void)put(st, rule_spec(1, 100));
-    assert_int_equal(alert_slot_state(slot(st), at(100)), ALERT_UNCONFIRMED);
+    assert_int_equal(alert_slot_state(slot(st), at(100)), ALERT_UNCERTAIN);
     assert_int_equal(alert_slot_state(slot(st), at(100 + ALERT_HOLD_MS / 1000)), ALERT_RESOLVED);
     assert_false(inhibits(st, 100, 0));
     (void)alert_store_gc(st, ALERT_GC_ALL, at(5000), &(uint32_t){ 0 }, SIZE_MAX);
@@ -336,10 +336,10 @@ static void expired_rule_alert_is_held_until_a_later_resolution(void **state)
     /* An update that was delayed past its own end is not a resolution. */
     struct alert_spec delayed = rule_spec(5000, 200);
     delayed.active = true;
-    assert_int_equal(put(st, delayed), ALERT_UNCONFIRMED);
+    assert_int_equal(put(st, delayed), ALERT_UNCERTAIN);
 
     peer_rule(st, 5000, 0, 0);
-    assert_int_equal(alert_slot_state(slot(st), at(5000)), ALERT_UNCONFIRMED);
+    assert_int_equal(alert_slot_state(slot(st), at(5000)), ALERT_UNCERTAIN);
     peer_rule(st, 5000, 9000, 9000); /* The clock of the peer is ahead. */
     assert_int_equal(alert_slot_state(slot(st), at(5000)), ALERT_RESOLVED);
     alert_store_free(st);
@@ -530,7 +530,7 @@ static void identifiers_and_hashes_match_the_specification(void **state)
     const struct alert_version version = { .source = alert_source_of_url(spec.generator_url),
                                            .content = alert_content_hash(&spec),
                                            .ends_at = at(100) };
-    struct alert_sources *set = NULL;
+    struct alert_reports *set = NULL;
     (void)state;
     assert_int_equal(alert_source_of_group(7, 9), UINT64_C(0x8ff34785799e5cbb));
     assert_int_equal(version.source, UINT64_C(0x743e755b3f6f2ded));

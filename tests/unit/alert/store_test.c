@@ -329,7 +329,7 @@ static void limit_rejects_unless_earliest_alert_has_resolved(void **state)
     alert_store_free(st);
 }
 
-static void alerts_expired_during_downtime_are_unconfirmed(void **state)
+static void alerts_expired_during_downtime_are_uncertain(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -341,27 +341,27 @@ static void alerts_expired_during_downtime_are_unconfirmed(void **state)
     assert_int_equal(alert_store_restored(st, at(100), at(700)), 1);
     assert_int_equal(alert_slot_state(resolved, at(700)), ALERT_RESOLVED);
     assert_int_equal(alert_slot_state(ahead, at(700)), ALERT_FIRING);
-    assert_int_equal(alert_slot_state(ran_out, at(700)), ALERT_UNCONFIRMED);
+    assert_int_equal(alert_slot_state(ran_out, at(700)), ALERT_UNCERTAIN);
     assert_int_equal(alert_slot_state(before, at(700)), ALERT_RESOLVED);
     uint32_t cursor = 0;
     alert_store_gc(st, ALERT_GC_ALL, at(700), &cursor, 100);
-    assert_true(ran_out->listed); /* An unconfirmed alert is not garbage-collected. */
+    assert_true(ran_out->listed); /* An uncertain alert is not garbage-collected. */
     assert_int_equal(put(st, "ran_out", 0, 1000, 710, &ran_out), ALERT_RESENT);
     assert_int_equal(alert_slot_state(ran_out, at(710)), ALERT_FIRING);
-    assert_int_equal(alert_store_unconfirmed_count(st), 0);
+    assert_int_equal(alert_store_uncertain_count(st), 0);
     alert_store_free(st);
 }
 
-static void end_of_grace_period_resolves_unconfirmed_alerts(void **state)
+static void end_of_grace_period_resolves_uncertain_alerts(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
     struct alert_slot *s;
     put(st, "A", 0, 300, 95, &s);
     alert_store_restored(st, at(100), at(700));
-    assert_int_equal(alert_store_resolve_unconfirmed(st), 1);
+    assert_int_equal(alert_store_resolve_uncertain(st), 1);
     assert_int_equal(alert_slot_state(s, at(700)), ALERT_RESOLVED);
-    assert_int_equal(alert_store_resolve_unconfirmed(st), 0);
+    assert_int_equal(alert_store_resolve_uncertain(st), 0);
     alert_store_free(st);
 }
 
@@ -535,7 +535,7 @@ static void tombstone_blocks_older_records_until_original_end(void **state)
     }
 }
 
-static void downtime_marks_expired_and_expiring_alerts_unconfirmed(void **state)
+static void downtime_marks_expired_and_expiring_alerts_uncertain(void **state)
 {
     (void)state;
     static const struct {
@@ -562,8 +562,8 @@ static void downtime_marks_expired_and_expiring_alerts_unconfirmed(void **state)
         if (i % 2)
             alert_store_confirm_end(st, only(st));
         else
-            alert_store_resolve_unconfirmed(st);
-        assert_int_equal(alert_store_unconfirmed_count(st), 0);
+            alert_store_resolve_uncertain(st);
+        assert_int_equal(alert_store_uncertain_count(st), 0);
         assert_int_equal(alert_store_version(st) > version, i % 2 || rows[i].held);
         alert_store_free(st);
     }
@@ -805,13 +805,13 @@ int main(void)
         cmocka_unit_test(old_record_does_not_revive_collected_alert),
         cmocka_unit_test(cache_owner_is_called_when_slot_is_freed),
         cmocka_unit_test(limit_rejects_unless_earliest_alert_has_resolved),
-        cmocka_unit_test(alerts_expired_during_downtime_are_unconfirmed),
-        cmocka_unit_test(end_of_grace_period_resolves_unconfirmed_alerts),
+        cmocka_unit_test(alerts_expired_during_downtime_are_uncertain),
+        cmocka_unit_test(end_of_grace_period_resolves_uncertain_alerts),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(backlog_resolution_loses_to_later_peer_update),
         cmocka_unit_test(any_difference_except_times_is_a_change),
         cmocka_unit_test(tombstone_blocks_older_records_until_original_end),
-        cmocka_unit_test(downtime_marks_expired_and_expiring_alerts_unconfirmed),
+        cmocka_unit_test(downtime_marks_expired_and_expiring_alerts_uncertain),
         cmocka_unit_test(backlog_resolution_and_restart_apply_in_any_order),
         cmocka_unit_test(resolution_of_earlier_firing_is_ignored),
         cmocka_unit_test(notified_marker_lasts_until_update_or_second_gc),

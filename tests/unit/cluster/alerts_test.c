@@ -126,7 +126,7 @@ static void record_of_another_replica_is_resolved_once_it_expires(void **state)
     assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
 
     run(&w, LIFETIME_MS, true);
-    assert_int_equal(state_of(&w, "0"), ALERT_UNCONFIRMED);
+    assert_int_equal(state_of(&w, "0"), ALERT_UNCERTAIN);
     publish(&w, GROUP, 0, 0, true);
     assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
     end(&w);
@@ -183,7 +183,7 @@ static void alerts_of_removed_group_resolve_when_they_expire(void **state)
         run(&w, LIFETIME_MS / 2, true);
         assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
         run(&w, LIFETIME_MS, true);
-        assert_int_equal(state_of(&w, "0"), removed ? ALERT_RESOLVED : ALERT_UNCONFIRMED);
+        assert_int_equal(state_of(&w, "0"), removed ? ALERT_RESOLVED : ALERT_UNCERTAIN);
         end(&w);
     }
 }
@@ -209,7 +209,7 @@ static void expired_record_is_resolved_only_within_its_shard(void **state)
                 configure_only(&w, own);
                 run(&w, 2 * LIFETIME_MS, true);
                 publish(&w, own, 0, 0, true);
-                assert_int_equal(state_of(&w, "0"), i == k ? ALERT_RESOLVED : ALERT_UNCONFIRMED);
+                assert_int_equal(state_of(&w, "0"), i == k ? ALERT_RESOLVED : ALERT_UNCERTAIN);
                 end(&w);
             }
 }

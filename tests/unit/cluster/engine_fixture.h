@@ -333,8 +333,8 @@ static inline void end(struct fixture *w)
 /* One route with Alertmanager's default timing to one webhook, a group for each `instance`. The node is the first of `members`. */
 static inline void configure(struct fixture *w, size_t members)
 {
-    static const struct lease_member pair[] = { { STR_INIT("a"), true, false },
-                                                { STR_INIT("b"), true, false } };
+    static const struct sender_member pair[] = { { STR_INIT("a"), true, false },
+                                                 { STR_INIT("b"), true, false } };
     static const struct notify_integration webhook = { .name = "webhook", .send_resolved = true };
     static const struct notify_receiver receiver = { STR_INIT("r"), &webhook, 1, NULL };
     static const struct str by = STR_INIT("instance");
@@ -348,7 +348,7 @@ static inline void configure(struct fixture *w, size_t members)
         &root, &(struct route_env){ .receivers = &receiver, .receivers_count = 1 }, &err);
     feed(w, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &config });
     feed(w, (struct dispatch_event){ .kind = DISPATCH_PEERS,
-                                     .members = &(struct lease_members){ pair, members, 0 },
+                                     .members = &(struct sender_members){ pair, members, 0 },
                                      .settled = true });
     route_tree_release(config.routes);
 }

@@ -49,7 +49,7 @@ static void only_a_snapshot_restores_small_renewals(void **state)
     }
 }
 
-static void unconfirmed_alerts_stay_unconfirmed_after_second_restart(void **state)
+static void uncertain_alerts_stay_uncertain_after_second_restart(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
@@ -61,7 +61,7 @@ static void unconfirmed_alerts_stay_unconfirmed_after_second_restart(void **stat
         for (int i = 0; i < 2; i++) {
             restart_from(&w, snapshot, 5000);
             assert_true(str_ends(buf_view(&w.trace), STR("INFO Restored alerts alerts=2 held=1")));
-            assert_true(slot_of(&w, "after")->unconfirmed);
+            assert_true(slot_of(&w, "after")->uncertain);
         }
         end(&w);
     }
@@ -590,7 +590,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_a_snapshot_restores_small_renewals),
-        cmocka_unit_test(unconfirmed_alerts_stay_unconfirmed_after_second_restart),
+        cmocka_unit_test(uncertain_alerts_stay_uncertain_after_second_restart),
         cmocka_unit_test(second_restart_does_not_move_the_cutoff),
         cmocka_unit_test(startup_records_alive_time),
         cmocka_unit_test(timers_are_restored_and_notified_alerts_make_no_group),

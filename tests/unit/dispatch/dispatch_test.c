@@ -21,8 +21,8 @@ static const char *const BASIC =
     "route: {receiver: r, group_by: [alertname], group_wait: 10s, group_interval: 30s, "
     "repeat_interval: 1h}\n"
     "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n";
-static const struct lease_member PAIR[] = { { STR_INIT("a"), true, false },
-                                            { STR_INIT("b"), false, false } };
+static const struct sender_member PAIR[] = { { STR_INIT("a"), true, false },
+                                             { STR_INIT("b"), false, false } };
 
 static void begin(struct alert_fixture *w)
 {
@@ -440,7 +440,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
                               i == 7 ? 0 : 240000); /* The sender resolves one alert. */
     }
     restart_process(&w, 600000);
-    assert_int_equal(alert_store_unconfirmed_count(w.alerts), ALERTS - 1);
+    assert_int_equal(alert_store_uncertain_count(w.alerts), ALERTS - 1);
     alert_fixture_run(&w, 10000);
     assert_int_equal(w.sent_count, 100); /* not settled yet */
     alert_fixture_peers(&w, NULL, true);
@@ -458,7 +458,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
     assert_int_equal(w.sent_count, 101);
 
     /* Alert 8 has not been resent. */
-    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 1);
+    assert_int_equal(alert_store_uncertain_count(w.alerts), 1);
     alert_fixture_run(&w, 120000);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
@@ -499,7 +499,7 @@ static void restarted_replica_returns_to_peers_flush_schedule(void **state)
 
     /* The peers flush at 40 s, 70 s and 100 s; this replica is back at 77 s. */
     restart_process(&w, 65000);
-    alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
+    alert_fixture_peers(&w, &(struct sender_members){ PAIR, 2, 0 }, true);
     alert_fixture_run(&w, 5000);
     alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS);
     alert_fixture_run(&w, 30000);
@@ -561,8 +561,8 @@ static void stop_keeps_timers_and_makes_flushing_group_due(void **state)
     alert_fixture_deinit(&w);
 }
 
-/* Alerts that are unconfirmed when a process stops are unconfirmed in the next process too. */
-static void unconfirmed_alerts_stay_so_after_second_restart(void **state)
+/* Alerts that are uncertain when a process stops are uncertain in the next process too. */
+static void uncertain_alerts_stay_so_after_second_restart(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -577,12 +577,12 @@ static void unconfirmed_alerts_stay_so_after_second_restart(void **state)
     alive = alert_store_alive(w.alerts, alert_fixture_wall(&w));
 
     /* This is the state that a new process loads from disk. */
-    alert_store_resolve_unconfirmed(w.alerts);
+    alert_store_resolve_uncertain(w.alerts);
     assert_int_equal(alert_store_restored(w.alerts, alive, alert_fixture_wall(&w)), 1);
     alert_fixture_deinit(&w);
 }
 
-static void alert_expiring_soon_after_downtime_is_unconfirmed(void **state)
+static void alert_expiring_soon_after_downtime_is_uncertain(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -602,7 +602,7 @@ static void alert_expiring_soon_after_downtime_is_unconfirmed(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void alert_expiring_during_suspension_is_unconfirmed(void **state)
+static void alert_expiring_during_suspension_is_uncertain(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -615,7 +615,7 @@ static void alert_expiring_during_suspension_is_unconfirmed(void **state)
     alert_fixture_step(&w, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
     alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
-    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 2);
+    assert_int_equal(alert_store_uncertain_count(w.alerts), 2);
     alert_fixture_post_at(&w, "alertname=A,n=a", -170000, HOUR_MS);
     alert_fixture_run(&w, 300000); /* The other alert is not resent. */
     assert_int_equal(w.sent_count, 3);
@@ -920,7 +920,7 @@ static void restored_timer_is_capped_and_keeps_peer_schedule(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_fixture w;
         alert_fixture_init(&w, 1);
-        alert_fixture_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        alert_fixture_peers(&w, &(struct sender_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
         struct alert_timer t = {
             STR("{}"), group_of(&w, "alertname=A"), alert_fixture_at(&w, 777), false, 0, 0
         };
@@ -954,7 +954,7 @@ static void restart_with_new_config_flushes_like_reload(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_fixture w;
         alert_fixture_init(&w, 1);
-        alert_fixture_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        alert_fixture_peers(&w, &(struct sender_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
         dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                            alert_fixture_at(&w, 7000),
                                                            cases[i].flushed, 42, 0 });
@@ -1044,7 +1044,7 @@ static void timers_are_written_in_slices(void **state)
 static void begin_with_peer(struct alert_fixture *w)
 {
     begin(w);
-    alert_fixture_peers(w, &(struct lease_members){ PAIR, 2, 0 }, true);
+    alert_fixture_peers(w, &(struct sender_members){ PAIR, 2, 0 }, true);
     alert_fixture_post(w, "alertname=A", HOUR_MS);
 }
 
@@ -1125,9 +1125,9 @@ static void grace_period_restarts_only_if_alerts_expired(void **state)
     event(&w, DISPATCH_PAUSED, false);
     alert_fixture_run(&w, 199999);
     dispatch_collect(w.d, alert_fixture_wall(&w));
-    assert_true(gauge_get(&dispatch_stats(w.d)->unconfirmed) == 1);
+    assert_true(gauge_get(&dispatch_stats(w.d)->uncertain) == 1);
     alert_fixture_run(&w, 1);
-    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
+    assert_int_equal(alert_store_uncertain_count(w.alerts), 0);
     alert_fixture_deinit(&w);
 }
 
@@ -1218,7 +1218,7 @@ static void next_dedup_time_is_end_of_peer_wait(void **state)
     struct alert_fixture w;
     begin(&w);
     alert_fixture_peers(
-        &w, &(struct lease_members){ (const struct lease_member[]){ PAIR[1], PAIR[0] }, 2, 1 },
+        &w, &(struct sender_members){ (const struct sender_member[]){ PAIR[1], PAIR[0] }, 2, 1 },
         true);
     alert_fixture_post(&w, "alertname=A", HOUR_MS);
     assert_int_equal(dispatch_next_dedup_time(w.d).ms, MONO_NEVER.ms);
@@ -1374,7 +1374,7 @@ static void expect_as_stored(struct alert_fixture *w, const struct dispatch_view
         assert_ptr_equal(row->alert, s->value);
         assert_true(wire_time_cmp(row->ends_at, s->ends_at) == 0 &&
                     wire_time_cmp(row->updated_at, s->updated_at) == 0);
-        assert_true(row->unconfirmed == s->unconfirmed && row->routes->n == 1);
+        assert_true(row->uncertain == s->uncertain && row->routes->n == 1);
         assert_int_equal(row->inhibited_by,
                          row->inhibited ? alert_fixture_slot(w, "alertname=S,s=1")->fp : 0);
         assert_int_equal(
@@ -1512,8 +1512,8 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
         begin_with_peer(w);
         alert_fixture_peers(
             w,
-            &(struct lease_members){ (struct lease_member[]){ PAIR[0], { STR("b"), true, false } },
-                                     2, 0 },
+            &(struct sender_members){
+                (struct sender_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 },
             true);
         struct dispatch_config config = alert_fixture_read(BASIC);
         const struct alert_spec spec = { .labels = alert_fixture_labels(w, "alertname=B"),
@@ -1529,7 +1529,7 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
                    kind, &config,
                    &(struct dispatch_alert){ .spec = &spec,
                                              .update = update_of_spec(&w->arena, &spec) },
-                   1, &(struct lease_members){ PAIR, 2, 0 }, false, &(struct notify_result){ 0 },
+                   1, &(struct sender_members){ PAIR, 2, 0 }, false, &(struct notify_result){ 0 },
                    lease_messages, ARRAY_LEN(lease_messages), true });
         assert_int_equal(alert_store_count(w->alerts),
                          1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
@@ -1665,14 +1665,14 @@ static void restored_timer_at_full_interval_keeps_schedule(void **state)
     (void)state;
     struct alert_fixture w;
     alert_fixture_init(&w, 1);
-    alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, false);
+    alert_fixture_peers(&w, &(struct sender_members){ PAIR, 2, 0 }, false);
     dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                        alert_fixture_at(&w, 30000), true, 0, 0 });
     alert_fixture_configure(&w, BASIC);
     alert_fixture_post(&w, "alertname=A", HOUR_MS);
     expect_timers(&w, dispatch_timer_records(w.d), "30000 flushed;");
     alert_fixture_run(&w, 35000);
-    alert_fixture_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
+    alert_fixture_peers(&w, &(struct sender_members){ PAIR, 2, 0 }, true);
     alert_fixture_run(&w, 1000);
     assert_int_equal(next_flush(&w, "alertname=A"), 60000);
     alert_fixture_post_at(&w, "alertname=B", -1000, HOUR_MS);
@@ -1683,7 +1683,7 @@ static void restored_timer_at_full_interval_keeps_schedule(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void alert_expired_before_suspension_is_not_unconfirmed(void **state)
+static void alert_expired_before_suspension_is_not_uncertain(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -1693,7 +1693,7 @@ static void alert_expired_before_suspension_is_not_unconfirmed(void **state)
     alert_fixture_step(&w, NULL);
     w.now = mono_add(w.now, 90000);
     event(&w, DISPATCH_PAUSED, false);
-    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
+    assert_int_equal(alert_store_uncertain_count(w.alerts), 0);
     alert_fixture_deinit(&w);
 }
 
@@ -1785,9 +1785,9 @@ int main(void)
         cmocka_unit_test(restarted_replica_returns_to_peers_flush_schedule),
         cmocka_unit_test(future_timer_keeps_its_time_after_restart),
         cmocka_unit_test(stop_keeps_timers_and_makes_flushing_group_due),
-        cmocka_unit_test(unconfirmed_alerts_stay_so_after_second_restart),
-        cmocka_unit_test(alert_expiring_soon_after_downtime_is_unconfirmed),
-        cmocka_unit_test(alert_expiring_during_suspension_is_unconfirmed),
+        cmocka_unit_test(uncertain_alerts_stay_so_after_second_restart),
+        cmocka_unit_test(alert_expiring_soon_after_downtime_is_uncertain),
+        cmocka_unit_test(alert_expiring_during_suspension_is_uncertain),
         cmocka_unit_test(many_due_groups_are_flushed_in_slices),
         cmocka_unit_test(api_view_is_reused_until_state_changes),
         cmocka_unit_test(view_shows_groups_with_their_alerts_and_mutes),
@@ -1829,7 +1829,7 @@ int main(void)
         cmocka_unit_test(new_silence_wakes_dispatcher_immediately),
         cmocka_unit_test(reload_after_grace_period_drops_unused_timers),
         cmocka_unit_test(restored_timer_at_full_interval_keeps_schedule),
-        cmocka_unit_test(alert_expired_before_suspension_is_not_unconfirmed),
+        cmocka_unit_test(alert_expired_before_suspension_is_not_uncertain),
         cmocka_unit_test(alerts_are_not_counted_by_state_before_config),
         cmocka_unit_test(routing_and_views_do_not_accumulate_memory),
         cmocka_unit_test(api_view_reuses_memory_of_released_view),

@@ -97,6 +97,9 @@ static enum send_outcome check_response(struct send_attempt *at, const struct se
 
     bool done = js_bool(body, "ok"), retry_after = js_at(body, "parameters.retry_after");
     int64_t code = js_i64(body, "error_code");
+    const int64_t retry_after_s = js_i64(body, "parameters.retry_after");
+    if (retry_after_s > 0 && retry_after_s <= INT32_MAX)
+        why->retry_after_ms = retry_after_s * 1000;
     struct str description = js_copy(at->arena, body, "description");
     json_decref(body);
 

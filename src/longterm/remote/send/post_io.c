@@ -13,9 +13,9 @@
 
 #include "base/num.h"
 #include "io/http/header.h"
+#include "io/http/retry_after.h"
 #include "io/os/clock_io.h"
 #include "io/os/systemd.h"
-#include "model/gotime.h"
 
 /* The limit for a response body, which is used only in error messages. */
 #define RESPONSE_BYTES_MAX 1024
@@ -23,18 +23,6 @@
 #define HEADERS_OWN        6
 
 /* ---- responses ---- */
-
-int64_t post_retry_after(struct str value, wall_ms now)
-{
-    struct go_time t;
-    struct err ignored;
-    int64_t s;
-    if (go_time_parse(STR("Mon, 02 Jan 2006 15:04:05 GMT"), value, &t, &ignored))
-        s = (wire_time_to_ms(t.t) - now) / 1000;
-    else if (!num_parse_i64(value, 10, &s))
-        return 0;
-    return s > 0 && s < INT64_MAX / 1000 ? s * 1000 : 0;
-}
 
 enum { HEADER_RETRY_AFTER = 3, RESPONSE_HEADERS };
 static const struct str response_headers[RESPONSE_HEADERS] = {
@@ -111,9 +99,9 @@ static void handle_response(void *arg, const struct http_result *r)
             STR_ARG(r->status_text), STR_ARG(text));
     if (r->status / 100 == 5 || (r->status == 429 && p->config->queue.retry_on_http_429)) {
         schedule_retry(p, &out.err,
-                       post_retry_after(http_header_get(r->headers, r->headers_count,
-                                                        response_headers[HEADER_RETRY_AFTER]),
-                                        clock_wall_ms()));
+                       http_retry_after_ms(http_header_get(r->headers, r->headers_count,
+                                                           response_headers[HEADER_RETRY_AFTER]),
+                                           clock_wall_ms()));
         return;
     }
     out.end = p->v2 && r->status == 415 ? POST_UNSUPPORTED : POST_REJECTED;

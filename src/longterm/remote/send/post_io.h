@@ -87,8 +87,4 @@ void post_set_auth(struct post *p, struct remote_auth *s);
 void post_cancel(struct post *p);
 void post_deinit(struct post *p);
 
-/* Converts a Retry-After value, in seconds or as an HTTP date, to a delay in milliseconds. Returns
- * 0 if it is invalid or not in the future. */
-int64_t post_retry_after(struct str value, wall_ms now);
-
 #endif

@@ -97,12 +97,9 @@ static void on_stored(struct api_op *op)
     api_body_end(call);
 }
 
-/* An alert with a start time in the future does not count, because no acknowledgement that is
- * created now could cover it. */
 static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now)
 {
-    return (row->unconfirmed || wire_time_cmp(row->ends_at, now) > 0) &&
-           wire_time_cmp(row->alert->starts_at, now) <= 0;
+    return row->uncertain || wire_time_cmp(row->ends_at, now) > 0;
 }
 
 static void on_alerts(struct api_op *op)
@@ -125,9 +122,9 @@ static void on_alerts(struct api_op *op)
     }
     dispatch_view_release(op->view);
     if (count == 0) {
-        api_respond_string(call, 409,
-                           STR("fingerprints: none of these alerts is firing; they are unknown, "
-                               "resolved, or have a start time in the future"));
+        api_respond_string(
+            call, 409,
+            STR("fingerprints: none of these alerts is firing; they are unknown or resolved"));
         return;
     }
 

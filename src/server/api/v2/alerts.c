@@ -45,7 +45,7 @@ static bool suppressed(const struct dispatch_alert_row *row)
 
 bool listing_matches(struct listing *l, const struct dispatch_alert_row *row)
 {
-    if (!row->unconfirmed && wire_time_cmp(row->ends_at, l->now) < 0)
+    if (!(row->uncertain && l->lists_uncertain) && wire_time_cmp(row->ends_at, l->now) < 0)
         return false;
     if (l->filters.n == 0)
         return true;

@@ -22,7 +22,7 @@ struct counts {
 
 static bool is_firing(const struct counts *s, const struct dispatch_alert_row *row)
 {
-    return row->unconfirmed || wire_time_cmp(row->ends_at, s->l.now) >= 0;
+    return wire_time_cmp(row->ends_at, s->l.now) >= 0;
 }
 
 /* ---- routes ---- */

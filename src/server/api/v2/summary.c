@@ -70,8 +70,8 @@ struct summary {
 
 static const struct ack *ack_of(const struct summary *s, const struct dispatch_alert_row *row)
 {
-    bool firing = row->unconfirmed || wire_time_cmp(row->ends_at, s->l.now) >= 0;
-    return firing ? ack_index_find(s->acks, row->alert, s->l.now) : NULL;
+    bool firing = row->uncertain || wire_time_cmp(row->ends_at, s->l.now) >= 0;
+    return firing ? ack_index_find(s->acks, row->alert->fp, row->began_at, s->l.now) : NULL;
 }
 
 static enum state state_of(const struct summary *s, const struct dispatch_alert_row *row,

@@ -122,7 +122,8 @@ static void write_silence(struct buf *text, const struct silence *s)
 /* Describes the acknowledgement that covers the subject. Returns an empty string if there is none. */
 static struct str describe_ack(struct why *w, const struct ack_index *acks, const struct subject *s)
 {
-    const struct ack *ack = s->row ? ack_index_find(acks, s->row->alert, w->l.now) : NULL;
+    const struct ack *ack =
+        s->row ? ack_index_find(acks, s->row->alert->fp, s->row->began_at, w->l.now) : NULL;
     if (!ack)
         return STR_EMPTY;
 
@@ -888,12 +889,17 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
         append_time(&text, ahead ? "although its start time is in the future, at " : "since ",
                     wire_time_to_ms(s->row->alert->starts_at));
         append_time(&text, ", last received at ", wire_time_to_ms(s->row->updated_at));
-        if (s->row->unconfirmed && wire_time_cmp(s->row->ends_at, w->l.now) <= 0) {
-            append_time(&text, "; it expired at ", wire_time_to_ms(s->row->ends_at));
-            buf_c(&text,
-                  ", but this replica was down, so the client has resolve_timeout to resend it");
-        }
         step(out, "firing", PASSES, &text);
+        if (s->row->uncertain) {
+            if (wire_time_cmp(s->row->ends_at, w->l.now) > 0) {
+                buf_c(&text, "one source has resolved it, and another has not reported since");
+            } else {
+                append_time(&text, "it stopped firing at ", wire_time_to_ms(s->row->ends_at));
+                buf_c(&text, ", but its source may have been unable to report");
+            }
+            buf_c(&text, "; it is neither repeated nor notified as resolved until that is clear");
+            step(out, "uncertain", INFORMATIONAL, &text);
+        }
     } else if (s->resolved_at && s->began) {
         append_time(&text, "from ", s->starts);
         append_time(&text, " until ", s->resolved_at);
@@ -1004,6 +1010,7 @@ static void groups_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     struct why *w = q->state;
+    w->l.lists_uncertain = true;
     if (!listing_take_groups(&w->l, q, why_end))
         return;
     find_subjects(c, w);

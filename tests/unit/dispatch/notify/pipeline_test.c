@@ -42,9 +42,9 @@ struct fixture {
     mono_ms marked, traced;
 };
 
-static const struct lease_member abc[] = { { STR_INIT("a"), true, false },
-                                           { STR_INIT("b"), true, false },
-                                           { STR_INIT("c"), true, false } };
+static const struct sender_member abc[] = { { STR_INIT("a"), true, false },
+                                            { STR_INIT("b"), true, false },
+                                            { STR_INIT("c"), true, false } };
 
 static struct wire_time wall(const struct fixture *w)
 {
@@ -53,7 +53,7 @@ static struct wire_time wall(const struct fixture *w)
 
 static void peers(struct fixture *w, size_t n, size_t self, bool settled)
 {
-    struct lease_members m = { abc, n, self };
+    struct sender_members m = { abc, n, self };
     notifier_set_peers(w->nt, w->now, &m, settled);
     w->now = mono_add(w->now, 500); /* Skip the probe period that follows a membership change. */
 }
@@ -719,14 +719,14 @@ static void peer_wait_with_many_members_is_two_minutes_at_most(void **state)
 {
     (void)state;
     static char names[201][8];
-    struct lease_member v[201];
+    struct sender_member v[201];
     struct fixture w;
     begin(&w, 1);
     for (size_t i = 0; i < 201; i++) {
         snprintf(names[i], sizeof names[i], "m%03zu", i);
-        v[i] = (struct lease_member){ str_c(names[i]), i == 200, false };
+        v[i] = (struct sender_member){ str_c(names[i]), i == 200, false };
     }
-    struct lease_members m = { v, 201, 200 };
+    struct sender_members m = { v, 201, 200 };
     notifier_set_peers(w.nt, w.now, &m, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     advance(&w, 8 * 15000 - 1);
@@ -811,9 +811,9 @@ static void coordinator_marked_absent_is_waited_for_once_more(void **state)
 {
     (void)state;
     struct fixture w;
-    static const struct lease_member without_a[] = { { STR_INIT("a"), false, true },
-                                                     { STR_INIT("b"), true, false } };
-    const struct lease_members missing = { without_a, 2, 1 };
+    static const struct sender_member without_a[] = { { STR_INIT("a"), false, true },
+                                                      { STR_INIT("b"), true, false } };
+    const struct sender_members missing = { without_a, 2, 1 };
     begin(&w, 1);
     peers(&w, 2, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
@@ -1421,7 +1421,7 @@ static void stalled_early_attempt_yields_to_scheduled_attempt(void **state)
     end(&w);
 }
 
-static void unconfirmed_alert_resolves_if_peer_notified_end(void **state)
+static void uncertain_alert_resolves_if_peer_notified_end(void **state)
 {
     (void)state;
     struct fixture w;
@@ -1438,7 +1438,7 @@ static void unconfirmed_alert_resolves_if_peer_notified_end(void **state)
     nflog_log(w.log, wire_time_add_ms(alive, 50000), &delivered, 3600 * 1000, &record);
     flush_with(&w, v, 2, NULL, NULL);
     assert_true(w.attempts[0].n->alerts[0].resolved);
-    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
+    assert_int_equal(alert_store_uncertain_count(w.alerts), 0);
     buf_deinit(&record);
     end(&w);
 }
@@ -1766,15 +1766,15 @@ static void large_cluster_sends_only_to_coordinator(void **state)
 {
     (void)state;
     static char names[33][4];
-    struct lease_member v[33];
+    struct sender_member v[33];
     for (size_t i = 0; i < 33; i++) {
         (void)snprintf(names[i], sizeof names[i], "m%02zu", i);
-        v[i] = (struct lease_member){ str_c(names[i]), true, false };
+        v[i] = (struct sender_member){ str_c(names[i]), true, false };
     }
     for (size_t n = 32; n <= 33; n++) {
         struct fixture w;
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, n, 1 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, n, 1 }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         receive_lease(&w, from("m00", LEASE_RELEASE, 0));
@@ -1789,7 +1789,7 @@ static void large_cluster_sends_only_to_coordinator(void **state)
         end(&w);
 
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, n, 0 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, n, 0 }, true);
         mark(&w);
         receive_lease(&w, from("m01", LEASE_REQUEST, 7));
         advance(&w, 500);
@@ -1807,7 +1807,7 @@ static void new_coordinator_probes_for_half_a_second(void **state)
     for (int busy = 0; busy < 2; busy++) {
         struct fixture w;
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, 3, 0 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct sender_members){ abc, 3, 0 }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         if (busy)
@@ -1829,7 +1829,7 @@ static void newly_settled_coordinator_probes_peers(void **state)
     flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 10000);
     mark(&w);
-    notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, 3, 0 }, true);
+    notifier_set_peers(w.nt, w.now, &(struct sender_members){ abc, 3, 0 }, true);
     advance(&w, 1000);
     EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
     end(&w);
@@ -1838,20 +1838,20 @@ static void newly_settled_coordinator_probes_peers(void **state)
 static void peer_wait_shrinks_with_position_but_never_grows(void **state)
 {
     (void)state;
-    static const struct lease_member others[] = { { STR_INIT("a"), false, false },
-                                                  { STR_INIT("b"), false, false },
-                                                  { STR_INIT("c"), true, false } };
+    static const struct sender_member others[] = { { STR_INIT("a"), false, false },
+                                                   { STR_INIT("b"), false, false },
+                                                   { STR_INIT("c"), true, false } };
     for (size_t before = 1; before <= 2; before++) {
         struct fixture w;
         const size_t after = 3 - before;
         begin(&w, 1);
         notifier_set_peers(
-            w.nt, w.now, &(struct lease_members){ others + 2 - before, before + 1, before }, true);
+            w.nt, w.now, &(struct sender_members){ others + 2 - before, before + 1, before }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         advance(&w, 1000);
         notifier_set_peers(w.nt, w.now,
-                           &(struct lease_members){ others + 2 - after, after + 1, after }, true);
+                           &(struct sender_members){ others + 2 - after, after + 1, after }, true);
         advance(&w, 20000);
         EXPECT(&w, "@15000 attempt 1");
         assert_int_equal(w.attempts[0].begin_by.ms, 0);
@@ -1862,15 +1862,15 @@ static void peer_wait_shrinks_with_position_but_never_grows(void **state)
 static void membership_change_repeats_or_restarts_request(void **state)
 {
     (void)state;
-    static const struct lease_member a_is_plain[] = { { STR_INIT("a"), false, false },
-                                                      { STR_INIT("b"), true, false },
-                                                      { STR_INIT("c"), true, false } };
-    static const struct lease_member renamed[] = { { STR_INIT("a"), true, false },
-                                                   { STR_INIT("bb"), true, false },
-                                                   { STR_INIT("c"), true, false } };
-    const struct lease_members changes[] = { { abc, 3, 2 },
-                                             { renamed, 3, 2 },
-                                             { a_is_plain, 3, 2 } };
+    static const struct sender_member a_is_plain[] = { { STR_INIT("a"), false, false },
+                                                       { STR_INIT("b"), true, false },
+                                                       { STR_INIT("c"), true, false } };
+    static const struct sender_member renamed[] = { { STR_INIT("a"), true, false },
+                                                    { STR_INIT("bb"), true, false },
+                                                    { STR_INIT("c"), true, false } };
+    const struct sender_members changes[] = { { abc, 3, 2 },
+                                              { renamed, 3, 2 },
+                                              { a_is_plain, 3, 2 } };
     static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
     for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
         struct fixture w;
@@ -2760,7 +2760,7 @@ static void flushes_with_same_key_finish_in_any_order(void **state)
     }
 }
 
-static void alert_stays_unconfirmed_on_early_or_unrelated_entry(void **state)
+static void alert_stays_uncertain_on_early_or_unrelated_entry(void **state)
 {
     (void)state;
     static const struct {
@@ -2787,7 +2787,7 @@ static void alert_stays_unconfirmed_on_early_or_unrelated_entry(void **state)
         nflog_log(w.log, wire_time_add_ms(alive, cases[i].reported_ms), &delivered, HOUR_MS,
                   &record);
         flush_with(&w, v, 2, NULL, NULL);
-        assert_int_equal(alert_store_unconfirmed_count(w.alerts), !cases[i].released);
+        assert_int_equal(alert_store_uncertain_count(w.alerts), !cases[i].released);
         assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
         buf_deinit(&record);
         end(&w);
@@ -2877,7 +2877,7 @@ static void membership_change_resets_unresponsive_coordinator(void **state)
         advance(&w, 15000);
         sender_begins(&w);
         advance(&w, 1000);
-        notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, members, 1 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct sender_members){ abc, members, 1 }, true);
         report_result(&w, 0, SEND_RETRY, "down");
         advance(&w, 1250); /* It yields, then requests the lease. */
         assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
@@ -3212,13 +3212,13 @@ static void position_counts_only_members_that_are_present(void **state)
                   { true, false, "@22500 due 1" } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture w;
-        struct lease_member v[] = { { STR("a"), false, false },
-                                    { STR("b"), false, false },
-                                    abc[2] };
+        struct sender_member v[] = { { STR("a"), false, false },
+                                     { STR("b"), false, false },
+                                     abc[2] };
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, 3, 2 }, true);
-        v[0] = (struct lease_member){ STR("a"), cases[i].claims, cases[i].absent };
-        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, 3, 2 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, 3, 2 }, true);
+        v[0] = (struct sender_member){ STR("a"), cases[i].claims, cases[i].absent };
+        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, 3, 2 }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         advance(&w, until_deadline(&w));
@@ -3247,8 +3247,8 @@ static void absent_coordinator_gets_third_of_reply_timeout(void **state)
     struct fixture w;
     begin(&w, 1);
     notifier_set_peers(w.nt, w.now,
-                       &(struct lease_members){
-                           (struct lease_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
+                       &(struct sender_members){
+                           (struct sender_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
                        true);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
@@ -3285,7 +3285,7 @@ static void attempt_superseded_by_peer_is_withdrawn_once(void **state)
     end(&w);
 }
 
-static void unconfirmed_alert_is_logged_firing_but_not_new(void **state)
+static void uncertain_alert_is_logged_firing_but_not_new(void **state)
 {
     (void)state;
     struct fixture w;
@@ -3444,7 +3444,7 @@ int main(void)
         cmocka_unit_test(resolved_alert_in_notification_has_latest_end),
         cmocka_unit_test(failed_early_attempt_keeps_scheduled_attempt),
         cmocka_unit_test(stalled_early_attempt_yields_to_scheduled_attempt),
-        cmocka_unit_test(unconfirmed_alert_resolves_if_peer_notified_end),
+        cmocka_unit_test(uncertain_alert_resolves_if_peer_notified_end),
         cmocka_unit_test(rule_alert_not_resent_since_resolution_is_not_sent),
         cmocka_unit_test(slow_failure_yields_to_each_peer),
         cmocka_unit_test(attempt_cut_off_by_deadline_yields_next_lease),
@@ -3496,7 +3496,7 @@ int main(void)
         cmocka_unit_test(receivers_are_freed_with_last_reference),
         cmocka_unit_test(any_time_interval_of_route_can_match),
         cmocka_unit_test(flushes_with_same_key_finish_in_any_order),
-        cmocka_unit_test(alert_stays_unconfirmed_on_early_or_unrelated_entry),
+        cmocka_unit_test(alert_stays_uncertain_on_early_or_unrelated_entry),
         cmocka_unit_test(reset_frees_effect_strings),
         cmocka_unit_test(lease_requested_again_after_partial_peer_entry),
         cmocka_unit_test(log_entry_ends_grant_and_offer),
@@ -3521,7 +3521,7 @@ int main(void)
         cmocka_unit_test(absent_coordinator_gets_third_of_reply_timeout),
         cmocka_unit_test(stall_state_is_reset_for_each_attempt),
         cmocka_unit_test(attempt_superseded_by_peer_is_withdrawn_once),
-        cmocka_unit_test(unconfirmed_alert_is_logged_firing_but_not_new),
+        cmocka_unit_test(uncertain_alert_is_logged_firing_but_not_new),
         cmocka_unit_test(notification_copies_labels_and_event_has_matchers),
         cmocka_unit_test(result_at_deadline_is_logged_but_not_retried),
         cmocka_unit_test(abandoned_attempt_does_not_affect_circuit_breaker),

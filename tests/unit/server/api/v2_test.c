@@ -76,12 +76,12 @@ static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT
     return true;
 }
 
-/* Builds a view in which alerts with the label `held` are unconfirmed, as after a restart. */
+/* Builds a view in which alerts with the label `held` are uncertain, as after a restart. */
 static struct dispatch_view *view(bool groups)
 {
     struct dispatch_view *v = dispatch_view(w.fixture.d, alert_fixture_wall(&w.fixture), groups);
     for (size_t i = 0; v && i < v->alerts_count; i++)
-        v->alerts[i].unconfirmed = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
+        v->alerts[i].uncertain = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
     return v;
 }
 

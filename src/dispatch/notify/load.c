@@ -1,0 +1,160 @@
+/* Tracks the attempts that all groups make to one integration, for two purposes.
+ *
+ * - Queues. Peers wait longer for a replica that has many attempts open and keeps succeeding.
+ * - Rate limits. Status 429 pauses the integration on this replica for Retry-After, or else for a
+ *   backoff, but at most until the flush that got the response ends. The deliveries then resume in
+ *   their order of arrival, one at a time at first and with one more for each success.
+ *
+ * No other failure of one group affects another. */
+#include "base/mem.h"
+#include "dispatch/notify/notifier_int.h"
+
+/* The send thread starts this many attempts of an integration at once, and queues the others. */
+enum { QUEUE_ATTEMPTS_MIN = 32 };
+
+void notify_load_attach(struct delivery *delivery)
+{
+    struct map64 *loads = &delivery->flush->nt->loads;
+    const uint64_t key = sender_key(str_from(delivery->key, delivery->flush->group_key.n));
+    delivery->load = map64_get(loads, key);
+    if (!delivery->load) {
+        delivery->load = MEM_NEW(struct integration_load);
+        delivery->load->key = key;
+        map64_put(loads, key, delivery->load);
+    }
+    delivery->load->deliveries++;
+}
+
+void notify_load_detach(struct delivery *delivery)
+{
+    notify_load_leave(delivery);
+    delivery->load->deliveries--;
+}
+
+void notify_load_reset_all(struct notifier *nt)
+{
+    struct map64 kept = { 0 };
+    struct integration_load *load;
+    for (size_t cursor = 0; (load = map64_next(&nt->loads, &cursor)) != NULL;) {
+        load->window = 0;
+        load->paused_until = (mono_ms){ 0 };
+        if (load->deliveries)
+            map64_put(&kept, load->key, load);
+        else
+            mem_free(load);
+    }
+    map64_deinit(&nt->loads);
+    nt->loads = kept;
+}
+
+bool notify_load_queue_advances(const struct integration_load *load, mono_ms now)
+{
+    return load->has_queue && mono_before(now, load->advances_until);
+}
+
+/* ---- Rate limits ---- */
+
+static void wake_first(const struct integration_load *load)
+{
+    if (load->first)
+        notify_work_push(&load->first->flush->nt->deliveries, &load->first->work);
+}
+
+static bool is_waiting(const struct delivery *delivery)
+{
+    return delivery->previous_waiting || delivery->load->first == delivery;
+}
+
+void notify_load_leave(struct delivery *delivery)
+{
+    struct integration_load *load = delivery->load;
+    if (!is_waiting(delivery))
+        return;
+
+    struct delivery *previous = delivery->previous_waiting, *next = delivery->next_waiting;
+    *(previous ? &previous->next_waiting : &load->first) = next;
+    *(next ? &next->previous_waiting : &load->last) = previous;
+    delivery->previous_waiting = delivery->next_waiting = NULL;
+    if (!previous)
+        wake_first(load);
+}
+
+mono_ms notify_load_wait(struct delivery *delivery, mono_ms now)
+{
+    struct integration_load *load = delivery->load;
+    if (load->window == 0)
+        return now;
+
+    if (!is_waiting(delivery)) {
+        delivery->previous_waiting = load->last;
+        *(load->last ? &load->last->next_waiting : &load->first) = delivery;
+        load->last = delivery;
+    }
+    if (load->first != delivery)
+        return MONO_NEVER;
+    if (load->open < load->window)
+        return load->paused_until;
+
+    /* A request that hangs must not block the other groups. */
+    return notify_later(load->paused_until, mono_add(load->started_at, TURN_DELAY_MS_MAX));
+}
+
+/* Takes back the attempts to an integration whose requests have not been sent yet. */
+static void withdraw_attempts(struct stage_call *c, const struct integration_load *load)
+{
+    struct delivery *delivery;
+    for (size_t cursor = 0; (delivery = map64_next(&c->nt->by_attempt, &cursor)) != NULL;) {
+        if (delivery->load != load || delivery->flush->abandoned)
+            continue;
+        delivery->attempt.paused = true;
+        notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
+    }
+}
+
+static void pause_integration(struct stage_call *c, const struct delivery *delivery,
+                              int64_t retry_after_ms)
+{
+    struct integration_load *load = delivery->load;
+    const bool was_paused = mono_before(c->now, load->paused_until);
+    if (!was_paused) {
+        counter_add(&c->nt->stats.pauses, 1);
+        withdraw_attempts(c, load);
+    }
+
+    /* The responses to one burst of requests count as one step of the backoff. */
+    int64_t pause_ms = retry_after_ms;
+    if (pause_ms == 0 && !was_paused)
+        pause_ms = notify_backoff_ms(c->nt, load->pauses++);
+    const mono_ms until = mono_min(mono_add(c->now, pause_ms), delivery->flush->deadline);
+    load->paused_until = notify_later(load->paused_until, until);
+    load->window = 1;
+}
+
+/* ---- Attempts ---- */
+
+void notify_load_attempt_started(struct delivery *delivery)
+{
+    struct integration_load *load = delivery->load;
+    notify_load_leave(delivery);
+    load->started_at = delivery->attempt.started_at;
+    load->open++;
+    load->has_queue |= load->open > QUEUE_ATTEMPTS_MIN;
+}
+
+void notify_load_attempt_ended(struct stage_call *c, const struct delivery *delivery,
+                               const struct notify_result *result)
+{
+    struct integration_load *load = delivery->load;
+    if (--load->open == 0)
+        load->has_queue = false;
+
+    if (result->outcome == SEND_DONE) {
+        load->advances_until = mono_add(c->now, TURN_DELAY_MS_MAX);
+        load->pauses = 0;
+        if (load->window && !mono_before(c->now, load->paused_until))
+            load->window = load->first ? load->window + 1 : 0;
+    } else if (result->reason == SEND_REASON_RATE_LIMITED && !delivery->flush->abandoned) {
+        pause_integration(c, delivery, result->retry_after_ms);
+    }
+    wake_first(load);
+}

@@ -1,0 +1,372 @@
+/* Decides when it is this replica's turn to attempt a delivery. The file keeps the last sender status
+ * of each peer, broadcasts this replica's own, and applies rules 1 to 4 of
+ * docs/formats/sender-order.md. Rule 5 is in attempt.c.
+ *
+ * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would send.
+ * A wrong or missing status can therefore cause a duplicate or a short delay, but no loss. */
+#include "base/mem.h"
+#include "dispatch/notify/notifier_int.h"
+
+enum {
+    /* At 5% loss, all messages of one failover timeout are lost less than once in 100,000. */
+    STATUSES_PER_TIMEOUT = 6,
+    STATUS_GAP_MS_MIN = 10,
+};
+
+/* ---- Peers ---- */
+
+static bool is_responsive(const struct sender_peer *peer)
+{
+    return peer->sends_status && peer->missed < STATUSES_PER_TIMEOUT;
+}
+
+static struct sender_peer *find_peer(const struct sender_order *order, struct str name)
+{
+    for (size_t i = 0; i < order->peers_count; i++)
+        if (str_eq(buf_view(&order->peers[i].name), name))
+            return &order->peers[i];
+    return NULL;
+}
+
+/* Updates what is derived from the whole table of peers. */
+static void summarize_peers(struct notifier *nt)
+{
+    struct sender_order *order = &nt->order;
+    size_t unresponsive = 0;
+    order->clock_lag_ms = 0;
+    for (size_t i = 0; i < order->peers_count; i++) {
+        const struct sender_peer *peer = &order->peers[i];
+        unresponsive += peer->sends_status && !is_responsive(peer);
+        if (peer->clock_lag_ms > ALERT_CLOCK_TOLERANCE_MS &&
+            peer->clock_lag_ms > order->clock_lag_ms)
+            order->clock_lag_ms = peer->clock_lag_ms;
+    }
+    alert_store_set_clock_lag(nt->alerts, order->clock_lag_ms);
+    gauge_set(&nt->stats.unresponsive_peers, (double)unresponsive);
+}
+
+void notify_turn_free_peers(struct sender_order *order)
+{
+    for (size_t i = 0; i < order->peers_count; i++)
+        buf_deinit(&order->peers[i].name);
+    mem_free(order->peers);
+}
+
+void notify_turn_set_members(struct notifier *nt, mono_ms now, const struct sender_members *members)
+{
+    struct sender_order *order = &nt->order;
+    const size_t count = members->n <= POSITION_MAX ? members->n : POSITION_MAX + 1;
+    struct sender_peer *peers = mem_alloc_array(count, sizeof *peers);
+    for (size_t i = 0; i < count; i++) {
+        const struct sender_member *member = &members->v[i];
+        const struct sender_peer *known = find_peer(order, member->name);
+
+        /* A new member gets one failover timeout to send its first status. */
+        peers[i] = known ? *known : (struct sender_peer){ .status.ready = true };
+        peers[i].name = (struct buf){ 0 };
+        buf_str(&peers[i].name, member->name);
+        peers[i].sends_status = member->sends_status && i != members->self;
+        peers[i].differs = member->differs;
+        order->generation += !known || known != &order->peers[i];
+    }
+
+    notify_turn_free_peers(order);
+    order->peers = peers;
+    order->peers_count = count;
+    order->position = members->self;
+    summarize_peers(nt);
+
+    bool has_readers = false;
+    for (size_t i = 0; i < members->n; i++)
+        has_readers |= members->v[i].sends_status && i != members->self;
+    if (!has_readers)
+        order->regular_at = order->extra_at = MONO_NEVER;
+    else if (!mono_before(order->regular_at, MONO_NEVER))
+        order->regular_at = now;
+}
+
+/* Wakes the deliveries for which `status` has an item that `other` lacks or has differently. */
+static void wake_changed(struct notifier *nt, const struct sender_status *status,
+                         const struct sender_status *other)
+{
+    bool queue_changed = false;
+    for (size_t i = 0; i < status->items_count; i++) {
+        const struct sender_item *item = &status->items[i];
+        const struct sender_item *same = sender_status_find(other, item->key);
+        if (same && same->state == item->state && same->failures == item->failures)
+            continue;
+        queue_changed |= item->state == SENDER_QUEUE;
+        notify_wake_deliveries(nt, item->key);
+    }
+    if (queue_changed)
+        notify_wake_all(nt);
+}
+
+void notifier_receive_status(struct notifier *nt, struct wire_time wall, struct str bytes)
+{
+    struct sender_status status;
+    if (!sender_status_decode(bytes, &status))
+        return;
+    struct sender_peer *peer = find_peer(&nt->order, status.name);
+    if (!peer || !peer->sends_status)
+        return;
+
+    if (!is_responsive(peer) || peer->status.ready != status.ready)
+        notify_wake_all(nt);
+    wake_changed(nt, &status, &peer->status);
+    wake_changed(nt, &peer->status, &status);
+
+    peer->status = status;
+    peer->status.name = STR_EMPTY; /* It points into the message. */
+    peer->missed = 0;
+    peer->clock_lag_ms = wire_time_to_ms(wall) - status.clock;
+    summarize_peers(nt);
+}
+
+/* ---- This replica's status ---- */
+
+void notify_turn_announce(struct notifier *nt)
+{
+    struct sender_order *order = &nt->order;
+    if (mono_before(order->regular_at, MONO_NEVER))
+        order->extra_at = mono_add(order->sent_at, STATUS_GAP_MS_MIN);
+}
+
+void notifier_set_ready(struct notifier *nt, bool ready)
+{
+    if (nt->order.ready != ready)
+        notify_turn_announce(nt);
+    nt->order.ready = ready;
+}
+
+void notify_turn_failed(struct stage_call *c, struct delivery *delivery)
+{
+    if (delivery->turn.failures < UINT8_MAX)
+        delivery->turn.failures++;
+    delivery->turn.attempt_ended_at = c->now;
+    delivery->turn.failure_reported = false;
+    map64_put(&c->nt->order.failed, delivery->key_hash, delivery);
+    notify_turn_announce(c->nt);
+}
+
+void notify_turn_gave_up(struct stage_call *c, const struct delivery *delivery)
+{
+    struct sender_order *order = &c->nt->order;
+    order->given_up[order->given_up_next++ % ARRAY_LEN(order->given_up)] =
+        (struct given_up){ delivery->key_hash,
+                           mono_add(c->now, c->nt->options.failover_timeout_ms) };
+}
+
+void notify_turn_forget(struct delivery *delivery)
+{
+    struct sender_order *order = &delivery->flush->nt->order;
+    if (map64_get(&order->failed, delivery->key_hash) == delivery)
+        map64_remove(&order->failed, delivery->key_hash);
+}
+
+/* Adds an item unless the status has `limit` items already. Returns true if it was added. */
+static bool add_item(struct sender_status *status, size_t limit, struct sender_item item)
+{
+    if (status->items_count >= limit)
+        return false;
+    status->items[status->items_count++] = item;
+    return true;
+}
+
+static bool is_sending(const struct delivery *delivery)
+{
+    return attempt_is_open(&delivery->attempt) && !delivery->attempt.stalled;
+}
+
+/* Lists the failed deliveries. They leave room in the status for the attempts in progress, and a
+ * peer that takes all of them over has room to list its own. */
+static void list_failures(struct stage_call *c, struct sender_status *status)
+{
+    const size_t limit = SENDER_ITEMS_MAX * 3 / 4;
+    struct sender_order *order = &c->nt->order;
+    for (size_t i = 0; i < ARRAY_LEN(order->given_up); i++) {
+        const struct given_up *entry = &order->given_up[i];
+        if (mono_before(c->now, entry->until) && !notify_has_delivery(c->nt, entry->key))
+            (void)add_item(status, limit,
+                           (struct sender_item){ entry->key, SENDER_FAILED, UINT8_MAX });
+    }
+
+    struct delivery *delivery;
+    for (size_t at = 0; order->failed.count && (delivery = map64_next(&order->failed, &at));) {
+        const struct sender_item item = { delivery->key_hash,
+                                          is_sending(delivery) ? SENDER_SENDING : SENDER_FAILED,
+                                          delivery->turn.failures };
+        if (!add_item(status, limit, item))
+            break;
+
+        /* The turn of the peers begins when they learn of the failure. */
+        if (!delivery->turn.failure_reported)
+            delivery->turn.attempt_ended_at = c->now;
+        delivery->turn.failure_reported = true;
+    }
+}
+
+static void broadcast_status(struct stage_call *c)
+{
+    struct notifier *nt = c->nt;
+    struct sender_status status = { .name = buf_view(&nt->order.peers[nt->order.position].name),
+                                    .ready = nt->order.ready,
+                                    .clock = wire_time_to_ms(c->wall) };
+
+    const struct integration_load *load;
+    for (size_t at = 0; nt->by_attempt.count && (load = map64_next(&nt->loads, &at));)
+        if (notify_load_queue_advances(load, c->now))
+            (void)add_item(&status, SENDER_ITEMS_MAX / 4,
+                           (struct sender_item){ .key = load->key, .state = SENDER_QUEUE });
+    list_failures(c, &status);
+
+    const struct delivery *delivery;
+    for (size_t at = 0; nt->by_attempt.count && (delivery = map64_next(&nt->by_attempt, &at));) {
+        const struct sender_item item = { .key = delivery->key_hash, .state = SENDER_SENDING };
+        if (delivery->turn.failures == 0 && !add_item(&status, SENDER_ITEMS_MAX, item))
+            break;
+    }
+
+    buf_reset(&nt->text);
+    sender_status_encode(&nt->text, &status);
+    notify_out_add(c->out, NOTIFY_STATUS)->bytes = arena_str(&c->out->arena, buf_view(&nt->text));
+}
+
+void notify_turn_step(struct stage_call *c)
+{
+    struct sender_order *order = &c->nt->order;
+    if (mono_before(c->now, mono_min(order->regular_at, order->extra_at)))
+        return;
+
+    /* Silence is counted in this replica's own messages and not in time. If this thread was stalled,
+     * the messages of the peers are still in its mailbox. */
+    if (!mono_before(c->now, order->regular_at)) {
+        const int64_t interval_ms = c->nt->options.failover_timeout_ms / STATUSES_PER_TIMEOUT;
+        order->regular_at =
+            mono_add(c->now, interval_ms > STATUS_GAP_MS_MIN ? interval_ms : STATUS_GAP_MS_MIN);
+        for (size_t i = 0; i < order->peers_count; i++)
+            if (is_responsive(&order->peers[i]) && ++order->peers[i].missed == STATUSES_PER_TIMEOUT)
+                notify_wake_all(c->nt);
+        summarize_peers(c->nt);
+    }
+
+    order->sent_at = c->now;
+    order->extra_at = MONO_NEVER;
+    if (order->position < order->peers_count)
+        broadcast_status(c);
+}
+
+/* ---- The rules ---- */
+
+int64_t notify_peer_wait_ms(const struct notifier *nt, size_t position)
+{
+    return nt->options.peer_timeout_ms *
+           (int64_t)(position < POSITION_MAX ? position : POSITION_MAX);
+}
+
+mono_ms notify_scheduled_time(const struct delivery *delivery)
+{
+    const struct notify_flush *flush = delivery->flush;
+    return mono_add(flush->wait_from, notify_peer_wait_ms(flush->nt, delivery->turn.position));
+}
+
+/* What the peers report about one delivery. */
+struct peer_reports {
+    bool has_queue; /* An earlier peer is working through a queue that may include it. */
+    int64_t ahead;  /* The ready peers whose turn comes before this replica's (rule 3). */
+};
+
+/* Reads the statuses of the peers, and notes in the delivery which of them are busy or have failed. */
+static struct peer_reports observe_peers(const struct stage_call *c, struct delivery *delivery)
+{
+    const struct sender_order *order = &c->nt->order;
+    struct delivery_turn *turn = &delivery->turn;
+    struct peer_reports reports = { 0 };
+    if (turn->generation != order->generation)
+        turn->failed_peers = turn->busy_peers = 0;
+    turn->generation = order->generation;
+
+    const unsigned were_busy = turn->busy_peers;
+    turn->busy_peers = 0;
+    for (size_t i = 0; i < order->peers_count; i++) {
+        const struct sender_peer *peer = &order->peers[i];
+        const unsigned bit = 1u << i;
+        if (!is_responsive(peer))
+            continue;
+
+        const struct sender_item *item = sender_status_find(&peer->status, delivery->key_hash);
+        const bool has_failed = item && item->state == SENDER_FAILED;
+        const bool has_queue = i < order->position && !has_failed && !turn->failures &&
+                               sender_status_find(&peer->status, delivery->load->key);
+        reports.has_queue |= has_queue;
+        if (has_failed && !peer->differs)
+            turn->failed_peers |= bit;
+
+        /* An attempt that has ended without a failure is followed by its log entry. */
+        if (has_queue || (item && item->state == SENDER_SENDING))
+            turn->busy_peers |= bit;
+        else if ((were_busy & bit) && !has_failed)
+            turn->entry_due_by = mono_add(c->now, c->nt->options.failover_timeout_ms / 2);
+
+        const bool has_given_up = !item && (turn->failed_peers & bit);
+        const uint8_t failures = item ? item->failures : 0;
+        if (peer->status.ready && !peer->differs && !has_given_up)
+            reports.ahead +=
+                failures < turn->failures || (failures == turn->failures && i < order->position);
+    }
+
+    if (were_busy & ~turn->busy_peers)
+        turn->attempt_ended_at = c->now;
+    return reports;
+}
+
+static bool is_skipped(const struct sender_order *order, const struct delivery *delivery, size_t i)
+{
+    if (i >= order->peers_count || !order->peers[i].sends_status)
+        return false;
+    const struct sender_peer *peer = &order->peers[i];
+    return !is_responsive(peer) || !peer->status.ready || (delivery->turn.failed_peers >> i & 1);
+}
+
+/* Returns the time of the first attempt by rule 1. */
+static mono_ms first_attempt_time(const struct notifier *nt, const struct delivery *delivery)
+{
+    const struct sender_order *order = &nt->order;
+    size_t skipped = 0;
+    while (skipped < order->position && is_skipped(order, delivery, order->position - 1 - skipped))
+        skipped++;
+
+    /* A member that may still send keeps the wait with which it began, even if others have left
+     * since, so the position at the start of the delivery counts. */
+    size_t position = delivery->turn.position;
+    if (skipped == order->position)
+        position = 0;
+    else if (position > skipped)
+        position -= skipped;
+    return mono_add(delivery->flush->wait_from, notify_peer_wait_ms(nt, position));
+}
+
+mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery)
+{
+    const struct notify_options *options = &c->nt->options;
+    const struct delivery_turn *turn = &delivery->turn;
+    const struct peer_reports reports = observe_peers(c, delivery);
+    const mono_ms due = turn->failures ? delivery->retry_at : first_attempt_time(c->nt, delivery);
+
+    /* Rule 4. */
+    mono_ms deadline = notify_later(due, notify_scheduled_time(delivery));
+    deadline = mono_add(notify_later(deadline, delivery->load->paused_until), TURN_DELAY_MS_MAX);
+    if (reports.has_queue)
+        deadline = mono_add(deadline, options->peer_timeout_ms);
+
+    /* Rule 2, which also covers an attempt of this replica from before a reload. */
+    if (turn->busy_peers || notify_concurrent_attempt(delivery))
+        return deadline;
+    mono_ms at = notify_later(due, turn->entry_due_by);
+
+    /* Rule 3. */
+    if (turn->attempt_ended_at.ms != 0)
+        at = notify_later(
+            at, mono_add(turn->attempt_ended_at, reports.ahead * options->failover_timeout_ms));
+    return mono_min(at, deadline);
+}
