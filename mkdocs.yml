@@ -69,6 +69,7 @@ nav:
 - Concepts:
   - concepts/high-availability.md
   - concepts/guarantees.md
+  - concepts/alert-status.md
   - concepts/isolation.md
   - concepts/overload.md
   - concepts/queries.md
@@ -102,7 +103,7 @@ nav:
   - formats/alerts.md
   - formats/history.md
   - formats/gossip.md
-  - formats/leases.md
+  - formats/sender-order.md
   - formats/tsdb.md
   - formats/remote-write.md
   - formats/bucket.md

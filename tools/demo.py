@@ -161,6 +161,11 @@ class Replica(Child):
         cluster = json.loads(body)["cluster"]
         return cluster["status"] == "ready" and len(cluster["peers"]) == len(WEB_PORTS)
 
+    def skips_a_peer(self):
+        """Returns whether the replica has stopped waiting for one of the others."""
+        metrics = http_get(self.web_port, "/metrics")[1]
+        return b"\ntocsin_cluster_unresponsive_peers 1" in metrics or not self.has_joined()
+
     def has_result(self, query):
         status, body = http_get(self.web_port, "/api/v1/query?query=" + urllib.parse.quote(query))
         return status == 200 and bool(json.loads(body)["data"]["result"])
@@ -328,6 +333,9 @@ def demonstrate_failover(cluster, webhook, exporter, target):
     # The first replica by name is the one that normally sends the notifications.
     cluster.replicas[0].kill()
     log(f"Killed {cluster.replicas[0].name} with SIGKILL.")
+    killed_at, successor = time.monotonic(), cluster.replicas[1]
+    cluster.wait_until("the failover", successor.skips_a_peer)
+    log(f"{successor.name} took over the notifications after {time.monotonic() - killed_at:.1f} s.")
 
     exporter.kill()
     log("Stopped the node exporter. The NodeDown rule will fire on both remaining replicas.")

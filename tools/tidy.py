@@ -68,7 +68,6 @@ TERMS = {
     "keepers?": "alert engine",
     "porters?": "file broker",
     "(?:out)?voice[sd]?": "alert source",
-    "lenders?": "lease coordinator",
     "far ends?": "remote write endpoint",
     "(?:alert|prometheus) half": "Alertmanager or Prometheus component",
     "node cards?": "peer status message",

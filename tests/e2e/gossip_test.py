@@ -291,7 +291,7 @@ def test_alertmanager_has_no_queued_or_failed_gossip_messages():
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
     wait_for("agreement", agree(am, peer), 10)
-    peer.command("broadcast", "tocsin.claim", "00")
+    peer.command("broadcast", "tocsin.sender", "00")
     peer.command("broadcast", "sil", silence_record(uuid(9)).hex())
     time.sleep(3)
     assert am.metric("alertmanager_cluster_health_score") == 0
@@ -414,8 +414,8 @@ def test_tocsin_only_gossip_messages_skip_alertmanager_peers():
         ),
         5,
     )
-    a.command("broadcast", "tocsin.claim", "c0ffee")
-    wait_for("the claim", lambda: b.delivered("tocsin.claim") == [bytes.fromhex("c0ffee")], 3)
+    a.command("broadcast", "tocsin.sender", "c0ffee")
+    wait_for("the message", lambda: b.delivered("tocsin.sender") == [bytes.fromhex("c0ffee")], 3)
     a.command("send", b.node, "tocsin.burst", "00" * 30000)
     wait_for("the long one", lambda: any(len(d) == 30000 for d in b.delivered("tocsin.burst")), 3)
     for i in range(500):
