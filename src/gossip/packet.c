@@ -189,6 +189,9 @@ static void write_label(const struct seal *s, struct buf *out)
     buf_str(out, s->label);
 }
 
+/* Compression rarely shortens a smaller packet, such as a probe or a sender status. */
+enum { COMPRESS_BYTES_MIN = 100 };
+
 /* Returns `plain` as a compress message, which is stored in scratch->packed. */
 static struct str compress_message(struct packet_scratch *scratch, struct str plain)
 {
@@ -210,8 +213,9 @@ void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
                  struct str plain, bool crc)
 {
     ASSERT(plain.n > 0); /* P1 */
-    const struct str packed = compress_message(scratch, plain),
-                     inner = packed.n < plain.n ? packed : plain;
+    const struct str packed =
+        plain.n >= COMPRESS_BYTES_MIN ? compress_message(scratch, plain) : plain;
+    const struct str inner = packed.n < plain.n ? packed : plain;
     struct buf *body = s->keyring ? &scratch->sealed : out;
     buf_reset(&scratch->sealed);
 

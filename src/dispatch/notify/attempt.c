@@ -47,6 +47,7 @@ void notify_attempt_start(struct stage_call *c, struct delivery *delivery)
     struct notifier *nt = c->nt;
     ASSERT(!timer_is_armed(&delivery->timer)); /* The timer moves to another heap. */
     cancel_replaced_attempts(c, delivery);
+    notify_turn_forget(delivery);
 
     delivery->attempt = (struct delivery_attempt){ .id = ++nt->last_attempt,
                                                    .number = delivery->attempt.number + 1,
@@ -113,7 +114,6 @@ void notify_attempt_step(struct stage_call *c, struct delivery *delivery)
      * and logged as usual. */
     if (!delivery->attempt.superseded && delivery->undecided && notify_is_superseded(c, delivery)) {
         delivery->attempt.superseded = true;
-        notify_turn_forget(delivery);
         notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
     }
 }

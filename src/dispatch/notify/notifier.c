@@ -146,6 +146,7 @@ static void on_log_merge(void *arg, struct str key)
 {
     struct notifier *nt = arg;
     uint64_t key_hash = sender_key(key);
+    map64_remove(&nt->order.failed, key_hash);
 
     for (struct delivery *t = map64_get(&nt->by_key, key_hash); t; t = t->same) {
         ASSERT(t->key_hash == key_hash);
@@ -203,7 +204,6 @@ static void delivery_free(struct delivery *r)
         map64_remove(&nt->by_key, r->key_hash);
     }
 
-    notify_turn_forget(r);
     notify_load_detach(r);
     buf_deinit(&r->last_error);
     notification_release(r->n);
@@ -304,14 +304,6 @@ void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash)
             notify_work_push(&nt->deliveries, &t->work);
 }
 
-bool notify_has_delivery(const struct notifier *nt, uint64_t key_hash)
-{
-    const struct delivery *delivery = map64_get(&nt->by_key, key_hash);
-    while (delivery && delivery->over)
-        delivery = delivery->same;
-    return delivery != NULL;
-}
-
 /* Decrements the count of open deliveries, and finishes the flush when it reaches zero. */
 static void delivery_closed(struct stage_call *c, struct notify_flush *f)
 {
@@ -338,7 +330,6 @@ static void delivery_finish(struct stage_call *c, struct delivery *r, bool ok)
     r->over = true;
     r->ok = ok;
     timer_disarm(&c->nt->delivery_timers, &r->timer);
-    notify_turn_forget(r);
     notify_load_leave(r);
     work_remove(&c->nt->deliveries, &r->work);
     delivery_closed(c, f);
@@ -433,6 +424,7 @@ static void create_deliveries(struct notify_flush *f, mono_ms now)
         r->key = arena_str(&f->arena, buf_view(&nt->text));
         r->key_hash = sender_key(r->key);
         notify_load_attach(r);
+        notify_turn_forget(r);
 
         r->same = map64_put(&nt->by_key, r->key_hash, r);
         if (r->same)
@@ -709,7 +701,6 @@ static void fail_permanently(struct stage_call *c, struct delivery *r,
         (unsigned)r->attempt.number, STR_ARG(res->error));
     notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r, res->error);
     notify_count_failed(c->nt, r, res->reason);
-    notify_turn_gave_up(c, r);
     delivery_finish(c, r, false);
 }
 

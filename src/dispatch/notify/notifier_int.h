@@ -60,25 +60,21 @@ struct sender_order {
 
     bool ready;
     mono_ms sent_at, regular_at, extra_at; /* The last status, and the next of either kind. */
-    struct map64 failed; /* Maps key_hash to an unfinished delivery that has failed an attempt. */
 
-    /* A ring of the deliveries that ended with a permanent error, which are listed a little longer. */
-    struct given_up {
-        uint64_t key;
-        mono_ms until;
-    } given_up[SENDER_ITEMS_MAX];
-    size_t given_up_next;
+    /* Maps the key_hash of a recently failed delivery to the monotonic time, cast to a pointer, until
+     * which statuses list it. If there are many, each status continues at failed_cursor. */
+    struct map64 failed;
+    size_t failed_cursor;
 };
 
 /* What turn.c knows about the attempts of all replicas for one delivery. */
 struct delivery_turn {
-    size_t position; /* The position of this replica when the delivery began. */
-    uint8_t failures;
-    bool failure_reported;             /* A status has listed the last failure. */
+    size_t position;                   /* The position of this replica when the delivery began. */
+    bool has_failed;                   /* An attempt of this replica has failed or stalled. */
     unsigned failed_peers, busy_peers; /* One bit for each index in sender_order.peers. */
     uint32_t generation;               /* The generation to which those indexes refer. */
-    mono_ms attempt_ended_at;          /* The end of the last attempt of any replica, or 0. */
-    mono_ms entry_due_by;              /* A peer's log entry is expected until this time. */
+    mono_ms handover_until; /* After an attempt, the next replica may start one until then, or 0. */
+    mono_ms entry_due_by;   /* A peer's log entry is expected until this time. */
 };
 
 /* The current or last attempt of a delivery. */
@@ -289,9 +285,6 @@ void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash);
 /* Queues every unfinished flush and delivery that has no attempt in flight. */
 void notify_wake_all(struct notifier *nt);
 
-/* Returns true if an unfinished delivery has this key. */
-bool notify_has_delivery(const struct notifier *nt, uint64_t key_hash);
-
 /* Records why a delivery has to try again, and reports that unless the error is unchanged. */
 void notify_set_error(struct stage_call *c, struct delivery *r, enum send_reason reason,
                       struct str error);
@@ -317,11 +310,9 @@ void notify_turn_step(struct stage_call *c);
 /* Schedules an additional status. */
 void notify_turn_announce(struct notifier *nt);
 
-/* Report to the peers that an attempt has failed or stalled, that no further one will follow, and
- * that the delivery no longer needs them. */
+/* Report to the peers that an attempt has failed or stalled, and stop reporting that. */
 void notify_turn_failed(struct stage_call *c, struct delivery *delivery);
-void notify_turn_gave_up(struct stage_call *c, const struct delivery *delivery);
-void notify_turn_forget(struct delivery *delivery);
+void notify_turn_forget(const struct delivery *delivery);
 
 /* Returns the peer wait for a position in the cluster. */
 int64_t notify_peer_wait_ms(const struct notifier *nt, size_t position);

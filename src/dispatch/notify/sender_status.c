@@ -6,7 +6,7 @@
 
 #include <stdlib.h>
 
-enum { FLAG_READY = 1, HEADER_BYTES = 9, ITEM_BYTES = 10 };
+enum { FLAG_READY = 1, HEADER_BYTES = 9, ITEM_BYTES = 9 };
 
 uint64_t sender_key(struct str nflog_key)
 {
@@ -25,7 +25,6 @@ void sender_status_encode(struct buf *out, const struct sender_status *status)
     for (size_t i = 0; i < status->items_count; i++) {
         buf_le64(out, status->items[i].key);
         buf_byte(out, (char)status->items[i].state);
-        buf_byte(out, (char)status->items[i].failures);
     }
 }
 
@@ -50,8 +49,7 @@ bool sender_status_decode(struct str bytes, struct sender_status *status)
     status->items_count = rest.n / ITEM_BYTES;
     for (size_t i = 0; i < status->items_count; i++) {
         const char *item = rest.p + i * ITEM_BYTES;
-        status->items[i] =
-            (struct sender_item){ get_le64(item), (uint8_t)item[8], (uint8_t)item[9] };
+        status->items[i] = (struct sender_item){ get_le64(item), (uint8_t)item[8] };
     }
     qsort(status->items, status->items_count, sizeof *status->items, compare_items);
     return true;

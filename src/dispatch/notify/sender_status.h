@@ -35,7 +35,6 @@ enum sender_state { SENDER_SENDING = 1, SENDER_FAILED = 2, SENDER_QUEUE = 3 };
 struct sender_item {
     uint64_t key;  /* sender_key() of a delivery, or of an integration for SENDER_QUEUE. */
     uint8_t state; /* enum sender_state. Other values have no effect. */
-    uint8_t failures;
 };
 
 struct sender_status {

@@ -93,7 +93,7 @@ static void wake_changed(struct notifier *nt, const struct sender_status *status
     for (size_t i = 0; i < status->items_count; i++) {
         const struct sender_item *item = &status->items[i];
         const struct sender_item *same = sender_status_find(other, item->key);
-        if (same && same->state == item->state && same->failures == item->failures)
+        if (same && same->state == item->state)
             continue;
         queue_changed |= item->state == SENDER_QUEUE;
         notify_wake_deliveries(nt, item->key);
@@ -141,27 +141,18 @@ void notifier_set_ready(struct notifier *nt, bool ready)
 
 void notify_turn_failed(struct stage_call *c, struct delivery *delivery)
 {
-    if (delivery->turn.failures < UINT8_MAX)
-        delivery->turn.failures++;
-    delivery->turn.attempt_ended_at = c->now;
-    delivery->turn.failure_reported = false;
-    map64_put(&c->nt->order.failed, delivery->key_hash, delivery);
+    struct sender_order *order = &c->nt->order;
+    const mono_ms until = mono_add(c->now, c->nt->options.failover_timeout_ms);
+    delivery->turn.has_failed = true;
+    delivery->turn.handover_until = until;
+    if (mono_before(order->regular_at, MONO_NEVER) && order->position < order->peers_count)
+        map64_put(&order->failed, delivery->key_hash, (void *)(intptr_t)until.ms);
     notify_turn_announce(c->nt);
 }
 
-void notify_turn_gave_up(struct stage_call *c, const struct delivery *delivery)
+void notify_turn_forget(const struct delivery *delivery)
 {
-    struct sender_order *order = &c->nt->order;
-    order->given_up[order->given_up_next++ % ARRAY_LEN(order->given_up)] =
-        (struct given_up){ delivery->key_hash,
-                           mono_add(c->now, c->nt->options.failover_timeout_ms) };
-}
-
-void notify_turn_forget(struct delivery *delivery)
-{
-    struct sender_order *order = &delivery->flush->nt->order;
-    if (map64_get(&order->failed, delivery->key_hash) == delivery)
-        map64_remove(&order->failed, delivery->key_hash);
+    map64_remove(&delivery->flush->nt->order.failed, delivery->key_hash);
 }
 
 /* Adds an item unless the status has `limit` items already. Returns true if it was added. */
@@ -173,37 +164,32 @@ static bool add_item(struct sender_status *status, size_t limit, struct sender_i
     return true;
 }
 
-static bool is_sending(const struct delivery *delivery)
-{
-    return attempt_is_open(&delivery->attempt) && !delivery->attempt.stalled;
-}
-
-/* Lists the failed deliveries. They leave room in the status for the attempts in progress, and a
- * peer that takes all of them over has room to list its own. */
+/* Fills the rest of the status with recent failures, and forgets those that are no longer recent. If
+ * they do not all fit, another status follows at once. */
 static void list_failures(struct stage_call *c, struct sender_status *status)
 {
-    const size_t limit = SENDER_ITEMS_MAX * 3 / 4;
     struct sender_order *order = &c->nt->order;
-    for (size_t i = 0; i < ARRAY_LEN(order->given_up); i++) {
-        const struct given_up *entry = &order->given_up[i];
-        if (mono_before(c->now, entry->until) && !notify_has_delivery(c->nt, entry->key))
-            (void)add_item(status, limit,
-                           (struct sender_item){ entry->key, SENDER_FAILED, UINT8_MAX });
+    uint64_t expired[SENDER_ITEMS_MAX];
+    size_t expired_count = 0, unvisited = order->failed.count;
+
+    while (unvisited > 0 && status->items_count + expired_count < SENDER_ITEMS_MAX) {
+        const intptr_t until_ms = (intptr_t)map64_next(&order->failed, &order->failed_cursor);
+        if (until_ms == 0) {
+            order->failed_cursor = 0;
+            continue;
+        }
+        const uint64_t key = map64_key_at(&order->failed, order->failed_cursor);
+        if (c->now.ms < until_ms)
+            status->items[status->items_count++] = (struct sender_item){ key, SENDER_FAILED };
+        else
+            expired[expired_count++] = key;
+        unvisited--;
     }
 
-    struct delivery *delivery;
-    for (size_t at = 0; order->failed.count && (delivery = map64_next(&order->failed, &at));) {
-        const struct sender_item item = { delivery->key_hash,
-                                          is_sending(delivery) ? SENDER_SENDING : SENDER_FAILED,
-                                          delivery->turn.failures };
-        if (!add_item(status, limit, item))
-            break;
-
-        /* The turn of the peers begins when they learn of the failure. */
-        if (!delivery->turn.failure_reported)
-            delivery->turn.attempt_ended_at = c->now;
-        delivery->turn.failure_reported = true;
-    }
+    while (expired_count > 0)
+        map64_remove(&order->failed, expired[--expired_count]);
+    if (unvisited > 0)
+        notify_turn_announce(c->nt);
 }
 
 static void broadcast_status(struct stage_call *c)
@@ -218,14 +204,14 @@ static void broadcast_status(struct stage_call *c)
         if (notify_load_queue_advances(load, c->now))
             (void)add_item(&status, SENDER_ITEMS_MAX / 4,
                            (struct sender_item){ .key = load->key, .state = SENDER_QUEUE });
-    list_failures(c, &status);
 
     const struct delivery *delivery;
     for (size_t at = 0; nt->by_attempt.count && (delivery = map64_next(&nt->by_attempt, &at));) {
         const struct sender_item item = { .key = delivery->key_hash, .state = SENDER_SENDING };
-        if (delivery->turn.failures == 0 && !add_item(&status, SENDER_ITEMS_MAX, item))
+        if (!delivery->attempt.stalled && !add_item(&status, SENDER_ITEMS_MAX * 3 / 4, item))
             break;
     }
+    list_failures(c, &status);
 
     buf_reset(&nt->text);
     sender_status_encode(&nt->text, &status);
@@ -273,7 +259,7 @@ mono_ms notify_scheduled_time(const struct delivery *delivery)
 /* What the peers report about one delivery. */
 struct peer_reports {
     bool has_queue; /* An earlier peer is working through a queue that may include it. */
-    int64_t ahead;  /* The ready peers whose turn comes before this replica's (rule 3). */
+    bool any_ready; /* Another replica may attempt it. */
 };
 
 /* Reads the statuses of the peers, and notes in the delivery which of them are busy or have failed. */
@@ -286,6 +272,7 @@ static struct peer_reports observe_peers(const struct stage_call *c, struct deli
         turn->failed_peers = turn->busy_peers = 0;
     turn->generation = order->generation;
 
+    const mono_ms soon = mono_add(c->now, c->nt->options.failover_timeout_ms / 2);
     const unsigned were_busy = turn->busy_peers;
     turn->busy_peers = 0;
     for (size_t i = 0; i < order->peers_count; i++) {
@@ -296,27 +283,25 @@ static struct peer_reports observe_peers(const struct stage_call *c, struct deli
 
         const struct sender_item *item = sender_status_find(&peer->status, delivery->key_hash);
         const bool has_failed = item && item->state == SENDER_FAILED;
-        const bool has_queue = i < order->position && !has_failed && !turn->failures &&
-                               sender_status_find(&peer->status, delivery->load->key);
-        reports.has_queue |= has_queue;
         if (has_failed && !peer->differs)
             turn->failed_peers |= bit;
+
+        /* A queue stands for the attempts that do not fit into a status. */
+        const bool has_queue = !(turn->failed_peers & bit) &&
+                               (i < order->position || turn->has_failed) &&
+                               sender_status_find(&peer->status, delivery->load->key);
+        reports.has_queue |= has_queue && i < order->position;
+        reports.any_ready |= peer->status.ready;
 
         /* An attempt that has ended without a failure is followed by its log entry. */
         if (has_queue || (item && item->state == SENDER_SENDING))
             turn->busy_peers |= bit;
         else if ((were_busy & bit) && !has_failed)
-            turn->entry_due_by = mono_add(c->now, c->nt->options.failover_timeout_ms / 2);
-
-        const bool has_given_up = !item && (turn->failed_peers & bit);
-        const uint8_t failures = item ? item->failures : 0;
-        if (peer->status.ready && !peer->differs && !has_given_up)
-            reports.ahead +=
-                failures < turn->failures || (failures == turn->failures && i < order->position);
+            turn->entry_due_by = soon;
     }
 
     if (were_busy & ~turn->busy_peers)
-        turn->attempt_ended_at = c->now;
+        turn->handover_until = notify_later(turn->handover_until, soon);
     return reports;
 }
 
@@ -328,22 +313,31 @@ static bool is_skipped(const struct sender_order *order, const struct delivery *
     return !is_responsive(peer) || !peer->status.ready || (delivery->turn.failed_peers >> i & 1);
 }
 
-/* Returns the time of the first attempt by rule 1. */
-static mono_ms first_attempt_time(const struct notifier *nt, const struct delivery *delivery)
+/* Returns the number of turns for which a first attempt waits by rule 1. */
+static size_t turns_to_wait(const struct sender_order *order, const struct delivery *delivery)
 {
-    const struct sender_order *order = &nt->order;
     size_t skipped = 0;
     while (skipped < order->position && is_skipped(order, delivery, order->position - 1 - skipped))
         skipped++;
+    if (skipped == order->position)
+        return 0;
 
     /* A member that may still send keeps the wait with which it began, even if others have left
      * since, so the position at the start of the delivery counts. */
-    size_t position = delivery->turn.position;
-    if (skipped == order->position)
-        position = 0;
-    else if (position > skipped)
-        position -= skipped;
-    return mono_add(delivery->flush->wait_from, notify_peer_wait_ms(nt, position));
+    const size_t position = delivery->turn.position;
+    return position > skipped ? position - skipped : position;
+}
+
+/* Returns the start of this replica's first time slot from `at` on. The slots follow the wall clock,
+ * which replicas share, and are shifted by the key, which spreads the attempts of many groups. */
+static mono_ms next_slot(const struct stage_call *c, const struct delivery *delivery, mono_ms at)
+{
+    const struct sender_order *order = &c->nt->order;
+    const uint64_t period_ms = (uint64_t)c->nt->options.failover_timeout_ms;
+    const uint64_t slot_ms =
+        delivery->key_hash % period_ms + order->position * period_ms / order->peers_count;
+    const uint64_t wall_at_ms = (uint64_t)(wire_time_to_ms(c->wall) + at.ms - c->now.ms);
+    return mono_add(at, (int64_t)((slot_ms + period_ms - wall_at_ms % period_ms) % period_ms));
 }
 
 mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery)
@@ -351,7 +345,11 @@ mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery)
     const struct notify_options *options = &c->nt->options;
     const struct delivery_turn *turn = &delivery->turn;
     const struct peer_reports reports = observe_peers(c, delivery);
-    const mono_ms due = turn->failures ? delivery->retry_at : first_attempt_time(c->nt, delivery);
+
+    /* Rule 1. */
+    const size_t turns = turns_to_wait(&c->nt->order, delivery);
+    const mono_ms turn_at = mono_add(delivery->flush->wait_from, notify_peer_wait_ms(c->nt, turns));
+    const mono_ms due = turn->has_failed ? delivery->retry_at : turn_at;
 
     /* Rule 4. */
     mono_ms deadline = notify_later(due, notify_scheduled_time(delivery));
@@ -364,9 +362,11 @@ mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery)
         return deadline;
     mono_ms at = notify_later(due, turn->entry_due_by);
 
-    /* Rule 3. */
-    if (turn->attempt_ended_at.ms != 0)
-        at = notify_later(
-            at, mono_add(turn->attempt_ended_at, reports.ahead * options->failover_timeout_ms));
+    /* Rule 3. Timers are round numbers, so the end of a peer wait often meets a flush of an earlier
+     * replica. The status that lists its attempt has to arrive first. */
+    if (reports.any_ready && turns > 0 && !turn->has_failed)
+        at = notify_later(at, mono_add(due, options->failover_timeout_ms / 3));
+    if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))
+        at = next_slot(c, delivery, notify_later(at, turn->handover_until));
     return mono_min(at, deadline);
 }
