@@ -164,7 +164,7 @@ class Replica(Child):
     def skips_a_peer(self):
         """Returns whether the replica has stopped waiting for one of the others."""
         metrics = http_get(self.web_port, "/metrics")[1]
-        return b"\ntocsin_cluster_unresponsive_peers 1" in metrics or not self.has_joined()
+        return "\ntocsin_cluster_unresponsive_peers 1" in metrics or not self.has_joined()
 
     def has_result(self, query):
         status, body = http_get(self.web_port, "/api/v1/query?query=" + urllib.parse.quote(query))

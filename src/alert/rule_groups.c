@@ -11,10 +11,11 @@ struct rule_groups {
     struct alert_store *alerts;
     uint16_t shard;
 
-    /* Maps the ID of each configured group to its entry in evaluated_at, which holds the end of its
-     * last evaluation on fresh samples, or 0. */
+    /* Maps the ID of a group to the time, cast to a pointer, of its last evaluation on fresh samples. */
+    struct map64 evaluated_at;
+
+    /* The set of all IDs. It is unknown while a rule file could not be loaded. */
     struct map64 configured;
-    wall_ms *evaluated_at;
     bool is_configured;
 
     uint64_t run; /* See struct alert_publication, also for `fresh`. */
@@ -47,17 +48,16 @@ void rule_groups_free(struct rule_groups *groups)
     if (!groups)
         return;
     map64_deinit(&groups->configured);
-    mem_free(groups->evaluated_at);
+    map64_deinit(&groups->evaluated_at);
     mem_free(groups);
 }
 
 static void configure(struct rule_groups *groups, const uint64_t *ids, size_t count)
 {
     map64_reset(&groups->configured);
-    mem_free(groups->evaluated_at);
-    groups->evaluated_at = mem_alloc_array(count, sizeof *groups->evaluated_at);
+    map64_reset(&groups->evaluated_at);
     for (size_t i = 0; i < count; i++)
-        map64_put(&groups->configured, ids[i], &groups->evaluated_at[i]);
+        map64_put(&groups->configured, ids[i], groups);
     groups->is_configured = true;
 }
 
@@ -76,10 +76,9 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
         return groups->fresh;
     }
 
-    wall_ms *evaluated_at = map64_get(&groups->configured, publication->group);
-    if (!evaluated_at || !publication->complete || !groups->fresh)
+    if (!publication->complete || !groups->fresh)
         return false;
-    *evaluated_at = now_ms;
+    map64_put(&groups->evaluated_at, publication->group, (void *)(intptr_t)now_ms);
     return true;
 }
 
@@ -87,7 +86,7 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
                         struct alert_slot *s)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
-    if (!groups->fresh || !groups->is_configured || s->uncertain_until <= now_ms)
+    if (!groups->fresh || s->uncertain_until <= now_ms)
         return;
 
     struct alert_local *local = &s->reports->local;
@@ -96,13 +95,16 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
         shard_of_group(report->group) != groups->shard)
         return;
 
-    /* The alerts of a slow evaluation arrive some time before its end. */
+    /* Within one run, the alerts of a slow evaluation arrive some time before its end. */
     const wall_ms reported_at = wire_time_to_ms(report->updated_at);
-    const wall_ms present_until =
-        wall_max(reported_at + report->interval_ms / 2, local->pending_until);
-    const wall_ms *evaluated_at = map64_get(&groups->configured, report->group);
-    if (evaluated_at ? *evaluated_at <= wall_max(present_until, groups->run_started_at)
-                     : now_ms < local->pending_until)
+    wall_ms present_until = wall_max(groups->run_started_at, local->pending_until);
+    if (reported_at >= groups->run_started_at)
+        present_until =
+            wall_max(present_until, reported_at + alert_report_wait_ms(report->interval_ms));
+
+    const bool is_removed = groups->is_configured && !map64_get(&groups->configured, report->group);
+    const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, report->group);
+    if (is_removed ? now_ms < local->pending_until : evaluated_at <= present_until)
         return;
 
     /* A peer that still has the alert but no longer shares it will notify its end. */
@@ -110,7 +112,7 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
         return;
 
     const wall_ms grace_until = groups->run_started_at + alert_report_lifetime_ms(report);
-    if (evaluated_at && reported_at < groups->run_started_at && !local->withdrawn_at) {
+    if (!is_removed && reported_at < groups->run_started_at && !local->withdrawn_at) {
         alert_store_withdraw(groups->alerts, now, s, grace_until);
     } else if (local->grace_until > grace_until) {
         local->grace_until = grace_until;

@@ -567,6 +567,7 @@ static enum alert_change list_new(struct alert_store *st, struct wire_time now,
 struct update_outcome {
     enum alert_state before;
     bool newly_listed, new_incident, new_content;
+    bool is_edit;   /* It is no renewal, so its sender may never repeat new content. */
     bool is_urgent; /* It must be saved at once even if the state is unchanged. */
 };
 
@@ -580,12 +581,12 @@ static enum alert_change finish_update(struct alert_store *st, struct wire_time 
     const bool new_state = outcome.newly_listed || outcome.new_incident || state != outcome.before;
 
     struct alert_unsaved *unsaved = &s->reports->unsaved;
-    if (new_state)
+    if (new_state || (outcome.new_content && outcome.is_edit))
         unsaved->content_due = now_ms;
     else if (outcome.new_content && !unsaved->content_due)
         unsaved->content_due = now_ms + DEFER_MS_MAX;
 
-    if (new_state || outcome.is_urgent)
+    if (unsaved->content_due == now_ms || outcome.is_urgent)
         save_by(st, s, now_ms);
     else
         save_later(st, now, s);
@@ -842,9 +843,10 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     const struct alert_report *own = alert_reports_find(set, source);
     *slot = listed ? s : NULL;
 
-    /* Some updates are no evidence of a firing or of an end, and can only prolong uncertainty. */
-    if (spec->pending) {
-        if (listed && !resolves) {
+    /* Some updates are no evidence of a firing or of an end, and can only prolong uncertainty. That
+     * includes the alert of a rule whose evaluation took longer than its lifetime. */
+    if (spec->pending || (spec->active && resolves)) {
+        if (listed) {
             alert_reports_note_pending(s->reports, now, spec->interval_ms);
             slot_derive(st, now, s);
         }
@@ -857,7 +859,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
         }
         return ALERT_OLDER;
     }
-    if ((spec->active && resolves) || is_delayed(now, spec, own))
+    if (is_delayed(now, spec, own))
         return ALERT_OLDER;
 
     struct alert_spec content = listed ? merged_spec(s, own, spec, now) : *spec;
@@ -876,6 +878,8 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     struct update_outcome outcome = { .before = before,
                                       .newly_listed = !listed,
                                       .is_urgent = is_urgent(set, &report) };
+    outcome.is_edit =
+        own && !own->is_copy && !resolves && wire_time_cmp(report.ends_at, own->ends_at) <= 0;
     *slot = NULL;
     if (!listed) {
         const enum alert_change change = list_new(st, now, spec, fp, &s);

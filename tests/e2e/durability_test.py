@@ -230,7 +230,7 @@ def test_restart_notifies_at_once_only_if_route_changed():
         wait_for("it goes nowhere", lambda: "flushing" in server.output())
         all_is_written(server)
         end(server)
-        server = Server(config, storage=server.directory)
+        server = Server(config, storage=server.directory, extra=["--log.level=debug"])
         wait_for(
             "it is paged",
             lambda: (
@@ -239,6 +239,9 @@ def test_restart_notifies_at_once_only_if_route_changed():
             ),
             10,
         )
+        # As in Alertmanager, the first report after a start flushes the group. A later one waits.
+        post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR_FUTURE))
+        wait_for("another flush", lambda: server.output().count("flushing") == 2)
         post_alerts(server.port, alert("Lost", {"n": "2"}, ends=FAR_FUTURE))
         wait_for(
             "and logged",
@@ -267,7 +270,7 @@ def test_alert_resolution_during_downtime_is_notified():
         post_alerts(
             server.port,
             alert("ByItself", ends=soon),
-            alert("Returns", ends=soon),
+            alert("Returns", starts=soon - 3, ends=soon),
             alert("BySender", ends=FAR_FUTURE),
         )
         wait_for("three firing calls", lambda: len(sink.calls) == 3)
@@ -282,10 +285,10 @@ def test_alert_resolution_during_downtime_is_notified():
         # Two alerts expire while the server is down.
         time.sleep(max(0.0, soon - time.time()) + 0.2)
         again = Server(config, storage=server.directory)
-        # The sender has the resolve timeout to resend them. One is resent and causes no
+        # The sender has one lifetime to resend them. One has fired throughout and causes no
         # notification.
         post_alerts(
-            again.port, alert("BySender", ends=time.time() - 1), alert("Returns", ends=FAR_FUTURE)
+            again.port, alert("BySender", ends=time.time() - 1), alert("Returns", starts=soon - 3, ends=FAR_FUTURE)
         )
         wait_for("two resolved calls", lambda: len(sink.calls) >= 5)
         notified = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())

@@ -79,7 +79,7 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
     post_alerts(
         sender.port, *[alert(n, {"team": "db"}, starts=posted - 3600) for n in ("Open", "Acked")]
     )
-    assert wait_notified(sink, "second", "Open") >= posted + 4
+    assert wait_notified(sink, "second", "Open") >= posted + 3
     wait_notified(sink, "second", "Acked")
     ctl(last, "ack", "--author=ann", "Acked")
     assert "the alert escalates to third at" in ctl(second, "why", "Open")
@@ -94,8 +94,9 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
             )
     sender.kill()
 
-    # The step is due 13 s after the post. The margin covers two peer waits and a busy machine.
-    assert posted + 13 <= wait_notified(sink, "third", "Open") < posted + 13 + 9
+    # The step is due 12 s after the first flush, which an old alert gets at once.
+    # The margin covers two peer waits and a busy machine.
+    assert posted + 12 <= wait_notified(sink, "third", "Open") < posted + 12 + 9
     time.sleep(5)
     assert [len(times(sink, r, "Open")) for r in ("first", "second", "third")] == [1, 1, 1]
     assert [len(times(sink, r, "Acked")) for r in ("first", "second", "third")] == [1, 1, 0]

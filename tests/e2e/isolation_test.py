@@ -286,15 +286,15 @@ def test_alert_of_unevaluated_rule_is_resolved_only_by_an_evaluation(fault):
         wait_for_more(sink, "Clock", 8)  # This outlasts a rule's alert and a group interval.
         assert not notifications(sink, name, "resolved")
 
-    if fault == "failing_rule":  # The two series have the same labels once the rule's are applied.
-        twins = 'vector(1) or label_replace(vector(1), "a", "x", "", "")'
-        s.write_rules([{"alert": name, "expr": twins, "labels": {"a": "y"}}])
+    if fault == "failing_rule":  # The two series have the same labels once the name is applied.
+        twins = 'vector(1) or label_replace(vector(1), "alertname", "x", "", "")'
+        s.write_rules([{"alert": name, "expr": twins}])
         assert s.reload()[0] == 200
     else:
         s.rules.write_text("groups: [")
         s = restart(s)
-    expect_no_resolution()
-    s = restart(s)
+        expect_no_resolution()
+        s = restart(s)
     expect_no_resolution()
 
     s.write_rules([{"alert": name, "expr": "vector(1) > 1"}])
