@@ -31,12 +31,13 @@ static void discard(struct event *e)
 static void run_event(struct sim *s, struct event *e)
 {
     struct node *n = e->node;
+    const bool waits = n && n->suspended && !(e->for_gossip && (n->faults & BIT(FAULT_STALL)));
     if (is_timer(e)) {
-        if (!n->suspended) /* node_resume() arms the timers again. */
+        if (!waits) /* node_resume() arms the timers again. */
             e->run(s, e);
     } else if (n && (n->state == NODE_DOWN || e->process != n->process)) {
         discard(e);
-    } else if (n && n->suspended) {
+    } else if (waits) {
         e->next = NULL;
         *n->suspended_input_end = e;
         n->suspended_input_end = &e->next;

@@ -3,7 +3,7 @@
  * Most faults only set a bit in node.faults, which the network, the disk or the receiver reads.
  * The others have functions that begin and end them on one machine. To add a kind, extend enum
  * fault_kind and the table in this file. */
-#include "oracle.h"
+#include "sim.h"
 
 struct fault_type {
     const char *name;
@@ -57,12 +57,62 @@ static void begin_power_failure(struct sim *s, struct node *n)
     memfs_crash(n->disk, sim_one_in(s, 2) ? &s->rng : NULL);
 }
 
-static void begin_disk_loss(struct sim *s, struct node *n)
+static void copy_directory(struct sim *s, struct memfs *from, struct memfs *to, struct str dir)
 {
-    (void)s;
+    struct fs *fs = memfs_fs(from);
+    struct buf names = { 0 }, bytes = { 0 };
+    struct err err = { 0 };
+    struct str rest = fs->list(fs, dir, &names, &err) ? buf_view(&names) : STR_EMPTY, name;
+    while (rest.n && str_split(&rest, 0, &name)) {
+        const struct str path = arena_printf(&s->arena, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
+        struct fs_stat stat;
+        buf_reset(&bytes);
+        if (fs->stat(fs, path, &stat, &err) && stat.is_dir)
+            copy_directory(s, from, to, path);
+        else if (memfs_get(from, path, &bytes))
+            memfs_put(to, path, buf_view(&bytes));
+    }
+    buf_deinit(&names);
+    buf_deinit(&bytes);
+}
+
+/* Returns a new disk with the files of `original`, which may be NULL. */
+static struct memfs *copy_disk(struct sim *s, struct memfs *original)
+{
+    struct memfs *copy = memfs_new();
+    if (original)
+        copy_directory(s, original, copy, STR("data"));
+    return copy;
+}
+
+static void replace_disk(struct node *n, struct memfs *disk)
+{
     node_kill(n);
     memfs_free(n->disk);
-    n->disk = memfs_new();
+    n->disk = disk;
+}
+
+static void begin_disk_loss(struct sim *s, struct node *n)
+{
+    replace_disk(n, copy_disk(s, NULL));
+}
+
+static void begin_cloned_disk(struct sim *s, struct node *n)
+{
+    replace_disk(n, copy_disk(s, s->nodes[(n->index + 1) % s->scenario.nodes].disk));
+}
+
+static void begin_old_disk(struct sim *s, struct node *n)
+{
+    replace_disk(n, copy_disk(s, n->backup));
+}
+
+static void take_backups(struct sim *s, struct event *e)
+{
+    (void)e;
+    TRACE(s, NULL, "the disks are backed up");
+    FOR_EACH_NODE (s, n)
+        n->backup = copy_disk(s, n->disk);
 }
 
 /* Starts the replica again. A shutdown that is still in progress is cut short. */
@@ -76,23 +126,51 @@ static void start_again(struct sim *s, struct node *n)
 static void begin_suspension(struct sim *s, struct node *n)
 {
     n->suspended = true;
-    n->awake_ms = s->now_ms;
+    n->suspended_ms = s->now_ms;
 }
 
 static void end_suspension(struct sim *s, struct node *n)
 {
     if (sim_one_in(s, 3)) {
         TRACE(s, n, "did not count the suspension on its monotonic clock");
-        n->mono_offset_ms -= s->now_ms - n->awake_ms;
+        n->mono_offset_ms -= s->now_ms - n->suspended_ms;
     }
     node_resume(n);
 }
 
+static void resume(struct sim *s, struct node *n)
+{
+    (void)s;
+    if (n->suspended)
+        node_resume(n);
+}
+
+/* Alternates between pauses and short runs during the fault that began at e->id. */
+static void starve(struct sim *s, struct event *e)
+{
+    struct node *n = e->data;
+    const struct periods starved = s->history.machines[n->index].faults[FAULT_STARVATION];
+    if (!periods_cover(starved, (int64_t)e->id, s->now_ms))
+        return;
+
+    if (n->suspended) {
+        node_resume(n);
+        sim_schedule(s, sim_between(s, 100, 500), *e);
+    } else {
+        n->suspended = true;
+        sim_schedule(s, sim_between(s, STARVED_MS / 3, STARVED_MS), *e);
+    }
+}
+
+static void begin_starvation(struct sim *s, struct node *n)
+{
+    starve(s, &(struct event){ .run = starve, .data = n, .id = (uint64_t)s->now_ms });
+}
+
 static void reload(struct sim *s, struct node *n)
 {
-    oracle_node_reloads(s, n);
-    if (node_is_awake(n))
-        node_step(n, &(struct replica_event){ .kind = REPLICA_CONFIG, .config = &s->config });
+    (void)s;
+    node_reload(n);
 }
 
 /* ---- Clocks and disks ---- */
@@ -104,7 +182,6 @@ static void begin_skew(struct sim *s, struct node *n)
         if (other->skew_ms && sim_one_in(s, 2))
             n->skew_ms = other->skew_ms;
     TRACE(s, n, "has a clock offset of %+.3f s", (double)n->skew_ms / 1000);
-    oracle_tick(s); /* The jump can end a silence before the next regular tick. */
 }
 
 static void end_skew(struct sim *s, struct node *n)
@@ -140,38 +217,28 @@ static void repair_disk(struct sim *s, struct node *n)
 
 /* ---- Alert sources ---- */
 
-/* Each Prometheus server shares a machine with one replica, but has faults of its own. */
-static size_t prometheus_on(const struct node *n)
+static void restart_rules(struct sim *s, struct node *n)
 {
-    return n->index % PROMETHEUS_SERVERS;
+    senders_restart(s, PROMETHEUS_SERVERS + n->index);
 }
 
-static void begin_prometheus_crash(struct sim *s, struct node *n)
+static void move_rules(struct sim *s, struct node *n)
 {
-    s->evaluators[prometheus_on(n)].down = true;
+    senders_forget(s, PROMETHEUS_SERVERS + n->index);
 }
 
-static void end_prometheus_crash(struct sim *s, struct node *n)
+static void restart_prometheus(struct sim *s, struct node *n)
 {
-    s->evaluators[prometheus_on(n)].down = false;
-    senders_reset(s, prometheus_on(n));
+    for (size_t server = 0; server < PROMETHEUS_SERVERS; server++)
+        if (senders_machine(s, server) == n)
+            senders_restart(s, server);
 }
 
-static void end_rules_down(struct sim *s, struct node *n)
+static void rename_prometheus(struct sim *s, struct node *n)
 {
-    senders_reset(s, SOURCE_RULES + n->index);
-}
-
-static void begin_scrape_failure(struct sim *s, struct node *n)
-{
-    s->evaluators[prometheus_on(n)].cannot_scrape = true;
-    s->evaluators[SOURCE_RULES + n->index].cannot_scrape = true;
-}
-
-static void end_scrape_failure(struct sim *s, struct node *n)
-{
-    s->evaluators[prometheus_on(n)].cannot_scrape = false;
-    s->evaluators[SOURCE_RULES + n->index].cannot_scrape = false;
+    for (size_t server = 0; server < PROMETHEUS_SERVERS; server++)
+        if (senders_machine(s, server) == n)
+            s->evaluators[server].renames++;
 }
 
 /* ---- The schedule ---- */
@@ -187,8 +254,13 @@ static const struct fault_type types[FAULT_KINDS] = {
     [FAULT_POWER_FAILURE] = { "power-failure", 2000, 150000, PROCESS_FAULTS, begin_power_failure,
                               start_again },
     [FAULT_DISK_LOSS] = { "disk-loss", 1000, 60000, PROCESS_FAULTS, begin_disk_loss, start_again },
+    [FAULT_CLONED_DISK] = { "cloned-disk", 1000, 60000, PROCESS_FAULTS, begin_cloned_disk,
+                            start_again },
+    [FAULT_OLD_DISK] = { "old-disk", 1000, 60000, PROCESS_FAULTS, begin_old_disk, start_again },
     [FAULT_SUSPENSION] = { "suspension", 500, 150000, PROCESS_FAULTS, begin_suspension,
                            end_suspension },
+    [FAULT_STALL] = { "stall", 500, 60000, PROCESS_FAULTS, begin_suspension, resume },
+    [FAULT_STARVATION] = { "starvation", 10000, 200000, PROCESS_FAULTS, begin_starvation, resume },
     [FAULT_CLOCK_SKEW] = { "clock-skew", 5000, 250000, 0, begin_skew, end_skew },
     [FAULT_DISK_FULL] = { "disk-full", 1000, 120000, DISK_FAULTS, begin_disk_full, repair_disk },
     [FAULT_DISK_ERRORS] = { "disk-errors", 1000, 60000, DISK_FAULTS, begin_disk_errors,
@@ -197,13 +269,18 @@ static const struct fault_type types[FAULT_KINDS] = {
     [FAULT_RECEIVER_ERRORS] = { "receiver-errors", 1000, 200000, RECEIVER_FAULTS, NULL, NULL },
     [FAULT_RECEIVER_HANG] = { "receiver-hang", 1000, 200000, RECEIVER_FAULTS, NULL, NULL },
     [FAULT_RECEIVER_SLOW] = { "receiver-slow", 1000, 120000, RECEIVER_FAULTS, NULL, NULL },
-    [FAULT_PROMETHEUS_CRASH] = { "prometheus-crash", 1000, 250000, 0, begin_prometheus_crash,
-                                 end_prometheus_crash },
+    [FAULT_GROUP_ERRORS] = { "group-errors", 10000, 250000, 0, NULL, NULL },
+    [FAULT_SINGLE_ERROR] = { "single-error", 10000, 250000, 0, NULL, NULL },
+    [FAULT_PROMETHEUS_CRASH] = { "prometheus-crash", 1000, 150000, 0, NULL, restart_prometheus },
+    [FAULT_PROMETHEUS_RENAMED] = { "prometheus-renamed", 1000, 30000, 0, rename_prometheus,
+                                   restart_prometheus },
     [FAULT_PROMETHEUS_CUT_OFF] = { "prometheus-cut-off", 1000, 250000, 0, NULL, NULL },
-    [FAULT_SCRAPE_FAILURE] = { "scrape-failure", 5000, 120000, 0, begin_scrape_failure,
-                               end_scrape_failure },
-    [FAULT_RULES_DOWN] = { "rules-down", 1000, 250000, 0, NULL, end_rules_down },
+    [FAULT_SCRAPE_FAILURE] = { "scrape-failure", 5000, 120000, 0, NULL, NULL },
+    [FAULT_RULES_DOWN] = { "rules-down", 1000, 250000, 0, NULL, restart_rules },
+    [FAULT_RULES_MOVED] = { "rules-moved", 20000, 250000, 0, move_rules, move_rules },
+    [FAULT_RULES_EDITED] = { "rules-edited", 20000, 250000, 0, NULL, NULL },
     [FAULT_RELOAD] = { "reload", 1, 1000, 0, reload, NULL },
+    [FAULT_ROLLOUT] = { "rollout", 5000, 250000, 0, reload, reload },
 };
 
 const char *fault_name(enum fault_kind kind)
@@ -211,24 +288,12 @@ const char *fault_name(enum fault_kind kind)
     return types[kind].name;
 }
 
-bool faults_since(const struct sim *s, fault_set kinds, int64_t since_ms)
-{
-    for (kinds &= s->scenario.faults; kinds; kinds &= kinds - 1) {
-        const int kind = __builtin_ctz(kinds);
-        if (s->faults_active[kind] || s->fault_ended_ms[kind] > since_ms)
-            return true;
-    }
-    return false;
-}
-
 static void end_fault(struct sim *s, struct event *e)
 {
     struct node *n = e->data;
     TRACE(s, n, "FAULT ENDS: %s", types[e->kind].name);
-    oracle_tick(s);
     n->faults &= ~BIT(e->kind);
-    s->faults_active[e->kind]--;
-    s->fault_ended_ms[e->kind] = s->now_ms;
+    periods_switch(&s->arena, &s->history.machines[n->index].faults[e->kind], s->now_ms, false);
     if (types[e->kind].end)
         types[e->kind].end(s, n);
 }
@@ -244,8 +309,7 @@ static void begin_fault(struct sim *s, struct event *e)
 
     TRACE(s, n, "FAULT: %s", type->name);
     n->faults |= BIT(e->kind);
-    s->faults_active[e->kind]++;
-    oracle_fault_began(s);
+    periods_switch(&s->arena, &s->history.machines[n->index].faults[e->kind], s->now_ms, true);
     if (type->begin)
         type->begin(s, n);
     sim_schedule(s, (int64_t)e->id, (struct event){ .run = end_fault, .data = n, .kind = e->kind });
@@ -254,23 +318,28 @@ static void begin_fault(struct sim *s, struct event *e)
 /* Returns a duration for which short and long values are both likely. */
 static int64_t random_duration_ms(struct sim *s, const struct fault_type *type)
 {
-    const int64_t range_ms = type->duration_max_ms - type->duration_min_ms;
+    const int64_t range_ms = type->duration_max_ms * s->scenario.pace - type->duration_min_ms;
     return type->duration_min_ms + sim_between(s, 0, sim_one_in(s, 3) ? range_ms / 15 : range_ms);
 }
 
-/* Schedules a fault on one machine, on a random set of them, or on all at the same instant. */
+/* Schedules a fault on one machine, on a random set of them, or on all. It begins on all of them at
+ * the same instant, or on one after the other. */
 static void schedule_fault(struct sim *s, enum fault_kind kind, int64_t duration_ms)
 {
-    const int64_t begin_ms = sim_between(s, 0, duration_ms - 10000);
-    const node_set all = BIT(s->scenario.nodes) - 1;
-    const node_set nodes = sim_one_in(s, 2)   ? BIT(rng_below(&s->rng, s->scenario.nodes))
-                           : sim_one_in(s, 2) ? (node_set)sim_between(s, 1, all)
-                                              : all;
+    const bool from_start = kind == FAULT_CLOCK_SKEW && sim_one_in(s, 3);
+    const int64_t first_ms = from_start ? 0 : sim_between(s, 0, duration_ms - 10000);
+    const int64_t stagger_ms = sim_one_in(s, 3) ? sim_between(s, 0, 30000) : 0;
+    node_set nodes = BIT(s->scenario.nodes) - 1;
+    if (sim_one_in(s, 2))
+        nodes = BIT(rng_below(&s->rng, s->scenario.nodes));
+    else if (sim_one_in(s, 2))
+        nodes = 1 + rng_below(&s->rng, nodes);
     const bool end_together = sim_one_in(s, 2);
     int64_t length_ms = random_duration_ms(s, &types[kind]);
 
     FOR_EACH_NODE (s, n) {
-        if (!(nodes & BIT(n->index)))
+        const int64_t begin_ms = first_ms + (int64_t)n->index * stagger_ms;
+        if (!(nodes & BIT(n->index)) || begin_ms >= duration_ms)
             continue;
         if (!end_together)
             length_ms = random_duration_ms(s, &types[kind]);
@@ -284,9 +353,10 @@ static void schedule_fault(struct sim *s, enum fault_kind kind, int64_t duration
 
 void faults_start(struct sim *s, int64_t duration_ms)
 {
-    const int64_t each_max = __builtin_popcount(s->scenario.faults) > 5 ? 1 : 3;
+    const int64_t each_max = __builtin_popcountll(s->scenario.faults) > 5 ? 1 : 3;
+    if (s->scenario.faults & BIT(FAULT_OLD_DISK))
+        sim_schedule(s, sim_between(s, 0, duration_ms / 2), (struct event){ .run = take_backups });
     for (enum fault_kind kind = 0; kind < FAULT_KINDS; kind++) {
-        s->fault_ended_ms[kind] = LONG_AGO;
         if (s->scenario.faults & BIT(kind))
             for (int64_t count = sim_between(s, 1, each_max); count > 0; count--)
                 schedule_fault(s, kind, duration_ms);

@@ -1,184 +1,165 @@
-/* Simulates a cluster of replicas with the code that the server runs (cluster/replica.h), and
- * checks the documented guarantees. docs/internals/simulation.md describes the model.
+/* Simulates a cluster of replicas with the code that the server runs (cluster/replica.h), and judges
+ * what the receivers got. docs/internals/simulation.md describes the model.
  *
  *      replica_sim [--seeds N] [--first-seed S] [--jobs J]     runs N seeds
- *      replica_sim --seed S                                    prints the trace of one seed
+ *      replica_sim --seed S [--alert NAME]...                  prints the trace of one seed
  *
- * A seed selects the size of the cluster, its settings and a set of fault kinds. Most seeds use only
- * a few kinds, because the oracle tolerates more with each further kind. A run has three phases:
+ * A seed selects the size of the cluster, its settings and a set of fault kinds. Most seeds use few
+ * kinds or none, because the judge tolerates more with each fault. A run has three phases:
  *
- * 1. Conditions start and end, users write silences, and faults come and go.
- * 2. All faults have ended, and the replicas must reach the same state.
- * 3. The cluster runs undisturbed until every outstanding notification is overdue.
- *
- * Every fourth seed adds the workload of escalation.c, unless the cluster has Alertmanagers. */
-#include "oracle.h"
+ * 1. Incidents start and end, users write silences, and faults come and go.
+ * 2. All faults have ended, and the cluster sends what is outstanding.
+ * 3. The replicas must agree on the members and the silences. */
+#include "sim.h"
 
 #include "base/crypto/aead.h"
-#include "lib/alert_fixture.h"
 #include "lib/seeds.h"
 
 #include <stdio.h>
 
-#define ACTIVE_MS 240000
+#define ACTIVE_MS   270000 /* The length of the first two phases, at a pace of 1. */
+#define QUIET_MS    60000
+#define CONVERGE_MS 600000
+#define HOUR_MS     3600000
 
-#define PICK(s, ...)                                                                               \
-    ((const int64_t[]){                                                                            \
-        __VA_ARGS__ })[rng_below(&(s)->rng, ARRAY_LEN(((int64_t[]){ __VA_ARGS__ })))]
+/* The alerts that --alert names. */
+static alert_set selected_alerts;
 
-static fault_set choose_faults(struct sim *s)
+static void choose_short_timers(struct sim *s)
 {
-    fault_set faults = 0;
-    for (int64_t count = PICK(s, 0, 1, 1, 2, 2, 2, 3, 3, 4, 4, 6, 10, 30); count > 0; count--)
-        faults |= BIT(rng_below(&s->rng, FAULT_KINDS));
-    return faults;
+    struct scenario *c = &s->scenario;
+    c->pace = 1;
+    c->peer_timeout_ms = PICK(s, 5000, 5000, 15000);
+    c->group_wait_ms = 3000;
+    c->group_interval_ms = PICK(s, 5000, 10000, 20000, 30000);
+    c->repeat_interval_ms = PICK(s, 60000, 4 * HOUR_MS);
+    c->evaluation_ms = PICK(s, 5000, 10000);
+    c->resend_ms = PICK(s, 10000, 10000, 30000);
+    c->resolve_timeout_ms = 4 * c->resend_ms;
+    c->maintenance_ms = PICK(s, 20000, 100000, 900000);
+    c->alerts_gc_ms = PICK(s, 10000, 60000, 1800000, 1800000);
+}
+
+/* The defaults of Alertmanager and Prometheus. */
+static void choose_default_timers(struct sim *s)
+{
+    struct scenario *c = &s->scenario;
+    c->pace = 8;
+    c->peer_timeout_ms = 15000;
+    c->group_wait_ms = 30000;
+    c->group_interval_ms = c->resolve_timeout_ms = 300000;
+    c->repeat_interval_ms = 4 * HOUR_MS;
+    c->evaluation_ms = c->resend_ms = 60000;
+    c->maintenance_ms = 900000;
+    c->alerts_gc_ms = 1800000;
 }
 
 static void choose_scenario(struct sim *s)
 {
     struct scenario *c = &s->scenario;
-    c->nodes = (size_t)PICK(s, 1, 2, 2, 3, 3, 3, 3, 3, 3, 4, NODES_MAX);
-    c->plain = sim_one_in(s, 5) ? (node_set)sim_between(s, 1, BIT(c->nodes) - 1) : 0;
-    c->faults = choose_faults(s);
+    if (sim_one_in(s, 16))
+        choose_default_timers(s);
+    else
+        choose_short_timers(s);
+    c->lifetime_ms = 4 * c->resend_ms;
+    c->pair_lag_ms = PICK(s, 0, c->evaluation_ms / 2);
+    c->step_ms[0] = 25000 * c->pace;
+    c->step_ms[1] = 60000 * c->pace;
+    c->fallback_ms = c->heartbeat_timeout_ms = 30000 * c->pace;
+
+    c->nodes = (size_t)PICK(s, 1, 2, 2, 3, 3);
+    if (c->pace == 1 && sim_one_in(s, 16))
+        c->nodes = (size_t)PICK(s, 4, NODES_MAX);
+    c->plain = c->nodes > 1 && sim_one_in(s, 8) ? 1 + rng_below(&s->rng, BIT(c->nodes) - 1) : 0;
     c->stable_names = sim_one_in(s, 2);
 
-    c->peer_timeout_ms = PICK(s, 5000, 5000, 15000);
-    c->group_interval_ms = PICK(s, 5000, 10000, 20000);
-    c->repeat_interval_ms = PICK(s, 90000, 4 * 3600000);
-    c->resend_ms = PICK(s, 30000, 30000, 60000);
-    c->maintenance_ms = PICK(s, 20000, 100000, 900000);
-    c->alerts_gc_ms = PICK(s, 10000, 60000, 1800000);
-
-    c->network_delay_max_ms = PICK(s, 2, 20, 80);
-    c->receiver_latency_max_ms = PICK(s, 20, 200, c->peer_timeout_ms / 4);
+    for (int64_t count = PICK(s, 0, 0, 1, 1, 1, 1, 2, 2, 2, 3, 3, 4, 6, 12); count > 0; count--)
+        c->faults |= BIT(rng_below(&s->rng, FAULT_KINDS));
+    c->failing_groups = rng_u64(&s->rng);
+    c->network_delay_min_ms = sim_one_in(s, 6) ? 150 : 1;
+    c->network_delay_max_ms = c->network_delay_min_ms + PICK(s, 1, 20, 50);
+    c->receiver_latency_ms = PICK(s, 20, 200, 2000);
     c->skew_max_ms = PICK(s, 3000, 60000, 600000);
+    s->history.scenario = *c;
 }
 
 static void print_scenario(const struct scenario *c)
 {
-    printf("%zu replicas (Alertmanager mask %#x), peer timeout %lld s, group interval %lld s, "
-           "faults:",
-           c->nodes, c->plain, (long long)c->peer_timeout_ms / 1000,
-           (long long)c->group_interval_ms / 1000);
+    printf("  %zu replicas (Alertmanager mask %#x), peer timeout %d s, group interval %d s, repeat "
+           "%d s, "
+           "lifetime %d s, GC %d s, network %d ms, receiver %d ms, faults:",
+           c->nodes, (unsigned)c->plain, (int)c->peer_timeout_ms / 1000,
+           (int)c->group_interval_ms / 1000, (int)c->repeat_interval_ms / 1000,
+           (int)c->lifetime_ms / 1000, (int)c->alerts_gc_ms / 1000, (int)c->network_delay_max_ms,
+           (int)c->receiver_latency_ms);
     for (enum fault_kind kind = 0; kind < FAULT_KINDS; kind++)
         if (c->faults & BIT(kind))
             printf(" %s", fault_name(kind));
     printf("%s\n", c->faults ? "" : " none");
 }
 
-static void load_config(struct sim *s)
+/* Returns what the replicas disagree about, or NULL. */
+static const char *find_difference(struct sim *s)
 {
-    struct buf yaml = { 0 };
-    buf_printf(&yaml,
-               "route:\n"
-               "  receiver: pager\n"
-               "  group_by: [alertname]\n"
-               "  group_wait: %dms\n"
-               "  group_interval: %lldms\n"
-               "  repeat_interval: %lldms\n",
-               GROUP_WAIT_MS, (long long)s->scenario.group_interval_ms,
-               (long long)s->scenario.repeat_interval_ms);
-    if (s->scenario.escalation)
-        escalation_write_routes(&yaml);
-    buf_c(&yaml, "inhibit_rules:\n"
-                 "- source_matchers: [alertname=Outage]\n"
-                 "  target_matchers: [alertname=Latency]\n"
-                 "  equal: [team]\n"
-                 "receivers:\n"
-                 "- name: pager\n"
-                 "  webhook_configs: [{url: 'http://pager/'}]\n");
-    if (s->scenario.escalation)
-        escalation_write_receivers(&yaml);
-    buf_byte(&yaml, 0);
-    s->config = alert_fixture_read(buf_view(&yaml).p);
-    s->config.resolve_timeout_ms = RESOLVE_TIMEOUT_MS;
-    buf_deinit(&yaml);
-}
-
-static void run_and_check(struct sim *s, int64_t duration_ms)
-{
-    for (int64_t ms = 0; ms < duration_ms && !s->failure[0]; ms += TICK_MS) {
-        sim_run(s, TICK_MS);
-        oracle_tick(s);
-    }
-}
-
-static void wait_for_convergence(struct sim *s)
-{
-    const int64_t limit_ms = s->now_ms + CONVERGE_MS;
-    const char *difference;
-    while (!s->failure[0] && (difference = oracle_difference(s)) != NULL) {
-        if (s->now_ms > limit_ms)
-            sim_fail(s, NULL, "diverged", "the replicas disagree about %s", difference);
-        run_and_check(s, 3 * TICK_MS);
-    }
-    TRACE(s, NULL, "CONVERGENCE CHECK ENDS");
-}
-
-static void finish_escalation(struct sim *s)
-{
-    run_and_check(
-        s, later(escalation_limit_ms(&s->scenario) - notification_limit_ms(&s->scenario), 0));
-    if (s->failure[0])
-        return;
-    escalation_recover(s);
-    run_and_check(s, escalation_limit_ms(&s->scenario));
-
-    /* HeartbeatMissed does not resolve before the start time that a wrong clock has given it. */
-    if (s->scenario.faults & BIT(FAULT_CLOCK_SKEW))
-        run_and_check(s, s->scenario.skew_max_ms);
-    if (!s->failure[0])
-        escalation_check_resolutions(s);
+    FOR_EACH_NODE (s, n)
+        if (!node_is_awake(n) || replica_view(n->replica)->members_count != s->scenario.nodes)
+            return "the members";
+    FOR_EACH_NODE (s, n)
+        if (driver_hash_silences(n) != driver_hash_silences(s->nodes))
+            return "the silences";
+    return NULL;
 }
 
 static void run_phases(struct sim *s)
 {
-    oracle_start(s);
-    senders_start(s, ACTIVE_MS);
-    users_start(s, ACTIVE_MS);
-    faults_start(s, ACTIVE_MS);
-    if (s->scenario.escalation)
-        escalation_start(s);
+    const int64_t active_ms = ACTIVE_MS * s->scenario.pace;
+    workload_create(s, active_ms);
+    driver_load_configs(s);
+    senders_start(s);
+    users_start(s, active_ms);
+    faults_start(s, active_ms);
+    sim_run(s, 0); /* A clock can be wrong from the start. */
     FOR_EACH_NODE (s, n)
         node_start(n);
+    sim_run(s, active_ms + QUIET_MS * s->scenario.pace);
 
-    run_and_check(s, ACTIVE_MS + TICK_MS);
-    wait_for_convergence(s);
-    run_and_check(s, notification_limit_ms(&s->scenario) + BROADCAST_MS);
-    if (s->scenario.escalation)
-        finish_escalation(s);
+    const int64_t limit_ms = s->now_ms + CONVERGE_MS;
+    const char *difference;
+    while (!s->failure[0] && (difference = find_difference(s)) != NULL) {
+        if (s->now_ms > limit_ms)
+            sim_fail(s, NULL, "diverged", "the replicas disagree about %s", difference);
+        sim_run(s, 5000);
+    }
+    s->history.end_ms = s->now_ms;
 }
 
 static bool simulate(uint64_t seed, bool verbose)
 {
     struct sim *s = MEM_NEW(struct sim);
-    s->verbose = verbose;
+    if (verbose)
+        s->traced = selected_alerts ? selected_alerts : UINT64_MAX;
     rng_seed(&s->rng, seed);
     arena_init(&s->arena, ARENA_NO_LIMIT);
     choose_scenario(s);
-    s->scenario.escalation = seed % 4 == 3 && !s->scenario.plain;
-    load_config(s);
     s->nodes = arena_alloc_array(&s->arena, s->scenario.nodes, sizeof *s->nodes);
     for (size_t i = 0; i < s->scenario.nodes; i++)
         node_init(s, i);
 
     run_phases(s);
 
-    const bool passed = !s->failure[0];
-    FOR_EACH_NODE (s, n)
-        if (!passed && n->state != NODE_DOWN)
-            node_trace_records(n);
-    if (!passed || verbose) {
-        printf("seed=%#llx %s; ", (unsigned long long)seed, passed ? "passed" : s->failure);
+    char prefix[32];
+    (void)snprintf(prefix, sizeof prefix, "seed=%#llx", (unsigned long long)seed);
+    if (s->failure[0])
+        printf("%s %s\n", prefix, s->failure);
+    const bool passed = !s->failure[0] && judge_history(&s->history, prefix, s->traced);
+    if (!passed || verbose)
         print_scenario(&s->scenario);
-    }
 
-    s->verbose = false;
+    s->traced = 0;
     FOR_EACH_NODE (s, n)
         node_deinit(n);
     sim_discard_events(s);
-    route_tree_release(s->config.routes);
-    notify_receivers_release(s->config.receivers);
+    driver_release_configs(s);
     arena_deinit(&s->arena);
     mem_free(s);
     return passed;
@@ -186,6 +167,15 @@ static bool simulate(uint64_t seed, bool verbose)
 
 int main(int argc, char **argv)
 {
+    for (; argc > 2 && str_eq(str_c(argv[argc - 2]), STR("--alert")); argc -= 2) {
+        const size_t alert = workload_find_alert(str_c(argv[argc - 1]));
+        if (alert == ALERTS) {
+            (void)fprintf(stderr, "replica_sim: unknown alert %s\n", argv[argc - 1]);
+            return 2;
+        }
+        selected_alerts |= BIT(alert);
+    }
+
     crypto_init();
     log_configure(LOG_ERROR, LOG_LOGFMT);
     return seeds_main(argc, argv, "replica_sim", 200, simulate);

@@ -41,7 +41,7 @@ static bool is_reachable(const struct node *from, const struct node *to)
 
 static int64_t random_delay_ms(struct sim *s)
 {
-    return sim_between(s, 1, s->scenario.network_delay_max_ms);
+    return sim_between(s, s->scenario.network_delay_min_ms, s->scenario.network_delay_max_ms);
 }
 
 /* ---- UDP ---- */
@@ -69,9 +69,12 @@ static void send_packet(struct node *from, struct node *to, struct str bytes)
         return;
 
     for (int copies = sim_one_in(s, 50) ? 2 : 1; copies > 0; copies--)
-        sim_schedule(
-            s, random_delay_ms(s),
-            (struct event){ .run = receive_packet, .node = to, .id = from->index, .bytes = bytes });
+        sim_schedule(s, random_delay_ms(s),
+                     (struct event){ .run = receive_packet,
+                                     .for_gossip = true,
+                                     .node = to,
+                                     .id = from->index,
+                                     .bytes = bytes });
 }
 
 /* ---- TCP ---- */
@@ -145,6 +148,7 @@ static void receive_segment(struct sim *s, struct event *e)
     if (to->open)
         sim_schedule(s, 0,
                      (struct event){ .run = read_socket,
+                                     .for_gossip = true,
                                      .node = to->node,
                                      .data = to,
                                      .kind = e->kind,

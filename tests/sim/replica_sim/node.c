@@ -1,10 +1,7 @@
 /* Drives one replica through cluster/replica.h, as the server's threads do. This file supplies the
  * clocks, the timers and the disk. It contains no decision of the protocol. */
-#include "oracle.h"
+#include "sim.h"
 
-#include "dispatch/nflog/lease_message.h"
-
-#define EPOCH_MS       1800000000000
 #define RETENTION_MS   (120 * 3600000LL)
 #define DRAIN_MS       5000 /* How long a shutdown waits for notification attempts. */
 #define DRAIN_POLL_MS  50
@@ -23,12 +20,6 @@ static struct engine_time node_now(const struct node *n)
 {
     return (struct engine_time){ { n->sim->now_ms + n->mono_offset_ms },
                                  wire_time_from_ms(node_clock(n->sim, n)) };
-}
-
-/* Converts a wall-clock time to seconds since the start of the run. */
-static double run_seconds(struct wire_time t)
-{
-    return (double)(wire_time_to_ms(t) - EPOCH_MS) / 1000;
 }
 
 int64_t node_time_until(const struct node *n, mono_ms at)
@@ -108,55 +99,15 @@ static void queue_job(struct node *n, struct engine_job *job)
 
 /* ---- The alert side ---- */
 
-struct request *node_request_new(enum engine_request_kind kind)
-{
-    struct request *r = MEM_NEW(struct request);
-    r->engine = (struct engine_request){ .kind = kind, .user = r, .id_out = r->id, .err = &r->err };
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    return r;
-}
-
-void node_submit(struct node *n, struct request *r)
-{
-    node_step(n, &(struct replica_event){ .kind = REPLICA_REQUEST, .request = &r->engine });
-}
-
 static void perform_engine_effect(struct node *n, const struct engine_effect *e)
 {
     if (e->kind == ENGINE_EFFECT_RESPONSE) {
-        struct request *r = e->request->user;
-        if (r->done)
-            r->done(n->sim, n, r, r->engine.ok && n->state != NODE_DOWN);
-        arena_deinit(&r->arena);
-        mem_free(r);
+        driver_on_response(n, e->request);
     } else if (e->kind == ENGINE_EFFECT_DISK_JOB) {
         queue_job(n, e->job);
     } else if (e->kind == ENGINE_EFFECT_LOG) {
         TRACE(n->sim, n, "log: %s", e->text);
-    } else if (e->kind == ENGINE_EFFECT_ALERT) {
-        TRACE(n->sim, n, "stores %.*s as %s", STR_ARG(alert_label_value(e->alert, STR("instance"))),
-              e->fires ? "firing" : "resolved");
     }
-}
-
-/* Prints the messages that decide which replica notifies. */
-static void trace_gossip(const struct node *n, const struct gossip_event *ev)
-{
-    static const char *const kinds[] = { [LEASE_RELEASE] = "RELEASE",
-                                         [LEASE_REQUEST_EARLY] = "REQUEST_EARLY",
-                                         [LEASE_REQUEST] = "REQUEST",
-                                         [LEASE_GRANT] = "GRANT",
-                                         [LEASE_DENY] = "DENY" };
-    if (str_eq(ev->key, STR("nfl")) && !ev->relay)
-        TRACE(n->sim, n, "broadcasts a log entry");
-    if (!str_eq(ev->key, STR(LEASE_GOSSIP_KEY)))
-        return;
-
-    struct lease_reader reader;
-    struct lease_message m;
-    for (lease_reader_init(&reader, ev->bytes); lease_reader_next(&reader, &m);)
-        TRACE(n->sim, n, "sends %s for lease %04x to %.*s", kinds[m.kind],
-              (unsigned)(m.key & 0xffff), STR_ARG(ev->name.n ? ev->name : STR("all")));
 }
 
 static void run_step(struct node *n, const struct replica_event *ev)
@@ -165,12 +116,10 @@ static void run_step(struct node *n, const struct replica_event *ev)
     for (const struct replica_effect *e = effects.v; e < effects.v + effects.n; e++) {
         switch (e->kind) {
         case REPLICA_EFFECT_GOSSIP:
-            if (n->sim->verbose)
-                trace_gossip(n, &e->gossip);
             node_step_gossip(n, &e->gossip);
             break;
         case REPLICA_EFFECT_NOTIFY:
-            receiver_perform(n, e->notify);
+            driver_perform_notify(n, e->notify);
             break;
         case REPLICA_EFFECT_ENGINE:
             perform_engine_effect(n, e->engine);
@@ -195,22 +144,6 @@ void node_step(struct node *n, const struct replica_event *ev)
         TRACE(n->sim, n, "is %.*s", STR_ARG(replica_phase_name(replica_phase(n->replica))));
     if (replica_is_done(n->replica))
         node_kill(n);
-}
-
-void node_trace_records(const struct node *n)
-{
-    struct alert_store *store = alert_engine_alerts(replica_engine(n->replica));
-    const struct alert_slot *slot;
-    for (uint32_t cursor = 0; (slot = alert_store_next(store, &cursor)) != NULL;) {
-        for (size_t i = 0; i < slot->sources->n; i++) {
-            const struct alert_source *r = &slot->sources->v[i];
-            TRACE(n->sim, n, "has %.*s from %016llx: %s, starts %.3f, updated %.3f, ends %.3f",
-                  STR_ARG(alert_label_value(slot->value, STR("instance"))),
-                  (unsigned long long)r->version.source,
-                  r->version.resolved ? "resolved" : "firing", run_seconds(r->value->starts_at),
-                  run_seconds(r->version.updated_at), run_seconds(r->version.ends_at));
-        }
-    }
 }
 
 /* ---- The gossip side ---- */
@@ -264,8 +197,11 @@ static void resolve(void *arg, uint64_t tag, struct str host, uint16_t port)
     struct node *n = arg;
     (void)port;
     sim_schedule(n->sim, 1,
-                 (struct event){
-                     .run = on_resolved, .node = n, .id = tag, .kind = host.p[host.n - 1] - '0' });
+                 (struct event){ .run = on_resolved,
+                                 .for_gossip = true,
+                                 .node = n,
+                                 .id = tag,
+                                 .kind = host.p[host.n - 1] - '0' });
 }
 
 static void log_gossip(void *arg, enum log_level level, struct str text)
@@ -343,13 +279,39 @@ void node_init(struct sim *s, size_t index)
                         .mono_offset_ms = sim_between(s, 1000000, 1000000000),
                         .suspended_input_end = &n->suspended_input,
                         .replica_timer = { .run = on_replica_timer, .node = n },
-                        .gossip_timer = { .run = on_gossip_timer, .node = n } };
+                        .gossip_timer = { .run = on_gossip_timer, .for_gossip = true, .node = n } };
 }
 
 void node_deinit(struct node *n)
 {
     node_kill(n);
     memfs_free(n->disk);
+    if (n->backup)
+        memfs_free(n->backup);
+}
+
+static void set_state(struct node *n, enum node_state state)
+{
+    struct sim *s = n->sim;
+    n->state = state;
+    periods_switch(&s->arena, &s->history.machines[n->index].running, s->now_ms,
+                   state == NODE_RUNNING);
+}
+
+static void apply_config(struct sim *s, struct event *e)
+{
+    struct node *n = e->node;
+    const bool in_rollout = n->faults & BIT(FAULT_ROLLOUT);
+    if (n->state != NODE_RUNNING)
+        return;
+    periods_add(&s->arena, &s->history.machines[n->index].reloads, s->now_ms, s->now_ms + 1);
+    node_step(n,
+              &(struct replica_event){ .kind = REPLICA_CONFIG, .config = &s->configs[in_rollout] });
+}
+
+void node_reload(struct node *n)
+{
+    sim_schedule(n->sim, 0, (struct event){ .run = apply_config, .node = n });
 }
 
 /* Acts as the service manager after a start has failed. */
@@ -399,16 +361,14 @@ void node_start(struct node *n)
         return;
     }
 
-    n->state = NODE_RUNNING;
+    set_state(n, NODE_RUNNING);
     n->process++;
-    n->started_ms = n->awake_ms = s->now_ms;
     open_gossip(n, name);
-    senders_reset(s, SOURCE_RULES + n->index);
-    oracle_node_awake(s, n, s->now_ms);
+    senders_restart(s, PROMETHEUS_SERVERS + n->index);
 
     node_step(n, &(struct replica_event){ .kind = REPLICA_START });
     node_step_gossip(n, &(struct gossip_event){ .kind = GOSSIP_START });
-    node_step(n, &(struct replica_event){ .kind = REPLICA_CONFIG, .config = &s->config });
+    apply_config(s, &(struct event){ .node = n });
 }
 
 /* Leaves the cluster once the attempts have finished, or at the time e->id. */
@@ -432,7 +392,7 @@ void node_stop(struct node *n)
 {
     struct sim *s = n->sim;
     TRACE(s, n, "shuts down");
-    n->state = NODE_STOPPING;
+    set_state(n, NODE_STOPPING);
     node_step(n, &(struct replica_event){ .kind = REPLICA_QUIESCE });
     sim_schedule(s, 0,
                  (struct event){ .run = drain, .node = n, .id = (uint64_t)s->now_ms + DRAIN_MS });
@@ -466,9 +426,8 @@ void node_kill(struct node *n)
         return;
 
     TRACE(s, n, "exits");
-    n->state = NODE_DOWN;
+    set_state(n, NODE_DOWN);
     n->suspended = false;
-    oracle_node_down(s, n);
     close_gossip(n);
     timer_disarm(&s->events, &n->replica_timer.entry);
     sim_run_suspended_input(s, n);
@@ -486,10 +445,7 @@ void node_kill(struct node *n)
 void node_resume(struct node *n)
 {
     struct sim *s = n->sim;
-    const int64_t suspended_ms = n->awake_ms;
     n->suspended = false;
-    n->awake_ms = s->now_ms;
-    oracle_node_awake(s, n, suspended_ms);
 
     /* Either thread can run first, and can find its timer or its input first. */
     if (sim_one_in(s, 2))

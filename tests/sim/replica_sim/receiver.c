@@ -1,48 +1,40 @@
-/* The receiver of notifications, together with each replica's send thread.
+/* The receivers of notifications, together with each replica's send thread.
  *
  * A healthy receiver accepts a message at once and responds after a random latency. A replica that
  * crashes or gives up in between therefore does not learn that its message was accepted. Faults
- * apply to the path from one replica to the receiver. */
-#include "oracle.h"
+ * apply to the path from one replica to the receivers. */
+#include "sim.h"
 
 struct attempt {
     struct attempt *next;
     uint64_t id;
-    struct message message;
-    enum send_outcome outcome;
+    size_t group, position; /* With the inbox, these locate the message in the history. */
+    enum inbox inbox;
 };
 
-static struct message read_message(struct node *n, const struct notification *notification)
+static void trace_message(const struct node *n, const struct message *m, const char *verb,
+                          const char *outcome)
 {
-    struct sim *s = n->sim;
-    struct message m = { .sender = n, .sent_ms = s->now_ms };
-    for (size_t i = 0; i < notification->alerts_count; i++) {
-        const struct notification_alert *listed = &notification->alerts[i];
-        for (size_t a = 0; a < ALERTS; a++) {
-            if (s->alerts[a].fp != listed->alert->fp)
-                continue;
-            *(listed->resolved ? &m.resolved : &m.firing) |= BIT(a);
-            m.group = s->alerts[a].group;
-        }
-    }
-    return m;
-}
-
-static void trace_message(const struct sim *s, const struct message *m, const char *outcome)
-{
-    if (!(m->firing | m->resolved))
+    const struct sim *s = n->sim;
+    if (!s->traced)
         return;
 
     struct buf text = { 0 };
-    for (size_t a = 0; s->verbose && a < ALERTS; a++)
-        if ((m->firing | m->resolved) & BIT(a))
-            buf_printf(&text, " %s=%s", s->alerts[a].name,
-                       m->firing & BIT(a) ? "firing" : "resolved");
-    TRACE(s, m->sender, "NOTIFIES%.*s (%s)", STR_ARG(buf_view(&text)), outcome);
+    alert_set members = 0;
+    for (size_t alert = 0; alert < ALERTS; alert++) {
+        if (s->history.alerts[alert].group == m->group)
+            members |= BIT(alert);
+        if ((m->firing | m->resolved) & BIT(alert))
+            buf_printf(&text, " %s=%s (start %.1f)", s->history.alerts[alert].name,
+                       m->firing & BIT(alert) ? "firing" : "resolved",
+                       (double)m->starts_ms[alert] / 1000);
+    }
+    TRACE_ALERTS(s, n, members, "%s %s:%.*s: %s", verb, inbox_name(m->inbox),
+                 STR_ARG(buf_view(&text)), outcome);
     buf_deinit(&text);
 }
 
-/* Reports the result of the attempt e->id, unless it has one. e->kind is set for a cancellation. */
+/* Reports the result of the attempt e->id, unless it has one. e->kind is set if it was given up. */
 static void finish_attempt(struct sim *s, struct event *e)
 {
     struct attempt **link = &e->node->attempts;
@@ -51,66 +43,74 @@ static void finish_attempt(struct sim *s, struct event *e)
     struct attempt *a = *link;
     if (!a)
         return;
-    *link = a->next;
 
-    const enum send_outcome outcome = e->kind ? SEND_RETRY : a->outcome;
-    const bool ok = outcome == SEND_DONE;
-    const struct notify_result result = { .attempt = a->id,
-                                          .outcome = outcome,
-                                          .error = ok ? STR_EMPTY : STR("simulated failure"),
-                                          .seconds =
-                                              (double)(s->now_ms - a->message.sent_ms) / 1000 };
-    trace_message(s, &a->message, ok ? "succeeded" : "failed");
-    oracle_attempt_ended(s, &a->message, ok);
+    struct message *m = &s->history.groups[a->group].messages[a->inbox].v[a->position];
+    const enum response response = e->kind ? RESPONSE_UNAVAILABLE : m->response;
+    if (response == RESPONSE_ACCEPTED)
+        m->confirmed_ms = s->now_ms;
+    trace_message(e->node, m, "ends its attempt for",
+                  response == RESPONSE_ACCEPTED ? "succeeded" : "failed");
+    *link = a->next;
     mem_free(a);
-    node_step(e->node, &(struct replica_event){ .kind = REPLICA_RESULT, .result = &result });
+    driver_finish_attempt(e->node, e->id, response, s->now_ms - m->sent_ms);
 }
 
-static void start_attempt(struct node *n, const struct notify_attempt *spec)
+static enum response choose_response(const struct node *n, const struct message *m)
+{
+    const struct sim *s = n->sim;
+    const struct group_history *group = &s->history.groups[m->group];
+    const size_t count = group->messages[m->inbox].n;
+    fault_set failures = BIT(FAULT_RECEIVER_ERRORS) | BIT(FAULT_RECEIVER_HANG);
+    if (s->scenario.failing_groups & BIT(m->group))
+        failures |= BIT(FAULT_GROUP_ERRORS);
+    if (count == 0 || group->messages[m->inbox].v[count - 1].response == RESPONSE_ACCEPTED)
+        failures |= BIT(FAULT_SINGLE_ERROR);
+
+    if (m->inbox == INBOX_PAGER && periods_touch(group->outages, s->now_ms, s->now_ms))
+        return group->outage_response;
+    return n->faults & failures ? RESPONSE_UNAVAILABLE : RESPONSE_ACCEPTED;
+}
+
+static int64_t choose_latency_ms(const struct node *n)
 {
     struct sim *s = n->sim;
-    const bool accepted = !(n->faults & (BIT(FAULT_RECEIVER_ERRORS) | BIT(FAULT_RECEIVER_HANG)));
-    const int64_t usual_ms = s->scenario.receiver_latency_max_ms;
-    const int64_t latency_ms = n->faults & BIT(FAULT_RECEIVER_HANG)     ? NEVER
-                               : n->faults & BIT(FAULT_RECEIVER_ERRORS) ? sim_between(s, 1, 50)
-                               : n->faults & BIT(FAULT_RECEIVER_SLOW)
-                                   ? sim_between(s, 5000, 25000)
-                                   : sim_between(s, usual_ms / 2, usual_ms);
-    const int64_t timeout_ms = node_time_until(n, spec->deadline);
+    if (n->faults & BIT(FAULT_RECEIVER_HANG))
+        return NEVER;
+    if (n->faults & BIT(FAULT_RECEIVER_SLOW))
+        return sim_between(s, 5000, 25000);
+    return sim_between(s, s->scenario.receiver_latency_ms * 3 / 4, s->scenario.receiver_latency_ms);
+}
 
-    const bool is_pager = str_eq(spec->n->receiver, STR("pager"));
-    const enum send_outcome response = !is_pager  ? escalation_receive(n, spec->n, accepted)
-                                       : accepted ? SEND_DONE
-                                                  : SEND_RETRY;
+void receiver_start_attempt(struct node *n, uint64_t id, struct message m, int64_t timeout_ms)
+{
+    static const char *const responses[] = { "accepted", "unavailable", "rejected" };
+    struct sim *s = n->sim;
+    struct group_history *group = &s->history.groups[m.group];
+    const int64_t latency_ms = choose_latency_ms(n);
+    m.node = n->index;
+    m.sent_ms = s->now_ms;
+    m.confirmed_ms = NEVER;
+    m.response = choose_response(n, &m);
+    trace_message(n, &m, "NOTIFIES", responses[m.response]);
 
     struct attempt *a = MEM_NEW(struct attempt);
     *a = (struct attempt){ .next = n->attempts,
-                           .id = spec->id,
-                           .message = read_message(n, spec->n),
-                           .outcome = latency_ms < timeout_ms ? response : SEND_RETRY };
+                           .id = id,
+                           .group = m.group,
+                           .position = group->messages[m.inbox].n,
+                           .inbox = m.inbox };
     n->attempts = a;
-    atomic_store(&spec->n->begun, true);
-
-    trace_message(s, &a->message, accepted ? "accepted" : "not accepted");
-    if (is_pager)
-        oracle_attempt_started(s, &a->message, accepted);
-    sim_schedule(s, earlier(latency_ms, timeout_ms),
-                 (struct event){ .run = finish_attempt, .node = n, .id = a->id });
+    LIST_APPEND(&s->arena, group->messages[m.inbox], m);
+    sim_schedule(
+        s, earlier(latency_ms, timeout_ms),
+        (struct event){
+            .run = finish_attempt, .node = n, .id = id, .kind = latency_ms >= timeout_ms });
 }
 
-void receiver_perform(struct node *n, const struct notify_effect *e)
+void receiver_cancel_attempt(struct node *n, uint64_t id)
 {
-    /* NOTIFY_WITHDRAW has no effect, because every request is sent immediately. */
-    if (e->kind == NOTIFY_ATTEMPT) {
-        if (n->state != NODE_DOWN)
-            start_attempt(n, &e->attempt);
-        notification_release(e->attempt.n);
-        notify_receivers_release(e->attempt.receivers);
-    } else if (e->kind == NOTIFY_CANCEL) {
-        sim_schedule(
-            n->sim, 0,
-            (struct event){ .run = finish_attempt, .node = n, .id = e->attempt.id, .kind = true });
-    }
+    sim_schedule(n->sim, 0,
+                 (struct event){ .run = finish_attempt, .node = n, .id = id, .kind = true });
 }
 
 void receiver_abandon_attempts(struct node *n)
@@ -118,7 +118,6 @@ void receiver_abandon_attempts(struct node *n)
     while (n->attempts) {
         struct attempt *a = n->attempts;
         n->attempts = a->next;
-        oracle_attempt_ended(n->sim, &a->message, false);
         mem_free(a);
     }
 }

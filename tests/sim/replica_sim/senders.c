@@ -1,309 +1,307 @@
-/* The monitored system and the sources that report its alerts.
+/* The sources that report the incidents. enum source lists them.
  *
- * Each alert has a condition that starts and ends at random times, and one kind of source: a
- * Prometheus HA pair, a single Prometheus that knows one replica, the local rules of every replica,
- * or a client that posts each change once. Evaluators follow the Prometheus manual: an alert is
- * pending for its `for` period, is resent while it fires and after it has resolved, and is
- * forgotten at a restart. */
-#include "oracle.h"
+ * Evaluators behave as Prometheus does. An alert is pending for its `for` period, is repeated while it
+ * fires and for 15 minutes after it has resolved, and is forgotten at a restart or when its rule
+ * moves to another group. No sender retries a request. */
+#include "sim.h"
 
-#include <stdio.h>
-
-#define EVALUATION_MS      10000
-#define CLIENT_LIFETIME_MS 3600000
-
-/* The ID of the only rule group of each replica. */
-#define RULE_GROUP 1
-
-/* The number of evaluations after a start in which an absent alert has not necessarily ended. */
-#define WARM_UP_EVALUATIONS 2
+#define RESOLVED_RETENTION_MS 900000
+#define ONCE_LIFETIME_MS      (4 * 3600000)
+#define CLIENT_GAP_MS         500 /* The shortest time between two requests of a client. */
 
 /* ---- Sending ---- */
 
-static struct str generator_url(struct arena *a, size_t source)
+/* Adds a report to a batch and to the history. */
+static void add_report(struct sim *s, struct batch *batch, struct report r)
 {
-    if (source == SOURCE_CLIENT)
-        return STR_EMPTY;
-    return source < SOURCE_RULES
-               ? arena_printf(a, "http://prometheus%zu/graph?g0.expr=up", source)
-               : arena_printf(a, "http://n%zu/graph?g0.expr=up", source - SOURCE_RULES);
+    struct alert_history *a = &s->history.alerts[r.alert];
+    r.sent_ms = s->now_ms;
+    for (size_t node = 0; node < NODES_MAX; node++)
+        r.received_ms[node] = NEVER;
+    batch->positions[batch->count] = a->reports.n;
+    batch->reports[batch->count++] = r;
+    LIST_APPEND(&s->arena, a->reports, r);
 }
 
-static void observe_report(struct sim *s, struct node *n, size_t source, const struct report *r)
+static const char *time_text(struct sim *s, int64_t ms)
 {
-    static const char *const states[] = { "resolved", "missing", "pending", "firing" };
-    TRACE(s, n, "receives %s=%s from source %zu, ending in %.3f s", s->alerts[r->alert].name,
-          states[r->state], source, (double)(r->ends_at - node_clock(s, n)) / 1000);
-    oracle_report_received(s, n, source, r);
+    return ms == NEVER ? "unset" : arena_printf(&s->arena, "%.1f%c", (double)ms / 1000, 0).p;
 }
 
-/* Returns a request with these reports, as the API or the rule engine would create it. */
-static struct request *request_of(struct sim *s, struct node *n, size_t source,
-                                  const struct report *reports, size_t count)
+static void receive_batch(struct sim *s, struct event *e)
 {
-    struct request *r = node_request_new(ENGINE_PUT_ALERTS);
-    struct alert_spec *specs = arena_alloc_array(&r->arena, count, sizeof *specs);
-    struct label *annotations = arena_alloc_array(&r->arena, count, sizeof *annotations);
-    const struct str url = generator_url(&r->arena, source);
-    const bool local = source >= SOURCE_RULES;
+    static const char *const states[] = { "resolved", "pending", "firing", "absent", "heartbeat" };
+    struct node *n = e->node;
+    struct batch batch;
+    memcpy(&batch, e->bytes.p, sizeof batch);
+    if (n->state != NODE_RUNNING)
+        return;
 
-    for (size_t i = 0; i < count; i++) {
-        struct sim_alert *alert = &s->alerts[reports[i].alert];
-        observe_report(s, n, source, &reports[i]);
-        annotations[i] = (struct label){ STR("summary"), str_c(alert->name) };
-        specs[i] = (struct alert_spec){ .labels = { alert->labels, ARRAY_LEN(alert->labels) },
-                                        .annotations = { &annotations[i], 1 },
-                                        .generator_url = url,
-                                        .starts_at = wire_time_from_ms(reports[i].starts_at),
-                                        .ends_at = wire_time_from_ms(reports[i].ends_at),
-                                        .updated_at = wire_time_from_ms(node_clock(s, n)),
-                                        .pending = reports[i].state == REPORT_PENDING,
-                                        .active = local && reports[i].state != REPORT_RESOLVED,
-                                        .source = local ? 0 : alert_source_of_url(url),
-                                        .group = local ? RULE_GROUP : 0 };
+    for (size_t i = 0; i < batch.count; i++) {
+        const struct report *r = &batch.reports[i];
+        struct alert_history *a = &s->history.alerts[r->alert];
+        a->reports.v[batch.positions[i]].received_ms[n->index] = s->now_ms;
+        TRACE_ALERTS(s, n, BIT(r->alert), "receives %s=%s from sender %u, start %s, end %s",
+                     a->name, states[r->state], r->sender, time_text(s, r->starts_ms),
+                     time_text(s, r->ends_ms));
     }
-
-    r->engine.specs = specs;
-    r->engine.specs_count = count;
-    return r;
+    driver_submit_batch(n, &batch);
 }
 
-/* Submits the reports in e->bytes, which the source e->id has posted. */
-static void receive_post(struct sim *s, struct event *e)
+static void send_batch(struct sim *s, const struct batch *batch, node_set to)
 {
-    struct report reports[ALERTS];
-    memcpy(reports, e->bytes.p, e->bytes.n);
-    if (e->node->state == NODE_RUNNING)
-        node_submit(e->node,
-                    request_of(s, e->node, (size_t)e->id, reports, e->bytes.n / sizeof *reports));
+    FOR_EACH_NODE (s, n)
+        if ((to & BIT(n->index)) && (batch->count || batch->is_local))
+            sim_schedule(s, batch->is_local ? 1 : sim_between(s, 1, 30),
+                         (struct event){ .run = receive_batch,
+                                         .node = n,
+                                         .bytes = str_of((const char *)batch, sizeof *batch) });
 }
 
-static void post_reports(struct sim *s, struct node *to, size_t source, const struct report *v,
-                         size_t count)
+/* Returns the replica that a load balancer selects. Alertmanagers must all be sent each alert. */
+static node_set balanced(struct sim *s)
 {
-    sim_schedule(s, sim_between(s, 1, 30),
-                 (struct event){ .run = receive_post,
-                                 .node = to,
-                                 .id = source,
-                                 .bytes = str_of((const char *)v, count * sizeof *v) });
+    const struct node *n = node_pick_awake(s);
+    if (s->scenario.plain)
+        return UINT64_MAX;
+    return n ? BIT(n->index) : 0;
 }
 
 /* ---- Rule evaluation ---- */
 
-void senders_reset(struct sim *s, size_t source)
+struct node *senders_machine(struct sim *s, size_t evaluator)
 {
-    struct evaluator *ev = &s->evaluators[source];
-    *ev = (struct evaluator){ .down = ev->down,
-                              .cannot_scrape = ev->cannot_scrape,
-                              .run = ev->run + 1 };
+    if (evaluator >= PROMETHEUS_SERVERS)
+        return &s->nodes[evaluator - PROMETHEUS_SERVERS];
+
+    /* The servers of the pair never share a machine. */
+    const size_t machines = s->scenario.nodes > 1 ? s->scenario.nodes : 2;
+    const size_t index = (evaluator + s->prometheus_offset) % machines;
+    return index < s->scenario.nodes ? &s->nodes[index] : NULL;
 }
 
-/* Evaluates one rule at the evaluator's time `now`. Returns true if the alert's state changed. */
-static bool evaluate_rule(struct sim *s, struct evaluator *ev, size_t alert, wall_ms now)
+static fault_set faults_of(struct sim *s, size_t evaluator)
 {
-    struct rule_state *rule = &ev->rules[alert];
-    struct report *r = &rule->report;
-    const enum report_state before = r->state;
-    const bool found = s->alerts[alert].active && !ev->cannot_scrape;
-
-    if (found && r->state == REPORT_RESOLVED) {
-        *r = (struct report){ .alert = alert, .state = REPORT_PENDING, .starts_at = now };
-        rule->active_ms = s->now_ms;
-    }
-    if (found && r->state == REPORT_PENDING &&
-        s->now_ms - rule->active_ms >= s->alerts[alert].for_ms) {
-        r->state = REPORT_FIRING;
-        r->starts_at = now;
-    }
-
-    if (found) {
-        rule->has_fired = r->state == REPORT_FIRING;
-        r->ends_at = later(now, r->starts_at) + 4 * s->scenario.resend_ms;
-    } else if (r->state != REPORT_RESOLVED) {
-        r->state = REPORT_RESOLVED;
-        r->ends_at = later(now, r->starts_at);
-    }
-    r->created_ms = s->now_ms;
-    return r->state != before;
+    const struct node *n = senders_machine(s, evaluator);
+    return n ? n->faults : 0;
 }
 
-/* Prometheus sends each change of an alert that has fired, and then repeats it. */
+void senders_forget(struct sim *s, size_t evaluator)
+{
+    struct evaluator *ev = &s->evaluators[evaluator];
+    memset(ev->rules, 0, sizeof ev->rules);
+    ev->has_fired = 0;
+}
+
+void senders_restart(struct sim *s, size_t evaluator)
+{
+    senders_forget(s, evaluator);
+    s->evaluators[evaluator].run++;
+    s->evaluators[evaluator].started_ms = s->now_ms;
+}
+
+/* Evaluates one rule at the evaluator's time clock_ms. Returns true if the alert's state changed. */
+static bool evaluate_rule(struct sim *s, size_t evaluator, size_t alert, int64_t clock_ms)
+{
+    const struct alert_history *a = &s->history.alerts[alert];
+    struct evaluator *ev = &s->evaluators[evaluator];
+    struct report *r = &ev->rules[alert];
+    const fault_set faults = faults_of(s, evaluator);
+    const int64_t scraped_ms =
+        s->now_ms - (evaluator == EVALUATOR_PAIR_B ? s->scenario.pair_lag_ms : 0);
+    const int64_t for_ms =
+        a->for_ms + (faults & BIT(FAULT_RULES_EDITED) ? 2 * s->scenario.lifetime_ms : 0);
+
+    /* After every other start, the first evaluation precedes the first scrape. */
+    const bool has_samples = ev->run % 2 || s->now_ms - ev->started_ms >= s->scenario.evaluation_ms;
+    enum report_state state = REPORT_RESOLVED;
+    if (has_samples && !(faults & BIT(FAULT_SCRAPE_FAILURE)) &&
+        periods_touch(a->incidents, scraped_ms, scraped_ms)) {
+        if (r->state == REPORT_RESOLVED)
+            ev->active_ms[alert] = s->now_ms;
+        state = s->now_ms - ev->active_ms[alert] >= for_ms ? REPORT_FIRING : REPORT_PENDING;
+    }
+
+    const bool changed = state != r->state;
+    r->alert = alert;
+    r->state = state;
+    if (changed) {
+        r->changed_ms = s->now_ms;
+        r->starts_ms = state == REPORT_RESOLVED ? r->starts_ms : clock_ms;
+        r->ends_ms = later(clock_ms, r->starts_ms);
+    }
+    if (state != REPORT_RESOLVED)
+        r->ends_ms = later(clock_ms, r->starts_ms) + s->scenario.lifetime_ms;
+
+    if (state == REPORT_FIRING)
+        ev->has_fired |= BIT(alert);
+    else if (state == REPORT_PENDING || s->now_ms - r->changed_ms > RESOLVED_RETENTION_MS)
+        ev->has_fired &= ~BIT(alert);
+    return changed;
+}
+
+/* Evaluates one rule, and returns true if Prometheus would send its alert. */
+static bool evaluate_and_check_due(struct sim *s, size_t evaluator, size_t alert, int64_t clock_ms)
+{
+    struct evaluator *ev = &s->evaluators[evaluator];
+    const bool changed = evaluate_rule(s, evaluator, alert, clock_ms);
+    if (!(ev->has_fired & BIT(alert)) ||
+        (!changed && s->now_ms - ev->rules[alert].sent_ms < s->scenario.resend_ms))
+        return false;
+    ev->rules[alert].sent_ms = s->now_ms;
+    return true;
+}
+
+/* The last digit of a sender is its evaluator. The others count its host names or rule groups. */
+static unsigned sender_id(size_t evaluator, size_t variant)
+{
+    return (unsigned)(10 * variant + evaluator + 1);
+}
+
 static void evaluate_prometheus(struct sim *s, struct event *e)
 {
-    const size_t source = (size_t)e->id;
-    struct evaluator *ev = &s->evaluators[source];
-    struct report reports[ALERTS];
-    size_t count = 0;
-    sim_schedule(s, EVALUATION_MS, *e);
-    if (ev->down)
+    static const enum source sources[PROMETHEUS_SERVERS] = { SOURCE_PAIR, SOURCE_PAIR,
+                                                             SOURCE_SINGLE, SOURCE_BALANCED };
+    const size_t server = (size_t)e->id;
+    struct evaluator *ev = &s->evaluators[server];
+    struct batch batch = { 0 };
+    sim_schedule(s, s->scenario.evaluation_ms, *e);
+    if (faults_of(s, server) & (BIT(FAULT_PROMETHEUS_CRASH) | BIT(FAULT_PROMETHEUS_RENAMED)))
         return;
 
-    for (size_t a = 0; a < ALERTS; a++) {
-        struct rule_state *rule = &ev->rules[a];
-        if (!(s->alerts[a].sources & BIT(source)))
-            continue;
-        const bool changed = evaluate_rule(s, ev, a, node_clock(s, NULL));
-        if (rule->has_fired && (changed || s->now_ms - rule->sent_ms >= s->scenario.resend_ms)) {
-            rule->sent_ms = s->now_ms;
-            reports[count++] = rule->report;
-        }
+    for (size_t alert = 0; alert < ALERTS; alert++) {
+        ev->rules[alert].sender = sender_id(server, ev->renames);
+        if (s->history.alerts[alert].source == sources[server] &&
+            evaluate_and_check_due(s, server, alert, s->now_ms))
+            add_report(s, &batch, ev->rules[alert]);
     }
 
+    node_set to = server == EVALUATOR_BALANCED ? balanced(s) : UINT64_MAX;
     FOR_EACH_NODE (s, n)
-        if (count && (source != SOURCE_SINGLE || n == e->data) &&
-            !(n->faults & BIT(FAULT_PROMETHEUS_CUT_OFF)))
-            post_reports(s, n, source, reports, count);
+        if (n->faults & BIT(FAULT_PROMETHEUS_CUT_OFF))
+            to &= ~BIT(n->index);
+    send_batch(s, &batch, to);
 }
 
-static void publish(struct node *n, struct request *r, struct alert_publication p)
+/* A local rule also reports its pending and firing alerts at each evaluation. */
+static void evaluate_local_rule(struct sim *s, struct node *n, size_t alert, struct batch *batch)
 {
-    struct alert_publication *copy = ARENA_NEW(&r->arena, struct alert_publication);
-    *copy = p;
-    r->engine.publication = copy;
-    node_submit(n, r);
+    const size_t evaluator = PROMETHEUS_SERVERS + n->index;
+    struct evaluator *ev = &s->evaluators[evaluator];
+    const bool is_due = evaluate_and_check_due(s, evaluator, alert, s->now_ms + n->skew_ms);
+    struct report r = ev->rules[alert];
+    r.sender = sender_id(evaluator, batch->rule_group);
+
+    if (r.state == REPORT_RESOLVED && !is_due) {
+        if (!(ev->unresolved & BIT(alert)) || batch->uptime_ms < s->scenario.evaluation_ms)
+            return;
+        r.state = REPORT_ABSENT;
+        r.changed_ms = s->now_ms;
+        r.starts_ms = r.ends_ms = NEVER;
+    }
+    if (r.state == REPORT_FIRING)
+        ev->unresolved |= BIT(alert);
+    else if (r.state != REPORT_PENDING)
+        ev->unresolved &= ~BIT(alert);
+    add_report(s, batch, r);
 }
 
-/* Local rules publish all active alerts at each evaluation. The replica must conclude that the
- * others have ended, except shortly after a start (docs/formats/alerts.md). */
-static void evaluate_local_rules(struct sim *s, struct event *e)
+/* Evaluates the rule group e->id of the replica e->data. */
+static void evaluate_rule_group(struct sim *s, struct event *e)
 {
-    static const uint64_t groups[] = { RULE_GROUP };
     struct node *n = e->data;
-    const size_t source = SOURCE_RULES + n->index;
-    struct evaluator *ev = &s->evaluators[source];
-    sim_schedule(s, EVALUATION_MS, *e);
-    if (n->plain || !node_is_awake(n) || (n->faults & BIT(FAULT_RULES_DOWN)))
+    const struct evaluator *ev = &s->evaluators[PROMETHEUS_SERVERS + n->index];
+    const bool is_moved = n->faults & BIT(FAULT_RULES_MOVED);
+    sim_schedule(s, s->scenario.evaluation_ms, *e);
+    if (n->state != NODE_RUNNING || (n->faults & (BIT(FAULT_RULES_DOWN) | BIT(FAULT_SUSPENSION))))
         return;
 
-    const wall_ms now = node_clock(s, n);
-    const bool warm = ev->evaluations >= WARM_UP_EVALUATIONS;
-    const bool settled = ev->evaluations * EVALUATION_MS > 4 * s->scenario.resend_ms;
-    struct report reports[ALERTS];
-    size_t count = 0;
-    if (ev->evaluations++ == 0)
-        publish(n, node_request_new(ENGINE_PUT_ALERTS),
-                (struct alert_publication){ .configured = groups,
-                                            .configured_count = ARRAY_LEN(groups) });
-
-    for (size_t a = 0; a < ALERTS; a++) {
-        struct rule_state *rule = &ev->rules[a];
-        if (!(s->alerts[a].sources & BIT(source)))
+    struct batch batch = { .is_local = true,
+                           .rule_group = (size_t)e->id,
+                           .run = ev->run,
+                           .uptime_ms = s->now_ms - ev->started_ms };
+    for (size_t alert = 0; alert < ALERTS; alert++) {
+        if (s->history.alerts[alert].source != SOURCE_RULES ||
+            (alert + is_moved) % RULE_GROUPS != batch.rule_group)
             continue;
-        (void)evaluate_rule(s, ev, a, now);
-        if (rule->report.state != REPORT_RESOLVED) {
-            rule->published_firing |= rule->has_fired;
-            reports[count++] = rule->report;
-        } else if (warm) {
-            const bool certain = settled || rule->published_firing;
-            observe_report(s, n, source,
-                           &(struct report){ .alert = a,
-                                             .state = certain ? REPORT_RESOLVED : REPORT_MISSING,
-                                             .ends_at = now,
-                                             .created_ms = s->now_ms });
+        batch.rules |= BIT(alert);
+        evaluate_local_rule(s, n, alert, &batch);
+    }
+    send_batch(s, &batch, BIT(n->index));
+}
+
+/* ---- Clients ---- */
+
+/* Reports the alert e->id at the start of an incident, during it and at its end. */
+static void run_client(struct sim *s, struct event *e)
+{
+    const struct alert_history *a = &s->history.alerts[e->id];
+    const struct period incident = periods_next(a->incidents, s->now_ms - 1);
+    const bool is_once = a->source == SOURCE_ONCE;
+    struct batch batch = { 0 };
+    struct report r = { .alert = (size_t)e->id,
+                        .state = REPORT_FIRING,
+                        .changed_ms = incident.start,
+                        .starts_ms = is_once ? incident.start : NEVER,
+                        .ends_ms = NEVER };
+
+    int64_t next_ms = incident.end;
+    if (s->now_ms == incident.end) {
+        r.state = REPORT_RESOLVED;
+        r.changed_ms = r.ends_ms = s->now_ms;
+        next_ms = periods_next(a->incidents, s->now_ms).start;
+    } else if (is_once) {
+        r.ends_ms = s->now_ms + ONCE_LIFETIME_MS;
+    } else {
+        if (a->source == SOURCE_END_ONLY)
+            r.ends_ms = s->now_ms + s->scenario.lifetime_ms;
+        if (s->now_ms + s->scenario.resend_ms + CLIENT_GAP_MS < incident.end)
+            next_ms = s->now_ms + s->scenario.resend_ms;
+    }
+
+    if (r.state == REPORT_FIRING || a->source != SOURCE_LAPSING)
+        add_report(s, &batch, r);
+    send_batch(s, &batch, is_once ? balanced(s) : UINT64_MAX);
+    sim_schedule(s, next_ms - s->now_ms, *e);
+}
+
+static void send_heartbeat(struct sim *s, struct event *e)
+{
+    const struct alert_history *a = &s->history.alerts[e->id];
+    struct batch batch = { 0 };
+    sim_schedule(s, s->scenario.heartbeat_timeout_ms / 3, *e);
+    if (periods_touch(a->incidents, s->now_ms, s->now_ms))
+        return;
+
+    add_report(s, &batch,
+               (struct report){ .alert = (size_t)e->id,
+                                .state = REPORT_HEARTBEAT,
+                                .starts_ms = NEVER,
+                                .ends_ms = NEVER });
+    send_batch(s, &batch, a->source == SOURCE_PING ? balanced(s) : UINT64_MAX);
+}
+
+void senders_start(struct sim *s)
+{
+    const int64_t interval_ms = s->scenario.evaluation_ms;
+    s->prometheus_offset = (size_t)rng_below(&s->rng, NODES_MAX);
+    for (size_t server = 0; server < PROMETHEUS_SERVERS; server++)
+        sim_schedule(s, sim_between(s, 1, interval_ms),
+                     (struct event){ .run = evaluate_prometheus, .id = server });
+    FOR_EACH_NODE (s, n)
+        for (size_t group = 0; group < RULE_GROUPS; group++)
+            sim_schedule(s, sim_between(s, 1, interval_ms),
+                         (struct event){ .run = evaluate_rule_group, .data = n, .id = group });
+
+    for (size_t alert = 0; alert < ALERTS; alert++) {
+        const struct alert_history *a = &s->history.alerts[alert];
+        if (source_is_heartbeat(a->source)) {
+            if (!s->scenario.plain)
+                sim_schedule(s, sim_between(s, 1, interval_ms),
+                             (struct event){ .run = send_heartbeat, .id = alert });
+        } else if (a->source >= SOURCE_CLIENT) {
+            sim_schedule(s, periods_next(a->incidents, 0).start,
+                         (struct event){ .run = run_client, .id = alert });
         }
     }
-
-    publish(n, request_of(s, n, source, reports, count),
-            (struct alert_publication){
-                .group = RULE_GROUP, .complete = true, .run = ev->run, .settled = settled });
-}
-
-/* ---- Conditions ---- */
-
-/* Posts the state of an alert once: to one replica, or to all of them for a probe. */
-static void post_as_client(struct sim *s, size_t index, struct node *to)
-{
-    struct sim_alert *alert = &s->alerts[index];
-    const wall_ms now = node_clock(s, NULL);
-    if (alert->active)
-        alert->client_starts_at = now;
-
-    const struct report report = { .alert = index,
-                                   .state = alert->active ? REPORT_FIRING : REPORT_RESOLVED,
-                                   .starts_at = alert->client_starts_at,
-                                   .ends_at = alert->active ? now + CLIENT_LIFETIME_MS : now,
-                                   .created_ms = s->now_ms };
-    FOR_EACH_NODE (s, n)
-        if (n == to || index >= RANDOM_ALERTS)
-            post_reports(s, n, SOURCE_CLIENT, &report, 1);
-}
-
-static void change_condition(struct sim *s, struct event *e)
-{
-    struct sim_alert *alert = &s->alerts[e->id];
-    alert->active = !alert->active;
-    alert->changed_ms = s->now_ms;
-    TRACE(s, NULL, "%s %s", alert->name, alert->active ? "STARTS" : "ENDS");
-    if (alert->sources & BIT(SOURCE_CLIENT))
-        post_as_client(s, (size_t)e->id, node_pick_awake(s));
-}
-
-/* ---- Setup ---- */
-
-static uint32_t random_sources(struct sim *s)
-{
-    const uint32_t pair = BIT(SOURCE_PAIR_A) | BIT(SOURCE_PAIR_B);
-    const uint32_t rules = (BIT(NODES_MAX) - 1) << SOURCE_RULES;
-    const uint32_t choices[] = {
-        pair, pair, rules, rules, BIT(SOURCE_SINGLE), BIT(SOURCE_CLIENT), BIT(SOURCE_CLIENT),
-    };
-    return choices[rng_below(&s->rng, ARRAY_LEN(choices))];
-}
-
-/* The configuration in main.c groups by alertname, and lets Outage inhibit Latency within a team. */
-static void create_alerts(struct sim *s)
-{
-    static const struct {
-        const char *alertname, *team;
-        size_t group;
-        alert_set inhibitors;
-    } table[ALERTS] = {
-        { "Outage", "a", 0, 0 },       { "Outage", "a", 0, 0 },
-        { "Outage", "b", 0, 0 },       { "Latency", "a", 1, BIT(0) | BIT(1) },
-        { "Latency", "b", 1, BIT(2) }, { "Latency", "c", 1, 0 },
-        { "Disk", "a", 2, 0 },         { "Disk", "b", 2, 0 },
-        { "Disk", "c", 2, 0 },         { "Backup", "a", 3, 0 },
-        { "ProbeA", "a", 4, 0 },       { "ProbeB", "a", 5, 0 },
-        { "ProbeC", "a", 6, 0 },       { "ProbeD", "a", 7, 0 },
-    };
-
-    for (size_t i = 0; i < ALERTS; i++) {
-        struct sim_alert *a = &s->alerts[i];
-        (void)snprintf(a->name, sizeof a->name, "%s%zu", table[i].alertname, i);
-        a->labels[0] = (struct label){ STR("alertname"), str_c(table[i].alertname) };
-        a->labels[1] = (struct label){ STR("instance"), str_c(a->name) };
-        a->labels[2] = (struct label){ STR("team"), str_c(table[i].team) };
-        a->fp = labels_fingerprint((struct labels){ a->labels, ARRAY_LEN(a->labels) });
-        a->group = table[i].group;
-        a->inhibitors = table[i].inhibitors;
-        a->sources = i < RANDOM_ALERTS ? random_sources(s) : BIT(SOURCE_CLIENT);
-        a->for_ms = sim_one_in(s, 3) ? 2 * EVALUATION_MS : 0;
-    }
-}
-
-static void schedule_changes(struct sim *s, size_t alert, int64_t duration_ms)
-{
-    const int64_t gap_max_ms = sim_one_in(s, 3) ? 40000 : 250000;
-    for (int64_t at_ms = sim_between(s, 0, gap_max_ms / 2); at_ms < duration_ms;
-         at_ms += sim_between(s, 1000, gap_max_ms))
-        sim_schedule(s, at_ms, (struct event){ .run = change_condition, .id = alert });
-}
-
-void senders_start(struct sim *s, int64_t duration_ms)
-{
-    create_alerts(s);
-    for (size_t a = 0; a < RANDOM_ALERTS; a++)
-        schedule_changes(s, a, duration_ms);
-    for (size_t a = RANDOM_ALERTS; a < ALERTS; a++)
-        sim_schedule(s, sim_between(s, 0, duration_ms),
-                     (struct event){ .run = change_condition, .id = a });
-
-    struct node *single_target = &s->nodes[rng_below(&s->rng, s->scenario.nodes)];
-    for (size_t source = 0; source < PROMETHEUS_SERVERS; source++)
-        sim_schedule(
-            s, sim_between(s, 0, EVALUATION_MS),
-            (struct event){ .run = evaluate_prometheus, .id = source, .data = single_target });
-    FOR_EACH_NODE (s, n)
-        sim_schedule(s, sim_between(s, 0, EVALUATION_MS),
-                     (struct event){ .run = evaluate_local_rules, .data = n });
 }

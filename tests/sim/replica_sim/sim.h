@@ -2,10 +2,11 @@
  * program, and docs/internals/simulation.md describes the model.
  *
  * Everything runs on one thread and on one event queue. All randomness derives from the seed.
- * Fields that end in _ms hold true time since the start of the run, unless their type is wall_ms,
- * which is a reading of a wall clock that may be wrong. */
+ * Fields that end in _ms hold true time since the start of the run, unless noted. */
 #ifndef TOCSIN_TESTS_SIM_REPLICA_SIM_SIM_H
 #define TOCSIN_TESTS_SIM_REPLICA_SIM_SIM_H
+
+#include "history.h"
 
 #include "base/heap.h"
 #include "base/map.h"
@@ -13,29 +14,10 @@
 #include "cluster/replica.h"
 #include "lib/memfs.h"
 
-enum {
-    NODES_MAX = 5,
-    RANDOM_ALERTS = 10, /* These alerts start and end at random times. */
-    PROBE_ALERTS = 4,   /* Each of these fires once in a group of its own, to measure the delay. */
-    ALERTS = RANDOM_ALERTS + PROBE_ALERTS,
-    GROUPS = 4 + PROBE_ALERTS,
-    SILENCES_MAX = 16,
-    TICK_MS = 1000, /* The interval at which the oracle inspects the replicas. */
-    GROUP_WAIT_MS = 3000,
-    RESOLVE_TIMEOUT_MS = 60000,
-};
-
-#define NEVER    (INT64_MAX / 2) /* A time after the end of every run. */
-#define LONG_AGO (-NEVER)
-#define BIT(i)   (1u << (i))
-
-typedef uint32_t alert_set; /* One bit for each index in sim.alerts. */
-typedef uint32_t node_set;  /* One bit for each index in sim.nodes. */
-typedef uint32_t fault_set; /* One bit for each enum fault_kind. */
+#define EPOCH_MS 1800000000000 /* The run starts at 08:00 UTC. */
 
 struct sim;
 struct node;
-struct scenario;
 
 /* ---- Events (events.c) ---- */
 
@@ -47,6 +29,7 @@ struct event {
      * suspended, and is discarded if the process ends first. */
     struct node *node;
     unsigned process;
+    bool for_gossip;                  /* The event does not wait for a stalled alerting loop. */
     void (*discard)(struct event *e); /* Frees `data` if the event never runs. May be NULL. */
     struct event *next;               /* The next event in node.suspended_input. */
 
@@ -76,8 +59,16 @@ int64_t sim_between(struct sim *s, int64_t low, int64_t high);
 /* Returns true with a probability of 1/n. */
 bool sim_one_in(struct sim *s, uint64_t n);
 
-/* Prints a line of the trace if a single seed is being replayed. n may be NULL. */
-#define TRACE(s, n, ...) ((s)->verbose ? sim_trace(s, n, __VA_ARGS__) : (void)0)
+/* Returns one of the arguments at random. */
+#define PICK(s, ...)                                                                               \
+    ((const int64_t[]){                                                                            \
+        __VA_ARGS__ })[rng_below(&(s)->rng, ARRAY_LEN(((int64_t[]){ __VA_ARGS__ })))]
+
+/* Print a line of the trace if a single seed is being replayed. n may be NULL. TRACE_ALERTS() omits
+ * the line unless one of its alerts is being traced. */
+#define TRACE(s, n, ...) TRACE_ALERTS(s, n, UINT64_MAX, __VA_ARGS__)
+#define TRACE_ALERTS(s, n, alerts, ...)                                                            \
+    ((s)->traced & (alerts) ? sim_trace(s, n, __VA_ARGS__) : (void)0)
 __attribute__((format(printf, 3, 4))) void sim_trace(const struct sim *s, const struct node *n,
                                                      const char *format, ...);
 
@@ -85,158 +76,108 @@ __attribute__((format(printf, 3, 4))) void sim_trace(const struct sim *s, const 
 __attribute__((format(printf, 4, 5))) void sim_fail(struct sim *s, const struct node *n,
                                                     const char *check, const char *format, ...);
 
-static inline int64_t later(int64_t a, int64_t b)
-{
-    return a > b ? a : b;
-}
+/* ---- Workload (workload.c) ---- */
 
-static inline int64_t earlier(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
+/* Creates the alerts and groups, with random incidents during duration_ms. */
+void workload_create(struct sim *s, int64_t duration_ms);
+
+/* Returns the index of the alert with this name, or ALERTS. */
+size_t workload_find_alert(struct str name);
+
+/* Appends the configuration file. It ends with the list of receivers. */
+void workload_write_config(const struct sim *s, struct buf *yaml);
 
 /* ---- Faults (faults.c) ---- */
 
-enum fault_kind {
-    FAULT_PARTITION,
-    FAULT_LIGHT_LOSS,
-    FAULT_HEAVY_LOSS,
-    FAULT_UDP_BLOCKED,
-    FAULT_SMALL_MTU,
-    FAULT_RESTART,
-    FAULT_KILL,
-    FAULT_POWER_FAILURE,
-    FAULT_DISK_LOSS,
-    FAULT_SUSPENSION,
-    FAULT_CLOCK_SKEW,
-    FAULT_DISK_FULL,
-    FAULT_DISK_ERRORS,
-    FAULT_DISK_HANG,
-    FAULT_RECEIVER_ERRORS,
-    FAULT_RECEIVER_HANG,
-    FAULT_RECEIVER_SLOW,
-    FAULT_PROMETHEUS_CRASH,
-    FAULT_PROMETHEUS_CUT_OFF,
-    FAULT_SCRAPE_FAILURE,
-    FAULT_RULES_DOWN,
-    FAULT_RELOAD,
-    FAULT_KINDS
-};
-
-#define NETWORK_FAULTS                                                                             \
-    (BIT(FAULT_PARTITION) | BIT(FAULT_LIGHT_LOSS) | BIT(FAULT_HEAVY_LOSS) |                        \
-     BIT(FAULT_UDP_BLOCKED) | BIT(FAULT_SMALL_MTU))
-#define PROCESS_FAULTS                                                                             \
-    (BIT(FAULT_RESTART) | BIT(FAULT_KILL) | BIT(FAULT_POWER_FAILURE) | BIT(FAULT_DISK_LOSS) |      \
-     BIT(FAULT_SUSPENSION))
-#define DISK_FAULTS (BIT(FAULT_DISK_FULL) | BIT(FAULT_DISK_ERRORS) | BIT(FAULT_DISK_HANG))
-#define RECEIVER_FAULTS                                                                            \
-    (BIT(FAULT_RECEIVER_ERRORS) | BIT(FAULT_RECEIVER_HANG) | BIT(FAULT_RECEIVER_SLOW))
-
 /* Injects the scenario's faults at random times. All of them end within duration_ms. */
 void faults_start(struct sim *s, int64_t duration_ms);
-
-/* Returns true if one of these faults is active now or was active at any time after since_ms. */
-bool faults_since(const struct sim *s, fault_set kinds, int64_t since_ms);
 const char *fault_name(enum fault_kind kind);
 
 /* ---- Alert sources (senders.c) ---- */
 
 enum {
-    SOURCE_PAIR_A, /* The servers of a Prometheus HA pair, which send to every replica. */
-    SOURCE_PAIR_B,
-    SOURCE_SINGLE, /* A Prometheus server that sends to one replica. */
-    SOURCE_CLIENT, /* An anonymous client that posts each change once. */
-    SOURCE_RULES,  /* The local rules of replica 0. Those of the other replicas follow. */
-    SOURCES = SOURCE_RULES + NODES_MAX,
-    PROMETHEUS_SERVERS = SOURCE_CLIENT,
+    EVALUATOR_PAIR_A,
+    EVALUATOR_PAIR_B,
+    EVALUATOR_SINGLE,
+    EVALUATOR_BALANCED,
+    PROMETHEUS_SERVERS, /* The rules of each replica follow. */
+    EVALUATORS = PROMETHEUS_SERVERS + NODES_MAX,
+    RULE_GROUPS = 2,
 };
 
-/* A condition in the monitored system, and the alert that describes it. */
-struct sim_alert {
-    char name[16]; /* The instance label, which is unique. */
-    struct label labels[3];
-    fingerprint fp;
-    size_t group;
-    uint32_t sources;     /* One bit for each source that reports this alert. */
-    alert_set inhibitors; /* The alerts that inhibit this one. */
-    int64_t for_ms;
-    bool active;
-    int64_t changed_ms;
-    wall_ms client_starts_at; /* The start time that SOURCE_CLIENT has posted. */
-};
-
-/* What a source reports about one alert. */
-enum report_state {
-    REPORT_RESOLVED,
-    REPORT_MISSING, /* Local rules do not find the alert, but have only just started. */
-    REPORT_PENDING,
-    REPORT_FIRING
-};
-struct report {
-    size_t alert;
-    enum report_state state;
-    wall_ms starts_at, ends_at;
-    int64_t created_ms;
-};
-
-/* The state of a rule evaluator, which is a Prometheus server or the rules of a replica. */
+/* A Prometheus server, or the rules of a replica. */
 struct evaluator {
-    bool down;
-    bool cannot_scrape;   /* No rule finds its condition. */
-    unsigned evaluations; /* The number of evaluations since the last start. */
-    uint64_t run;         /* Counts the starts. */
-    struct rule_state {
-        bool has_fired;        /* The alert is firing, or has resolved after it fired. */
-        bool published_firing; /* Local rules have published it as firing since their start. */
-        struct report report;
-        int64_t active_ms, sent_ms;
-    } rules[ALERTS];
+    unsigned renames;
+    unsigned run; /* Counts the starts. */
+    int64_t started_ms;
+    struct report rules[ALERTS]; /* The state of each alert, and when it was last sent. */
+    int64_t active_ms[ALERTS];   /* When the alert became pending. */
+    alert_set has_fired;         /* The alert is firing, or has resolved after it fired. */
+    alert_set unresolved;        /* Its last report was firing, possibly before a restart. */
 };
 
-/* Creates the alerts and starts their sources. The conditions change until duration_ms has passed.
- */
-void senders_start(struct sim *s, int64_t duration_ms);
+/* One request from a client or a Prometheus server, or one evaluation of a local rule group. */
+struct batch {
+    struct report reports[ALERTS];
+    size_t positions[ALERTS]; /* The index of each report in the history of its alert. */
+    size_t count;
 
-/* Clears the state of an evaluator, as a restart does. */
-void senders_reset(struct sim *s, size_t source);
+    /* The remaining fields describe a local evaluation. */
+    bool is_local;
+    size_t rule_group;
+    alert_set rules; /* Each alert has a rule of its own. */
+    unsigned run;
+    int64_t uptime_ms; /* The samples are fresh once this has reached evaluation_ms. */
+};
+
+void senders_start(struct sim *s);
+
+/* Returns the machine whose sender faults affect an evaluator, or NULL. */
+struct node *senders_machine(struct sim *s, size_t evaluator);
+
+/* Clears the state of an evaluator's rules, as a restart of the evaluator or a move of the rules does. */
+void senders_restart(struct sim *s, size_t evaluator);
+void senders_forget(struct sim *s, size_t evaluator);
 
 /* ---- Silences and acknowledgements (users.c) ---- */
-
-struct sim_silence {
-    char id[SILENCE_ID_TEXT];
-    bool confirmed; /* The request that created it has succeeded, so id is valid. */
-    bool writing;   /* A request is open. */
-    bool is_ack;
-    alert_set alerts;
-
-    /* The latest request, whatever its outcome. written_at is its time by the replica's clock. */
-    wall_ms written_at, ends_at;
-    bool expired;
-    wall_ms created_at, latest_ends_at;
-
-    /* A request had an earlier time than its predecessor, so either of them may win. */
-    bool reordered;
-};
 
 /* Makes users write silences and acknowledgements at random times during duration_ms. */
 void users_start(struct sim *s, int64_t duration_ms);
 
+/* Reports the outcome of the open request for a silence. */
+void users_on_response(struct node *n, size_t silence, bool ok);
+
+/* ---- Requests and notifications (driver.c) ---- */
+
+/* Compile and release sim.configs. */
+void driver_load_configs(struct sim *s);
+void driver_release_configs(struct sim *s);
+
+/* Submits a batch as the API or the rule engine would. */
+void driver_submit_batch(struct node *n, const struct batch *batch);
+
+/* Submits the latest write of a silence or an acknowledgement. */
+void driver_submit_silence(struct node *n, size_t silence);
+
+/* Passes on the response to a request, and frees the request. */
+void driver_on_response(struct node *n, struct engine_request *request);
+
+/* Returns the update time with which a replica lists a silence, or LONG_AGO. */
+int64_t driver_silence_updated_ms(const struct node *n, size_t silence);
+
+/* Returns a hash of the replica's silences that does not depend on their order. */
+uint64_t driver_hash_silences(const struct node *n);
+
+/* Passes an attempt or its cancellation to the receiver. */
+void driver_perform_notify(struct node *n, const struct notify_effect *e);
+
+/* Reports the result of an attempt that took duration_ms. */
+void driver_finish_attempt(struct node *n, uint64_t id, enum response response,
+                           int64_t duration_ms);
+
 /* ---- Replicas (node.c) ---- */
 
 enum node_state { NODE_DOWN, NODE_RUNNING, NODE_STOPPING };
-
-/* An API request. The node owns it from node_request_new() until the response. */
-struct request {
-    struct engine_request engine;
-    struct arena arena;
-    struct err err;
-    char id[SILENCE_ID_TEXT];
-    size_t silence; /* The index in sim.silences, for a silence request. */
-
-    /* Receives the response. `ok` is also false if the process has ended. May be NULL. */
-    void (*done)(struct sim *s, struct node *n, struct request *r, bool ok);
-};
 
 /* A machine that runs one replica. */
 struct node {
@@ -247,14 +188,14 @@ struct node {
     bool plain;
     fault_set faults; /* The faults that currently affect this machine. */
     struct memfs *disk;
+    struct memfs *backup;   /* An earlier copy of the disk, or NULL. */
     int64_t skew_ms;        /* How far the wall clock is ahead. */
     int64_t mono_offset_ms; /* The monotonic clock minus the true time. */
 
     enum node_state state;
     unsigned process; /* Increases whenever a process starts. */
     bool suspended;
-    int64_t started_ms;
-    int64_t awake_ms; /* When the process last started, was suspended or resumed. */
+    int64_t suspended_ms;
     struct event *suspended_input, **suspended_input_end;
 
     struct replica *replica;
@@ -286,6 +227,9 @@ void node_stop(struct node *n);
 /* Ends the process immediately. Does nothing if it is down. */
 void node_kill(struct node *n);
 
+/* Applies the configuration that the machine has now, once the process is able to. */
+void node_reload(struct node *n);
+
 /* Continues a suspended process. */
 void node_resume(struct node *n);
 
@@ -308,12 +252,6 @@ int64_t node_time_until(const struct node *n, mono_ms at);
 void node_step(struct node *n, const struct replica_event *ev);
 void node_step_gossip(struct node *n, const struct gossip_event *ev);
 
-/* Prints the records of the replica's alerts, to explain a failure. */
-void node_trace_records(const struct node *n);
-
-struct request *node_request_new(enum engine_request_kind kind);
-void node_submit(struct node *n, struct request *r);
-
 /* ---- Network (network.c) ---- */
 
 struct gossip_addr network_address(size_t node);
@@ -326,55 +264,15 @@ void network_close_all(struct node *n);
 
 /* ---- Receiver (receiver.c) ---- */
 
-/* A notification as the receiver sees it. */
-struct message {
-    size_t group;
-    alert_set firing, resolved;
-    struct node *sender;
-    int64_t sent_ms;
-    uint64_t number; /* Counts the accepted messages of the group, or is 0 if it was rejected. */
-};
-
-/* Performs NOTIFY_ATTEMPT, NOTIFY_CANCEL or NOTIFY_WITHDRAW. */
-void receiver_perform(struct node *n, const struct notify_effect *e);
+/* Starts the attempt `id`, which fails after timeout_ms. The receiver fills in the message's times
+ * and its response. */
+void receiver_start_attempt(struct node *n, uint64_t id, struct message m, int64_t timeout_ms);
+void receiver_cancel_attempt(struct node *n, uint64_t id);
 
 /* Frees the attempts of a process that has ended. */
 void receiver_abandon_attempts(struct node *n);
 
-/* ---- Escalation, fallback and heartbeats (escalation.c) ---- */
-
-/* Append to the configuration, after the root route's settings and after the receivers. */
-void escalation_write_routes(struct buf *yaml);
-void escalation_write_receivers(struct buf *yaml);
-
-/* Creates s->escalation and starts its clients. */
-void escalation_start(struct sim *s);
-
-/* Checks a notification for one of the workload's receivers, and returns the receiver's response. */
-enum send_outcome escalation_receive(struct node *n, const struct notification *notification,
-                                     bool reachable);
-
-/* Returns how long a cluster without faults may take to send all that is outstanding. */
-int64_t escalation_limit_ms(const struct scenario *c);
-
-/* Checks that all notifications have arrived. Then resolves the alerts and resumes the heartbeats. */
-void escalation_recover(struct sim *s);
-void escalation_check_resolutions(struct sim *s);
-
 /* ---- The run ---- */
-
-/* The parameters that a seed selects. */
-struct scenario {
-    size_t nodes;
-    node_set plain;
-    fault_set faults;
-    bool escalation;   /* The workload of escalation.c runs as well. */
-    bool stable_names; /* Replicas keep their names across restarts. */
-    int64_t peer_timeout_ms, group_interval_ms, repeat_interval_ms;
-    int64_t resend_ms; /* An alert from a rule expires after four times this interval. */
-    int64_t maintenance_ms, alerts_gc_ms;
-    int64_t network_delay_max_ms, receiver_latency_max_ms, skew_max_ms;
-};
 
 struct sim {
     struct scenario scenario;
@@ -382,21 +280,17 @@ struct sim {
     struct arena arena; /* Memory that lives until the end of the run. */
     int64_t now_ms;
     struct timer_heap events;
-    bool verbose;
+    alert_set traced;
     char failure[300]; /* The first failed check, or an empty string. */
 
-    struct dispatch_config config;
-    struct node *nodes; /* scenario.nodes entries */
+    struct history history;
+    struct dispatch_config configs[2]; /* The second is that of FAULT_ROLLOUT. */
+    struct node *nodes;                /* scenario.nodes entries */
     node_set
         unreachable[NODES_MAX]; /* The destinations that each machine's packets do not reach. */
-    struct sim_alert alerts[ALERTS];
-    struct evaluator evaluators[SOURCES];
-    struct sim_silence silences[SILENCES_MAX];
-    size_t silences_count;
-    unsigned faults_active[FAULT_KINDS];
-    int64_t fault_ended_ms[FAULT_KINDS];
-    struct oracle *oracle;
-    struct escalation *escalation;
+    struct evaluator evaluators[EVALUATORS];
+    size_t prometheus_offset; /* Selects the machine whose faults each Prometheus server has. */
+    char silence_ids[SILENCES_MAX][SILENCE_ID_TEXT];
 };
 
 #define FOR_EACH_NODE(s, n)                                                                        \

@@ -1,155 +1,109 @@
-/* Users who create, extend and expire silences and acknowledge alerts, each time on a random
+/* Users who create, extend, expire and list silences and acknowledge alerts, each time on a random
  * replica. */
-#include "oracle.h"
+#include "sim.h"
 
-#include "silence/ack.h"
+#define LIST_INTERVAL_MS 5000
+#define HOUR_MS          3600000
 
-static void on_response(struct sim *s, struct node *n, struct request *r, bool ok)
+void users_on_response(struct node *n, size_t silence, bool ok)
 {
-    struct sim_silence *silence = &s->silences[r->silence];
-    TRACE(s, n, "%s the write of silence %zu", ok ? "confirms" : "does not confirm", r->silence);
-    silence->writing = false;
-    if (!ok)
-        return;
-
-    if (!silence->confirmed)
-        memcpy(silence->id, r->id, sizeof silence->id);
-    silence->confirmed = true;
-    oracle_silence_confirmed(s, n, r->silence);
+    struct sim *s = n->sim;
+    struct silence_history *h = &s->history.silences.v[silence];
+    TRACE_ALERTS(s, n, h->alerts, "%s silence %zu", ok ? "confirms" : "does not confirm", silence);
+    if (ok)
+        h->writes.v[h->writes.n - 1].confirmed_ms = s->now_ms;
 }
 
-/* Records that a request is about to change the silence's end time, and returns the request. */
-static struct request *begin_write(struct sim *s, struct node *n, enum engine_request_kind kind,
-                                   size_t index, wall_ms ends_at)
+/* Makes a silence end after duration_ms. A duration of 0 expires it. */
+static void write_silence(struct sim *s, struct node *n, size_t silence, int64_t duration_ms)
 {
-    struct sim_silence *silence = &s->silences[index];
-    const wall_ms now = node_clock(s, n);
-    silence->reordered |= now <= silence->written_at;
-    silence->written_at = now;
-    silence->ends_at = ends_at;
-    silence->expired = kind == ENGINE_EXPIRE_SILENCE;
-    silence->latest_ends_at = later(silence->latest_ends_at, ends_at);
-    silence->writing = true;
-    oracle_tick(s);
-
-    struct request *r = node_request_new(kind);
-    r->silence = index;
-    r->done = on_response;
-    return r;
+    struct silence_history *h = &s->history.silences.v[silence];
+    const struct silence_write write = { .node = n->index,
+                                         .sent_ms = s->now_ms,
+                                         .ends_ms = s->now_ms + duration_ms,
+                                         .confirmed_ms = NEVER };
+    for (size_t alert = 0; alert < ALERTS; alert++)
+        TRACE_ALERTS(s, n, h->alerts & BIT(alert), "USER %s %s until %.1f as silence %zu",
+                     h->is_ack ? "acknowledges" : "silences", s->history.alerts[alert].name,
+                     (double)write.ends_ms / 1000, silence);
+    LIST_APPEND(&s->arena, h->writes, write);
+    driver_submit_silence(n, silence);
 }
 
-static void submit_spec(struct node *n, struct request *r, struct silence_spec spec)
+static int64_t random_duration_ms(struct sim *s)
 {
-    struct silence_spec *copy = ARENA_NEW(&r->arena, struct silence_spec);
-    *copy = spec;
-    r->engine.silence = copy;
-    node_submit(n, r);
+    return sim_between(s, 15000, 100000) * s->scenario.pace;
 }
 
-/* Creates the silence `index`, or gives it a new end time if `listed` is not NULL. */
-static void set_silence(struct sim *s, struct node *n, size_t index, const struct silence *listed)
+static void create_silence(struct sim *s, struct node *n, struct silence_history h)
 {
-    const struct sim_silence *silence = &s->silences[index];
-    const struct sim_alert *alert = &s->alerts[__builtin_ctz(silence->alerts)];
-    const int64_t duration_ms = sim_one_in(s, 4) ? 3600000 : sim_between(s, 20000, 180000);
-    struct request *r =
-        begin_write(s, n, ENGINE_SET_SILENCE, index, node_clock(s, n) + duration_ms);
-    TRACE(s, n, "is asked to set silence %zu for %s, ending in %lld s", index, alert->name,
-          (long long)duration_ms / 1000);
-
-    struct matcher *matcher = ARENA_NEW(&r->arena, struct matcher);
-    struct matchers *set = ARENA_NEW(&r->arena, struct matchers);
-    *matcher =
-        (struct matcher){ .op = MATCH_EQ, .name = STR("instance"), .value = str_c(alert->name) };
-    *set = (struct matchers){ matcher, 1 };
-    submit_spec(n, r,
-                (struct silence_spec){
-                    .id = listed ? str_of(silence->id, sizeof silence->id) : STR_EMPTY,
-                    .sets = set,
-                    .sets_count = 1,
-                    .starts_at = listed ? listed->starts_at : wire_time_from_ms(node_clock(s, n)),
-                    .ends_at = wire_time_from_ms(silence->ends_at),
-                    .created_by = STR("user"),
-                    .comment = STR("maintenance") });
+    LIST_APPEND(&s->arena, s->history.silences, h);
+    const bool is_long = h.is_ack && !sim_one_in(s, 4);
+    write_silence(s, n, s->history.silences.n - 1, is_long ? HOUR_MS : random_duration_ms(s));
 }
 
-/* Acknowledges the alerts of a group whose condition is active, if there are any. */
-static void acknowledge(struct sim *s, struct node *n, size_t group)
+/* Acknowledges the ongoing incidents that the group's last page lists, or only that of `alert`. */
+static void acknowledge(struct sim *s, struct node *n, size_t alert)
 {
-    fingerprint fps[ALERTS];
-    size_t count = 0;
-    alert_set alerts = 0;
-    for (size_t a = 0; a < ALERTS; a++) {
-        if (s->alerts[a].group == group && s->alerts[a].active) {
-            fps[count++] = s->alerts[a].fp;
-            alerts |= BIT(a);
-        }
-    }
+    const struct group_history *group = &s->history.groups[s->history.alerts[alert].group];
+    const size_t count = group->messages[INBOX_PAGER].n;
     if (count == 0)
         return;
 
-    const size_t index = s->silences_count++;
-    const wall_ms now = node_clock(s, n), ends_at = now + 3600000;
-    s->silences[index] =
-        (struct sim_silence){ .is_ack = true, .alerts = alerts, .created_at = now };
-    struct request *r = begin_write(s, n, ENGINE_SET_SILENCE, index, ends_at);
-    TRACE(s, n, "is asked to acknowledge the group of %s as silence %zu",
-          s->alerts[__builtin_ctz(alerts)].name, index);
-    submit_spec(n, r,
-                ack_encode(&r->arena, &(struct ack_spec){ .alerts = fps,
-                                                          .alerts_count = count,
-                                                          .created_at = wire_time_from_ms(now),
-                                                          .expires_at = wire_time_from_ms(ends_at),
-                                                          .created_by = STR("user"),
-                                                          .comment = STR("investigating") }));
+    const struct message *page = &group->messages[INBOX_PAGER].v[count - 1];
+    alert_set alerts = page->firing & (sim_one_in(s, 2) ? BIT(alert) : UINT64_MAX);
+    for (size_t other = 0; other < ALERTS; other++)
+        if (!periods_cover(s->history.alerts[other].incidents, page->sent_ms, s->now_ms))
+            alerts &= ~BIT(other);
+    if (alerts)
+        create_silence(s, n, (struct silence_history){ .is_ack = true, .alerts = alerts });
 }
 
-/* Extends or expires a silence if the replica lists it as active. */
-static void change_silence(struct sim *s, struct node *n, size_t index)
+/* Extends or expires a silence if the replica lists its latest version as active. */
+static void change_silence(struct sim *s, struct node *n, size_t silence)
 {
-    const struct sim_silence *silence = &s->silences[index];
-    const struct str id = str_of(silence->id, sizeof silence->id);
-    const wall_ms now = node_clock(s, n);
-    const struct silence *listed =
-        silence->confirmed && !silence->writing
-            ? silence_store_get(alert_engine_silences(replica_engine(n->replica)), id)
-            : NULL;
-    if (!listed || silence_state_at(listed, wire_time_from_ms(now)) != SILENCE_ACTIVE ||
-        wire_time_to_ms(listed->ends_at) < now + 10000)
+    const struct silence_history *h = &s->history.silences.v[silence];
+    const struct silence_write *last = &h->writes.v[h->writes.n - 1];
+    if (last->confirmed_ms >= s->now_ms || last->ends_ms < s->now_ms + 10000 ||
+        driver_silence_updated_ms(n, silence) < last->sent_ms)
         return;
-
-    if (!silence->is_ack && sim_one_in(s, 2)) {
-        set_silence(s, n, index, listed);
-        return;
-    }
-    struct request *r = begin_write(s, n, ENGINE_EXPIRE_SILENCE, index, now);
-    TRACE(s, n, "is asked to expire silence %zu", index);
-    r->engine.id = id;
-    node_submit(n, r);
+    write_silence(s, n, silence, h->is_ack || sim_one_in(s, 2) ? 0 : random_duration_ms(s));
 }
 
 static void act(struct sim *s, struct event *e)
 {
     struct node *n = node_pick_awake(s);
-    const size_t alert = (size_t)rng_below(&s->rng, RANDOM_ALERTS);
+    const size_t alert = (size_t)rng_below(&s->rng, ALERTS), count = s->history.silences.n;
     (void)e;
-    if (!n)
+    if (!n || n->skew_ms || source_is_heartbeat(s->history.alerts[alert].source))
         return;
 
-    if (s->silences_count == SILENCES_MAX || (s->silences_count && sim_one_in(s, 2))) {
-        change_silence(s, n, (size_t)rng_below(&s->rng, s->silences_count));
-    } else if (sim_one_in(s, 3)) {
-        acknowledge(s, n, s->alerts[alert].group);
-    } else {
-        const size_t index = s->silences_count++;
-        s->silences[index] =
-            (struct sim_silence){ .alerts = BIT(alert), .created_at = node_clock(s, n) };
-        set_silence(s, n, index, NULL);
+    if (count == SILENCES_MAX || (count && sim_one_in(s, 4)))
+        change_silence(s, n, (size_t)rng_below(&s->rng, count));
+    else if (s->scenario.plain || sim_one_in(s, 3))
+        create_silence(s, n, (struct silence_history){ .alerts = BIT(alert) });
+    else
+        acknowledge(s, n, alert);
+}
+
+/* Records which confirmed writes each replica does not list. */
+static void list_silences(struct sim *s, struct event *e)
+{
+    sim_schedule(s, LIST_INTERVAL_MS, *e);
+    FOR_EACH_NODE (s, n) {
+        for (size_t silence = 0; node_is_awake(n) && silence < s->history.silences.n; silence++) {
+            struct silence_history *h = &s->history.silences.v[silence];
+            const int64_t updated_ms = driver_silence_updated_ms(n, silence);
+            for (struct silence_write *w = h->writes.v; w < h->writes.v + h->writes.n; w++)
+                if (w->confirmed_ms < s->now_ms && updated_ms < w->sent_ms)
+                    periods_add(&s->arena, &w->missing[n->index], s->now_ms, s->now_ms + 1);
+        }
     }
 }
 
 void users_start(struct sim *s, int64_t duration_ms)
 {
-    for (int64_t count = sim_between(s, 0, 24); count > 0; count--)
+    for (int64_t count = sim_between(s, 0, 40); count > 0; count--)
         sim_schedule(s, sim_between(s, 0, duration_ms), (struct event){ .run = act });
+    sim_schedule(s, LIST_INTERVAL_MS, (struct event){ .run = list_silences });
 }

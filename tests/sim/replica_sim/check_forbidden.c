@@ -1,0 +1,326 @@
+/* Finds notifications that are false, muted, early or duplicates.
+ *
+ * A message describes its group at the time of a flush, which precedes it by the peer wait and the
+ * retries. It is wrong only if it is wrong for every possible time of that flush. The messages of a
+ * replica with a wrong clock are not judged. */
+#include "judge.h"
+
+/* The annotations of a report that only a peer has received may be this much out of date. */
+#define ANNOTATION_LAG_MS 60000
+
+/* An accepted message and its context. */
+struct delivery {
+    struct judge *judge;
+    const struct message *message;
+    const struct message *previous; /* The one that the inbox accepted before, or NULL. */
+    const struct alert_model *alerts;
+    int64_t flushed_ms;  /* The earliest time of the flush. */
+    bool knows_previous; /* The sender must have the previous message in its log. */
+    bool is_calm;
+};
+
+static void fail(const struct delivery *d, const char *check, size_t alert, const char *text)
+{
+    const struct message *m = d->message;
+    judge_fail(d->judge, check, m->node, alert, m->sent_ms, "%s got %s", inbox_name(m->inbox),
+               text);
+}
+
+static bool throughout(const struct delivery *d, struct periods set)
+{
+    return periods_cover(set, d->flushed_ms, d->message->sent_ms);
+}
+
+static bool at_some_time(const struct delivery *d, struct periods set)
+{
+    return periods_touch(set, d->flushed_ms, d->message->sent_ms);
+}
+
+/* ---- Escalation and fallback ---- */
+
+/* Returns the earliest time from which the steps of an alert can count. */
+static int64_t earliest_escalation_ms(const struct delivery *d, size_t alert)
+{
+    const struct judge *j = d->judge;
+    int64_t since_ms = 0;
+    FOR_EACH (m, j->history->groups[d->message->group].messages[INBOX_PAGER])
+        if ((m->resolved & BIT(alert)) && m->confirmed_ms + SPREAD_MS < d->flushed_ms &&
+            model_is_calm(j, SENDER_FAULTS | BIT(FAULT_RELOAD), m->sent_ms, d->message->sent_ms))
+            since_ms = model_flushed_ms(j, m);
+
+    int64_t start_ms = NEVER;
+    FOR_EACH_REPLICA (j, node) {
+        const struct alert_model *model = &j->replicas[node].alerts[alert];
+        const struct periods due = periods_without(j->arena, model->may_page, model->must_mute);
+        start_ms = earlier(start_ms, later(periods_next(due, since_ms).start, since_ms));
+    }
+    if (!model_is_calm(j, SENDER_FAULTS, start_ms, d->message->sent_ms))
+        return start_ms;
+
+    /* Without faults, the flush is followed by a message within the longest peer wait. */
+    const int64_t wait_ms = (int64_t)(j->scenario->nodes - 1) * j->scenario->peer_timeout_ms;
+    FOR_EACH (m, j->history->groups[d->message->group].messages[INBOX_PAGER]) {
+        if ((m->firing & BIT(alert)) && m->sent_ms >= start_ms) {
+            start_ms = later(start_ms, m->sent_ms - wait_ms);
+            break;
+        }
+    }
+
+    /* The steps start again when a new incident ends an acknowledgement. */
+    FOR_EACH (acked, d->alerts[alert].must_ack) {
+        const struct period gap = periods_next(j->ended[alert], acked->end);
+        if (gap.end < d->flushed_ms &&
+            periods_cover(d->alerts[alert].may_ack, acked->start, gap.end - 1))
+            start_ms = later(start_ms, gap.end);
+    }
+    return start_ms;
+}
+
+static void check_step(const struct delivery *d, size_t alert)
+{
+    const struct message *m = d->message;
+    const int64_t after_ms = d->judge->scenario->step_ms[m->inbox - INBOX_STEP1];
+    if (periods_touch(d->judge->wrong_clock, 0, m->sent_ms))
+        return;
+
+    /* An alert that has reached the step stays in its group, even if it was muted meanwhile. */
+    bool has_reached = false;
+    FOR_EACH (old, d->judge->history->groups[m->group].messages[m->inbox])
+        if (old < m && ((old->firing | old->resolved) & BIT(alert)))
+            has_reached = old->firing & BIT(alert);
+    if (has_reached)
+        return;
+
+    if (throughout(d, d->alerts[alert].must_ack))
+        fail(d, "acknowledged", alert, "an acknowledged alert");
+    if (m->sent_ms + SPREAD_MS < earliest_escalation_ms(d, alert) + after_ms)
+        fail(d, "step early", alert, "the alert before the step was due");
+}
+
+static void check_fallback(const struct delivery *d, size_t alert)
+{
+    const struct judge *j = d->judge;
+    const struct scenario *c = j->scenario;
+    const int64_t sent_ms = d->message->sent_ms;
+    if (!model_is_calm(j, SENDER_FAULTS, d->flushed_ms - c->fallback_ms, sent_ms))
+        return;
+
+    const int64_t wait_ms = (int64_t)(c->nodes - 1) * c->peer_timeout_ms;
+    int64_t due_ms = NEVER;
+    FOR_EACH (m, j->history->groups[d->message->group].messages[INBOX_PAGER]) {
+        if (m->confirmed_ms + SPREAD_MS < d->flushed_ms)
+            due_ms = NEVER;
+        else if (m->response == RESPONSE_REJECTED)
+            due_ms = earlier(due_ms, m->sent_ms);
+        else
+            due_ms = earlier(due_ms, m->sent_ms - wait_ms - SPREAD_MS + c->fallback_ms);
+    }
+    if (sent_ms < due_ms)
+        fail(d, "fallback early", alert, "the alert although the pager has not failed for long");
+}
+
+/* ---- Single alerts ---- */
+
+/* Checks the start time and the annotations. */
+static void check_content(const struct delivery *d, size_t alert)
+{
+    const struct judge *j = d->judge;
+    const struct message *m = d->message;
+    const struct alert_history *a = &j->history->alerts[alert];
+    if (source_is_heartbeat(a->source) || periods_touch(j->wrong_clock, 0, m->sent_ms) ||
+        model_has_fault(j, ~(SENDER_FAULTS | BIT(FAULT_RELOAD)), 0, m->sent_ms) ||
+        j->scenario->plain)
+        return;
+
+    const struct report *latest = NULL, *settled = NULL;
+    FOR_EACH (r, a->reports) {
+        if (r->state == REPORT_FIRING && r->sent_ms <= m->sent_ms)
+            latest = r;
+        if (r->state == REPORT_FIRING && r->received_ms[m->node] < d->flushed_ms)
+            settled = r;
+    }
+    if (a->source != SOURCE_END_ONLY && latest && m->starts_ms[alert] > latest->sent_ms + SPREAD_MS)
+        fail(d, "wrong start", alert, "a start time after the last firing report");
+    if (!(m->firing & BIT(alert)) || !throughout(d, d->alerts[alert].must_fire))
+        return;
+
+    FOR_EACH (gap, j->ended[alert])
+        if (gap->end < d->flushed_ms && m->starts_ms[alert] < gap->start - SPREAD_MS - RACE_MS)
+            fail(d, "wrong start", alert, "the start time of an earlier incident");
+
+    const bool has_one_sender = a->source != SOURCE_PAIR && a->source != SOURCE_RULES;
+    const int64_t lag_ms = has_one_sender && a->source != SOURCE_BALANCED ? 0 : ANNOTATION_LAG_MS;
+    if (settled && m->annotated_ms[alert] < settled->sent_ms - lag_ms)
+        fail(d, "old annotations", alert, "the annotations of an outdated report");
+}
+
+static void check_firing(const struct delivery *d, size_t alert)
+{
+    const struct message *m = d->message, *previous = d->previous;
+    const struct alert_model *model = &d->alerts[alert];
+    if (!at_some_time(d, model->may_linger))
+        fail(d, "false page", alert, "an alert that has ended");
+    if (throughout(d, model->must_mute) && at_some_time(d, model->must_fire))
+        fail(d, "muted", alert, "a muted alert");
+    if (previous && (previous->firing & BIT(alert)))
+        return;
+
+    /* A sender with an older log entry can list a lingering alert next to others. */
+    const bool is_cause = !previous || d->knows_previous || (m->firing | m->resolved) == BIT(alert);
+    if (is_cause && !at_some_time(d, model->may_page))
+        fail(d, "false page", alert, "an alert that no current report supports");
+    if (d->is_calm && d->knows_previous && (previous->resolved & BIT(alert)) &&
+        !periods_touch(model->may_page, model_flushed_ms(d->judge, previous), m->sent_ms))
+        fail(d, "false page", alert, "the alert again after its resolution");
+
+    if (inbox_is_step(m->inbox))
+        check_step(d, alert);
+    else if (m->inbox == INBOX_FALLBACK)
+        check_fallback(d, alert);
+}
+
+static void check_resolved(const struct delivery *d, size_t alert)
+{
+    const struct message *m = d->message;
+    if (m->inbox == INBOX_CHAT)
+        fail(d, "false resolution", alert, "a resolved alert without send_resolved");
+    if (throughout(d, d->alerts[alert].unresolved))
+        fail(d, "false resolution", alert, "the resolution of an alert that is reported as firing");
+}
+
+/* ---- Duplicates ---- */
+
+/* Returns true if the message has a change, or an alert that may be a new incident. */
+static bool has_news(const struct delivery *d)
+{
+    const struct judge *j = d->judge;
+    const struct message *m = d->message, *previous = d->previous;
+    if (!m->firing)
+        return previous->firing != 0;
+    if ((m->firing & ~previous->firing) || (m->resolved & ~previous->resolved))
+        return true;
+
+    const int64_t since_ms = earlier(model_flushed_ms(j, previous), d->flushed_ms);
+    FOR_EACH_ALERT (alert, m->firing) {
+        /* Without send_resolved, a replica that finds the alert resolved logs that unobserved. */
+        FOR_EACH_REPLICA (j, node) {
+            if (node != m->node && m->inbox != INBOX_CHAT)
+                continue;
+            const struct alert_model *model = &j->replicas[node].alerts[alert];
+            const struct period firing = periods_next(model->must_fire, previous->sent_ms);
+            const int64_t reported_ms = periods_next(model->may_fire, since_ms).start;
+            if (firing.end <= m->sent_ms ||
+                firing.start > later(since_ms, reported_ms + SPREAD_MS + RACE_MS))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void check_duplicate(const struct delivery *d)
+{
+    const struct judge *j = d->judge;
+    const struct message *m = d->message, *previous = d->previous;
+    const size_t first = (size_t)__builtin_ctzll(m->firing | m->resolved);
+    if (!previous) {
+        if (!m->firing)
+            fail(d, "false resolution", first, "the resolution of a group that it has never got");
+        return;
+    }
+
+    const fault_set harmless =
+        SENDER_FAULTS | DISK_FAULTS | BIT(FAULT_LIGHT_LOSS) | BIT(FAULT_SINGLE_ERROR);
+    const bool is_undisturbed =
+        !j->scenario->plain && previous->confirmed_ms != NEVER &&
+        !periods_touch(j->history->groups[m->group].outages, d->flushed_ms, m->sent_ms) &&
+        model_is_calm(j, harmless, previous->sent_ms, m->sent_ms);
+    if ((!d->knows_previous && !is_undisturbed) || has_news(d))
+        return;
+
+    if (!m->firing || m->sent_ms < previous->sent_ms + j->scenario->repeat_interval_ms) {
+        fail(d, "duplicate", first, "the same notification again");
+        return;
+    }
+
+    /* The log entry expires if no replica flushes the group for long enough. */
+    bool is_acked = periods_cover(j->replicas[m->node].awake, previous->sent_ms, m->sent_ms);
+    bool is_current = false;
+    FOR_EACH_ALERT (alert, m->firing) {
+        is_acked &= throughout(d, d->alerts[alert].must_ack) &&
+                    !periods_touch(d->alerts[alert].may_mute, previous->sent_ms, m->sent_ms);
+        is_current |= at_some_time(d, d->alerts[alert].may_page);
+    }
+    if (is_acked && is_current)
+        fail(d, "acknowledged", first, "a repeat of acknowledged alerts");
+}
+
+/* A message needs a reason: a resolution, or an alert that a current report supports. */
+static void check_reason(const struct delivery *d)
+{
+    const struct message *m = d->message;
+    bool has_reason = m->resolved != 0;
+    FOR_EACH_ALERT (alert, m->firing)
+        has_reason |= at_some_time(d, d->alerts[alert].may_page);
+    if (!has_reason)
+        fail(d, "false page", (size_t)__builtin_ctzll(m->firing),
+             "a repeat that no current report supports");
+}
+
+/* Returns true if the log entry of `previous` is certainly the one that the sender of m has. */
+static bool knows(const struct judge *j, const struct message *m, const struct message *previous)
+{
+    if (!previous || periods_touch(j->wrong_clock, previous->sent_ms, m->sent_ms))
+        return false;
+
+    /* The order of two messages is unknown if the second sender lacked the first one. */
+    FOR_EACH (old, j->history->groups[m->group].messages[m->inbox])
+        if (old < previous && old->confirmed_ms != NEVER && old->node != previous->node &&
+            (old->confirmed_ms + SPREAD_MS > previous->sent_ms ||
+             (old + 1 == previous &&
+              model_has_logged(j, old, previous->node).start > previous->sent_ms)))
+            return false;
+
+    const struct period has = model_has_logged(j, previous, m->node);
+    return has.start <= m->sent_ms && m->sent_ms < has.end;
+}
+
+static void check_message(struct judge *j, const struct message *m, const struct message *previous)
+{
+    const int64_t flushed_ms = model_flushed_ms(j, m);
+    const struct delivery d = {
+        .judge = j,
+        .message = m,
+        .previous = previous,
+        .alerts = j->replicas[m->node].alerts,
+        .flushed_ms = flushed_ms,
+        .knows_previous = knows(j, m, previous),
+        .is_calm = !j->scenario->plain && model_is_calm(j, SENDER_FAULTS, flushed_ms, m->sent_ms),
+    };
+    if (at_some_time(&d, j->replicas[m->node].wrong_clock))
+        return;
+
+    FOR_EACH_ALERT (alert, m->firing | m->resolved) {
+        if (m->firing & BIT(alert))
+            check_firing(&d, alert);
+        else
+            check_resolved(&d, alert);
+        check_content(&d, alert);
+    }
+    check_reason(&d);
+    check_duplicate(&d);
+}
+
+void check_forbidden(struct judge *j)
+{
+    for (size_t group = 0; group < GROUPS; group++) {
+        for (enum inbox inbox = 0; inbox < INBOXES; inbox++) {
+            const struct message *previous = NULL;
+            FOR_EACH (m, j->history->groups[group].messages[inbox]) {
+                if (m->response != RESPONSE_ACCEPTED)
+                    continue;
+                check_message(j, m, previous);
+                previous = m;
+            }
+        }
+    }
+}

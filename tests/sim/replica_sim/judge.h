@@ -1,0 +1,122 @@
+/* The internals of the judge, which checks a history against the notification guarantee.
+ *
+ * One run of Alertmanager would prove little, because its result depends on the phase of its timers
+ * and on which packets are lost. The model therefore describes all possible runs. For each replica
+ * it derives the periods in which a statement must hold and those in which it may hold. A
+ * notification is required if every run sends it, and is forbidden if no run does.
+ *
+ *      model_cluster.c     when replicas can send, how long they wait, which writes they have
+ *      model_alerts.c      when alerts fire, are muted and are acknowledged
+ *      check_required.c    notifications that are missing or late
+ *      check_forbidden.c   notifications that are false, early or duplicates
+ *
+ * The model follows Alertmanager's documented behaviour. It adds only what tocsin's manual promises
+ * to users, such as that a report survives a restart and reaches connected replicas. */
+#ifndef TOCSIN_TESTS_SIM_REPLICA_SIM_JUDGE_H
+#define TOCSIN_TESTS_SIM_REPLICA_SIM_JUDGE_H
+
+#include "history.h"
+
+enum {
+    GUARANTEE_MS = 5000, /* A notification may be this much later than Alertmanager's. */
+    SPREAD_MS = 1000,    /* A write reaches connected replicas within this time. */
+    RACE_MS = 250,       /* Events that are closer together can be seen in either order. */
+    SETTLE_MS = 12000,   /* Alertmanager waits this long for gossip after a start. */
+    RECOVERY_MS = 45000, /* The members agree on the membership this long after a fault. */
+};
+
+/* The kinds of replicated writes. */
+enum write_kind { WRITE_REPORT, WRITE_SILENCE, WRITE_LOG_ENTRY };
+
+/* One alert on one replica. */
+struct alert_model {
+    struct periods must_fire;  /* The incident is true, and the latest report says so. */
+    struct periods unresolved; /* A resolved notification would be false. */
+    struct periods may_fire;   /* Alertmanager may have the alert as firing. */
+    struct periods may_page;   /* As may_fire, unless a rule was evaluated without the alert. */
+    struct periods may_linger; /* The resolved notification may still be withheld. */
+    struct periods must_mute, may_mute;
+    struct periods must_ack, may_ack;
+};
+
+struct replica_model {
+    struct periods awake;       /* The process runs and is not paused. */
+    struct periods wrong_clock; /* Its clock is wrong, or times from a wrong clock are in effect. */
+    struct periods data_loss;   /* Writes from before these periods may be lost. */
+    struct periods can_send[GROUPS];
+    struct periods connected[NODES_MAX], sharing[NODES_MAX];
+    struct alert_model alerts[ALERTS];
+};
+
+struct judge {
+    const struct history *history;
+    const struct scenario *scenario;
+    struct arena *arena;
+    struct replica_model replicas[NODES_MAX];
+    struct periods wrong_clock; /* The union for all replicas. */
+
+    /* The gaps after which a firing alert is certainly a new incident. */
+    struct periods ended[ALERTS];
+
+    const char *prefix;
+    alert_set explain;
+    LIST(const char *) failed_checks;
+};
+
+#define FOR_EACH_REPLICA(j, node) for (size_t node = 0; node < (j)->scenario->nodes; node++)
+#define FOR_EACH_ALERT(alert, set)                                                                 \
+    for (size_t alert = 0; alert < ALERTS; alert++)                                                \
+        if ((set) & BIT(alert))
+
+static inline double seconds(int64_t ms)
+{
+    return (double)ms / 1000;
+}
+
+/* Reports that a check has failed for an alert on a replica. */
+__attribute__((format(printf, 6, 7))) void judge_fail(struct judge *j, const char *check,
+                                                      size_t node, size_t alert, int64_t at_ms,
+                                                      const char *format, ...);
+
+/* Fill in the model. They must be called in this order. */
+void model_cluster(struct judge *j);
+void model_alerts(struct judge *j);
+
+/* Returns the periods in which a machine has one of these faults. */
+struct periods model_faults(const struct judge *j, size_t node, fault_set kinds);
+
+/* Returns true if any machine has one of these faults at some time from `from` to `to`. */
+bool model_has_fault(const struct judge *j, fault_set kinds, int64_t from, int64_t to);
+
+/* Returns true if no replica is starting, and no fault other than `tolerated` can affect the flushes
+ * from `from` to `to`. */
+bool model_is_calm(const struct judge *j, fault_set tolerated, int64_t from, int64_t to);
+
+/* Returns the period in which `node` must have a write that `origin` accepted at at_ms. */
+struct period model_has_write(const struct judge *j, enum write_kind kind, size_t origin,
+                              int64_t at_ms, size_t node);
+
+/* Returns the period in which the replica must have the log entry of a message, or a later one. */
+struct period model_has_logged(const struct judge *j, const struct message *m, size_t node);
+
+/* Returns the longest time from a flush around at_ms until the replica must have sent. */
+int64_t model_send_ms(const struct judge *j, size_t node, int64_t at_ms);
+
+/* Returns the longest time from a change of a group at at_ms until the replica must have sent. */
+int64_t model_notify_ms(const struct judge *j, size_t node, size_t group, int64_t at_ms);
+
+/* Returns the first part of `set` after `from` that lasts for model_notify_ms(), or NO_PERIOD. */
+struct period model_first_chance(const struct judge *j, size_t node, size_t group,
+                                 struct periods set, int64_t from);
+
+/* Returns the earliest time of the flush whose state a message can describe. */
+int64_t model_flushed_ms(const struct judge *j, const struct message *m);
+
+/* Returns when a firing report expires on a replica that received it at received_ms. */
+int64_t model_expiry_ms(const struct judge *j, const struct report *r, int64_t received_ms);
+
+/* Run the checks. */
+void check_required(struct judge *j);
+void check_forbidden(struct judge *j);
+
+#endif

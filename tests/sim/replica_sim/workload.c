@@ -1,0 +1,196 @@
+/* The alerts of the monitored system, their incidents, and the configuration that routes them.
+ *
+ * Alerts are grouped by alertname. Outage inhibits Latency within a team, and Backup has a mute time
+ * interval. The remaining groups differ in their receivers. */
+#include "sim.h"
+
+enum {
+    OUTAGE,
+    LATENCY,
+    DISK,
+    BACKUP,
+    CPU,
+    MEMORY,
+    QUEUE,
+    DATABASE,
+    PAYMENT,
+    LOGIN,
+    MAIL,
+    PING,
+    WATCHDOG
+};
+
+#define WITH_STEPS (BIT(INBOX_STEP1) | BIT(INBOX_STEP2))
+#define MINUTE_MS  60000
+
+static const struct group_history groups[GROUPS] = {
+    [OUTAGE] = { .name = "Outage" },
+    [LATENCY] = { .name = "Latency" },
+    [DISK] = { .name = "Disk" },
+    [BACKUP] = { .name = "Backup" },
+    [CPU] = { .name = "Cpu" },
+    [MEMORY] = { .name = "Memory" },
+    [QUEUE] = { .name = "Queue", .inboxes = BIT(INBOX_CHAT) },
+    [DATABASE] = { .name = "Database", .inboxes = WITH_STEPS },
+    [PAYMENT] = { .name = "Payment", .inboxes = WITH_STEPS },
+    [LOGIN] = { .name = "Login",
+                .inboxes = BIT(INBOX_FALLBACK),
+                .outage_response = RESPONSE_UNAVAILABLE },
+    [MAIL] = { .name = "Mail",
+               .inboxes = BIT(INBOX_FALLBACK),
+               .outage_response = RESPONSE_REJECTED },
+    [PING] = { .name = "Ping" },
+    [WATCHDOG] = { .name = "Watchdog" },
+};
+
+static const struct alert_history alerts[ALERTS] = {
+    { .name = "outage1", .group = OUTAGE, .team = "a" },
+    { .name = "outage2", .group = OUTAGE, .team = "b" },
+    { .name = "outage3", .group = OUTAGE, .team = "b" },
+    { .name = "latency1", .group = LATENCY, .team = "a", .inhibitors = BIT(0) },
+    { .name = "latency2", .group = LATENCY, .team = "b", .inhibitors = BIT(1) | BIT(2) },
+    { .name = "disk1", .group = DISK, .team = "a" },
+    { .name = "disk2", .group = DISK, .team = "b" },
+    { .name = "backup", .group = BACKUP, .team = "a" },
+    { .name = "cpu", .group = CPU, .team = "a" },
+    { .name = "memory", .group = MEMORY, .team = "a" },
+    { .name = "queue", .group = QUEUE, .team = "a" },
+    { .name = "database1", .group = DATABASE, .team = "a" },
+    { .name = "database2", .group = DATABASE, .team = "b" },
+    { .name = "payment", .group = PAYMENT, .team = "a" },
+    { .name = "login", .group = LOGIN, .team = "a" },
+    { .name = "mail", .group = MAIL, .team = "a" },
+    { .name = "ping", .group = PING, .team = "a", .source = SOURCE_PING },
+    { .name = "watchdog", .group = WATCHDOG, .team = "a", .source = SOURCE_WATCHDOG },
+};
+
+size_t workload_find_alert(struct str name)
+{
+    size_t alert = 0;
+    while (alert < ALERTS && !str_eq(str_c(alerts[alert].name), name))
+        alert++;
+    return alert;
+}
+
+/* Returns periods with lengths and gaps of up to the given times. The last one may never end. */
+static struct periods random_periods(struct sim *s, int64_t length_ms, int64_t gap_ms,
+                                     int64_t duration_ms)
+{
+    const int64_t pace = s->scenario.pace;
+    struct periods result = { 0 };
+    for (int64_t start = sim_between(s, 1, 80000 * pace); start < duration_ms;) {
+        const int64_t end = start + sim_between(s, 1000, length_ms * pace);
+        periods_add(&s->arena, &result, start, end < duration_ms ? end : NEVER);
+        start = end + sim_between(s, 1000, gap_ms * pace);
+    }
+    return result;
+}
+
+static void trace_change(struct sim *s, struct event *e)
+{
+    TRACE_ALERTS(s, NULL, BIT(e->id), "INCIDENT %s %s", alerts[e->id].name,
+                 e->kind ? "starts" : "ends");
+}
+
+static void create_alert(struct sim *s, size_t index, int64_t duration_ms)
+{
+    static const char *const sources[] = {
+        [SOURCE_PAIR] = "a Prometheus pair",
+        [SOURCE_SINGLE] = "one Prometheus server",
+        [SOURCE_BALANCED] = "Prometheus behind a load balancer",
+        [SOURCE_RULES] = "local rules",
+        [SOURCE_CLIENT] = "a client without times",
+        [SOURCE_LAPSING] = "a client that never resolves",
+        [SOURCE_END_ONLY] = "a client without a start time",
+        [SOURCE_ONCE] = "a client that posts once",
+        [SOURCE_PING] = "missing pings",
+        [SOURCE_WATCHDOG] = "a missing Watchdog alert",
+    };
+    struct alert_history *a = &s->history.alerts[index];
+    *a = alerts[index];
+    if (!source_is_heartbeat(a->source))
+        a->source =
+            (enum source)PICK(s, SOURCE_PAIR, SOURCE_PAIR, SOURCE_PAIR, SOURCE_RULES, SOURCE_RULES,
+                              SOURCE_RULES, SOURCE_RULES, SOURCE_SINGLE, SOURCE_BALANCED,
+                              SOURCE_CLIENT, SOURCE_LAPSING, SOURCE_END_ONLY, SOURCE_ONCE);
+    a->for_ms = sim_one_in(s, 3) ? 2 * s->scenario.evaluation_ms : 0;
+    TRACE_ALERTS(s, NULL, BIT(index), "%s comes from %s", a->name, sources[a->source]);
+
+    const int64_t length_ms = PICK(s, 40000, 120000, 120000, 300000);
+    const int64_t gap_ms = PICK(s, 10000, 60000, 120000, 120000);
+    a->incidents = random_periods(s, length_ms, gap_ms, duration_ms);
+    FOR_EACH (p, a->incidents) {
+        sim_schedule(s, p->start, (struct event){ .run = trace_change, .id = index, .kind = true });
+        sim_schedule(s, p->end, (struct event){ .run = trace_change, .id = index });
+    }
+}
+
+void workload_create(struct sim *s, int64_t duration_ms)
+{
+    for (size_t alert = 0; alert < ALERTS; alert++)
+        create_alert(s, alert, duration_ms);
+
+    /* Alertmanager rejects a configuration with escalation, fallback or heartbeats. */
+    for (size_t group = 0; group < GROUPS; group++) {
+        struct group_history *g = &s->history.groups[group];
+        *g = groups[group];
+        g->inboxes |= BIT(INBOX_PAGER);
+        if (s->scenario.plain)
+            g->inboxes &= group >= PING ? 0 : BIT(INBOX_PAGER) | BIT(INBOX_CHAT);
+        if (g->inboxes & BIT(INBOX_FALLBACK))
+            g->outages = random_periods(s, 200000, 200000, duration_ms);
+    }
+
+    const int64_t muted_ms = sim_between(s, 1, duration_ms / MINUTE_MS - 1) * MINUTE_MS;
+    s->history.groups[BACKUP].muted =
+        periods_of(&s->arena, muted_ms, muted_ms + s->scenario.pace * MINUTE_MS);
+}
+
+void workload_write_config(const struct sim *s, struct buf *yaml)
+{
+    const struct scenario *c = &s->scenario;
+    const struct period muted = s->history.groups[BACKUP].muted.v[0];
+    buf_printf(yaml,
+               "route:\n"
+               "  receiver: pager\n"
+               "  group_by: [alertname, heartbeat]\n"
+               "  group_wait: %dms\n"
+               "  group_interval: %dms\n"
+               "  repeat_interval: %dms\n"
+               "  routes:\n"
+               "  - {matchers: [alertname=Backup], mute_time_intervals: [maintenance]}\n"
+               "  - {matchers: [alertname=Queue], receiver: team}\n"
+               "  - {matchers: [alertname=Watchdog], receiver: nobody}\n",
+               (int)c->group_wait_ms, (int)c->group_interval_ms, (int)c->repeat_interval_ms);
+    if (!c->plain)
+        buf_printf(yaml,
+                   "  - {matchers: ['alertname=~Login|Mail'], receiver: guarded}\n"
+                   "  - matchers: ['alertname=~Database|Payment']\n"
+                   "    escalation:\n"
+                   "    - {after: %dms, receiver: step1}\n"
+                   "    - {after: %dms, receiver: step2}\n"
+                   "heartbeats:\n"
+                   "- {name: ping, timeout: &timeout %dms}\n"
+                   "- {name: watchdog, timeout: *timeout, matchers: [alertname=Watchdog]}\n",
+                   (int)c->step_ms[0], (int)c->step_ms[1], (int)c->heartbeat_timeout_ms);
+    buf_printf(yaml,
+               "time_intervals:\n"
+               "- name: maintenance\n"
+               "  time_intervals: [{times: [{start_time: '08:%02d', end_time: '08:%02d'}]}]\n"
+               "inhibit_rules:\n"
+               "- source_matchers: [alertname=Outage]\n"
+               "  target_matchers: [alertname=Latency]\n"
+               "  equal: [team]\n"
+               "receivers:\n"
+               "- {name: nobody}\n"
+               "- {name: pager, webhook_configs: [&hook {url: 'http://hook/'}]}\n"
+               "- {name: step1, webhook_configs: [*hook]}\n"
+               "- {name: step2, webhook_configs: [*hook]}\n"
+               "- {name: fallback, webhook_configs: [*hook]}\n"
+               "- name: team\n"
+               "  webhook_configs: [*hook, {url: 'http://chat/', send_resolved: false}]\n"
+               "- name: guarded\n"
+               "  webhook_configs: [*hook]\n"
+               "  fallback: {receiver: fallback, after: %dms}\n",
+               (int)(muted.start / MINUTE_MS), (int)(muted.end / MINUTE_MS), (int)c->fallback_ms);
+}
