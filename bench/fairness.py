@@ -14,8 +14,7 @@ import statistics
 import threading
 import time
 
-from alerts import stamp, start
-from harness import show
+from harness import Peer, alertmanager_config, scratch, show
 
 CONFIG = """
 route:
@@ -41,6 +40,10 @@ PATTERNS = {
     "prefix": ("svc%d-.*", "svc%d-[a-z0-9]+-.+"),
     "no prefix": (".*svc%d-.*", "[a-z]+%d-[a-z0-9]+-.+"),
 }
+
+
+def stamp(t):
+    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(t))
 
 
 class Receiver(http.server.ThreadingHTTPServer):
@@ -124,7 +127,15 @@ def post_alerts(server, name, count, services):
 
 
 def start_with(binary, kind, receiver, routes="", rules=""):
-    return start(binary, kind, CONFIG % dict(port=receiver.server_port, routes=routes, rules=rules))
+    config = CONFIG % dict(port=receiver.server_port, routes=routes, rules=rules)
+    flags = [
+        f"--config.file={alertmanager_config(scratch(), config)}",
+        "--storage.path={directory}/data",
+        "--web.listen-address=127.0.0.1:{port}",
+        "--cluster.listen-address=",
+        "--log.level=error",
+    ]
+    return Peer(binary, kind, flags)
 
 
 def flush_with_silences(binary, kind, patterns, alerts, silences):

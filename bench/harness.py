@@ -73,8 +73,10 @@ class Peer:
             "127.0.0.1", self.port, timeout=1200
         )  # Alertmanager takes minutes for 10,000 alerts by 10,000 silences
 
-    def call(self, method, path, body=None):
-        headers = {"Content-Type": "application/json"} if body is not None else {}
+    def call(self, method, path, body=None, headers=()):
+        headers = dict(headers)
+        if body is not None:
+            headers["Content-Type"] = "application/json"
         self.connection.request(method, path, body=body, headers=headers)
         response = self.connection.getresponse()
         data = response.read()

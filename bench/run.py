@@ -26,7 +26,7 @@ def main():
     parser.add_argument(
         "--only",
         default="",
-        help="run only the parts whose title contains this text (backtest, bursts, fairness, tsdb)",
+        help="run only the parts whose title contains this text (backtest, fairness, tsdb)",
     )
     parser.add_argument(
         "--alertmanager",
@@ -42,8 +42,8 @@ def main():
     if opt.name == "longterm" and not opt.thanos:
         parser.error("longterm needs --thanos")
     compared = [
-        n for n in KNOWN if n not in ("backtest", "bursts") and (n != "longterm" or opt.thanos)
-    ]  # backtest and bursts have no upstream comparison.
+        n for n in KNOWN if n != "backtest" and (n != "longterm" or opt.thanos)
+    ]  # backtest has no upstream comparison.
     for name in compared if opt.name == "all" else [opt.name]:
         importlib.import_module(name).run(opt)
 

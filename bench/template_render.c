@@ -1,5 +1,5 @@
 /* Measures the rendering of the default Slack notification and HTML email in CPU nanoseconds, which
- * do not depend on machine load. Use it for profiling; ./dev bench notify compares with
+ * do not depend on machine load. Use it for profiling; ./dev bench alerting compares with
  * Alertmanager.
  *
  *      template_render [NAME] */
