@@ -22,3 +22,13 @@ int clock_gettime(clockid_t clock, struct timespec *t)
         t->tv_sec += *skew;
     return rc;
 }
+
+/* The Date header of a response uses this function. */
+time_t time(time_t *result)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    if (result)
+        *result = now.tv_sec;
+    return now.tv_sec;
+}

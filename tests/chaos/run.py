@@ -1,0 +1,190 @@
+#!/usr/bin/env python3
+"""Runs the same random incidents, operations and faults on tocsin and on Alertmanager with
+Prometheus, and judges both sides alike.
+
+A seed in which tocsin loses or delays an incident runs again with its operations two seconds later.
+The exit status is 0 unless an incident fails both times or a run cannot be carried out. All other
+figures come from the first run. docs/internals/testing.md describes the test.
+"""
+
+import argparse
+import collections
+import concurrent.futures
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from cluster import SetupError, require
+from judge import Notification, describe, judge
+from schedule import KINDS, Schedule
+
+PLAYER = Path(__file__).resolve().with_name("player.py")
+UNSHARE = "unshare --map-root-user --net --mount --pid --fork --mount-proc --kill-child".split()
+FIGURES = ("incidents", "judged", "lost", "late", "false pages", "false resolutions", "duplicates")
+
+Result = collections.namedtuple("Result", "schedule own upstream confirmed")
+
+
+def programs_by_side(opt):
+    upstream = dict(alertmanager=opt.alertmanager, prometheus=opt.prometheus)
+    if opt.control:
+        return dict(control=upstream, upstream=upstream)
+    return dict(tocsin=dict(tocsin=opt.tocsin), upstream=upstream)
+
+
+def play(opt, schedule):
+    """Plays a schedule on both sides at once. Returns their notifications by side and alert ID."""
+    with contextlib.ExitStack() as stack:
+        root = opt.keep or stack.enter_context(tempfile.TemporaryDirectory(prefix="tocsin-chaos-"))
+        players, homes, results = {}, {}, {}
+        for side, programs in programs_by_side(opt).items():
+            homes[side] = Path(
+                tempfile.mkdtemp(prefix=f"{schedule.arguments[0]}-{side}-", dir=root)
+            )
+            command = [*UNSHARE, sys.executable, PLAYER, json.dumps([programs, schedule.arguments])]
+            players[side] = stack.enter_context(
+                subprocess.Popen(
+                    command,
+                    cwd=homes[side],
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    text=True,
+                )
+            )
+            stack.callback(players[side].kill)
+
+        for side, player in players.items():
+            require(player.stdout.readline(), f"the {side} cluster to start")
+        zero = time.monotonic() + 1
+        for player in players.values():
+            print(zero, file=player.stdin, flush=True)
+
+        for side, player in players.items():
+            output = player.stdout.read()
+            require(output, f"the {side} cluster to finish the schedule")
+            (homes[side] / "notifications.json").write_text(output)
+            results[side] = collections.defaultdict(list)
+            for name, *fields in json.loads(output):
+                results[side][name].append(Notification(*fields))
+        require(results["upstream"], "notifications from the upstream cluster")
+        return results
+
+
+def play_with_retry(opt, schedule):
+    with contextlib.suppress(SetupError):
+        return play(opt, schedule)
+    return play(opt, schedule)
+
+
+def confirm(opt, seed, failures):
+    """Returns the failures whose incident also fails when the operations happen a little later."""
+    if not failures:
+        return []
+    schedule = Schedule(seed, opt.seconds, opt.without, delay=2)
+    _, repeated = judge(schedule, *play_with_retry(opt, schedule).values())
+    incidents = [(failure.alert, failure.start) for failure in repeated]
+    return [failure for failure in failures if (failure.alert, failure.start) in incidents]
+
+
+def run_seed(opt, seed):
+    """Prints the report of one seed. Returns its result, or None if it could not be run."""
+    schedule = Schedule(seed, opt.seconds, opt.without, delay=0)
+    try:
+        sides = play_with_retry(opt, schedule)
+        own, failures = judge(schedule, *sides.values())
+        upstream, _ = judge(schedule, *reversed(sides.values()))
+        confirmed = confirm(opt, seed, failures)
+    except SetupError as error:
+        print(f"seed {seed}: error: {error}", flush=True)
+        return None
+
+    lines = [f"seed {seed}: {schedule}"]
+    for side, counts in zip(sides, (own, upstream)):
+        lines.append(f"  {side:9}" + ", ".join(f"{counts[name]} {name}" for name in FIGURES))
+    for failure in confirmed:
+        lines += describe(schedule, failure, sides)
+    print("\n".join(lines), flush=True)
+    return Result(schedule, own, upstream, confirmed)
+
+
+def print_table(title, side, results):
+    if not results:
+        return
+    print(f"\n| {title} | {side} | Alertmanager and Prometheus |\n|---|--:|--:|")
+    print(f"| Seeds | {len(results)} | {len(results)} |")
+    for name in FIGURES:
+        own = sum(result.own[name] for result in results)
+        upstream = sum(result.upstream[name] for result in results)
+        print(f"| {name.capitalize()} | {own:,} | {upstream:,} |")
+    confirmed = sum(len(result.confirmed) for result in results)
+    print(f"| Lost or late again when repeated | {confirmed} | Not repeated |")
+
+
+def parse_seeds(text):
+    seeds = []
+    for part in text.split(","):
+        first, _, last = part.partition("-")
+        seeds += range(int(first), int(last or first) + 1)
+    return seeds
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(prog="./dev chaos", description=__doc__)
+    programs = dict(
+        tocsin=shutil.which("tocsin"),
+        alertmanager=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"),
+        prometheus=shutil.which("prometheus"),
+    )
+    for name, path in programs.items():
+        parser.add_argument(
+            f"--{name}", metavar="PATH", type=os.path.abspath, default=path, required=not path
+        )
+    parser.add_argument("--control", action="store_true", help="compare upstream with upstream")
+    parser.add_argument("--seeds", metavar="A-B,...", type=parse_seeds, default="1-12")
+    parser.add_argument("--jobs", type=int, default=4, help="the seeds to run at once")
+    parser.add_argument("--seconds", type=int, default=210, help="the length of a schedule")
+    parser.add_argument(
+        "--without",
+        metavar="KIND,...",
+        type=lambda text: text.split(","),
+        default=[],
+        help="leave out some of: " + ", ".join(KINDS),
+    )
+    parser.add_argument(
+        "--keep",
+        metavar="DIR",
+        type=os.path.abspath,
+        help="keep the logs and data in this directory",
+    )
+
+    opt = parser.parse_args()
+    if unknown := set(opt.without) - set(KINDS):
+        parser.error(f"--without: unknown kind {min(unknown)}")
+    if opt.seconds < 60:
+        parser.error("--seconds must be at least 60")
+    return opt
+
+
+def main():
+    opt = parse_options()
+    if opt.keep:
+        os.makedirs(opt.keep, exist_ok=True)
+    with concurrent.futures.ThreadPoolExecutor(opt.jobs) as pool:
+        results = list(filter(None, pool.map(lambda seed: run_seed(opt, seed), opt.seeds)))
+
+    side, _ = programs_by_side(opt)
+    print_table("Correct clocks", side, [r for r in results if not r.schedule.clocks])
+    print_table("One wrong clock", side, [r for r in results if r.schedule.clocks])
+    passed = sum(1 for result in results if result.own["judged"] and not result.confirmed)
+    print(f"\n{passed} passed, {len(opt.seeds) - passed} failed")
+    return 0 if results and passed == len(opt.seeds) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

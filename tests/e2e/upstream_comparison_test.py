@@ -1,0 +1,28 @@
+"""Runs a few seeds of ./dev chaos. The expected notifications are those of the upstream programs."""
+
+import platform
+import sys
+
+import pytest
+
+from harness import *
+from net_lib import need_own_mounts
+
+pytestmark = [pytest.mark.release, pytest.mark.long]
+
+
+def test_random_schedules_lose_no_incident():
+    need_own_mounts()
+    require_program("ip")
+    command = [
+        sys.executable,
+        f"{ROOT}/tests/chaos/run.py",
+        f"--tocsin={TOCSIN}",
+        f"--alertmanager={require_program('prometheus-alertmanager')}",
+        f"--prometheus={require_program('prometheus')}",
+        "--seeds=1-4",
+    ]
+    if platform.machine() != "x86_64":
+        command.append("--without=clock")
+    status, output, errors = run(command, timeout=1800)
+    assert status == 0, output + errors
