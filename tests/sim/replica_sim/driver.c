@@ -118,6 +118,7 @@ static struct alert_spec spec_of(const struct node *n, struct arena *arena,
     if (batch->is_local) {
         spec.generator_url = arena_printf(arena, "http://n%zu/graph?g0.expr=up", n->index);
         spec.group = rule_group_id(batch->rule_group);
+        spec.interval_ms = (uint32_t)s->scenario.evaluation_ms;
         spec.pending = r->state == REPORT_PENDING;
         spec.active = r->state != REPORT_RESOLVED;
     } else if (r->sender) {
@@ -127,14 +128,16 @@ static struct alert_spec spec_of(const struct node *n, struct arena *arena,
     return spec;
 }
 
-static void announce_rule_groups(struct node *n)
+static void announce_rule_groups(struct node *n, unsigned run)
 {
     struct request *r = request_new(ENGINE_PUT_ALERTS);
     struct alert_publication *p = ARENA_NEW(&r->arena, struct alert_publication);
     uint64_t *ids = arena_alloc_array(&r->arena, RULE_GROUPS, sizeof *ids);
     for (size_t i = 0; i < RULE_GROUPS; i++)
         ids[i] = rule_group_id(i);
-    *p = (struct alert_publication){ .configured = ids, .configured_count = RULE_GROUPS };
+    *p = (struct alert_publication){ .run = run,
+                                     .configured = ids,
+                                     .configured_count = RULE_GROUPS };
     r->engine.publication = p;
     submit(n, r);
 }
@@ -159,10 +162,11 @@ void driver_submit_batch(struct node *n, const struct batch *batch)
         *p = (struct alert_publication){ .group = rule_group_id(batch->rule_group),
                                          .complete = true,
                                          .run = batch->run,
-                                         .settled = batch->uptime_ms > s->scenario.lifetime_ms };
+                                         .fresh =
+                                             batch->uptime_ms >= 2 * s->scenario.evaluation_ms };
         r->engine.publication = p;
         if (batch->uptime_ms <= s->scenario.evaluation_ms)
-            announce_rule_groups(n);
+            announce_rule_groups(n, batch->run);
     }
     submit(n, r);
 }
@@ -273,7 +277,6 @@ void driver_perform_notify(struct node *n, const struct notify_effect *e)
     if (e->kind != NOTIFY_ATTEMPT)
         return;
 
-    atomic_store(&e->attempt.n->begun, true);
     if (n->state != NODE_DOWN)
         receiver_start_attempt(n, e->attempt.id, message_of(n->sim, &e->attempt),
                                node_time_until(n, e->attempt.deadline));

@@ -5,6 +5,7 @@
 #define RETENTION_MS   (120 * 3600000LL)
 #define DRAIN_MS       5000 /* How long a shutdown waits for notification attempts. */
 #define DRAIN_POLL_MS  50
+#define FAILOVER_MS    1000 /* The default of --cluster.failover-timeout. */
 #define RESTART_MS     1000
 #define DISK_RETRY_MS  200
 #define DISK_OP_MAX_MS 5
@@ -261,7 +262,6 @@ static void open_gossip(struct node *n, struct str name)
     if (n->plain)
         c.gossip.meta = STR_EMPTY;
     c.peer.peers = hosts;
-    c.peer.linger_ms = peer_linger_ms(s->scenario.peer_timeout_ms, c.gossip.probe_interval_ms);
 
     n->gossip = gossip_node_new(&c, &err);
     ASSERT(n->gossip != NULL);
@@ -336,7 +336,8 @@ void node_start(struct node *n)
     struct replica_options o = {
         .engine = { .silences = { .retention_ms = RETENTION_MS },
                     .retention_ms = RETENTION_MS,
-                    .dispatch = { .peer_timeout_ms = c->peer_timeout_ms },
+                    .dispatch = { .peer_timeout_ms = c->peer_timeout_ms,
+                                  .failover_timeout_ms = FAILOVER_MS },
                     .maintenance_ms = c->maintenance_ms,
                     .alerts_gc_ms = c->alerts_gc_ms,
                     .reserve_bytes = 4096,
