@@ -278,14 +278,12 @@ static void apply_report(struct alert_reports **address, struct wire_time now,
     const bool is_current = report->resolved || wire_time_cmp(report->ends_at, now) > 0;
 
     if (is_current && (!newest || updated_after(report, newest))) {
-        local->withdrawn_at = local->grace_until = 0;
+        local->withdrawn_at = local->grace_until = local->pending_until = 0;
         local->is_private = false;
 
         /* A rule group reports its resolutions. If its report merely expires, the group is not
          * being evaluated, until rule_groups.h finds otherwise. */
-        if (report->resolved)
-            local->pending_until = 0;
-        else if (report->group && report->group != ALERT_GROUP_BUILTIN)
+        if (!report->resolved && report->group && report->group != ALERT_GROUP_BUILTIN)
             local->grace_until = wire_time_to_ms(report->ends_at) + ALERT_GRACE_MS_MAX;
     }
 
@@ -398,7 +396,7 @@ bool alert_reports_receive(struct alert_reports **address, struct wire_time now,
     return !continues;
 }
 
-void alert_reports_note_pending(struct alert_reports *set, struct wire_time now,
+void alert_reports_note_pending(struct alert_reports *set, struct wire_time now, wall_ms active_at,
                                 uint32_t interval_ms)
 {
     struct alert_local *local = &set->local;
@@ -407,9 +405,11 @@ void alert_reports_note_pending(struct alert_reports *set, struct wire_time now,
     if (state == ALERT_RESOLVED || alert_reports_newest(set)->resolved)
         return;
 
-    if (state == ALERT_FIRING)
-        local->pending_throughout = true;
-    else if (now_ms >= local->pending_until)
+    /* An alert that became active after the previous evaluation has had a break. */
+    const wall_ms previous_at = local->pending_until - alert_report_wait_ms(interval_ms);
+    if (local->pending_until == 0)
+        local->pending_throughout = state == ALERT_FIRING;
+    else if (active_at > previous_at || now_ms >= local->pending_until)
         local->pending_throughout = false;
     local->pending_until = now_ms + alert_report_wait_ms(interval_ms);
     local->grace_until = wire_time_to_ms(alert_reports_newest(set)->ends_at) + ALERT_GRACE_MS_MAX;

@@ -177,9 +177,9 @@ bool alert_reports_accepts(const struct alert_reports *set, const struct alert_r
 bool alert_reports_receive(struct alert_reports **set, struct wire_time now,
                            const struct alert_report *report);
 
-/* Notes that a rule with this evaluation interval has the alert as pending, or could not be
+/* Notes that a rule with this evaluation interval has the alert as pending since active_at, or could not be
  * evaluated. That never starts or prolongs a firing. */
-void alert_reports_note_pending(struct alert_reports *set, struct wire_time now,
+void alert_reports_note_pending(struct alert_reports *set, struct wire_time now, wall_ms active_at,
                                 uint32_t interval_ms);
 
 /* Returns true if a set that is not empty was recorded with a clock that is ahead. */

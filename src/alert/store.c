@@ -847,7 +847,8 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
      * includes the alert of a rule whose evaluation took longer than its lifetime. */
     if (spec->pending || (spec->active && resolves)) {
         if (listed) {
-            alert_reports_note_pending(s->reports, now, spec->interval_ms);
+            alert_reports_note_pending(s->reports, now, wire_time_to_ms(spec->starts_at),
+                                       spec->interval_ms);
             slot_derive(st, now, s);
         }
         return ALERT_OLDER;
@@ -898,7 +899,12 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
         content.starts_at = spec->starts_at;
         content.starts_offset_s = spec->starts_offset_s;
     }
-    outcome.new_content = set_content(st, s, &content, wire_time_to_ms(report.updated_at));
+
+    /* One server of a pair can still repeat the resolution of the previous incident. */
+    const bool is_of_earlier_incident = wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 &&
+                                        alert_reports_state(s->reports, now) == ALERT_UNCERTAIN;
+    if (!is_of_earlier_incident)
+        outcome.new_content = set_content(st, s, &content, wire_time_to_ms(report.updated_at));
     return finish_update(st, now, s, outcome);
 }
 

@@ -105,7 +105,7 @@ static void start_timers(struct dispatch *d, const struct group *g)
     const struct notify_alert *alerts = notify_flush_alerts(g->flush, &n);
     for (size_t i = 0; i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
-        if (alerts[i].muted || alerts[i].state != ALERT_FIRING || !s->listed)
+        if (alerts[i].muted || alert_slot_state(s, d->wall) != ALERT_FIRING || !s->listed)
             continue;
         struct alert_escalation *timer =
             alert_reports_add_escalation(s->reports, g->route->escalation_id);
@@ -128,12 +128,20 @@ void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g
 {
     for (size_t i = 0; has_steps(g) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
-        struct alert_escalation *timer = timer_of(g, s);
-        if (alerts[i].state != ALERT_RESOLVED || !timer || !timer->started_at)
+        if (alerts[i].state != ALERT_RESOLVED)
+            continue;
+
+        /* After garbage collection, the next incident would inherit the timer from the tombstone. */
+        const struct alert_reports *set =
+            s->listed ? s->reports : alert_store_tombstone(d->alerts, s->fp);
+        struct alert_escalation *timer =
+            set ? alert_reports_escalation(set, g->route->escalation_id) : NULL;
+        if (!timer || !timer->started_at)
             continue;
         timer->reset_at = wall_max(wire_time_to_ms(d->wall), timer->started_at + 1);
         timer->started_at = 0;
-        alert_store_changed(d->alerts, d->wall, s);
+        if (s->listed)
+            alert_store_changed(d->alerts, d->wall, s);
     }
 }
 
@@ -240,6 +248,8 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
     case NOTIFY_PROGRESS_WITHHELD:
         break;
     case NOTIFY_PROGRESS_NEEDED:
+        if (has_steps(g))
+            start_timers(d, g); /* An alert may have fired again since the flush began. */
         if (fallback)
             start_failing(d, fallback, now);
         break;

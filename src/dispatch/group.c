@@ -567,6 +567,17 @@ static void set_muted_by(struct dispatch *d, struct group *g, const struct str *
         g->muted_by[i] = copy_text(&text, names[i]);
 }
 
+/* Returns true if a resolved alert was updated during its flush. A peer's copy of the resolution does
+ * not count, because Alertmanager would not keep the group for it. */
+static bool was_updated(const struct notify_alert *a)
+{
+    const struct alert_slot *s = a->slot;
+    if (wire_time_cmp(a->updated_at, s->updated_at) == 0)
+        return false;
+    return !s->listed || !alert_reports_newest(s->reports)->is_copy ||
+           s->incident.seen_at > wire_time_to_ms(a->updated_at);
+}
+
 void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f)
 {
     ASSERT(g->flush == f && !g->queued); /* G3 */
@@ -588,7 +599,7 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
     for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
         if (alerts[i].state != ALERT_RESOLVED || alert_slot_state(s, d->wall) != ALERT_RESOLVED ||
-            wire_time_cmp(alerts[i].updated_at, s->updated_at) != 0)
+            was_updated(&alerts[i]))
             continue;
         remove_member(d, g, s);
 
