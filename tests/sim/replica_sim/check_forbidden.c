@@ -209,11 +209,29 @@ static bool has_news(const struct delivery *d)
             const struct alert_model *model = &j->replicas[node].alerts[alert];
             const struct period firing = periods_next(model->must_fire, previous->sent_ms);
             const int64_t reported_ms = periods_next(model->may_fire, since_ms).start;
-            if (firing.end <= m->sent_ms ||
+            if (firing.end <= m->sent_ms || firing.start > previous->sent_ms ||
                 firing.start > later(since_ms, reported_ms + SPREAD_MS + RACE_MS))
                 return true;
         }
     }
+    return false;
+}
+
+/* Once their timers differ in phase, the peer wait of one replica can end just when another sends.
+ * Neither can then know of the other. The first flush of a group is simultaneous on all replicas. */
+static bool is_coincidence(const struct delivery *d)
+{
+    const struct judge *j = d->judge;
+    const struct message *m = d->message;
+    if (m->node == d->previous->node ||
+        m->sent_ms - d->previous->sent_ms > RACE_MS + j->scenario->network_delay_max_ms)
+        return false;
+
+    const int64_t before_ms = m->sent_ms - j->scenario->group_wait_ms - SPREAD_MS;
+    FOR_EACH_ALERT (alert, UINT64_MAX)
+        if (j->history->alerts[alert].group == m->group &&
+            periods_touch(d->alerts[alert].may_fire, 0, before_ms))
+            return true;
     return false;
 }
 
@@ -234,7 +252,7 @@ static void check_duplicate(const struct delivery *d)
         !j->scenario->plain && previous->confirmed_ms != NEVER &&
         !periods_touch(j->history->groups[m->group].outages, d->flushed_ms, m->sent_ms) &&
         model_is_calm(j, harmless, previous->sent_ms, m->sent_ms);
-    if ((!d->knows_previous && !is_undisturbed) || has_news(d))
+    if ((!d->knows_previous && !is_undisturbed) || is_coincidence(d) || has_news(d))
         return;
 
     if (!m->firing || m->sent_ms < previous->sent_ms + j->scenario->repeat_interval_ms) {

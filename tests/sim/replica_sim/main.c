@@ -57,7 +57,7 @@ static void choose_default_timers(struct sim *s)
 static void choose_scenario(struct sim *s)
 {
     struct scenario *c = &s->scenario;
-    if (sim_one_in(s, 16))
+    if (sim_one_in(s, 48))
         choose_default_timers(s);
     else
         choose_short_timers(s);
@@ -68,7 +68,7 @@ static void choose_scenario(struct sim *s)
     c->fallback_ms = c->heartbeat_timeout_ms = 30000 * c->pace;
 
     c->nodes = (size_t)PICK(s, 1, 2, 2, 3, 3);
-    if (c->pace == 1 && sim_one_in(s, 16))
+    if (c->pace == 1 && sim_one_in(s, 48))
         c->nodes = (size_t)PICK(s, 4, NODES_MAX);
     c->plain = c->nodes > 1 && sim_one_in(s, 8) ? 1 + rng_below(&s->rng, BIT(c->nodes) - 1) : 0;
     c->stable_names = sim_one_in(s, 2);

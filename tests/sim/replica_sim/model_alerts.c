@@ -178,7 +178,8 @@ static void add_upper_bounds(struct judge *j, const struct report *r, size_t nod
         const bool is_own = end->sender == r->sender;
         const bool is_true = !periods_cover(a->incidents, r->sent_ms, end->changed_ms);
         if (end->state == REPORT_ABSENT) {
-            if (is_own)
+            if (is_own && !model_has_fault(j, BIT(FAULT_RULES_EDITED) | BIT(FAULT_RULES_MOVED),
+                                           r->sent_ms, end->sent_ms))
                 page_ms = earlier(page_ms, has.start + 2 * c->evaluation_ms);
             continue;
         }
@@ -399,11 +400,12 @@ static void model_inhibition(struct judge *j, size_t node, size_t inhibitor, siz
     struct periods certain = reported_since_start(j, node, inhibitor);
     struct periods possible =
         periods_or(a, j->history->alerts[inhibitor].incidents, j->wrong_clock);
-    int64_t first_exit_ms = NEVER;
+    int64_t first_gap_ms = NEVER;
     FOR_EACH_REPLICA (j, other) {
         const struct periods reported = reported_since_start(j, other, inhibitor);
-        first_exit_ms =
-            earlier(first_exit_ms, periods_next(j->history->machines[other].running, 0).end);
+        const struct periods gaps =
+            model_faults(j, other, PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_ROLLOUT));
+        first_gap_ms = earlier(first_gap_ms, periods_next(gaps, 0).start);
         FOR_EACH (p, reported)
             FOR_EACH_REPLICA (j, peer)
                 FOR_EACH (process, j->history->machines[peer].running)
@@ -413,7 +415,7 @@ static void model_inhibition(struct judge *j, size_t node, size_t inhibitor, siz
     FOR_EACH (p, model->may_linger)
         if (periods_touch(possible, p->start - j->scenario->lifetime_ms, p->start))
             periods_add(a, &possible, p->start, p->end);
-    periods_add(a, &certain, 0, first_exit_ms);
+    periods_add(a, &certain, 0, first_gap_ms);
 
     model->must_mute = periods_or(a, model->must_mute, periods_and(a, source->must_fire, certain));
     model->may_mute = periods_or(a, model->may_mute, periods_and(a, source->may_page, possible));
