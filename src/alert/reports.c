@@ -458,7 +458,7 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
     if (alert_reports_state(set, now) != ALERT_FIRING) {
         if (set->incident.seen_at == 0)
             set->incident = peer->incident;
-        return changed;
+        return merge_escalations(set, peer) || changed;
     }
 
     if (!continues)

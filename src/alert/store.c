@@ -647,6 +647,22 @@ static void merge_from_disk(struct alert_store *st, struct wire_time now, struct
     s->reports->unsaved.saved_end = wire_time_to_ms(s->ends_at);
 }
 
+/* Gives the content of the previous incident the start of the current one. A renewal without content
+ * can overtake the message that has it. */
+static bool restart_content(struct alert_store *st, struct alert_slot *s)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct alert_spec spec = { .labels = alert_labels(s->value, &arena),
+                                     .annotations = alert_annotations(s->value, &arena),
+                                     .generator_url = s->value->schema->generator_url,
+                                     .starts_at =
+                                         wire_time_from_ms(s->reports->incident.began_at) };
+    const bool changed = set_content(st, s, &spec, s->reports->content_at);
+    arena_deinit(&arena);
+    return changed;
+}
+
 static enum alert_change merge_from_peer(struct alert_store *st, struct wire_time now,
                                          struct alert_slot *s, const struct alert_update *update,
                                          struct update_outcome outcome)
@@ -674,6 +690,8 @@ static enum alert_change merge_from_peer(struct alert_store *st, struct wire_tim
             peer->incident.after <= previous.seen_at)
             keep_earlier_start(&content, s->value);
         outcome.new_content = set_content(st, s, &content, peer->content_at);
+    } else if (outcome.new_incident) {
+        outcome.new_content = restart_content(st, s);
     }
     if (!merged && !outcome.new_content && !outcome.newly_listed)
         return ALERT_OLDER;

@@ -141,7 +141,7 @@ void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g
         timer->reset_at = wall_max(wire_time_to_ms(d->wall), timer->started_at + 1);
         timer->started_at = 0;
         if (s->listed)
-            alert_store_changed(d->alerts, d->wall, s);
+            save_timer(d, s);
     }
 }
 

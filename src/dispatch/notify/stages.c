@@ -399,7 +399,10 @@ static uint8_t current_state(const struct stage_call *c, const struct delivery *
              alert_slot_state(s, c->wall) == ALERT_FIRING)
         state = ALERT_FIRING;
 
-    if (state == ALERT_UNCERTAIN &&
+    /* An alert that is not selected stays in the flush only for a receiver that still knows it. */
+    const bool is_unselected =
+        state == ALERT_FIRING && !r->flush->abandoned && !is_selected(r->flush, s);
+    if ((state == ALERT_UNCERTAIN || is_unselected) &&
         !contains(entry->firing, entry->firing_count, s->value->nflog_hash))
         return STATE_OMITTED;
     return (uint8_t)state;
