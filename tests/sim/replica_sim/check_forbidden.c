@@ -139,7 +139,10 @@ static void check_content(const struct delivery *d, size_t alert)
         if (r->state == REPORT_FIRING && r->received_ms[m->node] < d->flushed_ms)
             settled = r;
     }
-    if (a->source != SOURCE_END_ONLY && latest && m->starts_ms[alert] > latest->sent_ms + SPREAD_MS)
+
+    /* A resolution without a start time gets that of the stored alert, unless it has been collected. */
+    if (a->source != SOURCE_END_ONLY && m->sent_ms < j->scenario->alerts_gc_ms && latest &&
+        m->starts_ms[alert] > latest->sent_ms + SPREAD_MS)
         fail(d, "wrong start", alert, "a start time after the last firing report");
     if (!(m->firing & BIT(alert)) || !throughout(d, d->alerts[alert].must_fire))
         return;
@@ -201,10 +204,14 @@ static bool has_news(const struct delivery *d)
         return true;
 
     const int64_t since_ms = earlier(model_flushed_ms(j, previous), d->flushed_ms);
+
+    /* An end that only a peer has seen counts if the peer was cut off. Without send_resolved, it can
+ * also have logged that end without a message. */
+    const bool peers_count =
+        m->inbox == INBOX_CHAT || model_has_fault(j, NETWORK_FAULTS, since_ms, m->sent_ms);
     FOR_EACH_ALERT (alert, m->firing) {
-        /* Without send_resolved, a replica that finds the alert resolved logs that unobserved. */
         FOR_EACH_REPLICA (j, node) {
-            if (node != m->node && m->inbox != INBOX_CHAT)
+            if (node != m->node && !peers_count)
                 continue;
             const struct alert_model *model = &j->replicas[node].alerts[alert];
             const struct period firing = periods_next(model->must_fire, previous->sent_ms);

@@ -80,7 +80,7 @@ static struct periods may_be_logged(const struct subject *s, enum inbox inbox)
 static bool is_flap(const struct subject *s, struct period gap)
 {
     const struct judge *j = s->judge;
-    const int64_t until_ms = gap.end + j->scenario->group_interval_ms + GUARANTEE_MS;
+    const int64_t until_ms = gap.end + (int64_t)j->scenario->nodes * j->scenario->peer_timeout_ms;
     if (gap.end - gap.start >= j->scenario->group_interval_ms ||
         !model_is_calm(j, 0, gap.start - j->scenario->lifetime_ms, until_ms) ||
         !periods_cover(s->unmuted, gap.start, until_ms) ||

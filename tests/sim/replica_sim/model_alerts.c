@@ -261,6 +261,11 @@ static struct periods may_miss_heartbeat(const struct judge *j, size_t node, siz
         const bool is_calm = model_is_calm(j, harmless, p->end, p->end + HEARTBEAT_LIFETIME_MS);
         periods_add(a, &result, p->start, p->end + (is_calm ? SPREAD_MS : HEARTBEAT_LIFETIME_MS));
     }
+
+    /* A jump of the clock looks like downtime, which counts towards the timeout. */
+    FOR_EACH (skew, j->history->machines[node].faults[FAULT_CLOCK_SKEW])
+        periods_add(a, &result, skew->start > 0 ? skew->start : skew->end,
+                    skew->end + j->scenario->skew_max_ms + HEARTBEAT_LIFETIME_MS);
     return result;
 }
 
@@ -280,7 +285,7 @@ static void model_heartbeat(struct judge *j, size_t alert)
             periods_or(a, periods_of(a, 0, 1), j->replicas[node].data_loss);
         FOR_EACH (p, fresh) {
             const int64_t ready_ms =
-                periods_held_for(j->replicas[node].awake, p->end, SETTLE_MS + GUARANTEE_MS);
+                periods_held_for(j->replicas[node].settled, p->end, GUARANTEE_MS);
             periods_add(a, &satisfied, p->start, ready_ms + timeout_ms);
         }
         may_fire = periods_or(a, may_fire, may_miss_heartbeat(j, node, alert));
@@ -290,7 +295,8 @@ static void model_heartbeat(struct judge *j, size_t alert)
 
     FOR_EACH_REPLICA (j, node) {
         struct alert_model *model = &j->replicas[node].alerts[alert];
-        const struct periods ready = periods_shift(a, j->replicas[node].awake, SETTLE_MS, 0);
+        const struct periods ready = periods_shift(
+            a, periods_and(a, j->replicas[node].awake, j->replicas[node].settled), GUARANTEE_MS, 0);
         model->must_fire = model->unresolved = periods_without(a, ready, satisfied);
         model->may_fire = model->may_page = may_fire;
         model->may_linger =

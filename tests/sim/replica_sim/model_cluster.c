@@ -182,6 +182,31 @@ struct period model_has_logged(const struct judge *j, const struct message *m, s
 
 /* ---- Availability ---- */
 
+/* Gossip has settled once the number of members has been stable for a while. */
+static struct periods settled(const struct judge *j, size_t node)
+{
+    struct periods changes = { 0 }, result = { 0 };
+    FOR_EACH_REPLICA (j, other) {
+        const struct periods faults = model_faults(j, other, PROCESS_FAULTS | NETWORK_FAULTS);
+        changes = periods_or(j->arena, changes, faults);
+    }
+
+    FOR_EACH (process, j->history->machines[node].running) {
+        /* The previous process is a member until its failure is detected. */
+        const bool has_predecessor =
+            !j->scenario->stable_names &&
+            periods_touch(j->history->machines[node].running, process->start - RECOVERY_MS,
+                          process->start - 1);
+        const bool is_stable = j->scenario->nodes == 1 ||
+                               (!has_predecessor && !periods_touch(changes, process->start,
+                                                                   process->start + SETTLE_MS));
+        const int64_t ready_ms = periods_held_for(j->replicas[node].awake, process->start,
+                                                  is_stable ? SETTLE_MS : 3 * SETTLE_MS);
+        periods_add(j->arena, &result, ready_ms, process->end);
+    }
+    return result;
+}
+
 static void model_replica(struct judge *j, size_t node)
 {
     struct arena *a = j->arena;
@@ -201,8 +226,8 @@ static void model_replica(struct judge *j, size_t node)
             periods_add(a, &r->data_loss, process->end, process->end + 1);
 
     /* A reload cancels the flushes, so that their waits start again. */
-    struct periods ready = periods_shift(a, machine->running, SETTLE_MS, 0);
-    ready = periods_and(a, ready, periods_of(a, 0, j->history->end_ms));
+    r->settled = settled(j, node);
+    struct periods ready = periods_and(a, r->settled, periods_of(a, 0, j->history->end_ms));
     ready = periods_without(a, ready, model_faults(j, node, PAUSES | RECEIVER_FAULTS));
     ready = periods_without(a, ready, periods_or(a, r->wrong_clock, machine->reloads));
     for (size_t group = 0; group < GROUPS; group++) {
