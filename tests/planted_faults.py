@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Measures how many planted protocol faults the cluster simulator detects on its own.
 
-Each fault changes one rule in the merge, the restore, anti-entropy or the send leases. The program
-compiles a changed copy of that file, links it into a copy of the simulator and runs seeds until one
-fails. It does not modify the source tree or the build. It fails if fewer than 90 % of the faults
-are detected, or if the text that a fault replaces is no longer in the source.
+Each fault changes one rule in the alert state, the restore, deduplication, escalation or the sender
+order. The program compiles a changed copy of that file, links it into a copy of the simulator and
+runs seeds until one fails. It does not modify the source tree or the build. It fails if fewer than
+90 % of the faults are detected, or if the text that a fault replaces is no longer in the source.
 
 tests/mutate.py is different: it draws its faults at random, and any test may detect them.
 """
@@ -24,33 +24,57 @@ PERCENT_MIN = 90
 # Each entry has a description, a file below src/, the text to replace and its replacement.
 FAULTS = [
     (
-        "merge: the record that arrives last wins",
-        "alert/sources.c",
-        "bool wins = alert_version_compare(version, &r->version) > 0;",
-        "bool wins = alert_version_compare(version, &r->version) != 0;",
+        "state: the report that arrives last wins",
+        "alert/reports.c",
+        "return !rival || is_greater(report, rival);",
+        "return !rival || is_greater(report, rival) || is_greater(rival, report);",
     ),
     (
-        "merge: an identified source resolves the records of other sources",
-        "alert/sources.c",
-        "return first->version.source == 0 &&",
-        "return",
+        "state: an alert fires although another source has resolved it",
+        "alert/reports.c",
+        "if (resolution && !updated_after(report, resolution))",
+        "if (false)",
     ),
     (
-        "merge: an alert inhibits although a source has resolved it since",
-        "alert/sources.c",
-        "|| (resolution && !updated_after(r, resolution))",
-        "",
+        "state: one source of a pair resolves the alert",
+        "alert/reports.c",
+        "wall_max(status.disputed_until, set->local.grace_until)",
+        "set->local.grace_until",
     ),
     (
-        "merge: the expiry of a rule's record resolves the alert",
+        "state: an expiry resolves the alert although it could not be renewed",
+        "alert/reports.c",
+        "wall_max(status.disputed_until, set->local.grace_until)",
+        "status.disputed_until",
+    ),
+    (
+        "state: every firing continues an uncertain incident",
+        "alert/reports.c",
+        "if (previous && !previous->resolved && report->starts_at <= previous->starts_at)",
+        "if (true)",
+    ),
+    (
+        "state: no firing continues an uncertain incident",
+        "alert/reports.c",
+        "if (previous && !previous->resolved && report->starts_at <= previous->starts_at)",
+        "if (false)",
+    ),
+    (
+        "state: a renewal is saved too late",
         "alert/store.c",
-        "s->held_until = sum.held_until;",
+        "unsaved->saved_end - (end - now_ms) / 2",
+        "unsaved->saved_end + 10000",
+    ),
+    (
+        "state: a forgotten alert of a rule stays uncertain",
+        "alert/rule_groups.c",
+        "*evaluated_at = now_ms;",
         "",
     ),
     (
-        "merge: silences and log entries from peers are not journaled",
-        "cluster/merge.c",
-        "engine_journal_append(m->k, m->type, record);",
+        "state: an acknowledgement covers later incidents",
+        "silence/ack.c",
+        "began_at <= wire_time_to_ms(ack->created_at) &&",
         "",
     ),
     (
@@ -72,76 +96,94 @@ FAULTS = [
         "case JOURNAL_SOURCES: return true;",
     ),
     (
-        "restore: the replica gets a new ID",
-        "cluster/restore.c",
-        "alert_store_set_replica_id(alerts, rec->replica_id);",
+        "deduplication: a withheld resolution hides the next incident",
+        "dispatch/notify/stages.c",
+        "wall_max(a->slot->incident.reopened_at, a->restarted_at)",
+        "a->restarted_at",
+    ),
+    (
+        "deduplication: uncertain alerts are repeated",
+        "dispatch/notify/dedup.c",
+        "if (q->firing_count && wire_time_cmp",
+        "if (wire_time_cmp",
+    ),
+    (
+        "deduplication: a partial resolution is not sent",
+        "dispatch/notify/dedup.c",
+        "q->send_resolved && !resolved_logged",
+        "false",
+    ),
+    (
+        "deduplication: acknowledged alerts are repeated",
+        "dispatch/notify/stages.c",
+        "if (!all_acknowledged(c, r))",
+        "if (true)",
+    ),
+    (
+        "deduplication: a repeated resolution does not enter its group",
+        "dispatch/group.c",
+        "origin != ALERT_FROM_SENDER && resolution_was_notified(d, s, r, fp)",
+        "alert_slot_state(s, d->wall) == ALERT_RESOLVED",
+    ),
+    (
+        "escalation: a muted alert starts the timer",
+        "dispatch/derived.c",
+        "if (alerts[i].muted || alert_slot_state",
+        "if (alert_slot_state",
+    ),
+    (
+        "escalation: a resolution does not stop the timer",
+        "dispatch/group.c",
+        "dispatch_escalation_stop_resolved(d, g, alerts, n);",
         "",
     ),
     (
-        "restore: a restored alert inhibits new alerts",
-        "alert/sources.c",
-        "wire_time_to_ms(started) <= r->cutoff",
-        "wire_time_to_ms(started) != 0",
+        "escalation: flapping resets the timer",
+        "dispatch/derived.c",
+        "if (timer->started_at < s->incident.reopened_at)",
+        "if (true)",
     ),
     (
-        "anti-entropy: there are no periodic rounds",
-        "cluster/alert_sync.c",
-        "s->peers_count ? mono_add(s->now, ALERT_SYNC_INTERVAL_MS) : MONO_NEVER",
-        "MONO_NEVER",
+        "escalation: the steps continue after an acknowledged incident",
+        "dispatch/derived.c",
+        "is_acknowledged_since(d, s, timer->reset_at) &&",
+        "false &&",
     ),
     (
-        "anti-entropy: a known alert with another hash is not fetched",
-        "cluster/alert_sync.c",
-        "return theirs.hash != ours.hash ||",
-        "return",
+        "escalation: an acknowledgement does not stop the steps",
+        "dispatch/derived.c",
+        "!(g->route->step && is_acknowledged_since(d, s, s->incident.began_at))",
+        "true",
     ),
     (
-        "anti-entropy: an unknown alert is not fetched",
-        "cluster/alert_sync.c",
-        "if (ours.hash == 0) return",
-        "if (ours.hash == 0) return false &&",
+        "escalation: a success does not cancel the fallback",
+        "dispatch/derived.c",
+        "if (notify_flush_ok(f))",
+        "if (false)",
     ),
     (
-        "anti-entropy: only the first half of the buckets is compared",
-        "cluster/alert_sync.c",
-        "if (get_le64(body.p + b * sizeof(uint64_t)) != ours[b])",
-        "if (b < 128 && get_le64(body.p + b * sizeof(uint64_t)) != ours[b])",
+        "sender order: an unresponsive peer is not skipped",
+        "dispatch/notify/turn.c",
+        "return !is_responsive(peer) || !peer->status.ready ||",
+        "return !peer->status.ready ||",
     ),
     (
-        "anti-entropy: a replica that resumes notifies before it has synchronized",
-        "cluster/replica.c",
-        "const bool hold = r->startup.phase == REPLICA_SYNCING;",
-        "const bool hold = false;",
+        "sender order: a single lost status makes a peer unresponsive",
+        "dispatch/notify/turn.c",
+        "peer->missed < STATUSES_PER_TIMEOUT",
+        "peer->missed < 2",
     ),
     (
-        "leases: a failed attempt does not release the lease",
-        "dispatch/notify/lease_protocol.c",
-        "size_t others = c->nt->members.n - 1; notify_lease_release(c, r);",
-        "size_t others = c->nt->members.n - 1;",
+        "sender order: attempts overlap",
+        "dispatch/notify/turn.c",
+        "if (turn->busy_peers || notify_concurrent_attempt(delivery))",
+        "if (false)",
     ),
     (
-        "leases: an unanswered request never times out",
-        "dispatch/notify/lease_protocol.c",
-        "mono_add(r->lease.request.started_at, wait_ms)",
-        "mono_add(r->lease.request.started_at, 3600000)",
-    ),
-    (
-        "leases: the coordinator sends although it has granted the lease",
-        "dispatch/notify/lease_protocol.c",
-        "notify_later(scheduled, lease_granted_until(nt->leases, r->key_hash))",
-        "scheduled",
-    ),
-    (
-        "leases: denials are not sent",
-        "dispatch/notify/lease_protocol.c",
-        "struct notify_effect *e = notify_out_add(out, NOTIFY_LEASE);",
-        "if (kind == LEASE_DENY) return; struct notify_effect *e = notify_out_add(out, NOTIFY_LEASE);",
-    ),
-    (
-        "leases: a replica sends without requesting the lease",
-        "dispatch/notify/lease_protocol.c",
-        "return !free && !lease_is_granted(&r->lease, c->now);",
-        "return false;",
+        "sender order: retries do not take turns",
+        "dispatch/notify/turn.c",
+        "reports.ahead * options->failover_timeout_ms",
+        "0",
     ),
 ]
 

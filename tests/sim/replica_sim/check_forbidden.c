@@ -193,6 +193,17 @@ static void check_resolved(const struct delivery *d, size_t alert)
 
 /* ---- Duplicates ---- */
 
+/* Returns true if one source has reported the alert throughout, although another has resolved it. */
+static bool is_only_disputed(const struct delivery *d, size_t alert, int64_t since_ms)
+{
+    const int64_t sent_ms = d->message->sent_ms;
+    FOR_EACH (r, d->judge->history->alerts[alert].reports)
+        if (r->state == REPORT_FIRING && r->changed_ms >= since_ms && r->changed_ms <= sent_ms)
+            return false;
+    return d->is_calm && model_is_calm(d->judge, BIT(FAULT_SCRAPE_FAILURE), since_ms, sent_ms) &&
+           periods_cover(d->alerts[alert].unresolved, since_ms, sent_ms);
+}
+
 /* Returns true if the message has a change, or an alert that may be a new incident. */
 static bool has_news(const struct delivery *d)
 {
@@ -210,6 +221,8 @@ static bool has_news(const struct delivery *d)
     const bool peers_count =
         m->inbox == INBOX_CHAT || model_has_fault(j, NETWORK_FAULTS, since_ms, m->sent_ms);
     FOR_EACH_ALERT (alert, m->firing) {
+        if (is_only_disputed(d, alert, since_ms))
+            continue;
         FOR_EACH_REPLICA (j, node) {
             if (node != m->node && !peers_count)
                 continue;

@@ -212,6 +212,24 @@ static void add_outages(struct judge *j, size_t node, size_t alert, struct perio
     }
 }
 
+/* A firing alert is not resolved while its rule is pending again after a restart or an edit. */
+static void add_pending(struct judge *j, size_t node, size_t alert)
+{
+    const struct alert_history *a = &j->history->alerts[alert];
+    struct alert_model *model = &j->replicas[node].alerts[alert];
+    const fault_set tolerated =
+        (SENDER_FAULTS & ~BIT(FAULT_SCRAPE_FAILURE)) | BIT(FAULT_RESTART) | BIT(FAULT_KILL);
+    FOR_EACH (r, a->reports) {
+        const int64_t at_ms = r->received_ms[node];
+        if (r->state != REPORT_PENDING || !periods_cover(model->unresolved, at_ms - 1, at_ms - 1))
+            continue;
+        const int64_t end_ms =
+            earlier(at_ms + j->scenario->evaluation_ms, periods_next(a->incidents, r->sent_ms).end);
+        if (!j->scenario->plain && model_is_calm(j, tolerated, at_ms, end_ms))
+            periods_add(j->arena, &model->unresolved, at_ms, end_ms);
+    }
+}
+
 static void model_reports(struct judge *j, size_t alert)
 {
     struct arena *a = j->arena;
@@ -237,6 +255,7 @@ static void model_reports(struct judge *j, size_t alert)
         }
         add_outages(j, node, alert, outages);
         model->unresolved = periods_or(a, model->unresolved, model->must_fire);
+        add_pending(j, node, alert);
     }
 }
 
