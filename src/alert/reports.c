@@ -354,9 +354,10 @@ static void merge_incident(struct alert_incident *own, const struct alert_incide
     own->reopened_at = wall_min(wall_max(own->reopened_at, peer->reopened_at), own->seen_at);
 }
 
-/* Merges escalation timers: the earliest start since the latest reset counts. Returns true if a
- * timer changed. */
-static bool merge_escalations(struct alert_reports *set, const struct alert_reports *other)
+/* Merges escalation timers: the earliest start since the latest reset counts. A reset is dated
+ * back to reset_at_max. Returns true if a timer changed. */
+static bool merge_escalations(struct alert_reports *set, const struct alert_reports *other,
+                              wall_ms reset_at_max)
 {
     bool changed = false;
     for (size_t i = 0; i < other->escalations_count; i++) {
@@ -367,7 +368,7 @@ static bool merge_escalations(struct alert_reports *set, const struct alert_repo
 
         struct alert_escalation *own = alert_reports_add_escalation(set, theirs->route);
         const wall_ms before = own->started_at;
-        own->reset_at = wall_max(own->reset_at, theirs->reset_at);
+        own->reset_at = wall_min(wall_max(own->reset_at, theirs->reset_at), reset_at_max);
         own->started_at = earliest_from(own->reset_at, own->started_at, theirs->started_at);
         changed |= own->started_at != before;
     }
@@ -458,7 +459,9 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
     if (alert_reports_state(set, now) != ALERT_FIRING) {
         if (set->incident.seen_at == 0)
             set->incident = peer->incident;
-        return merge_escalations(set, peer) || changed;
+        if (alert_reports_state(set, now) == ALERT_RESOLVED)
+            changed |= merge_escalations(set, peer, INT64_MAX);
+        return changed;
     }
 
     if (!continues)
@@ -468,7 +471,9 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
     set->local.withheld = false;
     if (peer_fires) {
         merge_incident(&set->incident, &peer->incident);
-        changed |= merge_escalations(set, peer);
+
+        /* A reset within the common incident follows from an end that only one replica saw. */
+        changed |= merge_escalations(set, peer, set->incident.seen_at);
     }
     return changed || memcmp(&previous, &set->incident, sizeof previous) != 0;
 }
@@ -485,7 +490,7 @@ void alert_reports_restore(struct alert_reports **address, struct wire_time now,
 
     struct alert_reports *set = *address;
     set->keep_until = wall_max(set->keep_until, stored->keep_until);
-    (void)merge_escalations(set, stored);
+    (void)merge_escalations(set, stored, INT64_MAX);
     if (!is_outdated) {
         set->incident = stored->incident;
         set->local = stored->local;

@@ -881,6 +881,8 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     if (is_delayed(now, spec, own))
         return ALERT_OLDER;
 
+    /* Alertmanager would no longer have a report that another source has resolved. */
+    const bool own_is_unexpired = own && wire_time_cmp(own->ends_at, now) > 0;
     struct alert_spec content = listed ? merged_spec(s, own, spec, now) : *spec;
     struct alert_report report = { .source = source,
                                    .group = spec->group,
@@ -913,7 +915,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     outcome.new_incident = alert_reports_receive(&s->reports, now, &report);
     s->reports->local.is_private = !is_shared;
     s->reports->unsaved.needs_broadcast = true;
-    if (outcome.new_incident && before == ALERT_UNCERTAIN) {
+    if (outcome.new_incident && (before == ALERT_UNCERTAIN || own_is_unexpired)) {
         content.starts_at = spec->starts_at;
         content.starts_offset_s = spec->starts_offset_s;
     }

@@ -320,7 +320,8 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s, enum alert_o
     struct group **groups = cached_groups(m);
     for (size_t i = m->set->n; i < m->set->n_all; i++)
         if (groups[i])
-            dispatch_derived_alert_updated(d, groups[i], s, change == ALERT_FIRES_AGAIN);
+            dispatch_derived_alert_updated(d, groups[i], s,
+                                           change == ALERT_NEW || change == ALERT_FIRES_AGAIN);
 
     for (size_t i = 0; i < m->set->n_all && m->groups != m->set->n_all; i++) {
         if (groups[i])
@@ -578,6 +579,15 @@ static bool was_updated(const struct notify_alert *a)
            s->incident.seen_at > wire_time_to_ms(a->updated_at);
 }
 
+/* If only a peer has received a muted resolution, Alertmanager would keep the alert until it expires,
+ * and could notify its end then. */
+static void note_muted_resolution(struct alert_slot *s)
+{
+    if (s->listed && alert_reports_newest(s->reports)->resolved &&
+        s->reports->local.received_at < wire_time_to_ms(s->ends_at))
+        s->reports->local.withheld = true;
+}
+
 void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f)
 {
     ASSERT(g->flush == f && !g->queued); /* G3 */
@@ -604,8 +614,10 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
         remove_member(d, g, s);
 
         /* A muted resolution was not sent. As in Alertmanager, a reload gives it another chance. */
-        if (alerts[i].muted || g->muted_by_count)
+        if (alerts[i].muted || g->muted_by_count) {
+            note_muted_resolution(s);
             continue;
+        }
         alert_store_mark_notified(d->alerts, s, g->id);
         if (s->listed && dispatch_route_cache_get(d, s)->groups == 0)
             s->reports->local.withheld = false;

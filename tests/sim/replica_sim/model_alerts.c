@@ -240,6 +240,10 @@ static void model_reports(struct judge *j, size_t alert)
         outages = periods_without(a, outages, own);
         steady = periods_and(a, steady, periods_shift(a, own, SETTLE_MS, 0));
         steady = periods_without(a, steady, model_faults(j, node, BIT(FAULT_STARVATION)));
+
+        /* For a replica with an old disk, the downtime began when the backup was taken. */
+        FOR_EACH (p, j->history->machines[node].faults[FAULT_OLD_DISK])
+            steady = periods_without(a, steady, periods_of(a, 0, p->end));
     }
 
     FOR_EACH_REPLICA (j, node) {
