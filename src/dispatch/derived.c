@@ -128,7 +128,8 @@ void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g
 {
     for (size_t i = 0; has_steps(g) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
-        if (alerts[i].state != ALERT_RESOLVED)
+        const bool is_sent_as_resolved = alerts[i].state == ALERT_RESOLVED || alerts[i].ended_later;
+        if (!is_sent_as_resolved || alert_slot_state(s, d->wall) != ALERT_RESOLVED)
             continue;
 
         /* After garbage collection, the next incident would inherit the timer from the tombstone. */
@@ -143,6 +144,15 @@ void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g
         if (s->listed)
             save_timer(d, s);
     }
+}
+
+/* Follows a delivery that has waited, and sends newer states than those of its flush. */
+static void update_timers(struct dispatch *d, const struct group *g)
+{
+    size_t n;
+    const struct notify_alert *alerts = notify_flush_alerts(g->flush, &n);
+    dispatch_escalation_stop_resolved(d, g, alerts, n);
+    start_timers(d, g);
 }
 
 /* Starts the steps again if a timer belongs to an earlier incident, and the primary receiver is going
@@ -249,7 +259,7 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
         break;
     case NOTIFY_PROGRESS_NEEDED:
         if (has_steps(g))
-            start_timers(d, g); /* An alert may have fired again since the flush began. */
+            update_timers(d, g);
         if (fallback)
             start_failing(d, fallback, now);
         break;

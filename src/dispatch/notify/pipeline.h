@@ -230,7 +230,8 @@ struct notify_alert {
     struct alert_slot *slot; /* The flush holds a reference. */
     struct wire_time updated_at;
     enum alert_state state;
-    bool muted; /* A stage has inhibited or silenced the alert, or has not selected it. */
+    bool muted;       /* A stage has inhibited or silenced the alert, or has not selected it. */
+    bool ended_later; /* A delivery has read the alert again and found it resolved. */
 
     /* For an escalation step, a notification from before this time belongs to an earlier run of the
      * steps. Otherwise it is 0. */

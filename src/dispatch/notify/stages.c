@@ -436,6 +436,7 @@ static void refresh_alerts(struct stage_call *c, struct delivery *r,
         if (f->alerts[i].muted || states[i] == STATE_OMITTED)
             continue;
         lists_add(l, (enum alert_state)states[i], s->value->nflog_hash);
+        f->alerts[i].ended_later = states[i] == ALERT_RESOLVED;
 
         /* Alertmanager would still send the resolution, and then notify the new incident. */
         if (state_seen(r, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING && s->listed) {
