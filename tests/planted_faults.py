@@ -68,7 +68,7 @@ FAULTS = [
     (
         "state: a forgotten alert of a rule stays uncertain",
         "alert/rule_groups.c",
-        "*evaluated_at = now_ms;",
+        "groups->fresh = publication->fresh;",
         "",
     ),
     (
@@ -182,8 +182,8 @@ FAULTS = [
     (
         "sender order: retries do not take turns",
         "dispatch/notify/turn.c",
-        "reports.ahead * options->failover_timeout_ms",
-        "0",
+        "if (reports.any_ready && (turn->has_failed ||",
+        "if (false && (turn->has_failed ||",
     ),
 ]
 

@@ -80,7 +80,8 @@ static struct periods may_be_logged(const struct subject *s, enum inbox inbox)
 static bool is_flap(const struct subject *s, struct period gap)
 {
     const struct judge *j = s->judge;
-    const int64_t until_ms = gap.end + (int64_t)j->scenario->nodes * j->scenario->peer_timeout_ms;
+    const int64_t until_ms = gap.end + j->scenario->group_interval_ms +
+                             (int64_t)j->scenario->nodes * j->scenario->peer_timeout_ms;
     if (gap.end - gap.start >= j->scenario->group_interval_ms ||
         !model_is_calm(j, 0, gap.start - j->scenario->lifetime_ms, until_ms) ||
         !periods_cover(s->unmuted, gap.start, until_ms) ||
@@ -154,7 +155,7 @@ static bool is_new_group(const struct subject *s, size_t node, int64_t at_ms)
         if (j->history->alerts[alert].group != s->group)
             continue;
         FOR_EACH (p, r->alerts[alert].may_fire)
-            if (p->start < before_ms)
+            if (p->start <= (alert == s->alert ? before_ms : at_ms))
                 fired_ms = later(fired_ms, p->end);
         FOR_EACH (report, j->history->alerts[alert].reports)
             if (report->state == REPORT_RESOLVED && report->sent_ms <= at_ms &&

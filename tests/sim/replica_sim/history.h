@@ -90,6 +90,7 @@ struct scenario {
     fault_set faults;
     uint64_t failing_groups; /* One bit for each group. */
     bool stable_names;       /* Replicas keep their names, and thus their order, across restarts. */
+    bool sticky_balancer;    /* The load balancer prefers the last replica. */
     int64_t pace;            /* Multiplies the durations of the run, its incidents and faults. */
 
     int64_t peer_timeout_ms, group_wait_ms, group_interval_ms, repeat_interval_ms;

@@ -75,6 +75,7 @@ static void choose_scenario(struct sim *s)
 
     for (int64_t count = PICK(s, 0, 0, 1, 1, 1, 1, 2, 2, 2, 3, 3, 4, 6, 12); count > 0; count--)
         c->faults |= BIT(rng_below(&s->rng, FAULT_KINDS));
+    c->sticky_balancer = sim_one_in(s, 2);
     c->failing_groups = rng_u64(&s->rng);
     c->network_delay_min_ms = sim_one_in(s, 6) ? 150 : 1;
     c->network_delay_max_ms = c->network_delay_min_ms + PICK(s, 1, 20, 50);

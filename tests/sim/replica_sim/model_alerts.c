@@ -329,12 +329,21 @@ static void model_heartbeat(struct judge *j, size_t alert)
 
 /* ---- Incidents ---- */
 
-/* Returns true if a sender reports after the gap that the alert has fired throughout. */
-static bool is_bridged(const struct alert_history *a, struct period gap)
+/* Returns true if a sender has seen the condition throughout the gap. It either reports the same
+ * firing afterwards, or its rule went from firing to pending and has stayed so. */
+static bool is_bridged(const struct judge *j, const struct alert_history *a, struct period gap)
 {
-    FOR_EACH (r, a->reports)
-        if (r->state == REPORT_FIRING && r->sent_ms > gap.start && r->changed_ms < gap.start)
+    const int64_t interval_ms = j->scenario->evaluation_ms;
+    int64_t fired_ms = LONG_AGO;
+    FOR_EACH (r, a->reports) {
+        if (r->state == REPORT_FIRING && r->sent_ms <= gap.start)
+            fired_ms = r->sent_ms;
+        else if (r->state == REPORT_FIRING && r->changed_ms < gap.start)
             return true;
+        if (r->state == REPORT_PENDING && r->changed_ms <= fired_ms + interval_ms &&
+            r->sent_ms + interval_ms + RACE_MS >= gap.end)
+            return true;
+    }
     return false;
 }
 
@@ -350,7 +359,7 @@ static void model_ends(struct judge *j, size_t alert)
     }
 
     FOR_EACH (gap, gaps)
-        if (gap->end - gap->start > SPREAD_MS && !is_bridged(a, *gap) &&
+        if (gap->end - gap->start > SPREAD_MS && !is_bridged(j, a, *gap) &&
             !periods_cover(a->incidents, gap->start - j->scenario->lifetime_ms, gap->end))
             periods_add(arena, &j->ended[alert], gap->start, gap->end);
 }
@@ -426,7 +435,15 @@ static void model_inhibition(struct judge *j, size_t node, size_t inhibitor, siz
     struct alert_model *model = &j->replicas[node].alerts[target];
 
     /* Alertmanager forgets its alerts at a restart. A restored alert may only go on inhibiting. */
-    struct periods certain = reported_since_start(j, node, inhibitor);
+    struct periods certain = { 0 };
+    FOR_EACH (r, j->history->alerts[inhibitor].reports) {
+        const int64_t at_ms = r->received_ms[node];
+        const int64_t exit_ms = periods_next(j->history->machines[node].running, at_ms).end;
+        const int64_t end_ms = periods_next(source->must_fire, at_ms).end;
+        if (r->state == REPORT_FIRING && periods_cover(source->must_fire, at_ms, at_ms))
+            periods_add(a, &certain, at_ms, earlier(exit_ms, end_ms));
+    }
+
     struct periods possible =
         periods_or(a, j->history->alerts[inhibitor].incidents, j->wrong_clock);
     int64_t first_gap_ms = NEVER;

@@ -61,7 +61,9 @@ static void send_batch(struct sim *s, const struct batch *batch, node_set to)
 /* Returns the replica that a load balancer selects. Alertmanagers must all be sent each alert. */
 static node_set balanced(struct sim *s)
 {
-    const struct node *n = node_pick_awake(s);
+    const struct node *n = &s->nodes[s->scenario.nodes - 1];
+    if (!s->scenario.sticky_balancer || !node_is_awake(n))
+        n = node_pick_awake(s);
     if (s->scenario.plain)
         return UINT64_MAX;
     return n ? BIT(n->index) : 0;
