@@ -755,6 +755,17 @@ static bool has_ended_only_here(const struct alert_store *st, struct wire_time n
            wire_time_to_ms(spec->ends_at) > wire_time_to_ms(now) - st->clock_lag_ms;
 }
 
+/* Returns true if an update that has ended may be a firing report that has expired in a socket
+ * during a suspension. It is not if it shortens the source's stored report `own`. */
+static bool may_have_expired_unread(const struct alert_store *st, struct wire_time now,
+                                    struct wire_time ends_at, const struct alert_report *own)
+{
+    const wall_ms end = wire_time_to_ms(ends_at);
+    return wire_time_to_ms(now) - st->resumed_at < alert_report_wait_ms(0) &&
+           end > st->suspended_at && end < st->resumed_at &&
+           (!own || wire_time_cmp(ends_at, own->ends_at) > 0);
+}
+
 /* Applies alert_spec_merge() to a stored time range and an update. */
 static struct alert_spec merge_range(const struct alert *value, struct wire_time ends_at,
                                      bool timeout, const struct alert_spec *fresh,
@@ -800,8 +811,11 @@ static bool date_report(const struct alert_store *st, struct wire_time now,
     const int64_t since_resumed_ms = wire_time_to_ms(now) - st->resumed_at;
     const bool may_be_old =
         since_resumed_ms >= 0 && since_resumed_ms < alert_report_wait_ms(report->interval_ms);
-    const wall_ms not_before =
-        report->resolved ? wire_time_to_ms(report->ends_at) : report->starts_at;
+    const struct alert_report *own = alert_reports_find(set, report->source);
+    const bool is_resolution =
+        report->resolved &&
+        (report->group || !may_have_expired_unread(st, now, report->ends_at, own));
+    const wall_ms not_before = is_resolution ? wire_time_to_ms(report->ends_at) : report->starts_at;
 
     if (!may_be_old || not_before >= st->resumed_at || set->local.is_private) {
         alert_report_date_after(report, set);
@@ -878,6 +892,9 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
         }
         return ALERT_OLDER;
     }
+    if (before == ALERT_UNCERTAIN && !spec->group && own && !own->resolved &&
+        may_have_expired_unread(st, now, spec->ends_at, own))
+        return ALERT_OLDER;
     if (is_delayed(now, spec, own))
         return ALERT_OLDER;
 
@@ -1046,6 +1063,16 @@ bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_sl
 
 /* ---- Garbage collection ---- */
 
+/* Returns true if a flush has yet to stop one of the alert's escalation timers. Until then the alert
+ * stays listed, or its next incident would inherit the timer. */
+static bool is_escalating(const struct alert_reports *set)
+{
+    for (size_t i = 0; i < set->escalations_count; i++)
+        if (set->escalations[i].started_at)
+            return true;
+    return false;
+}
+
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max)
 {
@@ -1055,7 +1082,7 @@ bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_tim
         if (s->listed && which == ALERT_GC_ALL && alert_slot_state(s, now) == ALERT_FIRING)
             alert_reports_prune(s->reports, now);
         if (!s->listed || alert_slot_state(s, now) != ALERT_RESOLVED ||
-            (which == ALERT_GC_UNUSED && s->refs > 0))
+            (s->refs > 0 && (which == ALERT_GC_UNUSED || is_escalating(s->reports))))
             continue;
         slot_unlist(st, now, s);
         st->version++;

@@ -132,17 +132,12 @@ void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g
         if (!is_sent_as_resolved || alert_slot_state(s, d->wall) != ALERT_RESOLVED)
             continue;
 
-        /* After garbage collection, the next incident would inherit the timer from the tombstone. */
-        const struct alert_reports *set =
-            s->listed ? s->reports : alert_store_tombstone(d->alerts, s->fp);
-        struct alert_escalation *timer =
-            set ? alert_reports_escalation(set, g->route->escalation_id) : NULL;
+        struct alert_escalation *timer = timer_of(g, s);
         if (!timer || !timer->started_at)
             continue;
         timer->reset_at = wall_max(wire_time_to_ms(d->wall), timer->started_at + 1);
         timer->started_at = 0;
-        if (s->listed)
-            save_timer(d, s);
+        save_timer(d, s);
     }
 }
 

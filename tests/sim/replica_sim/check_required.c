@@ -263,6 +263,16 @@ static bool is_logged_in_gap(const struct subject *s, int64_t at_ms, struct peri
 {
     if (at_ms < gap.start - SPREAD_MS - RACE_MS || at_ms >= gap.end)
         return false;
+
+    /* A replica that lacks the log entry of the last page finds nothing to resolve. */
+    const struct message *page = NULL;
+    FOR_EACH (m, s->route->messages[s->inbox])
+        if (m->sent_ms < gap.end && is_page(m, s->alert))
+            page = m;
+    if (page && model_has_fault(s->judge, NETWORK_FAULTS, page->sent_ms - RECOVERY_MS, gap.end) &&
+        model_has_logged(s->judge, page, s->node).start > at_ms)
+        return false;
+
     const int64_t logged_ms =
         later(at_ms, gap.start) + model_notify_ms(s->judge, s->node, s->group, at_ms);
     return logged_ms < gap.end && periods_cover(s->unmuted, at_ms, logged_ms);
