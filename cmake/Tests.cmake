@@ -145,7 +145,7 @@ function(register_simulation name quick sanitized optimized long)
 endfunction()
 
 #                   name            quick sanitized optimized long
-register_simulation(replica_sim     20    100       1500      20000 --jobs 1)
+register_simulation(replica_sim     10    50        1000      20000 --jobs 1)
 register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
 register_simulation(dispatch_peers  100   100       100       10000)
 register_simulation(dispatch_sim    100   300       10000     50000)

@@ -299,14 +299,18 @@ static void apply_report(struct alert_reports **address, struct wire_time now,
 /* ---- Incidents ---- */
 
 /* Returns true if a firing report, which is not stored yet, shows that the condition has held since
- * the alert last fired. Only times from the same source are compared, so no clock has to be right. */
+ * the alert last fired.  */
 static bool has_fired_throughout(const struct alert_reports *set, struct wire_time now,
                                  const struct alert_report *report)
 {
     const struct alert_report *previous = alert_reports_find(set, report->source);
     if (previous && !previous->resolved && report->starts_at <= previous->starts_at)
         return true;
-    return set->local.pending_throughout && wire_time_to_ms(now) < set->local.pending_until;
+
+    /* A rule that fires later than at its next evaluation may have had a break. */
+    const wall_ms pending_at = set->local.pending_until - alert_report_wait_ms(report->interval_ms);
+    return set->local.pending_throughout && wire_time_to_ms(now) < set->local.pending_until &&
+           report->starts_at <= pending_at + (int64_t)report->interval_ms * 3 / 2;
 }
 
 /* Returns the incident that a firing with this start time would begin in a set that is not firing. */
@@ -383,8 +387,15 @@ bool alert_reports_receive(struct alert_reports **address, struct wire_time now,
     const enum alert_state before = alert_reports_state(*address, now);
     const bool continues = before == ALERT_FIRING || (before == ALERT_UNCERTAIN &&
                                                       has_fired_throughout(*address, now, report));
-    const struct alert_incident incident =
-        continues ? (*address)->incident : next_incident(*address, now, report->starts_at);
+    struct alert_incident incident = (*address)->incident;
+    if (!continues) {
+        incident = next_incident(*address, now, report->starts_at);
+
+        /* An incident from a report that was dated back must not supersede a later one on a peer. */
+        const wall_ms reported_at = wall_max(wire_time_to_ms(report->updated_at), incident.after);
+        incident.seen_at = wall_min(incident.seen_at, reported_at);
+        incident.began_at = wall_min(incident.began_at, incident.seen_at);
+    }
 
     apply_report(address, now, report);
     struct alert_reports *set = *address;

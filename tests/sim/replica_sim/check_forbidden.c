@@ -223,7 +223,7 @@ static bool has_news(const struct delivery *d)
  * also have logged that end without a message. */
     const bool peers_count =
         m->inbox == INBOX_CHAT || model_has_fault(j, NETWORK_FAULTS, since_ms, m->sent_ms);
-    FOR_EACH_ALERT (alert, m->firing) {
+    FOR_EACH_ALERT (alert, previous->firing) {
         if (is_only_disputed(d, alert, since_ms))
             continue;
         FOR_EACH_REPLICA (j, node) {

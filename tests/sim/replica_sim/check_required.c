@@ -157,10 +157,19 @@ static bool is_new_group(const struct subject *s, size_t node, int64_t at_ms)
         FOR_EACH (p, r->alerts[alert].may_fire)
             if (p->start <= (alert == s->alert ? before_ms : at_ms))
                 fired_ms = later(fired_ms, p->end);
-        FOR_EACH (report, j->history->alerts[alert].reports)
-            if (report->state == REPORT_RESOLVED && report->sent_ms <= at_ms &&
-                report->sent_ms > at_ms - flush_ms)
+        FOR_EACH (report, j->history->alerts[alert].reports) {
+            if (report->state != REPORT_RESOLVED || report->sent_ms > at_ms)
+                continue;
+            if (report->sent_ms > at_ms - flush_ms)
                 return false;
+
+            /* An alert that is updated during a flush stays in its group. */
+            FOR_EACH (m, s->route->messages[INBOX_PAGER])
+                if (report->sent_ms > m->sent_ms - flush_ms &&
+                    report->sent_ms < m->sent_ms + j->scenario->receiver_latency_ms + SPREAD_MS &&
+                    (node != m->node || report->sent_ms + RACE_MS > model_flushed_ms(j, m)))
+                    fired_ms = later(fired_ms, m->sent_ms);
+        }
     }
     if (fired_ms == LONG_AGO)
         return true;
