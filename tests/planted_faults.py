@@ -102,10 +102,10 @@ FAULTS = [
         "a->restarted_at",
     ),
     (
-        "deduplication: uncertain alerts are repeated",
-        "dispatch/notify/dedup.c",
-        "if (q->firing_count && wire_time_cmp",
-        "if (wire_time_cmp",
+        "deduplication: uncertain alerts are notified",
+        "dispatch/notify/stages.c",
+        "if ((state == ALERT_UNCERTAIN || is_unselected) &&",
+        "if (is_unselected &&",
     ),
     (
         "deduplication: a partial resolution is not sent",
@@ -133,9 +133,9 @@ FAULTS = [
     ),
     (
         "escalation: a resolution does not stop the timer",
-        "dispatch/group.c",
-        "dispatch_escalation_stop_resolved(d, g, alerts, n);",
-        "",
+        "dispatch/derived.c",
+        "if (!is_sent_as_resolved ||",
+        "if (true ||",
     ),
     (
         "escalation: flapping resets the timer",

@@ -438,8 +438,10 @@ static void refresh_alerts(struct stage_call *c, struct delivery *r,
         lists_add(l, (enum alert_state)states[i], s->value->nflog_hash);
         f->alerts[i].ended_later = states[i] == ALERT_RESOLVED;
 
-        /* Alertmanager would still send the resolution, and then notify the new incident. */
-        if (state_seen(r, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING && s->listed) {
+        /* Alertmanager would still send the resolution, and then notify the new incident. It
+ * has no flushes for escalation steps or fallbacks. */
+        if (state_seen(r, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING && s->listed &&
+            !f->select) {
             s->reports->incident.reopened_at =
                 wall_min(s->incident.seen_at, wire_time_to_ms(c->wall));
             alert_store_changed(c->nt->alerts, c->wall, s);

@@ -72,7 +72,7 @@ static int64_t earliest_escalation_ms(const struct delivery *d, size_t alert)
     /* The steps start again when a new incident ends an acknowledgement. */
     FOR_EACH (acked, d->alerts[alert].must_ack) {
         const struct period gap = periods_next(j->ended[alert], acked->end);
-        if (gap.end < d->flushed_ms &&
+        if (acked->start < d->flushed_ms && gap.end <= d->message->sent_ms &&
             periods_cover(d->alerts[alert].may_ack, acked->start, gap.end - 1))
             start_ms = later(start_ms, gap.end);
     }
@@ -311,6 +311,11 @@ static void check_reason(const struct delivery *d)
 static bool knows(const struct judge *j, const struct message *m, const struct message *previous)
 {
     if (!previous || periods_touch(j->wrong_clock, previous->sent_ms, m->sent_ms))
+        return false;
+
+    /* A response that is read after a pause does not show when the message arrived. */
+    if (periods_touch(j->history->machines[previous->node].faults[FAULT_STARVATION],
+                      model_flushed_ms(j, previous), m->sent_ms))
         return false;
 
     /* The order of two messages is unknown if the second sender lacked the first one. */

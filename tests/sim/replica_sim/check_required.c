@@ -237,10 +237,10 @@ static void require_page(const struct subject *s, int64_t since_ms, struct perio
         /* A step has its own timer, but may have to wait for its previous flush. */
         if (model_is_calm(j, SENDER_FAULTS, due.start, deadline_ms))
             deadline_ms = due.start + 2 * send_ms - GUARANTEE_MS;
-        const int64_t before_ms = due.start - 1;
-        const bool was_withheld = periods_touch(s->model->may_ack, before_ms, before_ms) ||
-                                  !periods_cover(s->unmuted, before_ms, before_ms) ||
-                                  !periods_cover(s->model->must_fire, before_ms, before_ms);
+        const int64_t before_ms = due.start - c->receiver_latency_ms - SPREAD_MS;
+        const bool was_withheld = periods_touch(s->model->may_ack, before_ms, due.start) ||
+                                  !periods_cover(s->unmuted, before_ms, due.start) ||
+                                  !periods_cover(s->model->must_fire, before_ms, due.start);
         deadline_ms += later(c->group_wait_ms, was_withheld ? STEP_RECHECK_MS : 0);
     } else if (s->inbox != INBOX_FALLBACK && is_new_group(s, s->node, due.start)) {
         deadline_ms = due.start + c->group_wait_ms + send_ms;
