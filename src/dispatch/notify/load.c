@@ -125,7 +125,8 @@ static void pause_integration(struct stage_call *c, const struct delivery *deliv
     int64_t pause_ms = retry_after_ms;
     if (pause_ms == 0 && !was_paused)
         pause_ms = notify_backoff_ms(c->nt, load->pauses++);
-    const mono_ms until = mono_min(mono_add(c->now, pause_ms), delivery->flush->deadline);
+    const int64_t left_ms = delivery->flush->deadline.ms - c->now.ms;
+    const mono_ms until = mono_add(c->now, pause_ms < left_ms ? pause_ms : left_ms);
     load->paused_until = notify_later(load->paused_until, until);
     load->window = 1;
 }

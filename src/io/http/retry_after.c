@@ -9,9 +9,11 @@ int64_t http_retry_after_ms(struct str value, wall_ms now)
     struct go_time date;
     struct err ignored;
     int64_t seconds;
-    if (go_time_parse(STR("Mon, 02 Jan 2006 15:04:05 GMT"), value, &date, &ignored))
-        seconds = (wire_time_to_ms(date.t) - now) / 1000;
-    else if (!num_parse_i64(value, 10, &seconds))
+    if (go_time_parse(STR("Mon, 02 Jan 2006 15:04:05 GMT"), value, &date, &ignored)) {
+        const int64_t delay_ms = wire_time_to_ms(date.t) - now;
+        return delay_ms > 0 ? delay_ms : 0;
+    }
+    if (!num_parse_i64(value, 10, &seconds))
         return 0;
     return seconds > 0 && seconds < INT64_MAX / 1000 ? seconds * 1000 : 0;
 }
