@@ -792,6 +792,9 @@ static bool date_report(const struct alert_store *st, struct wire_time now,
     }
 
     report->updated_at = wire_time_from_ms(wall_max(st->suspended_at, not_before));
+    const struct alert_report *newest = alert_reports_newest(set);
+    if (newest && wire_time_cmp(report->updated_at, newest->updated_at) > 0)
+        alert_report_date_after(report, set); /* It must win whatever its start time is. */
     for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
         if (!other->is_copy && wire_time_cmp(other->updated_at, report->updated_at) >= 0)
             report->updated_at = wire_time_add_ns(other->updated_at, 1);
