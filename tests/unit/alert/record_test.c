@@ -51,20 +51,28 @@ static void whole_alert_survives_the_round_trip(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     spec.source = 5;
     spec.group = 7;
+    spec.interval_ms = 9;
     write_whole(&b, &spec);
     assert_true(alert_record_parse(&a, buf_view(&b), &r, &err));
-    assert_int_equal(r.kind, ALERT_RECORD_SOURCES);
-    const struct alert_report *got = r.update.reports, want = report_of_spec(&spec);
-    assert_int_equal(alert_version_compare(&got->version, &want.version), 0);
-    assert_int_equal(got->version.keep_until, want.version.keep_until);
-    assert_true(labels_eq(got->content.labels, spec.labels));
-    assert_true(labels_eq(got->content.annotations, spec.annotations));
-    assert_true(str_eq(got->content.generator_url, spec.generator_url));
-    assert_int_equal(wire_time_cmp(got->content.starts_at, spec.starts_at), 0);
-    assert_int_equal(got->content.starts_offset_s, 7200);
-    assert_int_equal(got->content.ends_offset_s, -3600);
-    for (size_t n = 0; n < b.n; n++) /* Every truncation must be detected. */
-        assert_false(alert_record_parse(&a, str_of(b.p, n), &r, &err));
+    assert_int_equal(r.kind, ALERT_RECORD_REPORTS);
+    const struct alert_report *got = r.update.reports->v;
+    assert_true(got->source == 5 && got->group == 7 && got->interval_ms == 9);
+    assert_true(got->timeout && !got->resolved &&
+                got->starts_at == wire_time_to_ms(spec.starts_at));
+    assert_int_equal(wire_time_cmp(got->updated_at, spec.updated_at), 0);
+    assert_int_equal(wire_time_cmp(got->ends_at, spec.ends_at), 0);
+    assert_true(labels_eq(r.update.content->labels, spec.labels));
+    assert_true(labels_eq(r.update.content->annotations, spec.annotations));
+    assert_true(str_eq(r.update.content->generator_url, spec.generator_url));
+    assert_int_equal(wire_time_cmp(r.update.content->starts_at, spec.starts_at), 0);
+    assert_int_equal(r.update.content->starts_offset_s, 7200);
+    assert_int_equal(r.update.content->ends_offset_s, -3600);
+
+    /* The only valid prefix lacks the last field, as a record of format version 2 does. */
+    size_t valid = 0;
+    for (size_t n = 0; n < b.n; n++)
+        valid += alert_record_parse(&a, str_of(b.p, n), &r, &err);
+    assert_int_equal(valid, 1);
 
     /* A later version may add fields. */
     pb_write_str(&b, 99, STR("unknown"));
@@ -153,25 +161,75 @@ static void years_without_four_digits_are_rejected(void **state)
     }
 }
 
-static void records_of_format_version_1_are_read(void **state)
+/* Appends a record in the layout of format version 2, which has the content inside the report. */
+static void write_version_2(struct buf *b, struct str labels, struct str times, struct str content)
+{
+    const struct label label = { STR("a"), STR("b") };
+    buf_byte(b, 8);
+    pb_write_fixed64(b, 1, labels_fingerprint((struct labels){ &label, 1 }));
+    pb_write_str(b, 2, labels);
+    const size_t report = pb_begin(b, 3);
+    pb_write_fixed64(b, 1, 5);
+    pb_write_s64(b, 3, 1000);
+    pb_write_str(b, 4, times);
+    pb_write_u64(b, 6, 1);
+    pb_write_fixed64(b, 7, 0xc0ffee); /* The hash of the content, which is no longer used. */
+    pb_write_str(b, 8, content);
+    pb_end(b, report);
+}
+
+#define TIMES "\4\0\6\0" /* Updated at 2 s, ends at 3 s. */
+#define START "\2\0"     /* 1 s */
+#define A_IS  "\1\1a\1b" /* One label. */
+
+static void record_of_format_version_2_is_read(void **state)
 {
     (void)state;
+    struct buf b = { 0 };
     struct arena a;
     struct alert_record r;
-    struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
+    write_version_2(&b, STR(A_IS), STR(TIMES), STR(START "\0\0\1\1k\1v\1u"));
+    assert_true(alert_record_parse(&a, buf_view(&b), &r, &(struct err){ 0 }));
 
-    assert_true(
-        alert_record_parse(&a, STR("\1\1\2\0\6\0\4\0\0\0\1\1a\1b\0\20u/graph?g0.expr="), &r, &err));
-    const struct alert_version *v = &r.update.reports->version;
-    assert_int_equal(v->source, alert_source_of_url(STR("u/graph?g0.expr=")));
-    assert_true(v->timeout && !v->resolved && v->ends_at.s == 3 && v->updated_at.s == 2);
+    const struct alert_reports *set = r.update.reports;
+    assert_true(set->n == 1 && set->v->source == 5 && set->v->timeout && !set->v->resolved);
+    assert_true(set->v->updated_at.s == 2 && set->v->ends_at.s == 3);
+    assert_true(set->incident.began_at == 1000 && set->incident.seen_at == 2000);
+    assert_true(str_eq(labels_get(r.update.content->annotations, STR("k")), STR("v")));
+    assert_true(str_eq(r.update.content->generator_url, STR("u")));
+    buf_deinit(&b);
+    arena_deinit(&a);
+}
 
-    assert_true(alert_record_parse(
-        &a, STR("\2\52\0\0\0\0\0\0\0\5\0\0\0\0\0\0\0\377\377\377\377\377\377\377\377"), &r, &err));
-    const struct alert_times t = alert_times_at(&r, 0);
-    assert_true(alert_times_count(&r) == 1 && t.fp == 42 && t.ends_at.ns == 5);
-    assert_true(t.updated_at.s == -1 && t.updated_at.ns == 999999999);
+static void alert_fields_are_accepted_up_to_their_limits(void **state)
+{
+    (void)state;
+    const struct {
+        struct str labels, times, content;
+        bool ok;
+    } cases[] = {
+        /* The UTC offsets are at most a day. */
+        { STR(A_IS), STR(TIMES), STR(START "\x80\xc6\x0a\xff\xc5\x0a\1\1k\0\0"), true },
+        { STR(A_IS), STR(TIMES), STR(START "\x82\xc6\x0a\0\0\0"), false },
+        { STR(A_IS), STR(TIMES), STR(START "\0\x81\xc6\x0a\0\0"), false },
+        /* A repeated name, an empty name, invalid UTF-8, no labels and no end. */
+        { STR(A_IS), STR(TIMES), STR(START "\0\0\2\1a\1b\1a\1c\0"), false },
+        { STR(A_IS), STR(TIMES), STR(START "\0\0\1\0\1b\0"), false },
+        { STR(A_IS), STR(TIMES), STR(START "\0\0\0\1\xff"), false },
+        { STR("\0"), STR(TIMES), STR(START "\0\0\0\0"), false },
+        { STR(A_IS), STR("\4\0\xff\xdb\x8f\xf9\xce\x03\0"), STR(START "\0\0\0\0"), false },
+    };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf b = { 0 };
+        struct alert_record r;
+        write_version_2(&b, cases[i].labels, cases[i].times, cases[i].content);
+        if (alert_record_parse(&a, buf_view(&b), &r, &(struct err){ 0 }) != cases[i].ok)
+            fail_msg("case %zu", i);
+        buf_deinit(&b);
+    }
     arena_deinit(&a);
 }
 
@@ -217,25 +275,12 @@ static void snapshot_notices_a_flipped_bit(void **state)
 static void record_fields_are_accepted_up_to_their_limits(void **state)
 {
     (void)state;
-#define TIMES "\2\0\4\0\6\0" /* starts, ends, updated: 1, 2 and 3 s */
-#define A_IS  "\1\1a\1b"     /* one label */
-#define FP    "\7\0\0\0\0\0\0\0"
+#define FP "\7\0\0\0\0\0\0\0"
     static const struct {
         struct str bytes;
         bool ok;
     } cases[] = {
-        { STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"), true },
-        { STR_INIT("\1\2" TIMES "\0\0" A_IS "\0\0"), false },
-        { STR_INIT("\1\0" TIMES "\x80\xc6\x0a\xff\xc5\x0a" A_IS "\1\1k\0\0"),
-          true }, /* a day east and west */
-        { STR_INIT("\1\0" TIMES "\x82\xc6\x0a\0" A_IS "\0\0"), false },
-        { STR_INIT("\1\0" TIMES "\0\x81\xc6\x0a" A_IS "\0\0"), false },
-        { STR_INIT("\1\0" TIMES "\0\0\2\1a\1b\1a\1c\0\0"), false },
-        { STR_INIT("\1\0" TIMES "\0\0\1\0\1b\0\0"), false },
-        { STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\1\xff"), false },
-        { STR_INIT("\1\0\2\0\xff\xdb\x8f\xf9\xce\x03\0\6\0\0\0" A_IS "\0\0"), false }, /* no end */
-        { STR_INIT("\2"), true },
-        { STR_INIT("\2" FP), false },
+        { STR_INIT("\1an earlier kind"), true },
         { STR_INIT("\3\0\1r" FP "\2\0"), true },
         { STR_INIT("\3\2\1r" FP "\2\0"), false },
         { STR_INIT("\3\0\1r" FP "\2\0\0"), false },
@@ -267,22 +312,27 @@ static void record_fields_are_accepted_up_to_their_limits(void **state)
 static void each_record_kind_has_expected_bytes(void **state)
 {
     (void)state;
-    static const struct str want = STR_INIT("\52\10\11" FP "\32\36\11" FP
-                                            "\30\2\42\4\6\0\4\0\50\5\60\2\71" FP "\3\0\1r" FP "\2\0"
+    static const struct str want = STR_INIT("\61\10\11" FP "\32\23\11" FP "\30\2\42\4\6\0\4\0\60\2"
+                                            "\52\6\10\6\4\2\12\0"
+                                            "\62\3\2\4\6"
+                                            "\72\3\16\4\2"
+                                            "\3\0\1r" FP "\2\0"
                                             "\4\2\0"
                                             "\5" FP "\11" FP);
     struct buf b = { 0 };
     struct err err;
-    struct alert_reports *tombstone = NULL;
-    (void)alert_sources_merge(&tombstone, &(struct alert_version){ .source = 7,
-                                                                   .episode = 1,
-                                                                   .updated_at = { 3, 0 },
-                                                                   .ends_at = { 2, 0 },
-                                                                   .keep_until = 2005,
-                                                                   .content = 7,
-                                                                   .resolved = true });
-    alert_record_write(&b, 7, tombstone, ALERT_WRITE_ALL);
-    alert_sources_free(tombstone);
+    struct alert_reports *set = alert_reports_new();
+    const struct alert_report report = {
+        .source = 7, .starts_at = 1, .updated_at = { 3, 0 }, .ends_at = { 2, 0 }, .resolved = true
+    };
+    (void)alert_reports_receive(&set, report.updated_at, &report);
+    set->incident =
+        (struct alert_incident){ .seen_at = 4, .began_at = 3, .after = 2, .reopened_at = 1 };
+    set->keep_until = 5;
+    set->local = (struct alert_local){ .received_at = 1, .grace_until = 2, .withdrawn_at = 3 };
+    *alert_reports_add_escalation(set, 7) = (struct alert_escalation){ 7, 2, 1 };
+    alert_record_write(&b, 7, set, NULL, ALERT_TO_DISK);
+    alert_reports_free(set);
     alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false, 0, 0 });
     alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
     alert_record_write_notified(&b, STR(FP));
@@ -293,11 +343,11 @@ static void each_record_kind_has_expected_bytes(void **state)
     alert_snapshot_begin(&b);
     alert_snapshot_end(&b);
     struct str records;
-    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\2")) &&
+    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\3")) &&
                 alert_snapshot_open(buf_view(&b), &records, &err) && records.n == 0);
-    b.p[14] = 3;
+    b.p[14] = 4;
     assert_false(alert_snapshot_open(buf_view(&b), &records, &err));
-    assert_string_equal(err.text, "snapshot of alerts: unknown version 3");
+    assert_string_equal(err.text, "snapshot of alerts: unknown version 4");
     buf_deinit(&b);
 }
 
@@ -332,8 +382,7 @@ static void record_is_limited_to_4_mib_and_4096_labels(void **state)
     assert_true(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0\0"), &r, &err) &&
                 r.sums.silences == 1 && r.sums.nflog == 2);
     assert_false(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0"), &r, &err));
-    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.notified, STR(FP)) &&
-                alert_times_count(&r) == 0);
+    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.notified, STR(FP)));
     mem_free(route);
     buf_deinit(&b);
     arena_deinit(&a);
@@ -360,7 +409,8 @@ int main(void)
         cmocka_unit_test(whole_alert_survives_the_round_trip),
         cmocka_unit_test(unsorted_or_empty_labels_are_rejected),
         cmocka_unit_test(years_without_four_digits_are_rejected),
-        cmocka_unit_test(records_of_format_version_1_are_read),
+        cmocka_unit_test(record_of_format_version_2_is_read),
+        cmocka_unit_test(alert_fields_are_accepted_up_to_their_limits),
         cmocka_unit_test(snapshot_notices_a_flipped_bit),
         cmocka_unit_test(record_fields_are_accepted_up_to_their_limits),
         cmocka_unit_test(each_record_kind_has_expected_bytes),

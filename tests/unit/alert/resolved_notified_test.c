@@ -30,7 +30,7 @@ static struct alert_store *store(void)
     return alert_store_new(&(struct alert_store_options){ 0 });
 }
 
-static void marker_is_invalidated_by_alert_update(void **state)
+static void marker_is_invalidated_by_a_new_incident(void **state)
 {
     (void)state;
     struct alert_store *st = store();
@@ -38,7 +38,9 @@ static void marker_is_invalidated_by_alert_update(void **state)
     alert_store_mark_notified(st, s, 7);
     assert_true(alert_store_was_notified(st, s, 7));
     assert_false(alert_store_was_notified(st, s, 8));
-    s = put(st, 11, 10);
+    assert_true(alert_store_was_notified(st, put(st, 11, 10), 7));
+    put(st, 12, 99);
+    s = put(st, 13, 13);
     assert_false(alert_store_was_notified(st, s, 7));
     alert_store_free(st);
 }
@@ -85,16 +87,15 @@ static void marker_has_expected_bytes(void **state)
 {
     (void)state;
     struct alert_store *st = store();
-    alert_store_mark_notified(
-        st, &(struct alert_slot){ .fp = 42, .ends_at = { 10, 11 }, .updated_at = { 12, 13 } }, 7);
-    assert_memory_equal(alert_store_new_notified(st)->p, "\xc8\x2d\xea\xfa\x9f\x55\xb2\x03", 8);
+    alert_store_mark_notified(st, &(struct alert_slot){ .fp = 42, .incident.seen_at = 10 }, 7);
+    assert_memory_equal(alert_store_new_notified(st)->p, "\x81\x52\xb0\x2b\x29\x56\x50\x7e", 8);
     alert_store_free(st);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(marker_is_invalidated_by_alert_update),
+        cmocka_unit_test(marker_is_invalidated_by_a_new_incident),
         cmocka_unit_test(markers_are_restored_in_any_order),
         cmocka_unit_test(marker_outlives_its_alert_by_one_gc),
         cmocka_unit_test(marker_has_expected_bytes),

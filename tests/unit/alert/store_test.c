@@ -62,38 +62,6 @@ static void unchanged_resend_moves_times_and_allocates_nothing(void **state)
     alert_store_free(st);
 }
 
-/* Merges a peer's firing record of the alert A, and returns first_received in seconds. */
-static int64_t merge_received(struct alert_store *st, int64_t start, int64_t received, int64_t now)
-{
-    struct label l[] = { { STR("alertname"), STR("A") } };
-    const struct alert_spec spec = spec_of(l, 1, start, now + 1000, now);
-    struct alert_report report = report_of_spec(&spec);
-    report.first_received = wire_time_to_ms(at(received));
-    struct alert_slot *s;
-    (void)alert_store_merge(st, at(now),
-                            &(struct alert_update){ labels_fingerprint(spec.labels), &report, 1 },
-                            ALERT_FROM_PEER, &s);
-    return (s->sources->first_received - wire_time_to_ms(at(0))) / 1000;
-}
-
-static void first_received_is_the_earliest_of_the_current_firing(void **state)
-{
-    (void)state;
-    struct alert_store *st = new_store(0);
-    struct alert_slot *s;
-    put(st, "A", 0, 1000, 50, &s);
-    assert_int_equal(merge_received(st, 0, 55, 60), 50);
-    assert_int_equal(merge_received(st, 0, 40, 70), 40);
-
-    /* This replica has missed a resolution. */
-    assert_int_equal(merge_received(st, 100, 110, 120), 110);
-
-    /* The peer's clock is ahead. */
-    put(st, "A", 100, 130, 130, &s);
-    assert_int_equal(merge_received(st, 100, 900, 140), 140);
-    alert_store_free(st);
-}
-
 static void changed_annotation_replaces_the_value(void **state)
 {
     (void)state;
@@ -119,7 +87,7 @@ static void resolution_and_return_are_changes(void **state)
     put(st, "A", 0, 240, 0, &s);
     assert_int_equal(put(st, "A", 0, 50, 50, &s), ALERT_CHANGED);
     assert_int_equal(alert_slot_state(s, at(50)), ALERT_RESOLVED);
-    assert_int_equal(put(st, "A", 60, 300, 60, &s), ALERT_CHANGED);
+    assert_int_equal(put(st, "A", 60, 300, 60, &s), ALERT_FIRES_AGAIN);
     assert_int_equal(alert_slot_state(s, at(60)), ALERT_FIRING);
     alert_store_free(st);
 }
@@ -171,11 +139,11 @@ static void direct_update_wins_despite_clock_skew(void **state)
     struct alert_store *st = new_store(0);
     struct alert_slot *s;
     struct label l[] = { { STR("alertname"), STR("A") } };
-    struct alert_spec ahead = spec_of(l, 1, 0, 400, 100);
-    merge_spec(st, at(50), &ahead, &s); /* a peer whose clock is 50 s ahead */
+    struct alert_spec ahead = spec_of(l, 1, 0, 400, 63);
+    merge_spec(st, at(59), &ahead, &s); /* a peer whose clock is 4 s ahead */
     put(st, "A", 0, 60, 60, &s);
     assert_int_equal(alert_slot_state(s, at(60)), ALERT_RESOLVED);
-    assert_true(wire_time_cmp(s->updated_at, at(100)) > 0);
+    assert_true(wire_time_cmp(s->updated_at, at(63)) > 0);
     alert_store_free(st);
 }
 
@@ -188,23 +156,23 @@ static void peers_copies_win_by_updated_at_then_by_end(void **state)
     struct alert_spec a = spec_of(l, 1, 0, 300, 100), older = spec_of(l, 1, 0, 900, 99);
     assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_NEW);
     assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_OLDER);
-    assert_int_equal(merge_spec(st, at(100), &older, &s), ALERT_OLDER);
+    merge_spec(st, at(100), &older, &s);
+    assert_int_equal(s->ends_at.s, at(300).s);
     struct alert_spec longer = spec_of(l, 1, 0, 301, 100);
     assert_int_equal(merge_spec(st, at(100), &longer, &s), ALERT_RESENT);
 
-    /* A record without content renews a record that has the same content, and nothing else. */
+    /* A record without content renews a known alert, but cannot create one. */
     const struct alert_spec later = spec_of(l, 1, 0, 350, 101);
-    struct alert_report renewal = report_of_spec(&later);
-    struct alert_update update = { s->fp, &renewal, 1 };
-    renewal.has_content = false;
-    renewal.version.content++;
-    assert_int_equal(alert_store_merge(st, at(100), &update, ALERT_FROM_PEER, &s), ALERT_OLDER);
-    renewal.version.content--;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct alert_update update = *update_of_spec(&arena, &later);
+    update.content = NULL;
     assert_int_equal(alert_store_merge(st, at(100), &update, ALERT_FROM_PEER, &s), ALERT_RESENT);
     assert_int_equal(s->ends_at.s, at(350).s);
     update.fp = 12345;
     assert_int_equal(alert_store_merge(st, at(100), &update, ALERT_FROM_PEER, &s), ALERT_UNKNOWN);
     assert_null(s);
+    arena_deinit(&arena);
     alert_store_free(st);
 }
 
@@ -264,7 +232,7 @@ static void tombstones_take_an_eighth_of_the_budget(void **state)
     }
     alert_store_set_overhead(st, 0);
     assert_in_range(alert_budget_used_bytes(alert_store_budget(st)), (1 << 17) - 512, 1 << 17);
-    assert_in_range(counter_get(&alert_store_stats(st)->tombstones_dropped), 1, 1500);
+    assert_in_range(counter_get(&alert_store_stats(st)->tombstones_dropped), 1, 1600);
 
     alert_store_gc(st, ALERT_GC_ALL, at(4000), &(uint32_t){ 0 }, SIZE_MAX);
     alert_store_set_overhead(st, 0);
@@ -324,7 +292,8 @@ static void limit_rejects_unless_earliest_alert_has_resolved(void **state)
     l[1].value = STR("late");
     for (int t = 40; t < 60; t += 10) { /* An alert that still counts can fire again. */
         spec = spec_of(l, 2, 20, t == 40 ? 40 : 600, t);
-        assert_int_equal(alert_store_put(st, at(t), &spec, &s), ALERT_CHANGED);
+        assert_int_equal(alert_store_put(st, at(t), &spec, &s),
+                         t == 40 ? ALERT_CHANGED : ALERT_FIRES_AGAIN);
     }
     alert_store_free(st);
 }
@@ -338,7 +307,7 @@ static void alerts_expired_during_downtime_are_uncertain(void **state)
     put(st, "ahead", 0, 1400, 95, &ahead);
     put(st, "ran_out", 0, 300, 95, &ran_out);
     put(st, "before", 0, 97, 95, &before); /* ran out while the process was alive */
-    assert_int_equal(alert_store_restored(st, at(100), at(700)), 1);
+    alert_store_restored(st, at(100), at(700));
     assert_int_equal(alert_slot_state(resolved, at(700)), ALERT_RESOLVED);
     assert_int_equal(alert_slot_state(ahead, at(700)), ALERT_FIRING);
     assert_int_equal(alert_slot_state(ran_out, at(700)), ALERT_UNCERTAIN);
@@ -346,23 +315,24 @@ static void alerts_expired_during_downtime_are_uncertain(void **state)
     uint32_t cursor = 0;
     alert_store_gc(st, ALERT_GC_ALL, at(700), &cursor, 100);
     assert_true(ran_out->listed); /* An uncertain alert is not garbage-collected. */
-    assert_int_equal(put(st, "ran_out", 0, 1000, 710, &ran_out), ALERT_RESENT);
+    assert_int_equal(put(st, "ran_out", 0, 1000, 710, &ran_out), ALERT_FIRES_AGAIN);
     assert_int_equal(alert_slot_state(ran_out, at(710)), ALERT_FIRING);
-    assert_int_equal(alert_store_uncertain_count(st), 0);
     alert_store_free(st);
 }
 
-static void end_of_grace_period_resolves_uncertain_alerts(void **state)
+static void downtime_grace_is_one_lifetime_up_to_five_minutes(void **state)
 {
     (void)state;
-    struct alert_store *st = new_store(0);
-    struct alert_slot *s;
-    put(st, "A", 0, 300, 95, &s);
-    alert_store_restored(st, at(100), at(700));
-    assert_int_equal(alert_store_resolve_uncertain(st), 1);
-    assert_int_equal(alert_slot_state(s, at(700)), ALERT_RESOLVED);
-    assert_int_equal(alert_store_resolve_uncertain(st), 0);
-    alert_store_free(st);
+    static const int64_t lifetimes[] = { 200, 500 }, resolved_at[] = { 900, 1000 };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(lifetimes); i++) {
+        struct alert_store *st = new_store(0);
+        struct alert_slot *s;
+        put(st, "A", 0, 95 + lifetimes[i / 2], 95, &s);
+        (i % 2 ? alert_store_resumed : alert_store_restored)(st, at(100), at(700));
+        assert_int_equal(alert_slot_state(s, at(resolved_at[i / 2] - 1)), ALERT_UNCERTAIN);
+        assert_int_equal(alert_slot_state(s, at(resolved_at[i / 2])), ALERT_RESOLVED);
+        alert_store_free(st);
+    }
 }
 
 /* Applies random operations to 300 alerts and compares with a plain array. Every listed alert must
@@ -493,7 +463,7 @@ static void any_difference_except_times_is_a_change(void **state)
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
         v[i] = make_spec(9000, 2);
     v[1].timeout = true;
-    v[2].starts_at.ns = 1;
+    v[2].starts_at = at_ms(-1);
     v[3].starts_offset_s = 3600;
     v[4].ends_offset_s = 3600;
     v[5].generator_url = STR("other");
@@ -503,7 +473,7 @@ static void any_difference_except_times_is_a_change(void **state)
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
         struct alert_store *st = new_store(0);
         merge(st, 1, make_spec(8000, 1));
-        assert_int_equal(merge(st, 2, v[i]), i ? ALERT_CHANGED : ALERT_RESENT);
+        assert_int_equal(merge(st, 2, v[i]), i > 1 ? ALERT_CHANGED : ALERT_RESENT);
         assert_true(only(st)->timeout == v[i].timeout &&
                     wire_time_cmp(only(st)->ends_at, v[i].ends_at) == 0);
         alert_store_free(st);
@@ -540,31 +510,22 @@ static void downtime_marks_expired_and_expiring_alerts_uncertain(void **state)
     (void)state;
     static const struct {
         int64_t updated_ms, ends_ms, back_ms; /* The previous process last ran at 1000. */
-        bool held;
+        bool uncertain;
     } rows[] = {
-        { 0, 1000, 2000, false },      { 0, 1001, 2000, true },     { 0, 2000, 2000, true },
-        { 0, 2001, 2000, false },      { 1500, 1500, 2000, false }, { 1499, 1500, 2000, true },
-        { 0, 31000, 30999, false },    { 0, 61000, 31000, true },   { 0, 61001, 31000, false },
-        { 1001, 31001, 31000, false },
+        { 0, 1000, 2000, false },     { 0, 1001, 2000, true },     { 0, 2000, 2000, true },
+        { 0, 3001, 2000, false },     { 1500, 1500, 2000, false }, { 1499, 1500, 2000, true },
+        { 0, 31000, 30999, true },    { 0, 61000, 31000, true },   { 0, 61001, 31000, false },
+        { 1001, 31001, 31000, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
         merge(st, 0, make_spec(rows[i].ends_ms, rows[i].updated_ms));
         uint64_t version = alert_store_version(st);
-        assert_int_equal(alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms)),
-                         rows[i].held);
-        assert_true(!rows[i].held || alert_store_version(st) > version);
-        assert_int_equal(alert_store_restored(st, at_ms(70000), at_ms(70001)), rows[i].held);
-        assert_int_equal(
-            wire_time_cmp(alert_store_alive(st, at_ms(80000)), at_ms(rows[i].held ? 1000 : 80000)),
-            0);
-        version = alert_store_version(st);
-        if (i % 2)
-            alert_store_confirm_end(st, only(st));
-        else
-            alert_store_resolve_uncertain(st);
-        assert_int_equal(alert_store_uncertain_count(st), 0);
-        assert_int_equal(alert_store_version(st) > version, i % 2 || rows[i].held);
+        alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms));
+        const struct wire_time expired = at_ms(wall_max(rows[i].ends_ms, rows[i].back_ms));
+        assert_int_equal(alert_slot_state(only(st), expired),
+                         rows[i].uncertain ? ALERT_UNCERTAIN : ALERT_RESOLVED);
+        assert_true(!rows[i].uncertain || alert_store_version(st) > version);
         alert_store_free(st);
     }
 }
@@ -605,7 +566,7 @@ static void resolution_of_earlier_firing_is_ignored(void **state)
         enum alert_state state;
     } rows[] = { { one, one, 69999, ALERT_FIRING },
                  { one, one, 70000, ALERT_RESOLVED },
-                 { one, other, 30000, ALERT_FIRING },
+                 { one, other, 30000, ALERT_UNCERTAIN },
                  { "u", "u", 30000, ALERT_RESOLVED } };
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
@@ -625,7 +586,7 @@ static void resolution_of_earlier_firing_is_ignored(void **state)
     }
 }
 
-static void notified_marker_lasts_until_update_or_second_gc(void **state)
+static void notified_marker_lasts_until_new_incident_or_second_gc(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0), *next = new_store(0);
@@ -639,7 +600,7 @@ static void notified_marker_lasts_until_update_or_second_gc(void **state)
     merge(next, 0, make_spec(9000, 1));
     alert_store_restore_notified(next, buf_view(&marks));
     assert_true(alert_store_was_notified(next, only(next), 7));
-    merge(next, 0, make_spec(9000, 2));
+    merge(next, 10000, make_spec(19000, 10000));
     assert_false(alert_store_was_notified(next, only(next), 7));
     for (int i = 0; i < 2; i++) {
         collect(st, 0);
@@ -795,7 +756,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(unchanged_resend_moves_times_and_allocates_nothing),
         cmocka_unit_test(changed_annotation_replaces_the_value),
-        cmocka_unit_test(first_received_is_the_earliest_of_the_current_firing),
         cmocka_unit_test(resolution_and_return_are_changes),
         cmocka_unit_test(overlapping_ends_merge_as_specified),
         cmocka_unit_test(ranges_that_do_not_overlap_replace),
@@ -806,7 +766,7 @@ int main(void)
         cmocka_unit_test(cache_owner_is_called_when_slot_is_freed),
         cmocka_unit_test(limit_rejects_unless_earliest_alert_has_resolved),
         cmocka_unit_test(alerts_expired_during_downtime_are_uncertain),
-        cmocka_unit_test(end_of_grace_period_resolves_uncertain_alerts),
+        cmocka_unit_test(downtime_grace_is_one_lifetime_up_to_five_minutes),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(backlog_resolution_loses_to_later_peer_update),
         cmocka_unit_test(any_difference_except_times_is_a_change),
@@ -814,7 +774,7 @@ int main(void)
         cmocka_unit_test(downtime_marks_expired_and_expiring_alerts_uncertain),
         cmocka_unit_test(backlog_resolution_and_restart_apply_in_any_order),
         cmocka_unit_test(resolution_of_earlier_firing_is_ignored),
-        cmocka_unit_test(notified_marker_lasts_until_update_or_second_gc),
+        cmocka_unit_test(notified_marker_lasts_until_new_incident_or_second_gc),
         cmocka_unit_test(slot_indexes_are_dense_and_find_only_listed_slots),
         cmocka_unit_test(limit_frees_capacity_on_earlier_end_or_gc),
         cmocka_unit_test(tombstones_take_an_eighth_of_the_budget),

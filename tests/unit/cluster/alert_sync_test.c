@@ -57,7 +57,7 @@ static bool counted(const struct stored *e)
 static struct alert_sync_entry entry_of(const struct stored *e)
 {
     bool recent = e->ends_at > wall - ALERT_RECENT_MS;
-    return (struct alert_sync_entry){ e->fp, e->ends_at, !recent ? 0 : resolved(e) ? 2 : 1 };
+    return (struct alert_sync_entry){ e->fp, e->ends_at, !recent ? 0 : resolved(e) ? 2 : 1, false };
 }
 
 static void bucket_hashes(void *arg, wall_ms t, uint64_t out[ALERT_SYNC_BUCKETS])

@@ -1,40 +1,40 @@
 /* Tests how the engine treats publications of rule groups, tombstones and alerts that a limit has
- * rejected. The expected behaviour is that of docs/formats/alerts.md. */
+ * rejected. The expected behaviour is that of docs/concepts/alert-status.md. */
 #include "unit/cluster/engine_fixture.h"
 
 #include "cluster/engine_int.h"
 
-enum { GROUP = 5, OTHER_GROUP = 7, PEER_SOURCE = 99, LIFETIME_MS = 4000 };
+enum { GROUP = 5, OTHER_GROUP = 7, PEER_SOURCE = 99, INTERVAL_MS = 1000, LIFETIME_MS = 8000 };
 
 /* The state of the rule engine. */
 static uint64_t engine_run;
-static bool is_settled = true;
+static bool is_fresh = true;
 
 static void submit_publication(struct fixture *w, struct alert_publication p,
                                const struct alert_spec *specs, size_t n)
 {
     p.run = engine_run;
-    p.settled = is_settled;
+    p.fresh = is_fresh;
     struct test_request *q = arena_alloc(&w->arena, sizeof *q);
     *q = (struct test_request){ .request = { .kind = ENGINE_PUT_ALERTS,
                                              .specs = specs,
                                              .specs_count = n,
                                              .publication = &p } };
     ask(w, q);
-    run(w, 10, true);
+    run(w, INTERVAL_MS, true);
 }
 
 /* Publishes the alerts of instances 0 to n - 1 as one part of an evaluation. */
-static void publish(struct fixture *w, uint64_t group, size_t n, uint64_t part, bool complete)
+static void publish(struct fixture *w, uint64_t group, size_t n, bool complete)
 {
     struct alert_spec *specs = alerts_of(w, n, LIFETIME_MS);
     for (size_t i = 0; i < n; i++) {
         specs[i].group = group;
         specs[i].active = true;
+        specs[i].interval_ms = INTERVAL_MS;
     }
-    submit_publication(
-        w, (struct alert_publication){ .group = group, .part = part, .complete = complete }, specs,
-        n);
+    submit_publication(w, (struct alert_publication){ .group = group, .complete = complete }, specs,
+                       n);
 }
 
 static void configure_only(struct fixture *w, uint64_t group)
@@ -48,66 +48,71 @@ static enum alert_state state_of(struct fixture *w, const char *instance)
     return alert_slot_state(slot_of(w, instance), now(w).wall);
 }
 
-static void absence_resolves_only_in_a_complete_publication(void **state)
+static void expiry_is_an_end_only_after_a_complete_fresh_evaluation(void **state)
 {
     (void)state;
     struct fixture w;
     begin(&w);
-    publish(&w, GROUP, 2, 0, true);
-    publish(&w, OTHER_GROUP, 0, 0, true);
-    publish(&w, GROUP, 1, 0, false); /* A rule has failed. */
-    publish(&w, GROUP, 0, 2, true);  /* Part 1 was lost. */
-    publish(&w, GROUP, 0, 1, true);  /* Part 0 was lost. */
-    assert_int_equal(state_of(&w, "1"), ALERT_FIRING);
+    configure_only(&w, GROUP);
+    publish(&w, GROUP, 2, true);
+    run(&w, LIFETIME_MS, true);
+    publish(&w, OTHER_GROUP, 0, true);
+    publish(&w, GROUP, 1, false);
+    is_fresh = false;
+    publish(&w, GROUP, 1, true);
+    is_fresh = true;
+    assert_int_equal(state_of(&w, "1"), ALERT_UNCERTAIN);
 
-    publish(&w, GROUP, 1, 0, false);
-    publish(&w, GROUP, 0, 1, true);
+    publish(&w, GROUP, 1, true);
     assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
     assert_int_equal(state_of(&w, "1"), ALERT_RESOLVED);
     end(&w);
 }
 
-static void absence_needs_further_evidence_until_rules_have_settled(void **state)
+static void alert_of_pending_or_failing_rule_stays_uncertain(void **state)
 {
     (void)state;
     struct fixture w;
     begin(&w);
-    publish(&w, GROUP, 3, 0, true);
-    struct alert_spec *theirs = alert_of(&w, "1", 0);
-    theirs->group = GROUP;
-    theirs->source = PEER_SOURCE;
-    merge_alert(&w, theirs);
-
+    configure_only(&w, GROUP);
+    publish(&w, GROUP, 1, true);
     engine_run++;
-    is_settled = false;
-    publish(&w, GROUP, 1, 0, true);
-    publish(&w, GROUP, 0, 0, true);
-    assert_true(state_of(&w, "0") == ALERT_FIRING && state_of(&w, "1") == ALERT_FIRING);
-    publish(&w, GROUP, 0, 0, true);
-    assert_true(state_of(&w, "0") == ALERT_RESOLVED && state_of(&w, "1") == ALERT_RESOLVED);
-    assert_int_equal(state_of(&w, "2"), ALERT_FIRING);
-
-    is_settled = true;
-    publish(&w, GROUP, 0, 0, true);
-    assert_int_equal(state_of(&w, "2"), ALERT_RESOLVED);
+    for (int i = 0; i < 20; i++) {
+        struct alert_spec *pending = alert_of(&w, "0", LIFETIME_MS);
+        pending->group = GROUP;
+        pending->interval_ms = INTERVAL_MS;
+        pending->pending = pending->active = true;
+        submit_publication(&w, (struct alert_publication){ .group = GROUP, .complete = true },
+                           pending, 1);
+        assert_int_equal(state_of(&w, "0"),
+                         w.now_ms < INTERVAL_MS + LIFETIME_MS ? ALERT_FIRING : ALERT_UNCERTAIN);
+    }
+    for (int i = 0; i < 6; i++)
+        publish(&w, GROUP, 0, true);
+    assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
     end(&w);
 }
 
-static void restarted_replica_resolves_records_of_its_predecessor(void **state)
+static void alert_absent_after_restart_is_uncertain_for_a_lifetime(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
         struct fixture w;
         begin(&w);
-        publish(&w, GROUP, 1, 0, true);
+        publish(&w, GROUP, 1, true);
         if (snapshot)
             alert_engine_stop(w.k, now(&w));
         run(&w, 10, true);
         rng_seed(&w.options.rng, 12345);
         restart(&w, 100);
+        configure_only(&w, GROUP);
 
         assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
-        publish(&w, GROUP, 0, 0, true);
+        publish(&w, GROUP, 0, true);
+        assert_int_equal(state_of(&w, "0"), ALERT_UNCERTAIN);
+        run(&w, LIFETIME_MS - 2 * INTERVAL_MS - 1, true);
+        assert_int_equal(state_of(&w, "0"), ALERT_UNCERTAIN);
+        run(&w, 1, true);
         assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
         end(&w);
     }
@@ -118,57 +123,18 @@ static void record_of_another_replica_is_resolved_once_it_expires(void **state)
     (void)state;
     struct fixture w;
     begin(&w);
+    configure_only(&w, GROUP);
     struct alert_spec *theirs = alert_of(&w, "0", LIFETIME_MS);
     theirs->group = GROUP;
     theirs->source = PEER_SOURCE;
     merge_alert(&w, theirs);
-    publish(&w, GROUP, 0, 0, true);
+    publish(&w, GROUP, 0, true);
     assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
 
     run(&w, LIFETIME_MS, true);
     assert_int_equal(state_of(&w, "0"), ALERT_UNCERTAIN);
-    publish(&w, GROUP, 0, 0, true);
+    publish(&w, GROUP, 0, true);
     assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
-    end(&w);
-}
-
-static void merge_record_of_peer(struct fixture *w, uint64_t replica_id, struct wire_time updated)
-{
-    struct alert_spec *theirs = alert_of(w, "0", HOUR_MS);
-    theirs->group = GROUP;
-    theirs->source = alert_source_of_group(replica_id, GROUP);
-    theirs->updated_at = updated;
-    merge_alert(w, theirs);
-}
-
-static void departed_replica_does_not_delay_a_resolution(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w);
-    const struct wire_time reported = now(&w).wall;
-    merge_record_of_peer(&w, 11, reported);
-    rule_groups_replica_departed(w.k->rule_groups, 11);
-    publish(&w, GROUP, 0, 0, true);
-    assert_int_equal(state_of(&w, "0"), ALERT_FIRING); /* No source has resolved it. */
-
-    rule_groups_replica_present(w.k->rule_groups, 11);
-    publish(&w, GROUP, 1, 0, true);
-    run(&w, 1000, true);
-    for (int i = 0; i < 2; i++)
-        publish(&w, GROUP, 0, 0, true);
-    assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
-
-    rule_groups_replica_departed(w.k->rule_groups, 11);
-    publish(&w, GROUP, 0, 0, true);
-    assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
-
-    /* The replica was only cut off. Only a report after the resolution counts. */
-    merge_record_of_peer(&w, 11, wire_time_add_ms(reported, 1));
-    assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
-    run(&w, 1000, true);
-    merge_record_of_peer(&w, 11, now(&w).wall);
-    assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
     end(&w);
 }
 
@@ -178,7 +144,7 @@ static void alerts_of_removed_group_resolve_when_they_expire(void **state)
     for (int removed = 0; removed < 2; removed++) {
         struct fixture w;
         begin(&w);
-        publish(&w, GROUP, 1, 0, true);
+        publish(&w, GROUP, 1, true);
         configure_only(&w, removed ? OTHER_GROUP : GROUP);
         run(&w, LIFETIME_MS / 2, true);
         assert_int_equal(state_of(&w, "0"), ALERT_FIRING);
@@ -208,7 +174,7 @@ static void expired_record_is_resolved_only_within_its_shard(void **state)
                 const uint64_t own = rule_groups_id(removed ? OTHER_GROUP : UINT64_MAX, shards[i]);
                 configure_only(&w, own);
                 run(&w, 2 * LIFETIME_MS, true);
-                publish(&w, own, 0, 0, true);
+                publish(&w, own, 0, true);
                 assert_int_equal(state_of(&w, "0"), i == k ? ALERT_RESOLVED : ALERT_UNCERTAIN);
                 end(&w);
             }
@@ -268,11 +234,10 @@ static void rejected_alert_is_not_fetched_until_the_next_gc(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(absence_resolves_only_in_a_complete_publication),
-        cmocka_unit_test(absence_needs_further_evidence_until_rules_have_settled),
-        cmocka_unit_test(restarted_replica_resolves_records_of_its_predecessor),
+        cmocka_unit_test(expiry_is_an_end_only_after_a_complete_fresh_evaluation),
+        cmocka_unit_test(alert_of_pending_or_failing_rule_stays_uncertain),
+        cmocka_unit_test(alert_absent_after_restart_is_uncertain_for_a_lifetime),
         cmocka_unit_test(record_of_another_replica_is_resolved_once_it_expires),
-        cmocka_unit_test(departed_replica_does_not_delay_a_resolution),
         cmocka_unit_test(alerts_of_removed_group_resolve_when_they_expire),
         cmocka_unit_test(expired_record_is_resolved_only_within_its_shard),
         cmocka_unit_test(tombstone_survives_restart_and_resolves_alert_of_peer),

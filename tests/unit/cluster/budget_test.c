@@ -128,7 +128,8 @@ static void restore_skips_long_expired_alerts(void **state)
     assert_null(slot_of(&w, "old"));
     assert_non_null(slot_of(&w, "extended"));
 
-    restart(&w, w.options.retention_ms);
+    /* The retention counts from the end of its uncertainty. */
+    restart(&w, w.options.retention_ms + 2 * HOUR_MS);
     assert_int_equal(alerts_count(&w), 0);
     end(&w);
 }

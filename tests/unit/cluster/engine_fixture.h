@@ -168,8 +168,6 @@ static inline void perform(struct fixture *w)
     struct engine_output *out = alert_engine_output(w->k);
     for (const struct notify_effect *e = out->notify.v;
          out->notify.n && e < out->notify.v + out->notify.n; e++) {
-        if (e->kind == NOTIFY_LEASE)
-            trace(w, "claim");
         if (e->kind != NOTIFY_ATTEMPT)
             continue;
         trace(w, "attempt of %zu", e->attempt.n->alerts_count);

@@ -13,7 +13,7 @@ static void expect_broadcast(struct fixture *w, size_t with_content, size_t with
         struct alert_record r;
         struct err err;
         assert_true(alert_record_parse(&w->arena, bytes, &r, &err));
-        counts[r.update.reports->has_content]++;
+        counts[r.update.content != NULL]++;
     }
     assert_int_equal(rest.n, 0);
     assert_int_equal(counts[true], with_content);

@@ -105,30 +105,6 @@ static void engine_is_merging_until_the_queue_is_empty(void **state)
     end(&w);
 }
 
-static void lease_messages_are_dispatched_until_decode_error(void **state)
-{
-    (void)state;
-    struct fixture w;
-    struct lease_batch batch = { 0 };
-    begin(&w);
-    configure(&w, 2);
-    const struct counter *heard =
-        &dispatch_notify_stats(alert_engine_dispatch(w.k))->lease_messages_received;
-    for (uint64_t key = 1; key <= 3; key++)
-        assert_true(lease_batch_add(
-            &batch,
-            &(struct lease_message){ .kind = LEASE_RELEASE, .key = key, .holder = STR("b") }));
-    receive_from_peer(&w, "other", buf_view(&batch.bytes));
-    receive_from_peer(&w, LEASE_GOSSIP_KEY, buf_view(&batch.bytes));
-    assert_int_equal(counter_get(heard), 3);
-    EXPECT(&w, "");
-    receive_from_peer(&w, LEASE_GOSSIP_KEY, str_sub(buf_view(&batch.bytes), 0, 30));
-    assert_int_equal(counter_get(heard), 5);
-    EXPECT(&w, "@0 DEBUG Failed to decode lease messages bytes=30");
-    lease_batch_deinit(&batch);
-    end(&w);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -137,7 +113,6 @@ int main(void)
         cmocka_unit_test(state_over_64_kib_is_queued),
         cmocka_unit_test(queued_states_are_merged_in_order_one_slice_per_step),
         cmocka_unit_test(engine_is_merging_until_the_queue_is_empty),
-        cmocka_unit_test(lease_messages_are_dispatched_until_decode_error),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,7 +3,6 @@
 
 #include "alert/record.h"
 #include "base/wire/crc.h"
-#include "base/wire/varint.h"
 #include "cluster/journal/journal.h"
 
 #define LEFT_OUT "WARN Skipping invalid journal record of="
@@ -39,7 +38,7 @@ static void only_a_snapshot_restores_small_renewals(void **state)
             run(&w, 100, true);
         }
         restart_from(&w, snapshot, 98);
-        EXPECT(&w, "@300 INFO Restored alerts alerts=2 held=0");
+        EXPECT(&w, "@300 INFO Restored alerts alerts=2");
         for (int i = 0; i < 2; i++) {
             const struct alert_slot *s = slot_of(&w, i ? "1" : "0");
             assert_int_equal(wire_time_cmp(s->ends_at, wall_at(100 * snapshot + HOUR_MS)), 0);
@@ -60,33 +59,29 @@ static void uncertain_alerts_stay_uncertain_after_second_restart(void **state)
         run(&w, 16000, true);
         for (int i = 0; i < 2; i++) {
             restart_from(&w, snapshot, 5000);
-            assert_true(str_ends(buf_view(&w.trace), STR("INFO Restored alerts alerts=2 held=1")));
-            assert_true(slot_of(&w, "after")->uncertain);
+            assert_true(str_ends(buf_view(&w.trace), STR("INFO Restored alerts alerts=2")));
+            assert_int_equal(alert_slot_state(slot_of(&w, "before"), now(&w).wall), ALERT_RESOLVED);
+            assert_int_equal(alert_slot_state(slot_of(&w, "after"), now(&w).wall), ALERT_UNCERTAIN);
         }
         end(&w);
     }
 }
 
-static void second_restart_does_not_move_the_cutoff(void **state)
+static void deferred_renewal_is_journaled_without_another_request(void **state)
 {
     (void)state;
-    for (int snapshot = 0; snapshot < 2; snapshot++) {
-        struct fixture w;
-        begin(&w);
-        put_alert(&w, "stale", HOUR_MS);
-        put_alert(&w, "confirmed", HOUR_MS);
-        run(&w, 16000, true);
-        restart_from(&w, snapshot, 5000);
-        const wall_ms first = slot_of(&w, "stale")->sources->v[0].cutoff;
-        assert_true(first > wire_time_to_ms(wall_at(0)));
-
-        put_alert(&w, "confirmed", 2 * HOUR_MS);
-        run(&w, 16000, true);
-        restart_from(&w, snapshot, 5000);
-        assert_int_equal(slot_of(&w, "stale")->sources->v[0].cutoff, first);
-        assert_true(slot_of(&w, "confirmed")->sources->v[0].cutoff > first);
-        end(&w);
-    }
+    struct fixture w;
+    begin(&w);
+    put_alert(&w, "A", 240000);
+    run(&w, 60000, true);
+    put_alert(&w, "A", 240000);
+    run(&w, 59000, true);
+    assert_int_equal(w.broadcasts, 1);
+    run(&w, 2000, true);
+    assert_int_equal(w.broadcasts, 2);
+    restart_from(&w, false, 0);
+    assert_int_equal(wire_time_cmp(slot_of(&w, "A")->ends_at, wall_at(300000)), 0);
+    end(&w);
 }
 
 static void startup_records_alive_time(void **state)
@@ -104,10 +99,11 @@ static void startup_records_alive_time(void **state)
     frame(&old, 3, buf_view(&record));
     memfs_put(w.disk, STR("data/journal.5"), buf_view(&old));
     restart(&w, 1000);
-    EXPECT(&w, "@7000 INFO Restored alerts alerts=1 held=0");
+    EXPECT(&w, "@7000 INFO Restored alerts alerts=1");
+    assert_int_equal(alert_slot_state(slot_of(&w, "A"), now(&w).wall), ALERT_RESOLVED);
     buf_reset(&old);
     buf_reset(&record);
-    frame(&old, (char)JOURNAL_VERSION_TYPE, STR("\2"));
+    frame(&old, (char)JOURNAL_VERSION_TYPE, STR("\3"));
     alert_record_write_saved(&record, wall_at(7000));
     frame(&old, 3, buf_view(&record));
     memfs_crash(w.disk, NULL);
@@ -296,24 +292,6 @@ static void assert_file(struct fixture *w, struct str path, struct str expected)
     buf_deinit(&file);
 }
 
-/* An alert without annotations in the encoding of format version 1. */
-static struct str version_1_alert(struct fixture *w, struct str name)
-{
-    struct buf b = { 0 };
-    buf_str(&b, STR("\1\0"));
-    for (int i = 0; i < 3; i++) { /* The start, the end and the update. */
-        varint_write(&b, now(w).wall.s + (i == 1 ? 600 : -1));
-        buf_byte(&b, 0);
-    }
-    buf_str(&b, STR("\0\0\1\1n"));
-    uvarint_write(&b, name.n);
-    buf_str(&b, name);
-    buf_str(&b, STR("\0\0"));
-    const struct str record = arena_str(&w->arena, buf_view(&b));
-    buf_deinit(&b);
-    return record;
-}
-
 static void second_downgrade_keeps_the_first_copy(void **state)
 {
     (void)state;
@@ -335,28 +313,29 @@ static void second_downgrade_keeps_the_first_copy(void **state)
 static void older_files_are_loaded_and_newer_ones_preserved(void **state)
 {
     (void)state;
-    for (char version = 1; version <= 3; version += 2) {
+    for (char version = 2; version <= 4; version += 2) {
         struct fixture w;
-        struct buf snapshot = { 0 }, segment = { 0 };
+        struct buf snapshot = { 0 }, segment = { 0 }, records = { 0 };
         prepare(&w);
         buf_c(&snapshot, "tocsin-alerts\n");
         buf_byte(&snapshot, version);
-        alert_snapshot_add(&snapshot, version_1_alert(&w, STR("a")));
+        write_spec(&snapshot, alert_of(&w, "a", HOUR_MS));
         alert_snapshot_end(&snapshot);
-        if (version > 1)
-            frame(&segment, (char)JOURNAL_VERSION_TYPE, str_of(&version, 1));
-        frame(&segment, 3, version_1_alert(&w, STR("b")));
+        frame(&segment, (char)JOURNAL_VERSION_TYPE, str_of(&version, 1));
+        write_spec(&records, alert_of(&w, "b", HOUR_MS));
+        frame(&segment, 6, buf_view(&records));
+        buf_deinit(&records);
         frame(&segment, 1, peer_silences(&w, 1, 0, 0, 1));
         memfs_put(w.disk, STR("data/alerts"), buf_view(&snapshot));
         memfs_put(w.disk, STR("data/journal.0"), buf_view(&segment));
 
         start(&w);
         assert_int_equal(count(&w), 1);
-        assert_int_equal(alert_store_count(alert_engine_alerts(w.k)), version == 1 ? 2 : 0);
-        if (version > 1) {
-            EXPECT(&w, "@0 " NEWER "data//alerts format_version=3 supported_version=2 "
-                       "kept=data//alerts.newer; " NEWER "data//journal.0 format_version=3 "
-                       "supported_version=2 kept=data//journal.0.newer");
+        assert_int_equal(alert_store_count(alert_engine_alerts(w.k)), version == 2 ? 2 : 0);
+        if (version == 4) {
+            EXPECT(&w, "@0 " NEWER "data//alerts format_version=4 supported_version=3 "
+                       "kept=data//alerts.newer; " NEWER "data//journal.0 format_version=4 "
+                       "supported_version=3 kept=data//journal.0.newer");
             restart_from(&w, true, 1000);
             assert_file(&w, STR("data/alerts.newer"), buf_view(&snapshot));
             assert_file(&w, STR("data/journal.0.newer"), buf_view(&segment));
@@ -591,7 +570,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_a_snapshot_restores_small_renewals),
         cmocka_unit_test(uncertain_alerts_stay_uncertain_after_second_restart),
-        cmocka_unit_test(second_restart_does_not_move_the_cutoff),
+        cmocka_unit_test(deferred_renewal_is_journaled_without_another_request),
         cmocka_unit_test(startup_records_alive_time),
         cmocka_unit_test(timers_are_restored_and_notified_alerts_make_no_group),
         cmocka_unit_test(invalid_and_unknown_journal_records_are_skipped),

@@ -69,16 +69,13 @@ static void store(struct silence_spec spec, int64_t now)
 
 static bool is_covered(struct labels labels, int64_t started, int64_t now)
 {
-    struct alert *alert = alert_new(NULL, &(struct alert_spec){ .labels = labels,
-                                                                .generator_url = STR_EMPTY,
-                                                                .starts_at = at(started) });
     struct silence_view *view = silence_store_view(fixture.store);
     struct ack_index *index = ack_index_new(view, at(now));
     silence_view_release(view);
 
-    bool covered = ack_index_find(index, alert, at(now)) != NULL;
+    bool covered = ack_index_find(index, labels_fingerprint(labels), wire_time_to_ms(at(started)),
+                                  at(now)) != NULL;
     ack_index_free(index);
-    alert_release(alert);
     return covered;
 }
 
