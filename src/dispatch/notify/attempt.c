@@ -125,6 +125,8 @@ void notify_attempt_end(struct stage_call *c, struct delivery *delivery,
     timer_disarm(&c->nt->stall_timers, &delivery->timer);
     delivery->attempt.id = 0;
     notify_load_attempt_ended(c, delivery, result);
-    if (result->outcome == SEND_DONE)
+    if (result->outcome == SEND_DONE) {
+        notify_turn_forget(delivery);
         log_stall_change(c, delivery, NOTIFY_NOTICE_RESPONSIVE);
+    }
 }
