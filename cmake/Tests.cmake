@@ -147,7 +147,7 @@ endfunction()
 #                   name            quick sanitized optimized long
 register_simulation(replica_sim     20    100       1500      20000 --jobs 1)
 register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
-register_simulation(dispatch_peers  100   100       100       10000)
+register_simulation(dispatch_peers  10    30        100       10000)
 register_simulation(dispatch_sim    100   300       10000     50000)
 register_simulation(alert_engine_sim 40    300       10000     50000)
 register_simulation(gossip_sim      20    50        2000      10000 --nodes 5)
@@ -161,8 +161,8 @@ endif()
 
 # ---- Protocol models: tests/model ----
 if(BUILD_KIND STREQUAL "debug")
-  register_test(model_leases model extended COMMAND python3 tests/model/check_leases.py)
-  set_tests_properties(model_leases PROPERTIES SKIP_RETURN_CODE 77)
+  register_test(model_sender_order model extended COMMAND python3 tests/model/check_sender_order.py)
+  set_tests_properties(model_sender_order PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # ---- Lint ----

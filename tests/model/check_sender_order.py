@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""Verifies the model of the send lease protocol, leases.pml, with Spin.
+"""Verifies the model of the sender order, sender_order.pml, with Spin.
 
-Both properties must hold for the complete protocol. The script then removes one rule at a time and
+All properties must hold for the complete protocol. The script then removes one rule at a time and
 expects a counterexample, which shows that the model can fail. It exits with status 77 if Spin or a
 C compiler is missing.
 
 To read a counterexample, run these commands in an empty directory, with the macros of the case:
 
-    spin -DFAULTS -DBREAK_STALL -search -a leases.pml
-    spin -DFAULTS -DBREAK_STALL -t -p -g leases.pml
+    spin -DFAULTS -DBREAK_DEADLINE -search sender_order.pml
+    spin -DFAULTS -DBREAK_DEADLINE -t -p -g sender_order.pml
 """
 
 import pathlib
@@ -18,18 +18,18 @@ import subprocess
 import sys
 import tempfile
 
-MODEL = pathlib.Path(__file__).with_name("leases.pml")
+MODEL = pathlib.Path(__file__).with_name("sender_order.pml")
 
 # Each case has a description, the macros to define, and whether the property must hold.
 CASES = [
-    ("sent exactly once without faults", [], True),
-    ("eventually sent with loss and crashes", ["FAULTS"], True),
-    ("duplicate if a sending replica does not deny", ["BREAK_DENY"], False),
-    ("duplicate if the coordinator does not probe", ["BREAK_PROBE"], False),
-    ("duplicate if two replicas hold the lease", ["BREAK_SINGLE_HOLDER"], False),
-    ("never sent if a request does not time out", ["FAULTS", "BREAK_TIMEOUT"], False),
-    ("never sent if a lease does not expire", ["FAULTS", "BREAK_EXPIRY"], False),
-    ("never sent if a stalled attempt keeps the lease", ["FAULTS", "BREAK_STALL"], False),
+    ("sent exactly once, also after failed attempts", [], True),
+    ("sent once within a failover timeout after crashes", ["CRASH"], True),
+    ("attempted by the deadline whatever peers report", ["FAULTS"], True),
+    ("late if crashed members are not skipped", ["CRASH", "BREAK_SKIP"], False),
+    ("duplicate if attempts may overlap", ["BREAK_OVERLAP"], False),
+    ("duplicate if retries do not take turns", ["BREAK_TURNS"], False),
+    ("late if waits have no deadline", ["FAULTS", "BREAK_DEADLINE"], False),
+    ("lost if an early attempt is the only one", ["FAULTS", "BREAK_ADDITIONAL"], False),
 ]
 
 
@@ -47,12 +47,9 @@ def search(macros):
         shutil.copy(MODEL, directory)
         run(directory, "spin", *(f"-D{macro}" for macro in macros), "-a", MODEL.name)
         # All steps use global variables, so partial order reduction would only cost time.
-        options = ["-w", "-DNOREDUCE", "-DNOFAIR", "-DMEMLIM=1024"]
-        # Only the complete search with faults takes longer than an optimizing compilation.
-        if macros == ["FAULTS"]:
-            options.append("-O1")
+        options = ["-w", "-DNOREDUCE", "-DSAFETY", "-DMEMLIM=1024"]
         run(directory, "gcc", *options, "-o", "pan", "pan.c")
-        return run(directory, "./pan", "-a", "-n", "-w22")
+        return run(directory, "./pan", "-n", "-w18", "-m100000")
 
 
 def main():
@@ -69,7 +66,7 @@ def main():
             incomplete = re.search(r"Search not completed|max search depth too small", report)
             passed = "errors: 0" in report and not incomplete
         else:
-            passed = bool(re.search(r"pan:1: (acceptance cycle|assertion violated)", report))
+            passed = "pan:1: assertion violated" in report
 
         states = re.search(r"(\S+) states, stored", report)
         print(
