@@ -1,5 +1,5 @@
 /* Fuzzes alert records and snapshots. The records of one input are merged into one store. Whatever
- * the store then writes must parse again, and merging it must change nothing. */
+ * the store then writes must parse again, and must have no report that is new to it. */
 #include "alert/record.h"
 
 #include <stdlib.h>
@@ -12,16 +12,17 @@ static void require(bool ok)
 
 static const struct wire_time now = { 1767225600, 0 };
 
-static void check_written(struct arena *a, struct alert_store *st, struct alert_slot *s)
+static void check_written(struct arena *a, const struct alert_slot *s)
 {
     struct buf written = { 0 };
     struct str record;
-    alert_record_write(&written, s->fp, s->sources, ALERT_WRITE_ALL);
+    alert_record_write(&written, s->fp, s->reports, s->value, ALERT_TO_DISK);
     for (struct str rest = buf_view(&written); alert_snapshot_next(&rest, &record);) {
         struct alert_record r;
         struct err err;
         require(alert_record_parse(a, record, &r, &err) && r.update.fp == s->fp);
-        require(alert_store_merge(st, now, &r.update, ALERT_FROM_PEER, &s) == ALERT_OLDER);
+        for (size_t i = 0; i < r.update.reports->n; i++)
+            require(!alert_reports_accepts(s->reports, &r.update.reports->v[i]));
     }
     buf_deinit(&written);
 }
@@ -34,14 +35,12 @@ static void check_record(struct alert_store *st, struct str bytes, enum alert_or
     struct alert_slot *s = NULL;
     arena_init(&a, ARENA_NO_LIMIT);
     if (alert_record_parse(&a, bytes, &r, &err)) {
-        if (r.kind == ALERT_RECORD_WHOLE || r.kind == ALERT_RECORD_SOURCES)
+        if (r.kind == ALERT_RECORD_REPORTS)
             (void)alert_store_merge(st, now, &r.update, origin, &s);
         if (s) {
-            (void)alert_sources_hash(s->sources, now);
-            check_written(&a, st, s);
+            (void)alert_reports_hash(s->reports, now);
+            check_written(&a, s);
         }
-        for (size_t i = 0; i < alert_times_count(&r); i++)
-            (void)alert_times_at(&r, i);
     }
     arena_deinit(&a);
 }

@@ -17,20 +17,20 @@ static void bucket_list(void *arg, wall_ms now, unsigned bucket,
                         void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     (void)arg;
-    visit(visit_arg, (struct alert_sync_entry){ (uint64_t)bucket << 56, now + 1000, 1 });
+    visit(visit_arg, (struct alert_sync_entry){ (uint64_t)bucket << 56, now + 1000, 1, false });
 }
 static void expiring(void *arg, wall_ms now, wall_ms before, size_t max,
                      void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
 {
     (void)arg;
     (void)max;
-    visit(visit_arg, (struct alert_sync_entry){ 77, before, (uint64_t)now });
+    visit(visit_arg, (struct alert_sync_entry){ 77, before, (uint64_t)now, false });
 }
 static bool lookup(void *arg, wall_ms now, uint64_t fp, struct alert_sync_entry *e)
 {
     (void)arg;
     (void)now;
-    *e = (struct alert_sync_entry){ fp, (wall_ms)(fp >> 8), 5 };
+    *e = (struct alert_sync_entry){ fp, (wall_ms)(fp >> 8), 5, false };
     return fp % 2 == 0;
 }
 static bool encode(void *arg, uint64_t fp, struct buf *out)

@@ -1,5 +1,5 @@
 /* Simulates several Alertmanager components on one virtual clock. All replicas receive the same
- * alerts. Notification log records and lease messages are delayed or lost, and each replica has its
+ * alerts. Notification log records and sender statuses are delayed or lost, and each replica has its
  * own connection to the receivers.
  *
  *      dispatch_peers [--seeds N] [--seed S]
@@ -29,7 +29,7 @@ enum { NODES_MAX = 4, ALERTS_MAX = 6, TRAVEL_MS = 60, KEYS_MAX = 256 };
 struct message {
     mono_ms at;
     size_t to;
-    bool is_claim;
+    bool is_status;
     struct str bytes;
 };
 struct node {
@@ -98,11 +98,11 @@ static bool passes(struct sim *s, size_t from, size_t to)
 static const struct str names[NODES_MAX] = { STR_INIT("a"), STR_INIT("b"), STR_INIT("c"),
                                              STR_INIT("d") };
 
-static void broadcast(struct node *n, struct str name, bool is_claim, struct str bytes)
+static void broadcast(struct node *n, bool is_status, struct str bytes)
 {
     struct sim *s = n->sim;
     for (size_t to = 0; to < s->nodes_count; to++) {
-        if (to == n->index || (name.n && !str_eq(name, names[to])) || !passes(s, n->index, to))
+        if (to == n->index || !passes(s, n->index, to))
             continue;
         if (s->messages_count == s->messages_capacity) {
             s->messages_capacity = mem_grow(s->messages_capacity, s->messages_count + 1);
@@ -110,19 +110,19 @@ static void broadcast(struct node *n, struct str name, bool is_claim, struct str
         }
         int64_t travel = 1 + (int64_t)rng_below(&s->rng, TRAVEL_MS - 1);
         s->messages[s->messages_count++] =
-            (struct message){ mono_add(n->w.now, travel), to, is_claim,
+            (struct message){ mono_add(n->w.now, travel), to, is_status,
                               arena_str(&s->arena, bytes) };
     }
 }
 
-static void on_lease_message(void *arg, struct str to, struct str bytes)
+static void on_status(void *arg, struct str bytes)
 {
-    broadcast(arg, to, true, bytes);
+    broadcast(arg, true, bytes);
 }
 
 static void on_record(void *arg, struct str bytes)
 {
-    broadcast(arg, STR_EMPTY, false, bytes);
+    broadcast(arg, false, bytes);
 }
 
 static void deliver(struct sim *s, const struct message *m)
@@ -130,13 +130,9 @@ static void deliver(struct sim *s, const struct message *m)
     struct node *n = &s->nodes[m->to];
     if (!n->up)
         return;
-    if (m->is_claim) {
-        struct lease_message claim;
-        struct lease_reader r;
-        for (lease_reader_init(&r, m->bytes); lease_reader_next(&r, &claim);)
-            alert_fixture_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_LEASES,
-                                                                .leases = &claim,
-                                                                .leases_count = 1 });
+    if (m->is_status) {
+        alert_fixture_step(&n->w,
+                           &(struct dispatch_event){ .kind = DISPATCH_STATUS, .status = m->bytes });
         return;
     }
     struct replicated_state r = nflog_replica(n->w.log);
@@ -440,7 +436,7 @@ static bool simulate(uint64_t seed, bool verbose)
         alert_fixture_init(&n->w, seed + i);
         n->w.respond = respond;
         n->w.respond_arg = n;
-        n->w.on_lease_message = on_lease_message;
+        n->w.on_status = on_status;
         n->w.on_record = on_record;
         n->w.peer_arg = n;
         configure(n);

@@ -202,6 +202,19 @@ static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms
            (ahead || unheard);
 }
 
+/* Returns true if an attempt lists an incident that began after at_ms, and the process has restarted
+ * since then. It cannot know whether it withheld the resolution of the previous incident. */
+static bool has_incident_after_restart(const struct sim *s, const struct alert_fixture_sent *a,
+                                       int64_t at_ms)
+{
+    for (size_t i = 0; s->restarted_ms >= at_ms && i < s->senders_count; i++) {
+        const struct sender *x = &s->senders[i];
+        if (x->since_ms >= at_ms && is_subset(&x->hash, 1, a->firing_hashes, a->firing_count))
+            return true;
+    }
+    return false;
+}
+
 static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
 {
     struct accepted_state *t = accepted_of(s, a);
@@ -218,6 +231,7 @@ static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
                                last->resolved_count);
         news = news || (!s->send_resolved[receiver_number(a->receiver)] &&
                         anything_changed_since(s, last->at_ms));
+        news = news || has_incident_after_restart(s, a, last->at_ms);
         if (!news && !t->unknown && a->at_ms - last->at_ms < s->repeat_ms - 10000)
             fail(s, "twice: said again", t->key);
     } else if (a->firing_count == 0 && !t->unknown) {

@@ -573,7 +573,7 @@ static void new_content_is_used_at_once_and_saved_later(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(), *peer = new_store();
-    struct alert_spec changed = spec_of(A, 10, 3600);
+    struct alert_spec changed = spec_of(A, 10, 3610);
     changed.generator_url = STR("new");
     assert_int_equal(save_time(st, A, 0, 3600), 0);
     (void)put(st, changed);
@@ -588,6 +588,9 @@ static void new_content_is_used_at_once_and_saved_later(void **state)
         share(st, peer, now);
         assert_int_equal(str_eq(slot(peer)->value->schema->generator_url, STR("new")), now == 40);
     }
+
+    /* An edit that renews nothing may never be repeated. */
+    assert_int_equal(save_time(st, A, 300, 3610), 300);
     alert_store_free(st);
     alert_store_free(peer);
 }

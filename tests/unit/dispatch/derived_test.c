@@ -25,6 +25,7 @@ enum { DAY_S = 86400 };
 struct fixture {
     struct alert_fixture w;
     enum send_outcome first, second; /* How these receivers respond. */
+    int64_t retry_after_ms;          /* If not 0, the first receiver fails with status 429. */
     size_t checked;
 };
 
@@ -32,6 +33,8 @@ static enum send_outcome respond(void *arg, struct alert_fixture_sent *s, int64_
 {
     const struct fixture *f = arg;
     *delay_ms = 2;
+    if (str_eq(s->receiver, STR("first")))
+        s->retry_after_ms = f->retry_after_ms;
     return str_eq(s->receiver, STR("first"))    ? f->first
            : str_eq(s->receiver, STR("second")) ? f->second
                                                 : SEND_DONE;
@@ -117,17 +120,17 @@ static void restart(struct fixture *f, const char *config)
 
 /* ---- Escalation ---- */
 
-static void steps_count_from_receipt_and_get_the_resolution(void **state)
+static void steps_count_from_the_flush_and_get_the_resolution(void **state)
 {
     struct fixture *f = *state;
     alert_fixture_configure(&f->w, ESCALATING);
     alert_fixture_post_at(&f->w, "n=a", -3600000, DAY_S * 1000LL);
-    assert_string_equal(until(f, 2000), "0 first a;630 second a;1230 third a;");
+    assert_string_equal(until(f, 2000), "0 first a;600 second a;1200 third a;");
     assert_int_equal(counter_get(&dispatch_stats(f->w.d)->escalations_sent), 2);
 
     resolve(f, "n=a");
     assert_string_equal(until(f, 6000),
-                        "3600 first a(resolved);4230 second a(resolved);4830 third a(resolved);");
+                        "3600 first a(resolved);4200 second a(resolved);4800 third a(resolved);");
     assert_int_equal(dispatch_groups_count(f->w.d), 0);
 }
 
@@ -141,7 +144,7 @@ static void step_that_was_not_notified_gets_no_resolution(void **state)
     assert_string_equal(until(f, DAY_S), "3630 first a(resolved);4230 second a(resolved);");
 }
 
-static void each_alert_escalates_at_its_own_time_in_batches(void **state)
+static void each_alert_escalates_from_its_own_first_flush(void **state)
 {
     struct fixture *f = *state;
     alert_fixture_configure(&f->w, ESCALATING);
@@ -152,10 +155,11 @@ static void each_alert_escalates_at_its_own_time_in_batches(void **state)
     fire(f, "n=c");
     until(f, 100);
     fire(f, "n=d");
-    assert_string_equal(until(f, 1000), "630 second a;660 second a b c;730 second a b c d;");
+    assert_string_equal(until(f, 1000), "630 second a b c;");
+    assert_string_equal(until(f, 4500), "1230 third a b c;3630 first a b c d;4230 second a b c d;");
 }
 
-static void new_firing_restarts_the_steps_but_a_resend_does_not(void **state)
+static void flapping_between_flushes_does_not_restart_the_steps(void **state)
 {
     struct fixture *f = *state;
     alert_fixture_configure(&f->w, ESCALATING);
@@ -166,7 +170,52 @@ static void new_firing_restarts_the_steps_but_a_resend_does_not(void **state)
     fire(f, "n=a");
     until(f, 500);
     fire(f, "n=a");
-    assert_string_equal(until(f, 1000), "830 second a;");
+    assert_string_equal(until(f, 1000), "630 second a;");
+}
+
+/* The group of the step is flushed at other times and does not see the resolution. */
+static void incident_after_notified_resolution_restarts_the_steps(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, ESCALATING);
+    fire(f, "n=a");
+    until(f, 3000);
+    resolve(f, "n=a");
+    assert_string_equal(until(f, 3700), "3630 first a(resolved);");
+    fire(f, "n=a");
+    assert_string_equal(until(f, 6000), "3730 first a;4330 second a;4930 third a;");
+}
+
+static void incident_that_ends_an_acknowledgement_restarts_the_steps(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, ESCALATING);
+    fire(f, "n=a");
+    until(f, 700);
+    acknowledge(f, "n=a", DAY_S);
+    until(f, 800);
+    resolve(f, "n=a");
+    until(f, 900);
+    fire(f, "n=a");
+    assert_string_equal(until(f, 3000), "1500 second a;2100 third a;");
+}
+
+static void steps_do_not_start_while_the_primary_is_muted(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, ESCALATING);
+    alert_fixture_silence(&f->w, "n=a", 0, 2000000);
+    fire(f, "n=a");
+    assert_string_equal(until(f, 4500), "3630 first a;4230 second a;");
+}
+
+static void steps_run_while_the_primary_fails(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, ESCALATING);
+    f->first = SEND_RETRY;
+    fire(f, "n=a");
+    assert_string_equal(until(f, 700), "630 second a;");
 }
 
 static void acknowledgement_stops_steps_and_keeps_the_resolution(void **state)
@@ -271,6 +320,17 @@ static void fallback_takes_over_and_the_primary_is_still_retried(void **state)
     assert_non_null(strstr(until(f, 60000), " second a(resolved);"));
 }
 
+static void fallback_takes_over_during_a_rate_limit(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, FALLING_BACK);
+    f->first = SEND_FAIL;
+    f->retry_after_ms = 600000;
+    fire(f, "n=a");
+    assert_string_equal(until(f, 200), "150 second a;");
+    assert_int_equal(alert_fixture_sent_to(&f->w, "first"), 1);
+}
+
 static void permanent_errors_follow_the_chain_at_once(void **state)
 {
     struct fixture *f = *state;
@@ -318,10 +378,14 @@ static void receiver_of_a_step_uses_its_fallback(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(steps_count_from_receipt_and_get_the_resolution),
+        TEST(steps_count_from_the_flush_and_get_the_resolution),
         TEST(step_that_was_not_notified_gets_no_resolution),
-        TEST(each_alert_escalates_at_its_own_time_in_batches),
-        TEST(new_firing_restarts_the_steps_but_a_resend_does_not),
+        TEST(each_alert_escalates_from_its_own_first_flush),
+        TEST(flapping_between_flushes_does_not_restart_the_steps),
+        TEST(incident_after_notified_resolution_restarts_the_steps),
+        TEST(incident_that_ends_an_acknowledgement_restarts_the_steps),
+        TEST(steps_do_not_start_while_the_primary_is_muted),
+        TEST(steps_run_while_the_primary_fails),
         TEST(acknowledgement_stops_steps_and_keeps_the_resolution),
         TEST(acknowledgement_ends_the_retries_of_a_step),
         TEST(step_follows_the_end_of_a_silence_or_acknowledgement),
@@ -329,6 +393,7 @@ int main(void)
         TEST(steps_survive_reloads_and_restarts),
         TEST(fallback_is_unused_while_the_primary_recovers_in_time),
         TEST(fallback_takes_over_and_the_primary_is_still_retried),
+        TEST(fallback_takes_over_during_a_rate_limit),
         TEST(permanent_errors_follow_the_chain_at_once),
         TEST(fallback_timer_survives_reloads_and_restarts),
         TEST(receiver_of_a_step_uses_its_fallback),

@@ -40,6 +40,21 @@ static void expect_sent(const struct alert_fixture *w, size_t i, int64_t at_ms, 
     assert_int_equal(w->sent[i].reason, why);
 }
 
+static size_t uncertain_count(struct alert_fixture *w)
+{
+    dispatch_collect(w->d, alert_fixture_wall(w));
+    return (size_t)gauge_get(&dispatch_stats(w->d)->uncertain);
+}
+
+/* Advances the clock without a step, and then reports the suspension. */
+static void suspend(struct alert_fixture *w, int64_t ms)
+{
+    const wall_ms paused_at = wire_time_to_ms(alert_fixture_wall(w));
+    w->now = mono_add(w->now, ms);
+    alert_fixture_step(w,
+                       &(struct dispatch_event){ .kind = DISPATCH_PAUSED, .paused_at = paused_at });
+}
+
 static void group_flushes_after_group_wait_then_each_interval(void **state)
 {
     (void)state;
@@ -274,28 +289,6 @@ static void nothing_is_flushed_before_the_cluster_has_settled(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void pending_alert_does_not_extend_firing_until_settled(void **state)
-{
-    (void)state;
-    struct alert_fixture w;
-    alert_fixture_init(&w, 1);
-    alert_fixture_configure(&w, BASIC);
-    alert_fixture_post(&w, "alertname=A,n=a", 60000);
-    for (int settled = 0; settled < 2; settled++) {
-        const struct alert_spec spec = { .labels = alert_fixture_labels(&w, "alertname=A,n=a"),
-                                         .starts_at = alert_fixture_at(&w, 0),
-                                         .ends_at = alert_fixture_at(&w, HOUR_MS),
-                                         .updated_at = alert_fixture_wall(&w),
-                                         .pending = true };
-        struct dispatch_alert a = { .spec = &spec };
-        alert_fixture_peers(&w, NULL, settled);
-        alert_fixture_step(&w, &(struct dispatch_event){
-                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
-        assert_int_equal(a.change, settled ? ALERT_RESENT : ALERT_OLDER);
-    }
-    alert_fixture_deinit(&w);
-}
-
 static void start_delay_postpones_first_flush(void **state)
 {
     (void)state;
@@ -378,7 +371,7 @@ static void reload_during_a_send_does_not_send_again(void **state)
 {
     (void)state;
     struct alert_fixture w;
-    int64_t delay_ms = 8000;
+    int64_t delay_ms = 5900; /* The new flush waits up to four seconds for the attempt. */
     begin(&w);
     w.respond = slowly;
     w.respond_arg = &delay_ms;
@@ -440,7 +433,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
                               i == 7 ? 0 : 240000); /* The sender resolves one alert. */
     }
     restart_process(&w, 600000);
-    assert_int_equal(alert_store_uncertain_count(w.alerts), ALERTS - 1);
+    assert_int_equal(uncertain_count(&w), ALERTS - 1);
     alert_fixture_run(&w, 10000);
     assert_int_equal(w.sent_count, 100); /* not settled yet */
     alert_fixture_peers(&w, NULL, true);
@@ -450,7 +443,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
         if (i != 7 && i != 8)
-            alert_fixture_post_at(&w, labels, -690000, 240000);
+            alert_fixture_post_at(&w, labels, ALERT_FIXTURE_START - w.now.ms, 240000);
         if (i % 20 == 0)
             alert_fixture_run(&w, 500);
     }
@@ -458,8 +451,8 @@ static void restart_after_downtime_notifies_only_changes(void **state)
     assert_int_equal(w.sent_count, 101);
 
     /* Alert 8 has not been resent. */
-    assert_int_equal(alert_store_uncertain_count(w.alerts), 1);
-    alert_fixture_run(&w, 120000);
+    assert_int_equal(uncertain_count(&w), 1);
+    alert_fixture_run(&w, 100000);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
         if (i != 7 && i != 8)
@@ -467,7 +460,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
     }
     alert_fixture_run(&w, 120000);
 
-    /* Notified once, resolve_timeout after the replica became ready. */
+    /* Notified once, one alert lifetime after the restart. */
     assert_int_equal(w.sent_count, 102);
     assert_true(str_contains(w.sent[101].alerts, STR("8(resolved)")));
     alert_fixture_deinit(&w);
@@ -489,7 +482,7 @@ static void timer_that_fell_due_while_down_fires_when_settled(void **state)
     alert_fixture_deinit(&w);
 }
 
-static void restarted_replica_returns_to_peers_flush_schedule(void **state)
+static void restored_group_flushes_group_wait_after_the_next_report(void **state)
 {
     (void)state;
     struct alert_fixture w;
@@ -497,13 +490,13 @@ static void restarted_replica_returns_to_peers_flush_schedule(void **state)
     alert_fixture_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_fixture_run(&w, 12000);
 
-    /* The peers flush at 40 s, 70 s and 100 s; this replica is back at 77 s. */
+    /* The peers flush at 40 s, 70 s and 100 s; this replica is back at 77 s. Alertmanager would create the group for the next report, at 82 s. */
     restart_process(&w, 65000);
     alert_fixture_peers(&w, &(struct sender_members){ PAIR, 2, 0 }, true);
     alert_fixture_run(&w, 5000);
     alert_fixture_post(&w, "alertname=A,n=b", HOUR_MS);
     alert_fixture_run(&w, 30000);
-    expect_sent(&w, 1, 100000, "a b", NOTIFY_REASON_NEW_ALERTS);
+    expect_sent(&w, 1, 92000, "a b", NOTIFY_REASON_NEW_ALERTS);
     alert_fixture_deinit(&w);
 }
 
@@ -561,27 +554,6 @@ static void stop_keeps_timers_and_makes_flushing_group_due(void **state)
     alert_fixture_deinit(&w);
 }
 
-/* Alerts that are uncertain when a process stops are uncertain in the next process too. */
-static void uncertain_alerts_stay_so_after_second_restart(void **state)
-{
-    (void)state;
-    struct alert_fixture w;
-    begin(&w);
-    alert_fixture_post(&w, "alertname=A,n=a", 240000);
-    alert_fixture_run(&w, 20000);
-    struct wire_time alive = alert_store_alive(w.alerts, alert_fixture_wall(&w));
-    restart_process(&w, 600000);
-    assert_int_equal(wire_time_cmp(alert_store_alive(w.alerts, alert_fixture_wall(&w)), alive), 0);
-    alert_fixture_peers(&w, NULL, true);
-    alert_fixture_run(&w, 60000);
-    alive = alert_store_alive(w.alerts, alert_fixture_wall(&w));
-
-    /* This is the state that a new process loads from disk. */
-    alert_store_resolve_uncertain(w.alerts);
-    assert_int_equal(alert_store_restored(w.alerts, alive, alert_fixture_wall(&w)), 1);
-    alert_fixture_deinit(&w);
-}
-
 static void alert_expiring_soon_after_downtime_is_uncertain(void **state)
 {
     (void)state;
@@ -611,11 +583,10 @@ static void alert_expiring_during_suspension_is_uncertain(void **state)
     alert_fixture_post(&w, "alertname=B,n=b", 60000);
     alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
-    w.now = mono_add(w.now, 90000); /* No resend could be received. */
-    alert_fixture_step(&w, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
+    suspend(&w, 90000); /* No resend could be received. */
     alert_fixture_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
-    assert_int_equal(alert_store_uncertain_count(w.alerts), 2);
+    assert_int_equal(uncertain_count(&w), 2);
     alert_fixture_post_at(&w, "alertname=A,n=a", -170000, HOUR_MS);
     alert_fixture_run(&w, 300000); /* The other alert is not resent. */
     assert_int_equal(w.sent_count, 3);
@@ -931,8 +902,8 @@ static void restored_timer_is_capped_and_keeps_peer_schedule(void **state)
         t.due = WIRE_TIME_ZERO;
         t.route_id = cases[i].gone ? STR("{}") : STR("{]");
         dispatch_restore_timer(w.d, &t);
-        alert_fixture_configure(&w, BASIC);
         alert_fixture_post(&w, "alertname=A", HOUR_MS);
+        alert_fixture_configure(&w, BASIC);
         alert_fixture_run(&w, cases[i].first_ms + 10);
         expect_sent(&w, 0, cases[i].first_ms, "A", NOTIFY_REASON_FIRST);
         assert_int_equal(next_flush(&w, "alertname=A"), cases[i].second_ms);
@@ -958,28 +929,11 @@ static void restart_with_new_config_flushes_like_reload(void **state)
         dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                            alert_fixture_at(&w, 7000),
                                                            cases[i].flushed, 42, 0 });
-        alert_fixture_configure(&w, BASIC);
         alert_fixture_post_at(&w, "alertname=A", -60000, HOUR_MS);
+        alert_fixture_configure(&w, BASIC);
         alert_fixture_run(&w, cases[i].first_ms + 10);
         expect_sent(&w, 0, cases[i].first_ms, "A", NOTIFY_REASON_FIRST);
         assert_int_equal(next_flush(&w, "alertname=A"), cases[i].second_ms);
-        alert_fixture_deinit(&w);
-    }
-}
-
-static void restored_timers_are_kept_until_grace_period_ends(void **state)
-{
-    (void)state;
-    for (int64_t ms = 299999; ms <= 300000; ms++) {
-        struct alert_fixture w;
-        alert_fixture_init(&w, 1);
-        dispatch_restore_timer(w.d,
-                               &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
-                                                      alert_fixture_at(&w, 305000), true, 0, 0 });
-        alert_fixture_configure(&w, BASIC);
-        alert_fixture_run(&w, ms);
-        alert_fixture_post(&w, "alertname=A", HOUR_MS);
-        assert_int_equal(next_flush(&w, "alertname=A"), ms < 300000 ? 305000 : 310000);
         alert_fixture_deinit(&w);
     }
 }
@@ -1076,7 +1030,7 @@ static void suspension_delays_retry_and_stall_detection(void **state)
     struct alert_fixture fixture, *w = &fixture;
     begin_with_peer(w);
     w->respond = never;
-    alert_fixture_run(w, 24000); /* Half a second before the attempt would stall. */
+    alert_fixture_run(w, 24000); /* A second before the attempt would stall. */
     event(w, DISPATCH_PAUSED, true);
     alert_fixture_run(w, 1000);
     assert_int_equal(w->notices[NOTIFY_NOTICE_STALLED], 0);
@@ -1087,10 +1041,10 @@ static void suspension_delays_retry_and_stall_detection(void **state)
     alert_fixture_deinit(w);
 }
 
-static void request_read_after_long_suspension_is_backdated(void **state)
+static void request_read_just_after_suspension_is_backdated(void **state)
 {
     (void)state;
-    for (int64_t ms = 4999; ms <= 5000; ms++) {
+    for (int64_t read_after_ms = 1999; read_after_ms <= 2000; read_after_ms++) {
         struct alert_fixture fixture, *w = &fixture;
         begin_with_peer(w);
         struct alert_spec spec = { .labels = alert_fixture_labels(w, "alertname=B"),
@@ -1101,34 +1055,15 @@ static void request_read_after_long_suspension_is_backdated(void **state)
         struct dispatch_alert a = { .spec = &spec };
         alert_fixture_step(w, &(struct dispatch_event){
                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
-        w->now = mono_add(w->now, ms);
-        event(w, DISPATCH_PAUSED, false);
+        suspend(w, 5000);
+        alert_fixture_run(w, read_after_ms);
         spec.updated_at = alert_fixture_wall(w);
         alert_fixture_step(w, &(struct dispatch_event){
                                   .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(wire_time_to_ms(spec.updated_at) - wire_time_to_ms(a.slot->updated_at),
-                         ms < 5000 ? 0 : ms);
+                         read_after_ms < 2000 ? 5000 + read_after_ms : 0);
         alert_fixture_deinit(w);
     }
-}
-
-static void grace_period_restarts_only_if_alerts_expired(void **state)
-{
-    (void)state;
-    struct alert_fixture w;
-    begin(&w);
-    alert_fixture_post(&w, "alertname=A", 310000);
-    alert_fixture_run(&w, 305000); /* The first grace period is over. */
-    w.now = mono_add(w.now, 10000);
-    event(&w, DISPATCH_PAUSED, false);
-    alert_fixture_run(&w, 100000);
-    event(&w, DISPATCH_PAUSED, false);
-    alert_fixture_run(&w, 199999);
-    dispatch_collect(w.d, alert_fixture_wall(&w));
-    assert_true(gauge_get(&dispatch_stats(w.d)->uncertain) == 1);
-    alert_fixture_run(&w, 1);
-    assert_int_equal(alert_store_uncertain_count(w.alerts), 0);
-    alert_fixture_deinit(&w);
 }
 
 /* ---- Phases ---- */
@@ -1374,7 +1309,8 @@ static void expect_as_stored(struct alert_fixture *w, const struct dispatch_view
         assert_ptr_equal(row->alert, s->value);
         assert_true(wire_time_cmp(row->ends_at, s->ends_at) == 0 &&
                     wire_time_cmp(row->updated_at, s->updated_at) == 0);
-        assert_true(row->uncertain == s->uncertain && row->routes->n == 1);
+        assert_true(row->uncertain == (alert_slot_state(s, v->now) == ALERT_UNCERTAIN) &&
+                    row->routes->n == 1);
         assert_int_equal(row->inhibited_by,
                          row->inhibited ? alert_fixture_slot(w, "alertname=S,s=1")->fp : 0);
         assert_int_equal(
@@ -1413,7 +1349,7 @@ static void view_matches_stores_with_new_or_reused_rows(void **state)
         const struct wire_time before = alert_fixture_wall(&w);
         alert_fixture_run(&w, 1000);
         if (round == 10)
-            alert_store_restored(w.alerts, before, alert_fixture_wall(&w));
+            alert_store_resumed(w.alerts, before, alert_fixture_wall(&w));
         alert_store_gc(w.alerts, ALERT_GC_ALL, alert_fixture_wall(&w), &(uint32_t){ 0 }, SIZE_MAX);
         struct dispatch_view *v = dispatch_view(w.d, alert_fixture_wall(&w), true);
         expect_as_stored(&w, v);
@@ -1520,21 +1456,18 @@ static void event_fields_of_other_kinds_are_ignored(void **state)
                                          .starts_at = alert_fixture_wall(w),
                                          .updated_at = alert_fixture_wall(w),
                                          .ends_at = alert_fixture_at(w, HOUR_MS) };
-        const struct lease_message lease_messages[] = {
-            { .kind = LEASE_RELEASE, .holder = STR("b") },
-            { .kind = LEASE_RELEASE, .holder = STR("b") }
-        };
-        alert_fixture_step(
-            w, &(struct dispatch_event){
-                   kind, &config,
-                   &(struct dispatch_alert){ .spec = &spec,
-                                             .update = update_of_spec(&w->arena, &spec) },
-                   1, &(struct sender_members){ PAIR, 2, 0 }, false, &(struct notify_result){ 0 },
-                   lease_messages, ARRAY_LEN(lease_messages), true });
+        struct buf status = { 0 }; /* The clock of this peer is far behind. */
+        sender_status_encode(&status, &(struct sender_status){ .name = STR("b") });
+        alert_fixture_step(w, &(struct dispatch_event){
+                                  kind, &config,
+                                  &(struct dispatch_alert){
+                                      .spec = &spec, .update = update_of_spec(&w->arena, &spec) },
+                                  1, &(struct sender_members){ PAIR, 2, 0 }, false,
+                                  &(struct notify_result){ 0 }, buf_view(&status), true, 0 });
+        buf_deinit(&status);
         assert_int_equal(alert_store_count(w->alerts),
                          1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
-        assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->lease_messages_received),
-                         kind == DISPATCH_LEASES ? 2 : 0);
+        assert_int_equal(dispatch_clock_lag_ms(w->d) > 0, kind == DISPATCH_STATUS);
         assert_int_equal(dispatch_loaded(w->d), kind != DISPATCH_CONFIG && kind != DISPATCH_STOP);
         alert_fixture_run(w, 10000);
         assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP ||
@@ -1560,19 +1493,19 @@ static void peer_times_apply_and_older_update_creates_no_group(void **state)
         enum alert_change change;
     } reported[] = { { fp + 1, 0, ALERT_UNKNOWN },
                      { fp, -30000, ALERT_OLDER },
-                     { fp, 0, ALERT_CHANGED } };
+                     { fp, 0, ALERT_FIRES_AGAIN } };
     for (size_t i = 0; i < ARRAY_LEN(reported); i++) {
-        struct alert_report renewal = report_of_spec(
+        struct alert_update *renewal = update_of_spec(
+            &w.arena,
             &(struct alert_spec){ .ends_at = alert_fixture_at(&w, HOUR_MS),
                                   .updated_at = alert_fixture_at(&w, reported[i].updated_ms) });
-        renewal.has_content = false;
-        renewal.version.content = alert_store_get(w.alerts, fp)->sources->v[0].version.content;
-        struct dispatch_alert a = { .update =
-                                        &(struct alert_update){ reported[i].fp, &renewal, 1 } };
+        renewal->content = NULL;
+        renewal->fp = reported[i].fp;
+        struct dispatch_alert a = { .update = renewal };
         alert_fixture_step(&w, &(struct dispatch_event){
                                    .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
         assert_int_equal(a.change, reported[i].change);
-        assert_int_equal(dispatch_groups_count(w.d), a.change == ALERT_CHANGED);
+        assert_int_equal(dispatch_groups_count(w.d), a.change == ALERT_FIRES_AGAIN);
     }
     alert_fixture_deinit(&w);
 }
@@ -1668,8 +1601,9 @@ static void restored_timer_at_full_interval_keeps_schedule(void **state)
     alert_fixture_peers(&w, &(struct sender_members){ PAIR, 2, 0 }, false);
     dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                        alert_fixture_at(&w, 30000), true, 0, 0 });
-    alert_fixture_configure(&w, BASIC);
     alert_fixture_post(&w, "alertname=A", HOUR_MS);
+    alert_fixture_configure(&w, BASIC);
+    alert_fixture_run(&w, 0);
     expect_timers(&w, dispatch_timer_records(w.d), "30000 flushed;");
     alert_fixture_run(&w, 35000);
     alert_fixture_peers(&w, &(struct sender_members){ PAIR, 2, 0 }, true);
@@ -1691,9 +1625,8 @@ static void alert_expired_before_suspension_is_not_uncertain(void **state)
     alert_fixture_post(&w, "alertname=A", 20000);
     alert_fixture_run(&w, 20000);
     alert_fixture_step(&w, NULL);
-    w.now = mono_add(w.now, 90000);
-    event(&w, DISPATCH_PAUSED, false);
-    assert_int_equal(alert_store_uncertain_count(w.alerts), 0);
+    suspend(&w, 90000);
+    assert_int_equal(uncertain_count(&w), 0);
     alert_fixture_deinit(&w);
 }
 
@@ -1759,6 +1692,75 @@ static void api_view_reuses_memory_of_released_view(void **state)
     alert_fixture_deinit(&w);
 }
 
+/* ---- Uncertain alerts. See docs/concepts/alert-status.md. ---- */
+
+/* Posts the alert A as one of two Prometheus servers. The times count from the start of the test. */
+static void post_as(struct alert_fixture *w, uint64_t source, int64_t starts_ms, int64_t ends_ms)
+{
+    const struct wire_time epoch = { ALERT_FIXTURE_EPOCH, 0 };
+    const struct alert_spec spec = { .labels = alert_fixture_labels(w, "alertname=A"),
+                                     .generator_url = STR_EMPTY,
+                                     .starts_at = wire_time_add_ms(epoch, starts_ms),
+                                     .ends_at = wire_time_add_ms(epoch, ends_ms),
+                                     .updated_at = alert_fixture_wall(w),
+                                     .source = source };
+    struct dispatch_alert alert = { .spec = &spec };
+    alert_fixture_step(w, &(struct dispatch_event){
+                              .kind = DISPATCH_ALERTS, .alerts = &alert, .alerts_count = 1 });
+}
+
+/* Both servers report the alert, and only the first resolves it, at resolved_ms. */
+static void begin_disputed(struct alert_fixture *w, int64_t resolved_ms)
+{
+    begin(w);
+    post_as(w, 1, 0, 5 * HOUR_MS);
+    post_as(w, 2, 0, 5 * HOUR_MS);
+    alert_fixture_run(w, resolved_ms);
+    post_as(w, 1, 0, resolved_ms);
+}
+
+/* Alertmanager resolves the alert and deletes its group at the flush at 40 s. */
+static void incident_after_withheld_resolution_is_notified(void **state)
+{
+    (void)state;
+    static const struct {
+        uint64_t source;
+        int64_t at_ms, starts_ms;
+        bool notified;
+    } cases[] = { { 1, 45000, 45000, true },
+                  { 2, 45000, 45000, true },
+                  { 2, 45000, 0, false },
+                  { 1, 35000, 35000, false } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct alert_fixture w;
+        begin_disputed(&w, 20000);
+        alert_fixture_run(&w, cases[i].at_ms - 20000);
+        post_as(&w, cases[i].source, cases[i].starts_ms, 5 * HOUR_MS);
+        alert_fixture_run(&w, 200000);
+        assert_int_equal(w.sent_count, 1 + cases[i].notified);
+        if (cases[i].notified)
+            expect_sent(&w, 1, 55000, "A", NOTIFY_REASON_FIRST);
+        alert_fixture_deinit(&w);
+    }
+}
+
+static void withheld_page_or_repeat_is_sent_when_the_alert_fires(void **state)
+{
+    (void)state;
+    for (size_t was_notified = 0; was_notified < 2; was_notified++) {
+        struct alert_fixture w;
+        const int64_t resolved_ms = was_notified ? 20000 : 5000;
+        begin_disputed(&w, resolved_ms);
+        alert_fixture_run(&w, 3 * HOUR_MS - resolved_ms);
+        assert_int_equal(w.sent_count, was_notified);
+        post_as(&w, 2, 0, 5 * HOUR_MS);
+        alert_fixture_run(&w, 0);
+        expect_sent(&w, was_notified, 3 * HOUR_MS, "A",
+                    was_notified ? NOTIFY_REASON_REPEAT : NOTIFY_REASON_FIRST);
+        alert_fixture_deinit(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1774,7 +1776,6 @@ int main(void)
         cmocka_unit_test(alert_goes_to_every_route_that_it_matches),
         cmocka_unit_test(unchanged_resends_allocate_nothing),
         cmocka_unit_test(nothing_is_flushed_before_the_cluster_has_settled),
-        cmocka_unit_test(pending_alert_does_not_extend_firing_until_settled),
         cmocka_unit_test(start_delay_postpones_first_flush),
         cmocka_unit_test(reload_rebuilds_groups_without_duplicates),
         cmocka_unit_test(reload_with_lower_group_wait_counts_elapsed_time),
@@ -1782,10 +1783,9 @@ int main(void)
         cmocka_unit_test(reload_during_a_send_does_not_send_again),
         cmocka_unit_test(restart_after_downtime_notifies_only_changes),
         cmocka_unit_test(timer_that_fell_due_while_down_fires_when_settled),
-        cmocka_unit_test(restarted_replica_returns_to_peers_flush_schedule),
+        cmocka_unit_test(restored_group_flushes_group_wait_after_the_next_report),
         cmocka_unit_test(future_timer_keeps_its_time_after_restart),
         cmocka_unit_test(stop_keeps_timers_and_makes_flushing_group_due),
-        cmocka_unit_test(uncertain_alerts_stay_so_after_second_restart),
         cmocka_unit_test(alert_expiring_soon_after_downtime_is_uncertain),
         cmocka_unit_test(alert_expiring_during_suspension_is_uncertain),
         cmocka_unit_test(many_due_groups_are_flushed_in_slices),
@@ -1800,14 +1800,12 @@ int main(void)
         cmocka_unit_test(flush_timeout_is_group_interval_or_ten_seconds),
         cmocka_unit_test(restored_timer_is_capped_and_keeps_peer_schedule),
         cmocka_unit_test(restart_with_new_config_flushes_like_reload),
-        cmocka_unit_test(restored_timers_are_kept_until_grace_period_ends),
         cmocka_unit_test(reload_keeps_wait_of_unflushed_group),
         cmocka_unit_test(notified_resolution_creates_no_group_after_reload),
         cmocka_unit_test(timers_are_written_in_slices),
         cmocka_unit_test(hold_delays_a_flush_until_it_is_released),
         cmocka_unit_test(suspension_delays_retry_and_stall_detection),
-        cmocka_unit_test(request_read_after_long_suspension_is_backdated),
-        cmocka_unit_test(grace_period_restarts_only_if_alerts_expired),
+        cmocka_unit_test(request_read_just_after_suspension_is_backdated),
         cmocka_unit_test(loading_routes_200_alerts_per_step_before_flushing),
         cmocka_unit_test(state_of_repeated_reloads_is_freed_in_slices),
         cmocka_unit_test(resolved_inhibit_source_is_freed_every_15_minutes),
@@ -1833,6 +1831,8 @@ int main(void)
         cmocka_unit_test(alerts_are_not_counted_by_state_before_config),
         cmocka_unit_test(routing_and_views_do_not_accumulate_memory),
         cmocka_unit_test(api_view_reuses_memory_of_released_view),
+        cmocka_unit_test(incident_after_withheld_resolution_is_notified),
+        cmocka_unit_test(withheld_page_or_repeat_is_sent_when_the_alert_fires),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@ static const struct gossip_meta replica = { .tocsin = true,
                                             .hostname = STR_INIT("web-1"),
                                             .capabilities = GOSSIP_CAPABILITY_ALERT_RECORDS,
                                             .delivery_hash = 0x0807060504030201 };
-#define REPLICA_BYTES "tc\1web-1\n\x08\x01\x11\1\2\3\4\5\6\7\x08"
+#define REPLICA_BYTES "tc\1web-1\n\x08\x02\x11\1\2\3\4\5\6\7\x08"
 
 static void encoding_matches_the_format(void **state)
 {
@@ -39,7 +39,7 @@ static void older_and_newer_metadata_is_decoded(void **state)
     m = gossip_meta_decode(STR("tc\2new\n\x08\x41\x4a\x02hi"));
     assert_true(m.tocsin && m.capabilities == 0x41);
 
-    m = gossip_meta_decode(STR("tc\1cut\n\x08\x01\x11\1\2"));
+    m = gossip_meta_decode(STR("tc\1cut\n\x08\x02\x11\1\2"));
     assert_true(m.tocsin && !m.capabilities && !m.delivery_hash);
 
     assert_false(gossip_meta_decode(STR_EMPTY).tocsin);
@@ -54,19 +54,19 @@ static void sharing_needs_the_capability_and_equal_hashes(void **state)
     const struct {
         struct gossip_meta peer;
         enum gossip_sharing sharing;
-        bool leases;
+        bool differs;
     } cases[] = {
         { { 0 }, GOSSIP_SHARING_UNSUPPORTED, false },
-        { { .tocsin = true }, GOSSIP_SHARING_UNSUPPORTED, true },
-        { { true, STR_EMPTY, records, hash, true }, GOSSIP_SHARING_DISABLED, true },
-        { { true, STR_EMPTY, records, 1, false }, GOSSIP_SHARING_CONFIG_DIFFERS, false },
-        { { true, STR_EMPTY, records, 0, false }, GOSSIP_SHARING_CONFIG_DIFFERS, true },
-        { { true, STR_EMPTY, records | 0x40, hash, false }, GOSSIP_SHARING_ACTIVE, true },
+        { { .tocsin = true }, GOSSIP_SHARING_UNSUPPORTED, false },
+        { { true, STR_EMPTY, records, hash, true }, GOSSIP_SHARING_DISABLED, false },
+        { { true, STR_EMPTY, records, 1, false }, GOSSIP_SHARING_CONFIG_DIFFERS, true },
+        { { true, STR_EMPTY, records, 0, false }, GOSSIP_SHARING_CONFIG_DIFFERS, false },
+        { { true, STR_EMPTY, records | 0x40, hash, false }, GOSSIP_SHARING_ACTIVE, false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         assert_int_equal(gossip_meta_sharing(&replica, &cases[i].peer), cases[i].sharing);
         assert_int_equal(gossip_meta_sharing(&cases[i].peer, &replica), cases[i].sharing);
-        assert_int_equal(gossip_meta_shares_leases(&replica, &cases[i].peer), cases[i].leases);
+        assert_int_equal(gossip_meta_differs(&replica, &cases[i].peer), cases[i].differs);
     }
 }
 
@@ -94,7 +94,7 @@ static void changed_metadata_is_announced_with_a_new_incarnation(void **state)
     one_free(&o);
 }
 
-#define OTHER_BYTES "tc\1web-2\n\x08\x01\x11\7\7\7\7\7\7\7\7"
+#define OTHER_BYTES "tc\1web-2\n\x08\x02\x11\7\7\7\7\7\7\7\7"
 
 /* Broadcasts and sends an alert message of this size, and checks that only the node `to` gets both. */
 static void expect_alerts_go_to(unsigned to, size_t size)

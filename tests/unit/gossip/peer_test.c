@@ -26,12 +26,11 @@ static struct gossip_addr addr(unsigned n)
     return gossip_addr_v4(0x0a000000u + n, 9094);
 }
 
-static void begin_lingering(const char *const *peers, size_t count, int64_t linger_ms)
+static void begin(const char *const *peers, size_t count)
 {
     struct err err;
     struct str texts[8];
     struct peer_config config = peer_config_default();
-    config.linger_ms = linger_ms;
     for (size_t i = 0; i < count; i++)
         texts[i] = str_c(peers[i]);
     config.name = STR("m");
@@ -46,11 +45,6 @@ static void begin_lingering(const char *const *peers, size_t count, int64_t ling
     step(&ev);
     ev.kind = PEER_START;
     step(&ev);
-}
-
-static void begin(const char *const *peers, size_t count)
-{
-    begin_lingering(peers, count, 0);
 }
 
 static int stop(void **state)
@@ -476,76 +470,34 @@ static void leave(const char *name, bool dead)
     step(&ev);
 }
 
-static struct peer_view expect_send_order(size_t count, size_t own)
+static struct peer_view expect_members(size_t count, size_t own)
 {
     struct peer_view view;
     peer_view_get(p, &view);
-    assert_int_equal(view.send_order_count, count);
-    assert_int_equal(view.send_position, own);
+    assert_int_equal(view.members_count, count);
+    assert_int_equal(view.position, own);
     return view;
-}
-
-static void failed_peer_keeps_position_for_linger_time(void **state)
-{
-    (void)state;
-    begin_lingering(NULL, 0, 11000);
-    member(PEER_MEMBER_JOINED, "a", 2);
-    leave("a", true);
-    struct peer_view view = expect_send_order(2, 1);
-    assert_true(str_eq(view.send_order[0], STR("a")));
-    assert_int_equal(view.members_count, 1); /* The failed peer is not a member. */
-    assert_int_equal(view.position, 0);
-    (void)pass(10999, PEER_CHANGED);
-    expect_send_order(2, 1);
-    assert_int_equal(pass(1, PEER_CHANGED), 1);
-    expect_send_order(1, 0);
 }
 
 static void graceful_leave_frees_position(void **state)
 {
     (void)state;
-    begin_lingering(NULL, 0, 11000);
+    begin(NULL, 0);
     member(PEER_MEMBER_JOINED, "a", 2);
     leave("a", false);
-    expect_send_order(1, 0);
-}
-
-static void exited_peer_loses_position(void **state)
-{
-    (void)state;
-    begin_lingering(NULL, 0, 11000);
-    member(PEER_MEMBER_JOINED, "a", 2);
-    member(PEER_MEMBER_JOINED, "b", 3);
-    leave("a", true);
-    leave("b", true);
-    expect_send_order(3, 2);
-    struct peer_event ev = { .kind = PEER_MEMBER_ENDED, .name = STR("a") };
-    step(&ev);
-    assert_int_equal(count(PEER_CHANGED), 1);
-    struct peer_view view = expect_send_order(2, 1);
-    assert_true(str_eq(view.send_order[0], STR("b")));
-    step(&ev); /* A repeated event changes nothing. */
-    assert_int_equal(count(PEER_CHANGED), 0);
+    expect_members(1, 0);
 }
 
 static void rejoined_peer_is_listed_once(void **state)
 {
     (void)state;
-    begin_lingering(NULL, 0, 11000);
+    begin(NULL, 0);
     member(PEER_MEMBER_JOINED, "a", 2);
     leave("a", true);
     member(PEER_MEMBER_JOINED, "a", 2);
-    expect_send_order(2, 1);
+    expect_members(2, 1);
     (void)pass(20000, PEER_CHANGED);
-    expect_send_order(2, 1);
-}
-
-static void linger_time_excludes_suspicion_timeout(void **state)
-{
-    (void)state;
-    assert_int_equal(peer_linger_ms(15000, 1000),
-                     11000); /* upstream's defaults: four intervals of suspicion */
-    assert_int_equal(peer_linger_ms(3000, 1000), 0);
+    expect_members(2, 1);
 }
 
 static void expect_log(enum log_level level, const char *text)
@@ -695,33 +647,33 @@ static void zero_intervals_disable_their_tasks(void **state)
     member(PEER_MEMBER_JOINED, "a", 2);
 
     /* The local node is not a member yet. */
-    assert_int_equal(expect_send_order(1, 0).position, 0);
+    expect_members(1, 0);
 }
 
-static void send_order_is_sorted_with_at_most_64_lingering(void **state)
+static void members_are_sorted_and_updated(void **state)
 {
     (void)state;
-    begin_lingering(NULL, 0, 11000);
+    begin(NULL, 0);
     for (unsigned i = 0; i < 66; i++)
         member(PEER_MEMBER_JOINED, (char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 },
                2 + i);
+    const struct peer_view view = expect_members(67, 33);
+    for (size_t i = 1; i < view.members_count; i++)
+        assert_true(str_cmp(view.members[i - 1].name, view.members[i].name) < 0);
     for (unsigned i = 0; i < 65; i++)
         leave((char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 }, true);
-    const struct peer_view view = expect_send_order(66, 33);
-    for (size_t i = 1; i < view.send_order_count; i++)
-        assert_true(str_cmp(view.send_order[i - 1], view.send_order[i]) < 0);
     member(PEER_MEMBER_UPDATED, "m", 200);
     assert_true(counter_get(&stats.updated) == 1 &&
-                str_eq(expect_send_order(66, 33).members[1].address, STR("10.0.0.200:9094")));
+                str_eq(expect_members(2, 1).members[1].address, STR("10.0.0.200:9094")));
     member(PEER_MEMBER_JOINED, "z0", 201);
-    expect_log(LOG_INFO, "Peer z0 has rejoined the cluster");
+    expect_log(LOG_INFO, "Peer z0 has joined the cluster");
     for (int i = 0; i < 100; i++) /* Log messages stay valid until the reset. */
         peer_step(p, now,
                   &(struct peer_event){ .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED,
                                         .name = STR("x"),
                                         .addr = addr(9) },
                   &out);
-    expect_log(LOG_INFO, "Peer z0 has rejoined the cluster");
+    expect_log(LOG_INFO, "Peer z0 has joined the cluster");
 }
 
 static void late_lookup_result_is_ignored_and_repeated(void **state)
@@ -763,8 +715,7 @@ static void failed_list_evicts_oldest_and_retries_round_robin(void **state)
     member(PEER_MEMBER_JOINED, "a", 1124);
     leave("a", true);
 
-    /* Without a linger time, failed peers keep no position. */
-    assert_int_equal(expect_send_order(1, 0).failed_count, 1024);
+    assert_int_equal(expect_members(1, 0).failed_count, 1024);
     for (unsigned round = 0; round < 2; round++) {
         (void)pass(9999, PEER_JOIN);
         wake_after(1);
@@ -805,16 +756,6 @@ static void resolve_timeout_joins_only_pending_peers_by_name(void **state)
                 first(PEER_JOIN_NAME)->port == 2);
 }
 
-static void ended_event_for_member_is_ignored(void **state)
-{
-    (void)state;
-    begin(NULL, 0);
-    member(PEER_MEMBER_JOINED, "a", 2);
-    member(PEER_MEMBER_ENDED, "a", 2);
-    assert_true(counter_get(&stats.left) == 0 && expect_send_order(2, 1).members_count == 2);
-    assert_int_equal(pass(10000, PEER_READY), 1);
-}
-
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -836,24 +777,20 @@ int main(void)
         T(failed_peer_list_is_bounded),
         T(stop_ends_all_connection_attempts),
         T(peer_without_port_is_rejected),
-        T(failed_peer_keeps_position_for_linger_time),
         T(graceful_leave_frees_position),
-        T(exited_peer_loses_position),
         T(rejoined_peer_is_listed_once),
         T(generated_name_is_shown_as_host),
-        T(linger_time_excludes_suspicion_timeout),
         T(joins_are_logged_and_counted_by_kind),
         T(only_empty_name_is_retried_and_named_in_error),
         T(resolved_addresses_get_port_and_are_bounded),
         T(failed_address_expires_6h_after_last_failure),
         T(zero_intervals_disable_their_tasks),
-        T(send_order_is_sorted_with_at_most_64_lingering),
+        T(members_are_sorted_and_updated),
         T(late_lookup_result_is_ignored_and_repeated),
         T(empty_names_retry_after_2s_without_overlap),
         T(failed_list_evicts_oldest_and_retries_round_robin),
         T(refresh_uses_256_addresses_per_name),
         T(resolve_timeout_joins_only_pending_peers_by_name),
-        T(ended_event_for_member_is_ignored),
         T(only_currently_configured_addresses_are_retried),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

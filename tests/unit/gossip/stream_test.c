@@ -227,17 +227,11 @@ static void refused_connection_marks_peer_as_exited(void **state)
     one_alive(&o, "b", 3, 1);
     rejected_by(2);
     assert_false(one_effect(&o, GOSSIP_JOINED)->ok);
-    assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* The node is still a member. */
+    assert_null(one_effect(&o, GOSSIP_MEMBER_LEFT)); /* The node is still a member. */
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_false(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
     one_failure(&o, MSG_DEAD, "b", "a", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-    rejected_by(3);
-    const struct gossip_effect *e = one_effect(&o, GOSSIP_MEMBER_ENDED);
-    assert_non_null(e);
-    assert_true(str_eq(e->name, STR("b")));
-    rejected_by(3);
-    assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* The exit is reported only once. */
 }
 
 static void alive_after_refused_connection_clears_exit_mark(void **state)

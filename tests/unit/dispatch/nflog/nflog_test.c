@@ -7,7 +7,6 @@
 
 #include "base/wire/pb.h"
 #include "base/wire/pb_time.h"
-#include "dispatch/nflog/lease_message.h"
 #include "dispatch/nflog/nflog.h"
 #include "lib/pb_literal.h"
 
@@ -135,25 +134,20 @@ static void future_entry_does_not_suppress_after_own_notification(void **state)
     }
 }
 
-/* The reply to a lease request finds the entry by key hash, and only if the requester's entry is
- * older. */
-static void newer_entry_is_found_by_lease_key(void **state)
+static void record_of_an_entry_is_found_by_key(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS);
     struct buf record = { 0 }, again = { 0 }, key = { 0 };
     struct nflog_entry e = entry_of(NULL, 0);
     nflog_key_write(&key, e.group_key, &e.receiver);
-    uint64_t claim = lease_key(buf_view(&key));
-    assert_false(nflog_newer(l, claim, WIRE_TIME_ZERO, &again));
+    assert_false(nflog_record(l, buf_view(&key), &again));
     nflog_log(l, at(5), &e, 3600 * 1000, &record);
-    assert_false(nflog_newer(l, claim, at(5), &again));
-    assert_false(nflog_newer(l, claim + 1, at(0), &again));
-    assert_true(nflog_newer(l, claim, at(4), &again));
+    assert_true(nflog_record(l, buf_view(&key), &again));
     assert_true(str_eq(buf_view(&again), buf_view(&record)));
     size_t cursor = 0;
     nflog_gc(l, at(RETENTION_MS), &cursor, 10);
-    assert_false(nflog_newer(l, claim, WIRE_TIME_ZERO, &again));
+    assert_false(nflog_record(l, buf_view(&key), &again));
     nflog_free(l);
     buf_deinit(&record);
     buf_deinit(&again);
@@ -311,7 +305,7 @@ static void oversized_entry_stays_in_memory_only(void **state)
     nflog_log(l, at(1), &e, 3600 * 1000, &out);
     assert_true(nflog_query(l, &a, buf_view(&key), &got));
     assert_int_equal(got.firing[0], 7);
-    assert_false(nflog_newer(l, lease_key(buf_view(&key)), at(0), &out));
+    assert_false(nflog_record(l, buf_view(&key), &out));
     replica_encode_all(&row, &out);
     assert_int_equal(out.n, 0);
     arena_deinit(&a);
@@ -563,11 +557,23 @@ static void freed_slots_are_reused(void **state)
     end(&w);
 }
 
+static void local_time_allows_for_clock_lag_up_to_the_receipt(void **state)
+{
+    (void)state;
+    struct nflog_entry e = { .timestamp = wire_time_from_ms(1000), .received_at = 1500 };
+    assert_int_equal(nflog_entry_local_time(&e, 0), 1000);
+    assert_int_equal(nflog_entry_local_time(&e, 200), 1200);
+    assert_int_equal(nflog_entry_local_time(&e, 900), 1500);
+    e.received_at = 400;
+    assert_int_equal(nflog_entry_local_time(&e, 0), 400);
+    e.received_at = INT64_MAX;
+    assert_int_equal(nflog_entry_local_time(&e, 200), 1000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(logged_entry_is_returned_with_all_fields),
-        cmocka_unit_test(newer_entry_is_found_by_lease_key),
         cmocka_unit_test(retention_limits_entry_lifetime),
         cmocka_unit_test(local_entry_supersedes_entry_from_fast_clock),
         cmocka_unit_test(merge_accepts_newer_rejects_older_and_expired),
@@ -582,7 +588,9 @@ int main(void)
         cmocka_unit_test(receiver_name_with_invalid_utf8_is_sanitized),
         cmocka_unit_test(query_duration_uses_alertmanager_buckets),
         cmocka_unit_test(future_entry_does_not_suppress_after_own_notification),
+        cmocka_unit_test(record_of_an_entry_is_found_by_key),
         cmocka_unit_test(freed_slots_are_reused),
+        cmocka_unit_test(local_time_allows_for_clock_lag_up_to_the_receipt),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

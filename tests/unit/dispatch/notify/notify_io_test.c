@@ -24,6 +24,7 @@ struct outcome {
     enum send_reason reason;
     char error[512];
     uint32_t requests;
+    int64_t retry_after_ms;
 };
 struct fixture {
     struct loop *loop;
@@ -49,6 +50,7 @@ static void on_result(void *arg, struct notify_result *r)
     *o = (struct outcome){
         .done = true, .attempt_outcome = r->outcome, .reason = r->reason, .requests = r->requests
     };
+    o->retry_after_ms = r->retry_after_ms;
     snprintf(o->error, sizeof o->error, "%.*s", STR_ARG(r->error));
 }
 
@@ -179,6 +181,28 @@ static void notification_attempt_produces_exactly_one_result(void **state)
     close(listener);
 }
 
+static void status_429_is_temporary_and_has_its_retry_after(void **state)
+{
+    struct fixture w;
+    uint16_t port;
+    int listener = listen_any(&port);
+    struct buf seen = { 0 };
+    (void)state;
+    begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
+    attempt(&w, 1, never);
+    int fd = take_call(&w, listener);
+    receive_until(&w, fd, &seen, "}\n");
+    reply(fd, "429 Too Many Requests\r\nretry-after: 7", "");
+    wait_result(&w, 1);
+    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
+    assert_int_equal(w.outcomes[1].reason, SEND_REASON_RATE_LIMITED);
+    assert_int_equal(w.outcomes[1].retry_after_ms, 7000);
+    end(&w);
+    buf_deinit(&seen);
+    close(fd);
+    close(listener);
+}
+
 static void unresponsive_receiver_does_not_delay_others(void **state)
 {
     struct fixture w;
@@ -267,38 +291,6 @@ static void notification_sent_at_deadline_still_gets_response(void **state)
     end(&w);
     buf_deinit(&received);
     close(fd);
-    close(listener);
-}
-
-/* Its send lease would expire before the attempt ends. */
-static void notification_queued_too_long_fails_unsent(void **state)
-{
-    struct fixture w;
-    uint16_t port;
-    int listener = listen_any(&port);
-    (void)state;
-    begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
-    notify_io_attempt(w.io,
-                      &(struct notify_attempt){ .id = 1,
-                                                .n = notification_retain(w.d.n),
-                                                .receivers = notify_receivers_retain(&w.receivers),
-                                                .integration = &w.integration,
-                                                .deadline = never,
-                                                .begin_by = { clock_mono().ms - 1 } });
-    wait_result(&w, 1);
-    assert_int_equal(w.outcomes[1].attempt_outcome, SEND_RETRY);
-    assert_true(str_starts(str_c(w.outcomes[1].error), STR("timed out in the send queue")));
-    notify_io_attempt(w.io,
-                      &(struct notify_attempt){ .id = 2,
-                                                .n = notification_retain(w.d.n),
-                                                .receivers = notify_receivers_retain(&w.receivers),
-                                                .integration = &w.integration,
-                                                .deadline = { clock_mono().ms + 100 },
-                                                .begin_by = { clock_mono().ms + 60000 } });
-    wait_result(&w, 2);
-    assert_true(str_contains(str_c(w.outcomes[2].error),
-                             STR("context deadline exceeded"))); /* This attempt was started. */
-    end(&w);
     close(listener);
 }
 
@@ -506,10 +498,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(notification_attempt_produces_exactly_one_result),
+        cmocka_unit_test(status_429_is_temporary_and_has_its_retry_after),
         cmocka_unit_test(unresponsive_receiver_does_not_delay_others),
         cmocka_unit_test(notification_attempts_end_at_their_deadline),
         cmocka_unit_test(notification_sent_at_deadline_still_gets_response),
-        cmocka_unit_test(notification_queued_too_long_fails_unsent),
         cmocka_unit_test(secret_receiver_url_is_redacted_in_errors),
         cmocka_unit_test(receiver_token_is_reused_across_notifications),
         cmocka_unit_test(cancelled_notification_awaits_response_and_sends_no_more),

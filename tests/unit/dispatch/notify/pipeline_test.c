@@ -1,307 +1,8 @@
-/* Tests the notification pipeline with a simulated clock: filtering, deduplication, retries, send
- * leases, the circuit breaker, metrics and events. The test acts as the sender and as the peers. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
+/* Tests the notification pipeline: filtering, deduplication, retries, metrics and events. */
+#include "unit/dispatch/notify/pipeline_fixture.h"
 
-#include "base/mem.h"
-#include "dispatch/notify/notifier_int.h"
 #include "dispatch/notify/receivers_config.h"
 #include "silence/ack.h"
-
-#include <stdio.h>
-
-/* A notifier with real stores and one receiver, "r", that has up to three integrations. */
-struct fixture {
-    struct alert_store *alerts;
-    struct silence_store *silences;
-    struct silencer *silencer;
-    struct inhibitor *inhibitor;
-    struct nflog *log;
-    struct rng rng;
-    struct notifier *nt;
-    struct notify_out out;
-    struct notify_integration integrations[3];
-    struct notify_receiver receiver;
-    struct notify_receivers receivers;
-    mono_ms now;
-    struct str group_key; /* Used by the following flushes. */
-    struct notify_attempt attempts[64];
-    size_t attempts_count, claims, cancels, withdrawals, records, records_again;
-    struct lease_message last_claim;
-    bool last_claim_alone; /* The last lease message was for a single member. */
-    enum notify_notice_kind notices[16];
-    size_t notices_count;
-    char error[512];
-    int64_t timeout_ms; /* Used by the following flushes. */
-
-    /* The effects, such as "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark(). */
-    struct buf trace;
-    mono_ms marked, traced;
-};
-
-static const struct sender_member abc[] = { { STR_INIT("a"), true, false },
-                                            { STR_INIT("b"), true, false },
-                                            { STR_INIT("c"), true, false } };
-
-static struct wire_time wall(const struct fixture *w)
-{
-    return wire_time_add_ms((struct wire_time){ 1767225600, 0 }, w->now.ms);
-}
-
-static void peers(struct fixture *w, size_t n, size_t self, bool settled)
-{
-    struct sender_members m = { abc, n, self };
-    notifier_set_peers(w->nt, w->now, &m, settled);
-    w->now = mono_add(w->now, 500); /* Skip the probe period that follows a membership change. */
-}
-
-static void begin_retaining(struct fixture *w, size_t integrations, struct notify_options no,
-                            int64_t retention_ms)
-{
-    *w = (struct fixture){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
-    struct alert_store_options ao = { 0 };
-    struct silence_options so = { .retention_ms = 3600 * 1000 };
-    w->alerts = alert_store_new(&ao);
-    w->silences = silence_store_new(&so);
-    w->silencer = silencer_new(w->silences, w->alerts);
-    w->inhibitor = inhibitor_new(NULL, 0, w->alerts);
-    w->log = nflog_new(retention_ms);
-    rng_seed(&w->rng, 1);
-    w->nt = notifier_new(&no, w->alerts, w->silencer, w->log, &w->rng);
-    notify_out_init(&w->out);
-    w->integrations[0] =
-        (struct notify_integration){ .name = "webhook", .idx = 0, .send_resolved = true };
-    w->integrations[1] =
-        (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
-    w->integrations[2] =
-        (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
-    w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations, NULL };
-    w->receivers =
-        (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
-    atomic_init(&w->receivers.refs, 1);
-    peers(w, 1, 0, true);
-}
-
-static void begin_with(struct fixture *w, size_t integrations, struct notify_options no)
-{
-    begin_retaining(w, integrations, no, 120 * 3600 * 1000LL);
-}
-
-static void begin(struct fixture *w, size_t integrations)
-{
-    begin_with(w, integrations, (struct notify_options){ .peer_timeout_ms = 15000 });
-}
-
-static void drop_attempts(struct fixture *w)
-{
-    for (size_t i = 0; i < w->attempts_count; i++) {
-        notification_release(w->attempts[i].n);
-        notify_receivers_release(w->attempts[i].receivers);
-    }
-    w->attempts_count = 0;
-}
-
-static void end(struct fixture *w)
-{
-    drop_attempts(w);
-    notifier_free(w->nt);
-    inhibitor_free(w->inhibitor);
-    silencer_free(w->silencer);
-    silence_store_free(w->silences);
-    nflog_free(w->log);
-    alert_store_free(w->alerts);
-    notify_out_deinit(&w->out);
-    buf_deinit(&w->trace);
-    assert_int_equal(atomic_load(&w->receivers.refs), 1);
-}
-
-static void mark(struct fixture *w)
-{
-    w->marked = w->now;
-    buf_reset(&w->trace);
-}
-
-#define EXPECT(w, text) (assert_string_equal(buf_view(&(w)->trace).p, text), buf_reset(&(w)->trace))
-
-static void trace(struct fixture *w, const struct notify_effect *e)
-{
-    static const char *const claims[] = { "", "fail", "ask", "due", "yes", "busy" };
-    static const char *const notices[] = { "failed",  "cancelled", "retry",
-                                           "refused", "recovered", "sent",
-                                           "",        "hangs",     "answers again" };
-    static const char *const others[] = { [NOTIFY_CANCEL] = "cancel",
-                                          [NOTIFY_WITHDRAW] = "withdraw",
-                                          [NOTIFY_RECORD] = "record",
-                                          [NOTIFY_RECORD_AGAIN] = "record again" };
-    if (e->kind == NOTIFY_NOTICE && e->notice.kind == NOTIFY_NOTICE_FLUSHING)
-        return;
-    const bool first = w->trace.n == 0;
-    buf_c(&w->trace, first ? "" : "; ");
-    if (first || w->traced.ms != w->now.ms)
-        buf_printf(&w->trace, "@%lld ", (long long)(w->now.ms - w->marked.ms));
-    w->traced = w->now;
-    if (e->kind == NOTIFY_ATTEMPT)
-        buf_printf(&w->trace, "attempt %u", e->attempt.number);
-    else if (e->kind == NOTIFY_LEASE)
-        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->lease.kind], e->lease.serial,
-                   e->to.n ? " to " : "", STR_ARG(e->to));
-    else
-        buf_c(&w->trace, e->kind == NOTIFY_NOTICE ? notices[e->notice.kind] : others[e->kind]);
-    if (e->lease.wait_ms)
-        buf_printf(&w->trace, " for %u", e->lease.wait_ms);
-}
-
-static void take_effects(struct fixture *w)
-{
-    for (size_t i = 0; i < w->out.n; i++) {
-        const struct notify_effect *e = &w->out.v[i];
-        trace(w, e);
-        switch (e->kind) {
-        case NOTIFY_ATTEMPT:
-            w->attempts[w->attempts_count++] = e->attempt;
-            break;
-        case NOTIFY_CANCEL:
-            w->cancels++;
-            break;
-        case NOTIFY_WITHDRAW:
-            w->withdrawals++;
-            break;
-        case NOTIFY_RECORD:
-            w->records++;
-            break;
-        case NOTIFY_RECORD_AGAIN:
-            w->records_again++;
-            break;
-        case NOTIFY_LEASE:
-            w->claims++;
-            w->last_claim = e->lease;
-            w->last_claim.holder = STR_EMPTY; /* The name is valid only as long as the effects. */
-            w->last_claim_alone = e->to.n > 0;
-            break;
-        case NOTIFY_NOTICE:
-            if (e->notice.kind == NOTIFY_NOTICE_FLUSHING)
-                break;
-            w->notices[w->notices_count++ % 16] = e->notice.kind;
-            if (e->notice.err.n)
-                (void)snprintf(w->error, sizeof w->error, "%.*s", STR_ARG(e->notice.err));
-            break;
-        }
-    }
-    notify_out_reset(&w->out);
-}
-
-static void step(struct fixture *w)
-{
-    notifier_step(w->nt, w->now, wall(w), 1000, &w->out);
-    take_effects(w);
-}
-
-static void advance(struct fixture *w, int64_t ms)
-{
-    mono_ms until = mono_add(w->now, ms);
-    for (;;) {
-        mono_ms next = notifier_deadline(w->nt);
-        if (mono_before(until, next))
-            break;
-        if (mono_before(w->now, next))
-            w->now = next;
-        step(w);
-    }
-    w->now = until;
-}
-
-static struct alert_slot *put(struct fixture *w, const char *name, int64_t ends_ms)
-{
-    struct label l[] = { { STR("alertname"), str_c(name) } };
-    struct alert_spec spec = { .labels = labels_normalize(l, 1),
-                               .generator_url = STR_EMPTY,
-                               .starts_at = wire_time_add_ms(wall(w), -1000),
-                               .ends_at = wire_time_add_ms(wall(w), ends_ms),
-                               .updated_at = wall(w) };
-    struct alert_slot *s;
-    alert_store_put(w->alerts, wall(w), &spec, &s);
-    return s;
-}
-
-static struct notify_flush *start_flush(struct fixture *w, struct alert_slot **v, size_t n,
-                                        const struct notify_window *mute,
-                                        const struct notify_window *active)
-{
-    struct notify_flush_spec spec = {
-        .owner = w,
-        .receivers = &w->receivers,
-        .group_key = w->group_key,
-        .repeat_interval_ms = 3600 * 1000,
-        .timeout_ms = w->timeout_ms,
-        .tick = wall(w),
-        .taken = wall(w),
-        .inhibitor = w->inhibitor,
-        .mute = mute,
-        .mute_count = mute != NULL,
-        .active = active,
-        .active_count = active != NULL,
-    };
-    struct notify_alert *alerts = mem_alloc_array(n, sizeof *alerts);
-    for (size_t i = 0; i < n; i++) {
-        alert_slot_retain(v[i]);
-        alerts[i] =
-            (struct notify_alert){ v[i], v[i]->updated_at, alert_slot_state(v[i], wall(w)), false };
-    }
-    return notifier_flush(w->nt, w->now, &spec, alerts, n);
-}
-
-static struct notify_flush *flush_with(struct fixture *w, struct alert_slot **v, size_t n,
-                                       const struct notify_window *mute,
-                                       const struct notify_window *active)
-{
-    struct notify_flush *f = start_flush(w, v, n, mute, active);
-    step(w);
-    return f;
-}
-
-static struct notify_flush *flush(struct fixture *w, struct alert_slot *s)
-{
-    return flush_with(w, &s, 1, NULL, NULL);
-}
-
-static void respond_because(struct fixture *w, size_t attempt, enum send_outcome attempt_outcome,
-                            enum send_reason reason, const char *error)
-{
-    struct notify_result r = { .attempt = w->attempts[attempt].id,
-                               .outcome = attempt_outcome,
-                               .reason = reason,
-                               .error = str_c(error),
-                               .seconds = 0.01 };
-    notifier_result(w->nt, w->now, wall(w), &r, &w->out);
-    take_effects(w);
-    step(w);
-}
-
-static void report_result(struct fixture *w, size_t attempt, enum send_outcome attempt_outcome,
-                          const char *error)
-{
-    respond_because(w, attempt, attempt_outcome, SEND_REASON_SERVER, error);
-}
-
-/* Returns 1 if the flush succeeded, 0 if it failed and -1 if it has not finished. */
-static int outcome(struct fixture *w)
-{
-    struct notify_flush *f = notifier_done(w->nt);
-    if (!f)
-        return -1;
-    int ok = notify_flush_ok(f);
-    notify_flush_free(w->nt, f);
-    return ok;
-}
-
-static uint64_t failed(struct fixture *w, const char *reason)
-{
-    struct str v[] = { STR("webhook"), str_c(reason) };
-    return counter_get(metric_vec_counter(notifier_stats(w->nt)->failed, v));
-}
 
 static uint64_t total(struct fixture *w)
 {
@@ -527,8 +228,6 @@ static void silenced_alerts_are_omitted_and_flush_succeeds(void **state)
     end(&w);
 }
 
-enum { HOUR_MS = 3600 * 1000 };
-
 /* Acknowledges one alert for ten hours. The repeat interval is one hour. */
 static void acknowledge(struct fixture *w, const struct alert_slot *s)
 {
@@ -737,139 +436,7 @@ static void peer_wait_with_many_members_is_two_minutes_at_most(void **state)
     end(&w);
 }
 
-static struct lease_message from(const char *caller, enum lease_kind kind, uint32_t serial)
-{
-    return (struct lease_message){ .kind = kind,
-                                   .key = lease_key(STR("{}:{}:r/webhook/0")),
-                                   .holder = str_c(caller),
-                                   .serial = serial,
-                                   .seen = WIRE_TIME_ZERO };
-}
-
-static void receive_lease(struct fixture *w, struct lease_message m)
-{
-    notifier_receive_lease(w->nt, w->now, &m, &w->out);
-    take_effects(w);
-    step(w);
-}
-
-/* Delivers a peer's reply to the last lease request. */
-static void reply(struct fixture *w, const char *caller, enum lease_kind kind, uint32_t wait_ms)
-{
-    struct lease_message m = from(caller, kind, w->last_claim.serial);
-    m.wait_ms = wait_ms;
-    assert_true(w->last_claim.kind == LEASE_REQUEST_EARLY || w->last_claim.kind == LEASE_REQUEST);
-    receive_lease(w, m);
-}
-
-/* Marks the attempts as dequeued by the sender. */
-static void sender_begins(struct fixture *w)
-{
-    atomic_store(&w->attempts[w->attempts_count - 1].n->begun, true);
-}
-
-static void coordinator_sends_without_lease_messages(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    assert_int_equal(w.attempts_count, 1);
-    report_result(&w, 0, SEND_DONE, "");
-    assert_int_equal(outcome(&w), 1);
-    assert_int_equal(w.claims, 0);
-    end(&w);
-}
-
-/* The request is made during the peer wait, so a missing reply adds no delay. */
-static void unanswered_lease_request_adds_no_delay(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 1, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    advance(&w, 7499);
-    assert_int_equal(w.claims, 0);
-    advance(&w, 7500);
-    assert_int_equal(w.last_claim.kind, LEASE_REQUEST);
-    assert_in_range(w.claims, 4, 10);
-    assert_int_equal(w.attempts_count, 0);
-    advance(&w, 1);
-    assert_int_equal(w.attempts_count, 1);
-    assert_int_equal(counter_get(&notifier_stats(w.nt)->lease_timeouts), 1);
-    report_result(&w, 0, SEND_RETRY, "down");
-    advance(&w, 750); /* Only the backoff applies, without a second wait. */
-    assert_int_equal(w.attempts_count, 2);
-    end(&w);
-}
-
-/* The failure detector can be wrong. The next replica then has the same position as the
- * coordinator, and both would send at once. */
-static void coordinator_marked_absent_is_waited_for_once_more(void **state)
-{
-    (void)state;
-    struct fixture w;
-    static const struct sender_member without_a[] = { { STR_INIT("a"), false, true },
-                                                      { STR_INIT("b"), true, false } };
-    const struct sender_members missing = { without_a, 2, 1 };
-    begin(&w, 1);
-    peers(&w, 2, 1, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    advance(&w, 15000);
-    assert_int_equal(w.attempts_count, 1);
-    report_result(&w, 0, SEND_DONE, "");
-    assert_int_equal(outcome(&w), 1);
-    notifier_set_peers(w.nt, w.now, &missing, true);
-    flush(&w, put(&w, "B", 3600 * 1000));
-    assert_int_equal(w.last_claim.kind, LEASE_REQUEST);
-    assert_int_equal(w.attempts_count, 1);
-    advance(&w, 500);
-    assert_int_equal(w.attempts_count, 2);
-    end(&w);
-}
-
-static void denied_replica_waits_for_lease_holder(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 1, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    advance(&w, 7500);
-    reply(&w, "a", LEASE_DENY, 30000);
-    advance(&w, 20000);
-    assert_int_equal(w.attempts_count, 0);
-    receive_lease(&w, from("a", LEASE_RELEASE, 0));
-    assert_int_equal(w.last_claim.kind, LEASE_REQUEST);
-    reply(&w, "a", LEASE_GRANT, 0);
-    assert_int_equal(w.attempts_count, 1);
-    end(&w);
-}
-
-static void peer_failure_triggers_early_lease_request(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 2, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    assert_int_equal(w.claims, 0);
-    receive_lease(&w, from("a", LEASE_RELEASE, 0));
-    assert_int_equal(w.last_claim.kind, LEASE_REQUEST_EARLY);
-    assert_true(w.last_claim_alone);
-    assert_int_equal(w.attempts_count, 0);
-    reply(&w, "a", LEASE_GRANT, 0);
-    assert_int_equal(w.attempts_count, 1);
-    report_result(&w, 0, SEND_RETRY, "down");
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    end(&w);
-}
-
-/* Leftover state would let the next flush overtake an earlier member, which may be an Alertmanager.
- */
-static void redundant_delivery_makes_no_request_and_no_state(void **state)
+static void redundant_delivery_does_not_wait(void **state)
 {
     (void)state;
     struct fixture w;
@@ -881,232 +448,7 @@ static void redundant_delivery_makes_no_request_and_no_state(void **state)
     peers(&w, 3, 1, true);
     flush(&w, s);
     assert_int_equal(outcome(&w), 1); /* It finishes at once, without a peer wait. */
-    assert_int_equal(w.claims, 0);
     end(&w);
-}
-
-static void coordinator_grants_lease_to_one_peer_at_a_time(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    sender_begins(&w);
-    receive_lease(&w, from("b", LEASE_REQUEST, 7));
-    assert_int_equal(w.last_claim.kind, LEASE_DENY);
-    assert_in_range(w.last_claim.wait_ms, 13000, 15000);
-    report_result(&w, 0, SEND_RETRY, "down");
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 8));
-    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
-    receive_lease(&w, from("c", LEASE_REQUEST_EARLY, 1));
-    assert_int_equal(w.last_claim.kind, LEASE_DENY);
-    advance(&w, 3000);
-    assert_int_equal(w.attempts_count, 1); /* The backoff is over, but b holds the lease. */
-    receive_lease(&w, from("b", LEASE_RELEASE, 8));
-    assert_int_equal(w.attempts_count, 2);
-    report_result(&w, 1, SEND_RETRY, "down");
-    receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 9));
-    advance(&w, 4250); /* b has died while holding the lease. */
-    assert_int_equal(w.attempts_count, 3);
-    end(&w);
-}
-
-/* The coordinator cannot reach the receiver, so it does not know that the receiver takes 5 s. */
-static void coordinator_probes_holder_before_revoking_lease(void **state)
-{
-    (void)state;
-    for (int wants_it = 0; wants_it < 2; wants_it++) {
-        struct fixture w;
-        begin(&w, 1);
-        peers(&w, 3, 0, true);
-        flush(&w, put(&w, "A", 3600 * 1000));
-        report_result(&w, 0, wants_it ? SEND_RETRY : SEND_FAIL, "down");
-        receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 1));
-        assert_int_equal(w.last_claim.kind, LEASE_GRANT);
-        const size_t before = w.claims;
-        advance(&w, 3750);
-        receive_lease(&w, from("c", LEASE_REQUEST, 1));
-        assert_true(w.claims == before + 2 && w.last_claim.kind == LEASE_DENY &&
-                    w.last_claim.wait_ms == 500); /* This follows a broadcast probe. */
-        struct lease_message busy = from("b", LEASE_DENY, 1);
-        busy.wait_ms = 10000;
-        receive_lease(&w, busy);
-        advance(&w, 9000);
-        receive_lease(&w, from("c", LEASE_REQUEST, 2));
-        assert_true(w.last_claim.kind == LEASE_DENY && w.attempts_count == 1);
-        end(&w);
-    }
-}
-
-static void resumed_coordinator_probes_before_granting(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    notifier_hold(w.nt, w.now, true);
-    notifier_hold(w.nt, w.now, false);
-    receive_lease(&w, from("b", LEASE_REQUEST, 7));
-    assert_int_equal(w.claims, 2); /* A broadcast probe and a denial. */
-    struct lease_message busy = from("c", LEASE_DENY, 1);
-    busy.wait_ms = 10000;
-    receive_lease(&w, busy);
-    advance(&w, 1000);
-    receive_lease(&w, from("b", LEASE_REQUEST, 7));
-    assert_int_equal(w.last_claim.kind, LEASE_DENY);
-    assert_int_equal(w.last_claim.wait_ms, 9000);
-    receive_lease(&w, from("c", LEASE_RELEASE, 4));
-    receive_lease(&w, from("b", LEASE_REQUEST, 7));
-    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
-    assert_int_equal(w.claims, 4);
-    end(&w);
-}
-
-static void stalled_attempt_releases_lease_and_offers_next(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    struct alert_slot *s = put(&w, "A", 3600 * 1000);
-    struct notify_flush *f = flush(&w, s);
-    sender_begins(&w);
-    advance(&w, 14499);
-    assert_int_equal(w.claims, 0);
-    advance(&w, 1);
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    assert_int_equal(w.notices[0], NOTIFY_NOTICE_STALLED);
-    receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 1));
-    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
-    notifier_abandon(w.nt, f, &w.out);
-    take_effects(&w);
-    respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
-    receive_lease(&w, from("b", LEASE_RELEASE, 1));
-    size_t claims = w.claims;
-    flush(&w, s);
-    assert_int_equal(w.claims, claims + 1);
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    advance(&w, 1499);
-    assert_int_equal(w.attempts_count, 1);
-    advance(&w, 5000); /* No peer requested the lease. */
-    assert_int_equal(w.attempts_count, 2);
-    end(&w);
-}
-
-/* If group_interval is shorter than the stall timeout, every attempt ends before the stall timer
- * fires. */
-static void attempt_ended_by_flush_deadline_counts_as_stalled(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    struct alert_slot *s = put(&w, "A", 3600 * 1000);
-    flush(&w, s);
-    sender_begins(&w);
-    struct notify_result r = {
-        .attempt = w.attempts[0].id, .outcome = SEND_RETRY, .error = STR("timed out"), .seconds = 10
-    };
-    notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
-    take_effects(&w);
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    assert_int_equal(w.notices[0], NOTIFY_NOTICE_STALLED);
-    size_t claims = w.claims;
-    flush(&w, s);
-    assert_int_equal(w.claims, claims + 1); /* The lease is offered to the peers first. */
-    assert_int_equal(w.attempts_count, 1);
-    end(&w);
-}
-
-/* Otherwise the next replica would duplicate a notification that a busy receiver has accepted but
- * not yet acknowledged. */
-static void attempt_does_not_stall_while_receiver_responds(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    struct alert_slot *s = put(&w, "A", 3600 * 1000);
-    for (size_t i = 0; i < 3; i++) {
-        w.group_key = str_c((const char *[]){ "{}:a", "{}:b", "{}:c" }[i]);
-        flush(&w, s);
-        sender_begins(&w);
-        if (i == 0)
-            report_result(&w, 0, SEND_DONE, ""); /* quickly */
-    }
-    advance(&w, 5000);
-    report_result(&w, 1, SEND_DONE, "");
-    advance(&w, 7499);
-    assert_int_equal(w.claims, 0);
-    advance(&w, 1);
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    end(&w);
-}
-
-/* Thousands of attempts may be queued for a slow receiver. */
-static void queued_attempt_does_not_stall(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    advance(&w, 14600);
-    assert_int_equal(w.claims, 0);
-    sender_begins(&w);
-    advance(&w, 14600);
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
-    end(&w);
-}
-
-static void request_with_older_entry_gets_log_entry_as_reply(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 2, 0, true);
-    flush(&w, put(&w, "A", 3600 * 1000));
-    report_result(&w, 0, SEND_DONE, "");
-    assert_int_equal(outcome(&w), 1);
-    struct lease_message m = from("b", LEASE_REQUEST, 1);
-    receive_lease(&w, m);
-    assert_int_equal(w.records_again, 1);
-    assert_int_equal(w.claims, 0);
-    m.seen = wall(&w); /* The requester has this entry and something new to send. */
-    receive_lease(&w, m);
-    assert_int_equal(w.records_again, 1);
-    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
-    end(&w);
-}
-
-static void request_from_unknown_member_is_ignored(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 2, 0, true);
-    receive_lease(&w, from("z", LEASE_REQUEST, 1));
-    assert_int_equal(w.claims, 0);
-    end(&w);
-}
-
-static void log_for_a_peer(struct fixture *w)
-{
-    const uint64_t hash = alert_store_next(w->alerts, &(uint32_t){ 0 })->value->nflog_hash;
-    struct nflog *peer = nflog_new(3600 * 1000);
-    struct nflog_entry e = { .group_key = STR("{}:{}"),
-                             .receiver = { STR("r"), STR("webhook"), 0 },
-                             .firing = &hash,
-                             .firing_count = 1 };
-    struct buf record = { 0 };
-    nflog_log(peer, wall(w), &e, 3600 * 1000, &record);
-    struct replicated_state row = nflog_replica(w->log);
-    row.merge(w->log, wall(w), buf_view(&record), 1, NULL, NULL);
-    nflog_free(peer);
-    buf_deinit(&record);
-    step(w);
 }
 
 static void entry_from_a_peer_ends_the_wait(void **state)
@@ -1117,7 +459,6 @@ static void entry_from_a_peer_ends_the_wait(void **state)
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     advance(&w, 7500);
-    reply(&w, "a", LEASE_DENY, 30000);
     log_for_a_peer(&w);
     assert_int_equal(w.attempts_count, 0);
     assert_int_equal(outcome(&w), 1);
@@ -1131,8 +472,7 @@ static void stalled_attempt_is_withdrawn_after_peer_notifies(void **state)
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
-    sender_begins(&w);
-    advance(&w, 14600);
+    advance(&w, 15000);
     assert_int_equal(w.withdrawals, 0);
     log_for_a_peer(&w);
     assert_int_equal(w.withdrawals, 1);
@@ -1208,10 +548,8 @@ static void stalled_success_during_suspension_is_sent_again(void **state)
         peers(&w, 3, 0, true);
         struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
         flush_with(&w, v, 2, NULL, NULL);
-        sender_begins(&w);
         advance(&w, hung ? 15000 : 1000);
         w.now = mono_add(w.now, 9000);
-        notifier_paused(w.nt, w.now);
         notifier_hold(w.nt, w.now, true);
         log_for_a_peer(&w); /* The entry covers the first alert. */
         advance(&w, 10);
@@ -1232,13 +570,11 @@ static void superseded_attempt_is_withdrawn_without_failure(void **state)
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
-    sender_begins(&w);
     advance(&w, 2000);
     log_for_a_peer(&w);
     assert_int_equal(w.withdrawals, 1);
     respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
     assert_int_equal(outcome(&w), 1);
-    assert_int_equal(w.claims, 0);
     const struct str names[] = { STR("webhook"), STR("r") };
     assert_int_equal(counter_get(metric_vec_counter(notifier_stats(w.nt)->requests_failed, names)),
                      0);
@@ -1252,13 +588,12 @@ static void suspension_does_not_stall_attempt(void **state)
     begin(&w, 1);
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
-    sender_begins(&w);
     w.now = mono_add(w.now, 40000);
-    notifier_paused(w.nt, w.now);
+    notifier_hold(w.nt, w.now, true);
     advance(&w, 1000);
-    assert_int_equal(w.claims + w.notices_count, 0);
-    advance(&w, 1000); /* It can still stall later. */
-    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
+    assert_int_equal(w.notices_count, 0);
+    notifier_hold(w.nt, w.now, false);
+    advance(&w, 3000); /* It can still stall later. */
     assert_int_equal(w.notices[0], NOTIFY_NOTICE_STALLED);
     end(&w);
 }
@@ -1379,48 +714,6 @@ static void resolved_alert_in_notification_has_latest_end(void **state)
     end(&w);
 }
 
-static void borrow_as_third(struct fixture *w)
-{
-    begin(w, 1);
-    peers(w, 3, 2, true);
-    flush(w, put(w, "A", 3600 * 1000));
-    receive_lease(w, from("a", LEASE_RELEASE, 0));
-    reply(w, "a", LEASE_GRANT, 0);
-    sender_begins(w);
-}
-
-static void failed_early_attempt_keeps_scheduled_attempt(void **state)
-{
-    (void)state;
-    struct fixture w;
-    borrow_as_third(&w);
-    respond_because(&w, 0, SEND_FAIL, SEND_REASON_CLIENT, "404");
-    advance(&w, 29900);
-    assert_int_equal(outcome(&w), -1);
-    assert_int_equal(w.attempts_count, 1);
-    reply(&w, "a", LEASE_GRANT, 0);
-    advance(&w, 100);
-    assert_int_equal(w.attempts_count, 2);
-    respond_because(&w, 1, SEND_FAIL, SEND_REASON_CLIENT, "404");
-    assert_int_equal(outcome(&w), 0);
-    end(&w);
-}
-
-static void stalled_early_attempt_yields_to_scheduled_attempt(void **state)
-{
-    (void)state;
-    struct fixture w;
-    borrow_as_third(&w);
-    advance(&w, 29900);
-    assert_int_equal(w.cancels, 0);
-    advance(&w, 100);
-    assert_int_equal(w.cancels, 1);
-    respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
-    reply(&w, "a", LEASE_GRANT, 0);
-    assert_int_equal(w.attempts_count, 2);
-    end(&w);
-}
-
 static void uncertain_alert_resolves_if_peer_notified_end(void **state)
 {
     (void)state;
@@ -1430,7 +723,7 @@ static void uncertain_alert_resolves_if_peer_notified_end(void **state)
     struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", 3600 * 1000) };
     const struct wire_time alive = wall(&w);
     advance(&w, 60000);
-    assert_int_equal(alert_store_restored(w.alerts, alive, wall(&w)), 1);
+    alert_store_restored(w.alerts, alive, wall(&w));
     const struct nflog_entry delivered = { .group_key = w.group_key,
                                            .receiver = { STR("r"), STR("webhook"), 0 },
                                            .resolved = &v[0]->value->nflog_hash,
@@ -1438,7 +731,7 @@ static void uncertain_alert_resolves_if_peer_notified_end(void **state)
     nflog_log(w.log, wire_time_add_ms(alive, 50000), &delivered, 3600 * 1000, &record);
     flush_with(&w, v, 2, NULL, NULL);
     assert_true(w.attempts[0].n->alerts[0].resolved);
-    assert_int_equal(alert_store_uncertain_count(w.alerts), 0);
+    assert_int_equal(alert_slot_state(v[0], wall(&w)), ALERT_RESOLVED);
     buf_deinit(&record);
     end(&w);
 }
@@ -1457,43 +750,39 @@ static struct alert_slot *put_by(struct fixture *w, const char *url, struct wire
 }
 
 /* The alert is received at time 0, is valid for four minutes, and is flushed at 20 s. */
-static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
+static void restored_alert_is_not_sent_after_its_logged_resolution(void **state)
 {
     (void)state;
     static const char rule[] = "http://p/graph?g0.expr=up";
     static const struct {
         const char *url;
-        int64_t starts_ms, reported_ms;
+        int64_t reported_ms;
         bool of_another, pages;
         int64_t restored_ms;
     } cases[] = {
-        { rule, -230000, 10000, false, false, 0 },
-        /* Too young to have expired, so it fires again. */
-        { rule, -229999, 10000, false, true, 0 },
-        { rule, -229999, 10000, false, false,
-          1 }, /* The previous process received it and missed the end. */
-        { rule, -600000, 0, false, true, 0 }, /* It has been resent since. */
-        { rule, -600000, 1, false, false, 0 },
-        { rule, -600000, 20000, false, false, 0 },
-        { rule, -600000, 20001, false, true, 0 }, /* The entry's clock is ahead. */
-        { rule, -600000, 10000, true, true, 0 },
-        { "http://script", -600000, 10000, false, true, 0 },  /* This sender may never resend. */
-        { "http://script", -600000, 10000, false, false, 1 }, /* It resolved during the downtime. */
+        { rule, 10000, false, true, 0 },  /* This process has received it. */
+        { rule, 10000, false, false, 1 }, /* The previous one did, and missed the end. */
+        { "http://script", 10000, false, false, 1 },
+        { rule, 0, false, true, 1 }, /* It has been resent since. */
+        { rule, 1, false, false, 1 },
+        { rule, 20000, false, false, 1 },
+        { rule, 20001, false, true, 1 }, /* The entry's clock is ahead. */
+        { rule, 10000, true, true, 1 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture w;
         struct buf record = { 0 };
         begin(&w, 1);
-        const struct wire_time received = wall(&w),
-                               starts = wire_time_add_ms(received, cases[i].starts_ms);
+        const struct wire_time received = wall(&w), starts = wire_time_add_ms(received, -600000);
         struct alert_slot *s = put_by(&w, cases[i].url, starts);
         const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
         const struct nflog_entry delivered = { .group_key = w.group_key,
                                                .receiver = { STR("r"), STR("webhook"), 0 },
                                                .resolved = &hash,
                                                .resolved_count = 1 };
-        (void)alert_store_restored(w.alerts, received,
-                                   wire_time_add_ms(received, cases[i].restored_ms));
+        if (cases[i].restored_ms)
+            alert_store_restored(w.alerts, received,
+                                 wire_time_add_ms(received, cases[i].restored_ms));
         advance(&w, 20000);
         nflog_log(w.log, wire_time_add_ms(received, cases[i].reported_ms), &delivered, 3600 * 1000,
                   &record);
@@ -1510,8 +799,7 @@ static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
     }
 }
 
-/* ---- Lease timing. With a peer timeout of 15 s, requests start 7.5 s early, a reply may take 1.5
- * s, and a lease lasts 3.75 s ---- */
+/* ---- Waits and stalls ---- */
 
 /* Starts a flush of one alert at time 0, as member `self` of a, b and c. */
 static struct notify_flush *begin_as(struct fixture *w, size_t self)
@@ -1520,27 +808,6 @@ static struct notify_flush *begin_as(struct fixture *w, size_t self)
     peers(w, 3, self, true);
     mark(w);
     return flush(w, put(w, "A", HOUR_MS));
-}
-
-static void result(struct fixture *w, struct notify_result r)
-{
-    r.attempt = w->attempts[w->attempts_count - 1].id;
-    notifier_result(w->nt, w->now, wall(w), &r, &w->out);
-    take_effects(w);
-    step(w);
-}
-
-/* Completes a delivery for another group, so that the receiver's latency is known. */
-static void set_latency(struct fixture *w, double seconds)
-{
-    const struct str key = w->group_key;
-    char name[16];
-    (void)snprintf(name, sizeof name, "other%zu", w->records);
-    w->group_key = STR("{}:other");
-    flush(w, put(w, name, HOUR_MS));
-    result(w, (struct notify_result){ .outcome = SEND_DONE, .seconds = seconds });
-    assert_int_equal(outcome(w), 1);
-    w->group_key = key;
 }
 
 static int64_t next_back_off(const struct fixture *w, double interval_ms)
@@ -1552,46 +819,6 @@ static int64_t next_back_off(const struct fixture *w, double interval_ms)
 static int64_t until_deadline(const struct fixture *w)
 {
     return notifier_deadline(w->nt).ms - w->now.ms;
-}
-
-/* The backoff counts from the start of the attempt and has already elapsed. */
-static void slow_failure_yields_to_each_peer(void **state)
-{
-    (void)state;
-    static const char *const then[] = { "@1000 attempt 2", "@700 attempt 2", "@400 attempt 2" };
-    for (uint32_t others_fail = 0; others_fail < ARRAY_LEN(then); others_fail++) {
-        struct fixture w;
-        begin_as(&w, 0);
-        advance(&w, 3000);
-        report_result(&w, 0, SEND_RETRY, "504");
-        mark(&w);
-        for (uint32_t i = 0; i < others_fail; i++) {
-            advance(&w, 200);
-            receive_lease(&w, from(i ? "c" : "b", LEASE_RELEASE, 1));
-        }
-        advance(&w, 1000);
-        EXPECT(&w, then[others_fail]);
-        end(&w);
-    }
-}
-
-static void attempt_cut_off_by_deadline_yields_next_lease(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    w.timeout_ms = 10000;
-    struct alert_slot *s = put(&w, "A", HOUR_MS);
-    flush(&w, s);
-    advance(&w, 10000);
-    respond_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "context deadline exceeded");
-    assert_int_equal(outcome(&w), 0);
-    flush(&w, s);
-    receive_lease(&w, from("b", LEASE_REQUEST, 1));
-    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
-    assert_int_equal(w.attempts_count, 1);
-    end(&w);
 }
 
 static void alert_refiring_during_wait_is_not_sent_as_resolved(void **state)
@@ -1609,7 +836,8 @@ static void alert_refiring_during_wait_is_not_sent_as_resolved(void **state)
         if (again)
             put(&w, "A", HOUR_MS);
         advance(&w, 15000);
-        assert_int_equal(w.attempts_count, again ? 1 : 2);
+        assert_int_equal(w.attempts_count, 2);
+        assert_int_equal(w.attempts[1].n->alerts[0].resolved, !again);
         end(&w);
     }
 }
@@ -1643,199 +871,7 @@ static void flush_older_than_peer_entry_does_not_resolve_group(void **state)
     }
 }
 
-static void lease_request_backs_off_and_repeats_before_deadline(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 1);
-    advance(&w, 15000);
-    EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; "
-               "@12200 due 1; @13800 due 1; "
-               "@14900 due 1; @15000 attempt 1");
-    assert_int_equal(counter_get(&notifier_stats(w.nt)->lease_messages_sent), 9);
-    assert_int_equal(counter_get(&notifier_stats(w.nt)->lease_waits), 0);
-    assert_int_equal(w.attempts[0].deadline.ms, w.marked.ms + 60000 + 15000);
-    assert_int_equal(w.attempts[0].begin_by.ms, w.now.ms + LEASE_AGE_MAX_MS / 4);
-    end(&w);
-}
-
-static void retry_requests_lease_and_awaits_live_coordinator(void **state)
-{
-    (void)state;
-    for (int responds = 0; responds < 2; responds++) {
-        struct fixture w;
-        begin_as(&w, 1);
-        advance(&w, 15000);
-        sender_begins(&w);
-        advance(&w, 1000);
-        receive_lease(&w, from(responds ? "a" : "c", LEASE_GRANT, 77));
-        mark(&w);
-        report_result(&w, 0, SEND_RETRY, "down");
-        advance(&w, 2500);
-        EXPECT(&w,
-               responds
-                   ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; "
-                     "@2400 due 2; @2500 attempt 2"
-                   : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
-        end(&w);
-    }
-}
-
-static void reply_matches_serial_and_denial_lasts_stated_time(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 1);
-    advance(&w, 7500);
-    receive_lease(&w, from("a", LEASE_GRANT, 2));
-    receive_lease(&w, from("b", LEASE_GRANT, 1)); /* The message has this replica's own name. */
-    reply(&w, "c", LEASE_DENY, 9000);
-    receive_lease(&w, from("a", LEASE_GRANT, 0));
-    advance(&w, 9000);
-    reply(&w, "a", LEASE_GRANT, 0);
-    EXPECT(&w, "@7500 due 1; @16500 due 2; attempt 1");
-    const struct notify_stats *stats = notifier_stats(w.nt);
-    assert_true(counter_get(&stats->lease_messages_received) == 4 &&
-                counter_get(&stats->lease_waits) == 2 && counter_get(&stats->lease_timeouts) == 0);
-    end(&w);
-}
-
-/* The coordinator can receive a request twice, deny the first copy and grant the second. It then
- * denies all other replicas, so the requester must use the grant. */
-static void grant_after_denial_by_coordinator_is_used(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 1);
-    advance(&w, 7500);
-    reply(&w, "a", LEASE_DENY, 3000);
-    advance(&w, 7);
-    receive_lease(&w, from("a", LEASE_GRANT, 2));
-    advance(&w, 1);
-    reply(&w, "a", LEASE_GRANT, 0);
-    EXPECT(&w, "@7500 due 1; @7508 attempt 1");
-    end(&w);
-}
-
-/* Replica c is sending without the coordinator's knowledge, so the grant would cause a duplicate. */
-static void grant_after_denial_by_sending_peer_is_ignored(void **state)
-{
-    (void)state;
-    static const char *const deniers[][2] = { { "a", "c" }, { "c", "a" } };
-    for (size_t i = 0; i < ARRAY_LEN(deniers); i++) {
-        struct fixture w;
-        begin_as(&w, 1);
-        advance(&w, 7500);
-        reply(&w, deniers[i][0], LEASE_DENY, 3000);
-        reply(&w, deniers[i][1], LEASE_DENY, 3000);
-        reply(&w, "a", LEASE_GRANT, 0);
-        EXPECT(&w, "@7500 due 1");
-        end(&w);
-    }
-}
-
-static void lease_granted_during_backoff_is_used_afterwards(void **state)
-{
-    (void)state;
-    struct fixture w;
-    borrow_as_third(&w);
-    const int64_t wait_ms = next_back_off(&w, 500);
-    report_result(&w, 0, SEND_RETRY, "down");
-    assert_int_equal(until_deadline(&w), wait_ms);
-    advance(&w, wait_ms);
-    mark(&w);
-    advance(&w, 100);
-    reply(&w, "a", LEASE_GRANT, 0);
-    EXPECT(&w, "@100 ask 2 to a; attempt 2");
-    end(&w);
-}
-
-static void early_request_becomes_broadcast_near_scheduled_time(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 1);
-    advance(&w, 7300);
-    receive_lease(&w, from("c", LEASE_RELEASE, 0));
-    advance(&w, 400);
-    EXPECT(&w, "@7300 ask 1 to a; @7400 ask 1 to a; @7600 due 2; @7700 due 2");
-    end(&w);
-}
-
-static void large_cluster_sends_only_to_coordinator(void **state)
-{
-    (void)state;
-    static char names[33][4];
-    struct sender_member v[33];
-    for (size_t i = 0; i < 33; i++) {
-        (void)snprintf(names[i], sizeof names[i], "m%02zu", i);
-        v[i] = (struct sender_member){ str_c(names[i]), true, false };
-    }
-    for (size_t n = 32; n <= 33; n++) {
-        struct fixture w;
-        begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, n, 1 }, true);
-        mark(&w);
-        flush(&w, put(&w, "A", HOUR_MS));
-        receive_lease(&w, from("m00", LEASE_RELEASE, 0));
-        EXPECT(&w, n == 32 ? "@0 ask 1 to m00" : "");
-        if (n == 32)
-            reply(&w, "m00", LEASE_DENY, 7500);
-        advance(&w, 7500);
-        reply(&w, "m00", LEASE_GRANT, 0);
-        report_result(&w, 0, SEND_RETRY, "down");
-        EXPECT(&w, n == 32 ? "@7500 due 2; attempt 1; fail 2; retry"
-                           : "@7500 due 1 to m00; attempt 1; fail 1 to m00; retry");
-        end(&w);
-
-        begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, n, 0 }, true);
-        mark(&w);
-        receive_lease(&w, from("m01", LEASE_REQUEST, 7));
-        advance(&w, 500);
-        flush(&w, put(&w, "A", HOUR_MS));
-        report_result(&w, 0, SEND_RETRY, "down");
-        EXPECT(&w, n == 32 ? "@0 due 1; busy 7 to m01 for 500; @500 attempt 1; fail 0; retry"
-                           : "@0 busy 7 to m01 for 500; @500 attempt 1; retry");
-        end(&w);
-    }
-}
-
-static void new_coordinator_probes_for_half_a_second(void **state)
-{
-    (void)state;
-    for (int busy = 0; busy < 2; busy++) {
-        struct fixture w;
-        begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct sender_members){ abc, 3, 0 }, true);
-        mark(&w);
-        flush(&w, put(&w, "A", HOUR_MS));
-        if (busy)
-            reply(&w, "c", LEASE_DENY, 4000);
-        advance(&w, 5000);
-        EXPECT(&w, busy ? "@0 due 1; @4000 due 2; @4500 attempt 1"
-                        : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
-        end(&w);
-    }
-}
-
-/* Peers may still have attempts in flight from before they knew of this replica. */
-static void newly_settled_coordinator_probes_peers(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, false);
-    flush(&w, put(&w, "A", HOUR_MS));
-    advance(&w, 10000);
-    mark(&w);
-    notifier_set_peers(w.nt, w.now, &(struct sender_members){ abc, 3, 0 }, true);
-    advance(&w, 1000);
-    EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
-    end(&w);
-}
-
-static void peer_wait_shrinks_with_position_but_never_grows(void **state)
+static void peer_wait_is_that_of_the_position_at_the_start(void **state)
 {
     (void)state;
     static const struct sender_member others[] = { { STR_INIT("a"), false, false },
@@ -1852,156 +888,8 @@ static void peer_wait_shrinks_with_position_but_never_grows(void **state)
         advance(&w, 1000);
         notifier_set_peers(w.nt, w.now,
                            &(struct sender_members){ others + 2 - after, after + 1, after }, true);
-        advance(&w, 20000);
-        EXPECT(&w, "@15000 attempt 1");
-        assert_int_equal(w.attempts[0].begin_by.ms, 0);
-        end(&w);
-    }
-}
-
-static void membership_change_repeats_or_restarts_request(void **state)
-{
-    (void)state;
-    static const struct sender_member a_is_plain[] = { { STR_INIT("a"), false, false },
-                                                       { STR_INIT("b"), true, false },
-                                                       { STR_INIT("c"), true, false } };
-    static const struct sender_member renamed[] = { { STR_INIT("a"), true, false },
-                                                    { STR_INIT("bb"), true, false },
-                                                    { STR_INIT("c"), true, false } };
-    const struct sender_members changes[] = { { abc, 3, 2 },
-                                              { renamed, 3, 2 },
-                                              { a_is_plain, 3, 2 } };
-    static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
-    for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
-        struct fixture w;
-        begin_as(&w, 2);
-        advance(&w, 22550);
-        EXPECT(&w, "@22500 due 1");
-        notifier_set_peers(w.nt, w.now, &changes[i], true);
-        advance(&w, 0);
-        EXPECT(&w, then[i]);
-        end(&w);
-    }
-}
-
-static void replica_about_to_send_denies_later_members(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 1);
-    advance(&w, 14749);
-    mark(&w);
-    receive_lease(&w, from("c", LEASE_REQUEST, 7));
-    advance(&w, 1);
-    receive_lease(&w, from("a", LEASE_REQUEST, 8));
-    receive_lease(&w, from("c", LEASE_REQUEST, 9));
-    advance(&w, 1100);
-    receive_lease(&w, from("a", LEASE_REQUEST, 10));
-    EXPECT(&w, "@1 busy 9 to c for 200; @151 due 1; @251 attempt 1; @1101 busy 10 to a for 13650");
-    end(&w);
-}
-
-/* Delivers to `to` the lease message that `from` has sent since its count was *delivered. */
-static void pass_lease_message(struct fixture *from, const char *name, size_t *delivered,
-                               struct fixture *to)
-{
-    struct lease_message m = from->last_claim;
-    if (*delivered == from->claims)
-        return;
-    assert_int_equal(++*delivered, from->claims);
-    m.holder = str_c(name);
-    receive_lease(to, m);
-}
-
-/* The backoffs are independent. A message takes 1 ms, and the receiver takes longer than the whole
- * test. */
-static void only_one_of_two_retries_runs_without_coordinator(void **state)
-{
-    (void)state;
-    for (int64_t apart_ms = -400; apart_ms <= 400; apart_ms += 7) {
-        struct fixture w[2];
-        size_t delivered[2];
-        for (size_t i = 0; i < 2; i++) {
-            struct delivery *r = &begin_as(&w[i], 1 + i)->deliveries[0];
-            advance(&w[i], 15000 * (int64_t)(1 + i));
-            report_result(&w[i], 0, SEND_RETRY, "down");
-            r->retry.next_at = mono_add(w[i].now, i ? 1000 + apart_ms : 1000);
-            notify_wake_deliveries(w[i].nt, r->key_hash);
-            advance(&w[i], 0);
-            delivered[i] = w[i].claims;
-        }
-        for (int ms = 0; ms < 2000; ms++)
-            for (size_t i = 0; i < 2; i++) {
-                pass_lease_message(&w[i], i ? "c" : "b", &delivered[i], &w[!i]);
-                advance(&w[i], 1);
-                pass_lease_message(&w[i], i ? "c" : "b", &delivered[i], &w[!i]);
-            }
-        if (w[0].attempts_count + w[1].attempts_count != 3)
-            fail_msg("%lld ms apart: %zu and %zu attempts", (long long)apart_ms,
-                     w[0].attempts_count, w[1].attempts_count);
-        end(&w[0]);
-        end(&w[1]);
-    }
-}
-
-static void lease_lasts_four_times_latency_within_bounds(void **state)
-{
-    (void)state;
-    static const struct {
-        double usual_s;
-        uint32_t lease_ms;
-    } cases[] = { { 0.5, 3750 }, { 2, 8004 }, { 20, LEASE_AGE_MAX_MS } };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct fixture w;
-        begin(&w, 1);
-        peers(&w, 3, 0, true);
-        set_latency(&w, cases[i].usual_s);
-        mark(&w);
-        receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 1)); /* No attempt has failed. */
-        EXPECT(&w, "");
-        flush(&w, put(&w, "A", HOUR_MS));
-        result(&w, (struct notify_result){ .outcome = SEND_RETRY, .error = STR("refused") });
-        receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 2));
-        receive_lease(&w, from("c", LEASE_REQUEST, 3));
-        assert_true(str_starts(buf_view(&w.trace),
-                               STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
-        assert_int_equal(w.last_claim.wait_ms, cases[i].lease_ms);
-        end(&w);
-    }
-}
-
-static void stall_deadline_depends_on_receiver_latency(void **state)
-{
-    (void)state;
-    static const struct {
-        double first_s, second_s; /* Latencies of earlier responses; 0 if none. */
-        bool hung;
-        int64_t overdue_ms;
-    } cases[] = {
-        { 0, 0, false, 14500 },
-        { 0.5, 0, false, 7500 },
-        { 2, 0, false, 8004 },
-        { 5, 0, false, 20004 },
-        { 20, 0, false, LEASE_AGE_MAX_MS },
-        { 8, 1, false, 28004 },
-        { 1, 8, false, 32004 },
-        { 0, 0, true, 1500 },
-        { 1, 0, true, 4004 },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct fixture w;
-        begin(&w, 1);
-        if (cases[i].first_s > 0)
-            set_latency(&w, cases[i].first_s);
-        if (cases[i].second_s > 0)
-            set_latency(&w, cases[i].second_s);
-        flush(&w, put(&w, "A", HOUR_MS));
-        sender_begins(&w);
-        if (cases[i].hung) {
-            advance(&w, 15000);
-            result(&w, (struct notify_result){ .outcome = SEND_RETRY, .error = STR("timed out") });
-        }
-        assert_int_equal(until_deadline(&w), cases[i].overdue_ms);
+        advance(&w, before == 1 ? 14000 : 29000);
+        EXPECT(&w, before == 1 ? "@15000 attempt 1" : "@30000 attempt 1");
         end(&w);
     }
 }
@@ -2012,108 +900,26 @@ static void zero_peer_timeout_uses_default_stall_timeout(void **state)
     struct fixture w;
     begin_with(&w, 1, (struct notify_options){ 0 });
     flush(&w, put(&w, "A", HOUR_MS));
-    assert_int_equal(until_deadline(&w), 14500);
+    assert_int_equal(until_deadline(&w), 15000);
     end(&w);
-}
-
-static void slow_attempt_without_response_counts_as_stalled(void **state)
-{
-    (void)state;
-    static const struct {
-        double usual_s, took_s;
-        bool begun, paused, hung;
-    } cases[] = {
-        { 0, 3.75, true, false, true },     { 0, 3.749, true, false, false },
-        { 0, 10, false, false, false },     { 0, 10, true, true, false },
-        { 2, 8, true, false, false },       { 2, 8.005, true, false, true },
-        { 10, 14.999, true, false, false }, { 10, 15, true, false, true },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct fixture w;
-        begin(&w, 1);
-        if (cases[i].usual_s > 0)
-            set_latency(&w, cases[i].usual_s);
-        flush(&w, put(&w, "A", HOUR_MS));
-        atomic_store(&w.attempts[w.attempts_count - 1].n->begun, cases[i].begun);
-        if (cases[i].paused)
-            notifier_paused(w.nt, w.now);
-        mark(&w);
-        result(&w, (struct notify_result){ .outcome = SEND_RETRY,
-                                           .error = STR("timed out"),
-                                           .seconds = cases[i].took_s });
-        EXPECT(&w, cases[i].hung ? "@0 hangs; retry" : "@0 retry");
-        end(&w);
-    }
 }
 
 static void stall_and_recovery_are_each_reported_once(void **state)
 {
     (void)state;
-    for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
-        struct fixture w;
-        const bool its_own = reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED &&
-                             reason != SEND_REASON_DEADLINE;
-        begin(&w, 1);
-        mark(&w);
-        flush(&w, put(&w, "A", HOUR_MS));
-        for (int i = 0; i < 2; i++) {
-            sender_begins(&w);
-            advance(&w, 15000);
-            result(&w, (struct notify_result){ .outcome = SEND_RETRY,
-                                               .reason = i ? reason : SEND_REASON_OTHER,
-                                               .error = STR("no") });
-        }
-        result(&w, (struct notify_result){ .outcome = SEND_DONE });
-        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers "
-                             "again; attempt 3; "
-                             "recovered; record"
-                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt "
-                             "3; answers again; "
-                             "recovered; record");
-        end(&w);
-    }
-}
-
-static void stalled_replica_offers_once_and_never_requests_early(void **state)
-{
-    (void)state;
     struct fixture w;
     begin_as(&w, 0);
-    sender_begins(&w);
-    advance(&w, 15000);
-    result(&w, (struct notify_result){ .outcome = SEND_FAIL, .error = STR("no") });
-    assert_int_equal(outcome(&w), 0);
-    struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
-    advance(&w, 2000);
-    EXPECT(&w,
-           "@0 attempt 1; @14500 hangs; fail 0; @15000 refused; failed; fail 0; @16500 attempt 1");
-    notifier_abandon(w.nt, f, &w.out);
-    result(&w, (struct notify_result){ .outcome = SEND_RETRY, .error = STR("no") });
-    peers(&w, 3, 2, true);
-    mark(&w);
-    flush(&w, put(&w, "A", HOUR_MS));
-    receive_lease(&w, from("a", LEASE_RELEASE, 0));
-    EXPECT(&w, "");
+    for (size_t i = 0; i < 2; i++) {
+        advance(&w, 16000);
+        report_result(&w, i, SEND_RETRY, "no");
+    }
+    report_result(&w, 2, SEND_DONE, "");
+    EXPECT(&w, "@0 attempt 1; @15000 hangs; @16000 retry; attempt 2; @32000 attempt 3; answers "
+               "again; recovered; record");
     end(&w);
 }
 
-static void early_attempt_within_peer_timeout_is_not_cancelled(void **state)
-{
-    (void)state;
-    for (int64_t at_ms = 14999; at_ms <= 15000; at_ms++) {
-        struct fixture w;
-        begin_as(&w, 2);
-        advance(&w, at_ms);
-        receive_lease(&w, from("a", LEASE_RELEASE, 0));
-        reply(&w, "a", LEASE_GRANT, 0);
-        sender_begins(&w);
-        advance(&w, 30000);
-        assert_int_equal(w.cancels, at_ms < 15000);
-        end(&w);
-    }
-}
-
-static void stalled_attempt_is_cancelled_after_reload(void **state)
+static void attempt_from_before_a_reload_delays_the_next_by_4s(void **state)
 {
     (void)state;
     struct fixture w;
@@ -2121,18 +927,17 @@ static void stalled_attempt_is_cancelled_after_reload(void **state)
     mark(&w);
     struct alert_slot *s = put(&w, "A", HOUR_MS);
     notifier_abandon(w.nt, flush(&w, s), &w.out);
-    sender_begins(&w);
     flush(&w, s);
-    advance(&w, 15000);
+    advance(&w, 5000);
     notifier_hold(w.nt, w.now, true); /* The delivery is woken again but cancels only once. */
     notifier_hold(w.nt, w.now, false);
     step(&w);
     respond_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
-    EXPECT(&w, "@0 attempt 1; @14500 hangs; cancel; @15000 attempt 1");
+    EXPECT(&w, "@0 attempt 1; @4000 cancel; attempt 1");
     end(&w);
 }
 
-/* ---- Retries and the circuit breaker ---- */
+/* ---- Retries ---- */
 
 static void backoff_grows_by_half_up_to_a_minute(void **state)
 {
@@ -2154,69 +959,6 @@ static void backoff_grows_by_half_up_to_a_minute(void **state)
         interval_ms = interval_ms * 1.5 < 60000 ? interval_ms * 1.5 : 60000;
     }
     assert_int_equal(w.notices_count, 2); /* One notice per distinct error. */
-    end(&w);
-}
-
-/* Flushes a new group and returns true if an attempt is made at once. */
-static bool new_group_tries(struct fixture *w, int number)
-{
-    char key[16];
-    const size_t before = w->attempts_count;
-    (void)snprintf(key, sizeof key, "{}:%d", number);
-    w->group_key = str_c(key);
-    flush(w, put(w, "A", HOUR_MS));
-    w->group_key = STR_EMPTY;
-    return w->attempts_count > before;
-}
-
-static void open_breaker_limits_probes_and_success_wakes_four(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    for (int i = 0; i < 16; i++) {
-        assert_true(new_group_tries(&w, i));
-        report_result(&w, (size_t)i, SEND_RETRY, "down");
-    }
-    assert_true(new_group_tries(&w, 16));
-    advance(&w, 49);
-    assert_false(new_group_tries(&w, 17));
-    advance(&w, 1);
-    assert_true(new_group_tries(&w, 18));
-    assert_true(counter_get(&notifier_stats(w.nt)->skipped) == 1 && total(&w) == 19);
-    report_result(&w, 16, SEND_DONE, "");
-    assert_int_equal(w.attempts_count, 18 + 4);
-    for (size_t i = 0; i < 4; i++) /* The deliveries that have waited longest. */
-        assert_ptr_equal(w.attempts[18 + i].n, w.attempts[i].n);
-    for (size_t i = 0; i < 4; i++) /* These have had their early attempt. */
-        report_result(&w, 18 + i, SEND_RETRY, "down");
-    report_result(&w, 17, SEND_DONE, "");
-    for (size_t i = 22; i < w.attempts_count; i++)
-        report_result(&w, i, SEND_DONE, "");
-    assert_int_equal(w.attempts_count, 22 + 13);
-    end(&w);
-}
-
-static void skipped_attempt_releases_lease_with_breaker_error(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 0, true);
-    for (int i = 0; i < 17; i++) {
-        assert_true(new_group_tries(&w, i));
-        respond_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED,
-                        i < 16 ? "down" : "slow down");
-    }
-    mark(&w);
-    w.timeout_ms = 100;
-    assert_false(new_group_tries(&w, 17));
-    advance(&w, 100);
-    EXPECT(&w, "@0 fail 0; @100 failed");
-    assert_string_equal(w.error, "r/webhook[0]: notify retry canceled after 1 attempts: slow down");
-    assert_int_equal(failed(&w, "rateLimited"), 1);
-    notifier_configure(w.nt, &w.receivers);
-    assert_true(new_group_tries(&w, 18) && new_group_tries(&w, 19));
     end(&w);
 }
 
@@ -2356,7 +1098,6 @@ static void stalled_attempt_continues_if_peer_sent_only_part(void **state)
     begin(&w, 1);
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
     flush_with(&w, v, 2, NULL, NULL);
-    sender_begins(&w);
     advance(&w, 15000);
     log_for_a_peer(&w);
     assert_int_equal(w.cancels, 0);
@@ -2408,7 +1149,7 @@ static void success_read_after_suspension_replaces_entry_known_before(void **sta
     end(&w);
 }
 
-static void hold_refreshes_alerts_and_requests_lease_again(void **state)
+static void hold_refreshes_alerts(void **state)
 {
     (void)state;
     struct fixture w;
@@ -2418,14 +1159,12 @@ static void hold_refreshes_alerts_and_requests_lease_again(void **state)
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 8000) };
     flush_with(&w, v, 2, NULL, NULL);
     advance(&w, 7500);
-    reply(&w, "a", LEASE_DENY, 30000);
     notifier_hold(w.nt, w.now, false); /* it is not held */
     notifier_hold(w.nt, w.now, true);
     advance(&w, 1000);
     notifier_hold(w.nt, w.now, false);
-    advance(&w, 0);
-    reply(&w, "a", LEASE_GRANT, 0);
-    EXPECT(&w, "@7500 due 1; @8500 due 2; attempt 1");
+    advance(&w, 6500);
+    EXPECT(&w, "@15000 attempt 1");
     assert_true(w.attempts[0].n->alerts[1].resolved);
     end(&w);
 }
@@ -2484,7 +1223,7 @@ static void flush_error_has_one_line_per_integration(void **state)
     assert_int_equal(outcome(&w), -1);
     advance(&w, 60000);
     respond_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
-    EXPECT(&w, "@0 attempt 1; attempt 1; refused; @60000 refused; failed");
+    EXPECT(&w, "@0 attempt 1; attempt 1; refused; @15000 hangs; @60000 refused; failed");
     assert_string_equal(
         w.error,
         "r/webhook[1]: notify retry canceled due to unrecoverable error after 1 attempts: no\n"
@@ -2766,7 +1505,7 @@ static void alert_stays_uncertain_on_early_or_unrelated_entry(void **state)
     static const struct {
         int64_t reported_ms;
         bool of_it, released;
-    } cases[] = { { 39999, true, false }, { 40000, true, true }, { 40000, false, false } };
+    } cases[] = { { 0, true, false }, { 40000, true, true }, { 40000, false, false } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct fixture w;
         struct buf record = { 0 };
@@ -2787,7 +1526,8 @@ static void alert_stays_uncertain_on_early_or_unrelated_entry(void **state)
         nflog_log(w.log, wire_time_add_ms(alive, cases[i].reported_ms), &delivered, HOUR_MS,
                   &record);
         flush_with(&w, v, 2, NULL, NULL);
-        assert_int_equal(alert_store_uncertain_count(w.alerts), !cases[i].released);
+        assert_int_equal(alert_slot_state(v[0], wall(&w)),
+                         cases[i].released ? ALERT_RESOLVED : ALERT_UNCERTAIN);
         assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
         buf_deinit(&record);
         end(&w);
@@ -2803,86 +1543,9 @@ static void reset_frees_effect_strings(void **state)
     notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
     notify_out_reset(&out);
     assert_true(out.n == 0 && out.arena.used_bytes == 0 &&
-                notify_out_add(&out, NOTIFY_LEASE)->bytes.n == 0);
+                notify_out_add(&out, NOTIFY_STATUS)->bytes.n == 0);
     notify_out_deinit(&out);
     notify_out_deinit(&out);
-}
-
-static void lease_requested_again_after_partial_peer_entry(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    peers(&w, 3, 1, true);
-    mark(&w);
-    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
-    flush_with(&w, v, 2, NULL, NULL);
-    advance(&w, 7550);
-    log_for_a_peer(&w);
-    receive_lease(&w, from("a", LEASE_GRANT, 1));
-    advance(&w, 50);
-    reply(&w, "a", LEASE_GRANT, 0);
-    EXPECT(&w, "@7500 due 1; @7550 due 2; @7600 attempt 1");
-    end(&w);
-}
-
-static void log_entry_ends_grant_and_offer(void **state)
-{
-    (void)state;
-    struct fixture w;
-    struct lease_message m = from("c", LEASE_REQUEST_EARLY, 8);
-    begin_as(&w, 0);
-    report_result(&w, 0, SEND_RETRY, "down");
-    advance(&w, 750);
-    report_result(&w, 1, SEND_DONE, "");
-    mark(&w);
-    m.seen = wall(&w);
-    receive_lease(&w, m);
-    EXPECT(&w, "");
-    m.kind = LEASE_REQUEST;
-    receive_lease(&w, m);
-    advance(&w, 1);
-    log_for_a_peer(&w);
-    m = from("b", LEASE_REQUEST, 9);
-    m.seen = wall(&w);
-    receive_lease(&w, m);
-    EXPECT(&w, "@0 yes 8 to c; @1 yes 9 to b");
-    end(&w);
-}
-
-static void suspension_keeps_stall_deadline_and_latency(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    flush(&w, put(&w, "A", HOUR_MS));
-    notifier_paused(w.nt, w.now);
-    assert_int_equal(until_deadline(&w), 14500);
-    result(&w, (struct notify_result){ .outcome = SEND_DONE, .seconds = 5 });
-    flush(&w, put(&w, "B", HOUR_MS));
-    assert_int_equal(until_deadline(&w), 14500);
-    sender_begins(&w);
-    advance(&w, 14500);
-    notifier_paused(w.nt, w.now); /* A stalled attempt stays stalled. */
-    assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
-    end(&w);
-}
-
-static void membership_change_resets_unresponsive_coordinator(void **state)
-{
-    (void)state;
-    for (size_t members = 2; members <= 3; members++) {
-        struct fixture w;
-        begin_as(&w, 1);
-        advance(&w, 15000);
-        sender_begins(&w);
-        advance(&w, 1000);
-        notifier_set_peers(w.nt, w.now, &(struct sender_members){ abc, members, 1 }, true);
-        report_result(&w, 0, SEND_RETRY, "down");
-        advance(&w, 1250); /* It yields, then requests the lease. */
-        assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
-        end(&w);
-    }
 }
 
 static void a_step_without_budget_does_nothing(void **state)
@@ -2899,18 +1562,6 @@ static void a_step_without_budget_does_nothing(void **state)
     notify_flush_muted_by(f, &n, &ran);
     assert_true(w.out.n == 0 && n == 0 && !ran);
     end(&w);
-}
-
-/* Returns firing alerts named 0 to n - 1. The caller frees the array with mem_free(). */
-static struct alert_slot **put_many(struct fixture *w, size_t n)
-{
-    struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
-    for (size_t i = 0; i < n; i++) {
-        char name[24];
-        (void)snprintf(name, sizeof name, "%zu", i);
-        v[i] = put(w, name, HOUR_MS);
-    }
-    return v;
 }
 
 static void subset_of_logged_hashes_is_never_sent_again(void **state)
@@ -3021,60 +1672,6 @@ static void delivery_is_charged_per_alert_examined(void **state)
     }
 }
 
-static void lease_expiring_during_build_is_requested_again(void **state)
-{
-    (void)state;
-    struct fixture w;
-    const struct lease_message yes = from("a", LEASE_GRANT, 1);
-    begin(&w, 1);
-    peers(&w, 3, 1, true);
-    mark(&w);
-    struct alert_slot **v = put_many(&w, 8193);
-    flush_with(&w, v, 8193, NULL, NULL);
-    advance(&w, 7500);
-    notifier_receive_lease(w.nt, w.now, &yes, &w.out);
-    step(&w);
-    w.now = mono_add(w.now, 1500);
-    advance(&w, 0);
-    reply(&w, "a", LEASE_GRANT, 0);
-    EXPECT(&w, "@7500 due 1; @9000 due 2; attempt 1");
-    assert_int_equal(w.attempts[0].n->alerts_count, 8193);
-    mem_free(v);
-    end(&w);
-}
-
-static void grant_in_backoff_denies_peers_and_resets_on_change(void **state)
-{
-    (void)state;
-    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2",
-                                        "@0 due 3; busy 7 to c for 200",
-                                        "@0 due 3; busy 7 to c for 200" };
-    for (size_t i = 0; i < ARRAY_LEN(then); i++) {
-        struct fixture w;
-        struct lease_message query = from("c", LEASE_REQUEST, 7);
-        begin(&w, 1);
-        peers(&w, 3, 1, true);
-        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
-        flush_with(&w, v, 2, NULL, NULL);
-        advance(&w, 15000);
-        const int64_t wait_ms = next_back_off(&w, 500);
-        report_result(&w, 0, SEND_RETRY, "down");
-        advance(&w, wait_ms - 250);
-        reply(&w, "a", LEASE_GRANT, 0);
-        mark(&w);
-        notifier_hold(w.nt, w.now, i == 1);
-        notifier_hold(w.nt, w.now, false);
-        if (i == 2)
-            log_for_a_peer(&w);
-        query.seen = wall(&w);
-        advance(&w, 0);
-        receive_lease(&w, query);
-        advance(&w, i == 0 ? 250 : 0);
-        EXPECT(&w, then[i]);
-        end(&w);
-    }
-}
-
 static void entry_from_fast_clock_refreshes_alerts_once(void **state)
 {
     (void)state;
@@ -3093,27 +1690,6 @@ static void entry_from_fast_clock_refreshes_alerts_once(void **state)
     advance(&w, 750);
     assert_ptr_equal(w.attempts[2].n, w.attempts[0].n);
     buf_deinit(&record);
-    end(&w);
-}
-
-static void reload_drops_latency_estimates_only_above_4096(void **state)
-{
-    (void)state;
-    struct fixture w;
-    char name[16];
-    begin(&w, 1);
-    for (size_t n = 1; n <= 4097; n++) {
-        (void)snprintf(name, sizeof name, "r%zu", n);
-        w.receiver.name = str_c(name);
-        set_latency(&w, 0.5);
-        drop_attempts(&w);
-        if (n < 4096)
-            continue;
-        notifier_configure(w.nt, &w.receivers);
-        struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
-        assert_int_equal(until_deadline(&w), n == 4096 ? 7500 : 14500);
-        notify_flush_free(w.nt, f);
-    }
     end(&w);
 }
 
@@ -3147,18 +1723,7 @@ static void one_millisecond_peer_timeout_still_allows_attempt(void **state)
         step(&w);
     }
     assert_int_equal(w.attempts_count, 1);
-    EXPECT(&w, "@1 due 1; @2 attempt 1");
-    end(&w);
-}
-
-static void request_serial_skips_zero(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 1);
-    w.nt->last_serial = UINT32_MAX;
-    advance(&w, 7500);
-    EXPECT(&w, "@7500 due 1");
+    EXPECT(&w, "@1 attempt 1");
     end(&w);
 }
 
@@ -3177,57 +1742,7 @@ static void scratch_memory_does_not_grow_across_flushes(void **state)
     end(&w);
 }
 
-static void first_three_attempts_have_separate_probe_allowance(void **state)
-{
-    (void)state;
-    for (size_t tries = 2; tries <= 3; tries++) {
-        struct fixture w;
-        begin(&w, 1);
-        assert_true(new_group_tries(&w, 99));
-        for (size_t i = 1; i < tries; i++) {
-            report_result(&w, i - 1, SEND_RETRY, "down");
-            advance(&w, until_deadline(&w));
-        }
-        advance(&w, 2000); /* This is longer than its next backoff. */
-        for (int i = (int)tries - 1; i <= 16;
-             i++) { /* The last one uses the allowance for new deliveries. */
-            assert_true(new_group_tries(&w, i));
-            report_result(&w, w.attempts_count - 1, SEND_RETRY, "down");
-        }
-        const size_t before = w.attempts_count;
-        report_result(&w, tries - 1, SEND_RETRY, "down");
-        assert_int_equal(w.attempts_count - before, tries == 3);
-        end(&w);
-    }
-}
-
-static void position_counts_only_members_that_are_present(void **state)
-{
-    (void)state;
-    static const struct {
-        bool claims, absent; /* Flags of the first of three members; the second has neither. */
-        const char *then;
-    } cases[] = { { false, false, "@30000 attempt 1" },
-                  { false, true, "@7500 due 1" },
-                  { true, false, "@22500 due 1" } };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct fixture w;
-        struct sender_member v[] = { { STR("a"), false, false },
-                                     { STR("b"), false, false },
-                                     abc[2] };
-        begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, 3, 2 }, true);
-        v[0] = (struct sender_member){ STR("a"), cases[i].claims, cases[i].absent };
-        notifier_set_peers(w.nt, w.now, &(struct sender_members){ v, 3, 2 }, true);
-        mark(&w);
-        flush(&w, put(&w, "A", HOUR_MS));
-        advance(&w, until_deadline(&w));
-        EXPECT(&w, cases[i].then);
-        end(&w);
-    }
-}
-
-static void replica_not_in_member_list_makes_no_request(void **state)
+static void replica_not_in_member_list_waits_for_all(void **state)
 {
     (void)state;
     struct fixture w;
@@ -3235,40 +1750,8 @@ static void replica_not_in_member_list_makes_no_request(void **state)
     peers(&w, 2, 2, true);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
-    receive_lease(&w, from("a", LEASE_REQUEST, 1));
     advance(&w, 30000);
     EXPECT(&w, "@30000 attempt 1");
-    end(&w);
-}
-
-static void absent_coordinator_gets_third_of_reply_timeout(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    notifier_set_peers(w.nt, w.now,
-                       &(struct sender_members){
-                           (struct sender_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
-                       true);
-    mark(&w);
-    flush(&w, put(&w, "A", HOUR_MS));
-    advance(&w, 500);
-    EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
-    end(&w);
-}
-
-static void stall_state_is_reset_for_each_attempt(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin_as(&w, 0);
-    sender_begins(&w);
-    advance(&w, 15000);
-    report_result(&w, 0, SEND_RETRY, "down");
-    assert_false(atomic_load(&w.attempts[1].n->begun));
-    report_result(&w, 1, SEND_RETRY, "down");
-    EXPECT(&w,
-           "@0 attempt 1; @14500 hangs; fail 0; @15000 answers again; retry; attempt 2; fail 0");
     end(&w);
 }
 
@@ -3277,15 +1760,14 @@ static void attempt_superseded_by_peer_is_withdrawn_once(void **state)
     (void)state;
     struct fixture w;
     begin_as(&w, 0);
-    sender_begins(&w);
     advance(&w, 1000);
     log_for_a_peer(&w);
     advance(&w, 20000);
-    EXPECT(&w, "@0 attempt 1; @1000 withdraw; @14500 hangs; fail 0");
+    EXPECT(&w, "@0 attempt 1; @1000 withdraw; @15000 hangs");
     end(&w);
 }
 
-static void uncertain_alert_is_logged_firing_but_not_new(void **state)
+static void uncertain_alert_is_left_out_until_it_fires(void **state)
 {
     (void)state;
     struct fixture w;
@@ -3298,13 +1780,14 @@ static void uncertain_alert_is_logged_firing_but_not_new(void **state)
     assert_true(outcome(&w) == 1 && w.attempts_count == 0);
     flush_with(&w, v, 2, NULL, NULL);
     for (size_t i = 0; i < 2; i++) {
-        assert_true(w.attempts[i].n->alerts_count == 2 && !w.attempts[i].n->alerts[0].resolved);
+        assert_true(w.attempts[i].n->alerts_count == 1 &&
+                    w.attempts[i].n->alerts[0].alert == v[1]->value);
         report_result(&w, i, SEND_DONE, "");
     }
     flush(&w, v[0]); /* the group still fires */
     put(&w, "A", HOUR_MS);
     flush_with(&w, v, 2, NULL, NULL);
-    assert_int_equal(w.attempts_count, 2);
+    assert_int_equal(w.attempts_count, 4);
     end(&w);
 }
 
@@ -3347,28 +1830,7 @@ static void result_at_deadline_is_logged_but_not_retried(void **state)
     mark(&w);
     report_result(&w, 0, SEND_DONE, "");
     report_result(&w, 1, SEND_RETRY, "down");
-    EXPECT(&w, "@0 sent; record; refused; failed");
-    end(&w);
-}
-
-static void abandoned_attempt_does_not_affect_circuit_breaker(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 1);
-    notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
-    assert_true(new_group_tries(&w, 1));
-    report_result(&w, 1, SEND_RETRY, "down");
-    report_result(&w, 0, SEND_DONE, "");
-    assert_int_equal(w.attempts_count, 2);
-    assert_true(new_group_tries(&w, 2));
-
-    /* This success wakes the waiting deliveries and resets the breaker. */
-    report_result(&w, 2, SEND_DONE, "");
-    assert_int_equal(w.attempts_count, 4);
-    size_t cursor = 0;
-    const struct receiver_health *health = map64_next(&w.nt->health, &cursor);
-    assert_true(health->failures == 0 && !health->breaker.first);
+    EXPECT(&w, "@0 answers again; sent; record; refused; failed");
     end(&w);
 }
 
@@ -3414,21 +1876,7 @@ int main(void)
         cmocka_unit_test(flush_waits_for_settled_cluster_or_deadline),
         cmocka_unit_test(peer_wait_delays_and_peer_entry_suppresses),
         cmocka_unit_test(peer_wait_with_many_members_is_two_minutes_at_most),
-        cmocka_unit_test(coordinator_sends_without_lease_messages),
-        cmocka_unit_test(unanswered_lease_request_adds_no_delay),
-        cmocka_unit_test(coordinator_marked_absent_is_waited_for_once_more),
-        cmocka_unit_test(denied_replica_waits_for_lease_holder),
-        cmocka_unit_test(peer_failure_triggers_early_lease_request),
-        cmocka_unit_test(redundant_delivery_makes_no_request_and_no_state),
-        cmocka_unit_test(coordinator_grants_lease_to_one_peer_at_a_time),
-        cmocka_unit_test(coordinator_probes_holder_before_revoking_lease),
-        cmocka_unit_test(resumed_coordinator_probes_before_granting),
-        cmocka_unit_test(stalled_attempt_releases_lease_and_offers_next),
-        cmocka_unit_test(attempt_ended_by_flush_deadline_counts_as_stalled),
-        cmocka_unit_test(attempt_does_not_stall_while_receiver_responds),
-        cmocka_unit_test(queued_attempt_does_not_stall),
-        cmocka_unit_test(request_with_older_entry_gets_log_entry_as_reply),
-        cmocka_unit_test(request_from_unknown_member_is_ignored),
+        cmocka_unit_test(redundant_delivery_does_not_wait),
         cmocka_unit_test(entry_from_a_peer_ends_the_wait),
         cmocka_unit_test(stalled_attempt_is_withdrawn_after_peer_notifies),
         cmocka_unit_test(success_crossing_peer_notification_is_sent_again),
@@ -3442,39 +1890,15 @@ int main(void)
         cmocka_unit_test(abandoned_attempt_is_still_logged_and_blocks_its_key),
         cmocka_unit_test(abandoned_flush_that_waits_ends_at_once),
         cmocka_unit_test(resolved_alert_in_notification_has_latest_end),
-        cmocka_unit_test(failed_early_attempt_keeps_scheduled_attempt),
-        cmocka_unit_test(stalled_early_attempt_yields_to_scheduled_attempt),
         cmocka_unit_test(uncertain_alert_resolves_if_peer_notified_end),
-        cmocka_unit_test(rule_alert_not_resent_since_resolution_is_not_sent),
-        cmocka_unit_test(slow_failure_yields_to_each_peer),
-        cmocka_unit_test(attempt_cut_off_by_deadline_yields_next_lease),
+        cmocka_unit_test(restored_alert_is_not_sent_after_its_logged_resolution),
         cmocka_unit_test(alert_refiring_during_wait_is_not_sent_as_resolved),
         cmocka_unit_test(flush_older_than_peer_entry_does_not_resolve_group),
-        cmocka_unit_test(lease_request_backs_off_and_repeats_before_deadline),
-        cmocka_unit_test(retry_requests_lease_and_awaits_live_coordinator),
-        cmocka_unit_test(reply_matches_serial_and_denial_lasts_stated_time),
-        cmocka_unit_test(grant_after_denial_by_coordinator_is_used),
-        cmocka_unit_test(grant_after_denial_by_sending_peer_is_ignored),
-        cmocka_unit_test(lease_granted_during_backoff_is_used_afterwards),
-        cmocka_unit_test(early_request_becomes_broadcast_near_scheduled_time),
-        cmocka_unit_test(large_cluster_sends_only_to_coordinator),
-        cmocka_unit_test(new_coordinator_probes_for_half_a_second),
-        cmocka_unit_test(newly_settled_coordinator_probes_peers),
-        cmocka_unit_test(peer_wait_shrinks_with_position_but_never_grows),
-        cmocka_unit_test(membership_change_repeats_or_restarts_request),
-        cmocka_unit_test(replica_about_to_send_denies_later_members),
-        cmocka_unit_test(only_one_of_two_retries_runs_without_coordinator),
-        cmocka_unit_test(lease_lasts_four_times_latency_within_bounds),
-        cmocka_unit_test(stall_deadline_depends_on_receiver_latency),
+        cmocka_unit_test(peer_wait_is_that_of_the_position_at_the_start),
         cmocka_unit_test(zero_peer_timeout_uses_default_stall_timeout),
-        cmocka_unit_test(slow_attempt_without_response_counts_as_stalled),
         cmocka_unit_test(stall_and_recovery_are_each_reported_once),
-        cmocka_unit_test(stalled_replica_offers_once_and_never_requests_early),
-        cmocka_unit_test(early_attempt_within_peer_timeout_is_not_cancelled),
-        cmocka_unit_test(stalled_attempt_is_cancelled_after_reload),
+        cmocka_unit_test(attempt_from_before_a_reload_delays_the_next_by_4s),
         cmocka_unit_test(backoff_grows_by_half_up_to_a_minute),
-        cmocka_unit_test(open_breaker_limits_probes_and_success_wakes_four),
-        cmocka_unit_test(skipped_attempt_releases_lease_with_breaker_error),
         cmocka_unit_test(notification_has_group_and_notice_lists_alerts),
         cmocka_unit_test(receiver_data_of_every_kind_round_trips),
         cmocka_unit_test(large_group_is_sliced_and_deduplicated_in_any_order),
@@ -3483,7 +1907,7 @@ int main(void)
         cmocka_unit_test(stalled_attempt_continues_if_peer_sent_only_part),
         cmocka_unit_test(success_read_after_suspension_has_attempt_time),
         cmocka_unit_test(success_read_after_suspension_replaces_entry_known_before),
-        cmocka_unit_test(hold_refreshes_alerts_and_requests_lease_again),
+        cmocka_unit_test(hold_refreshes_alerts),
         cmocka_unit_test(flush_held_midway_restarts),
         cmocka_unit_test(delivery_held_until_deadline_fails),
         cmocka_unit_test(flush_error_has_one_line_per_integration),
@@ -3498,33 +1922,20 @@ int main(void)
         cmocka_unit_test(flushes_with_same_key_finish_in_any_order),
         cmocka_unit_test(alert_stays_uncertain_on_early_or_unrelated_entry),
         cmocka_unit_test(reset_frees_effect_strings),
-        cmocka_unit_test(lease_requested_again_after_partial_peer_entry),
-        cmocka_unit_test(log_entry_ends_grant_and_offer),
-        cmocka_unit_test(suspension_keeps_stall_deadline_and_latency),
-        cmocka_unit_test(membership_change_resets_unresponsive_coordinator),
         cmocka_unit_test(a_step_without_budget_does_nothing),
         cmocka_unit_test(subset_of_logged_hashes_is_never_sent_again),
         cmocka_unit_test(abandoned_flush_leaves_no_state_at_any_stage),
         cmocka_unit_test(freed_flush_is_not_in_flight_and_log_survives),
         cmocka_unit_test(delivery_is_charged_per_alert_examined),
-        cmocka_unit_test(lease_expiring_during_build_is_requested_again),
-        cmocka_unit_test(grant_in_backoff_denies_peers_and_resets_on_change),
         cmocka_unit_test(entry_from_fast_clock_refreshes_alerts_once),
-        cmocka_unit_test(reload_drops_latency_estimates_only_above_4096),
         cmocka_unit_test(wakeup_skips_finished_deliveries_but_not_waiting),
         cmocka_unit_test(one_millisecond_peer_timeout_still_allows_attempt),
-        cmocka_unit_test(request_serial_skips_zero),
         cmocka_unit_test(scratch_memory_does_not_grow_across_flushes),
-        cmocka_unit_test(first_three_attempts_have_separate_probe_allowance),
-        cmocka_unit_test(position_counts_only_members_that_are_present),
-        cmocka_unit_test(replica_not_in_member_list_makes_no_request),
-        cmocka_unit_test(absent_coordinator_gets_third_of_reply_timeout),
-        cmocka_unit_test(stall_state_is_reset_for_each_attempt),
+        cmocka_unit_test(replica_not_in_member_list_waits_for_all),
         cmocka_unit_test(attempt_superseded_by_peer_is_withdrawn_once),
-        cmocka_unit_test(uncertain_alert_is_logged_firing_but_not_new),
+        cmocka_unit_test(uncertain_alert_is_left_out_until_it_fires),
         cmocka_unit_test(notification_copies_labels_and_event_has_matchers),
         cmocka_unit_test(result_at_deadline_is_logged_but_not_retried),
-        cmocka_unit_test(abandoned_attempt_does_not_affect_circuit_breaker),
         cmocka_unit_test(abandoned_delivery_stays_idle_while_sibling_sends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,6 +17,7 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
                                      .generator_url = STR("http://self/"),
                                      .starts_at = wire_time_from_ms(1000),
                                      .ends_at = wire_time_from_ms(2500),
+                                     .interval_ms = 15000,
                                      .pending = true };
     struct alert_spec unlabeled = good, timeless = good;
     unlabeled.labels.n = 0;
@@ -25,7 +26,7 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
     struct buf message = { 0 };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    protocol_alerts_begin(&message, 42, 3);
+    protocol_alerts_begin(&message, 42);
     protocol_alerts_write(&message, &unlabeled);
     protocol_alerts_write(&message, &good);
     protocol_alerts_write(&message, &timeless);
@@ -42,7 +43,7 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
     assert_true(str_eq(g.alerts[0].generator_url, good.generator_url));
     assert_int_equal(wire_time_to_ms(g.alerts[0].starts_at), 1000);
     assert_int_equal(wire_time_to_ms(g.alerts[0].ends_at), 2500);
-    assert_true(g.alerts[0].pending && g.alerts[0].active && g.part == 3);
+    assert_true(g.alerts[0].pending && g.alerts[0].active && g.alerts[0].interval_ms == 15000);
     buf_deinit(&message);
     arena_deinit(&a);
 }
