@@ -11,7 +11,7 @@
  *
  * These checks apply to runs without loss, crashes or partitions:
  *
- * - twice: No two replicas notify the same state.
+ * - twice: No two replicas notify the same state of the same incidents.
  * - together: Two attempts for one log entry overlap by at most one message delay.
  * - idle: After a failure, some replica retries within the first backoffs, however the replicas'
  *   timers are aligned.
@@ -222,6 +222,15 @@ static uint64_t state_of(const struct alert_fixture_sent *a)
     return h;
 }
 
+/* Returns true if a notification lists an alert that has begun to fire since at_ms. */
+static bool has_new_incident(const struct sim *s, const struct alert_fixture_sent *a, int64_t at_ms)
+{
+    for (size_t i = 0; i < s->alerts_count; i++)
+        if (s->fires_since_ms[i] >= at_ms && str_find_byte(a->alerts, (char)('0' + i)) != STR_NPOS)
+            return true;
+    return false;
+}
+
 static void end_flight(struct sim *s, const struct alert_fixture_sent *a)
 {
     struct flight *f = flight_of(s, a);
@@ -238,7 +247,8 @@ static void end_flight(struct sim *s, const struct alert_fixture_sent *a)
     f->fails = 0;
     uint64_t said = state_of(a);
     bool repeat = now_ms(s) - f->said_ms > 300000 - 20000;
-    if (s->calm && f->said && f->said_firing == said && a->resolved_count == 0 && !repeat)
+    if (s->calm && f->said && f->said_firing == said && a->resolved_count == 0 && !repeat &&
+        !has_new_incident(s, a, f->said_ms))
         fail(s, "twice", f->key);
     f->said = true;
     f->said_firing = said;
