@@ -72,6 +72,9 @@ struct sender {
     int64_t since_ms;                        /* The time of the last state change. */
     int64_t down_ms;                         /* The downtime of the process since then. */
     bool notified_firing, notified_resolved; /* The state in the last notification. */
+
+    /* It was resolved at a start since then, so its next incident is notified in any case. */
+    bool may_reopen;
 };
 struct attempt {
     uint64_t id;
@@ -306,7 +309,8 @@ static void record_attempt(struct sim *s, const struct notify_attempt *at)
         tell(s, n->resolved ? "heard resolved" : "heard firing", str_c(a->name), (int)at->number);
         if (strict && n->resolved && a->notified_resolved)
             fail(s, "a resolved alert is notified again", str_c(a->name));
-        news = news || (n->resolved ? !a->notified_resolved : !a->notified_firing);
+        news = news || (n->resolved ? !a->notified_resolved : !a->notified_firing || a->may_reopen);
+        a->may_reopen = false;
         a->notified_resolved = n->resolved;
         a->notified_firing = !n->resolved;
     }
@@ -636,6 +640,8 @@ static void start(struct sim *s, bool power_cut)
         return;
     }
     s->starts++;
+    for (size_t i = 0; i < ALERTS; i++)
+        s->alerts[i].may_reopen |= !s->alerts[i].firing;
     perform(s);
     check_silences(s, true);
     end_doubts(s);

@@ -37,11 +37,12 @@ struct sender { /* One alert, as its sender sees it. */
     struct labels set;
     uint64_t hash;
     bool firing, ever;
-    int64_t since_ms;  /* The start of the current state. */
-    int64_t sent_ms;   /* The time of the last resend. */
-    int64_t end_ms;    /* The end time in the last resend. */
-    int64_t lapsed_ms; /* The last resend that arrived too late because of a restart. */
-    int64_t muted_ms;  /* The last time when the alert was muted or the process was down. */
+    int64_t since_ms;         /* The start of the current state. */
+    int64_t sent_ms;          /* The time of the last resend. */
+    int64_t end_ms;           /* The end time in the last resend. */
+    int64_t lapsed_ms;        /* The last resend that arrived too late because of a restart. */
+    int64_t muted_ms;         /* The last time when the alert was muted or the process was down. */
+    bool resolution_accepted; /* By any receiver, since the last firing report. */
 };
 struct accepted_state { /* What a receiver has accepted for one notification log key. */
     struct str key;
@@ -50,6 +51,7 @@ struct accepted_state { /* What a receiver has accepted for one notification log
     bool any;
     bool unknown; /* The process died during the last attempt, so its outcome is unknown. */
     size_t in_flight;
+    int64_t attempted_ms; /* The start of the latest attempt. */
 };
 struct sim {
     struct alert_fixture w;
@@ -202,12 +204,12 @@ static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms
            (ahead || unheard);
 }
 
-/* Returns true if an attempt lists an incident that began after at_ms, and the process has restarted
- * since then. It cannot know whether it withheld the resolution of the previous incident. */
+/* Returns true if an attempt lists an incident that began after at_ms, and the process has restarted.
+ * After a restart it may have withheld the resolution of the previous incident. */
 static bool has_incident_after_restart(const struct sim *s, const struct alert_fixture_sent *a,
                                        int64_t at_ms)
 {
-    for (size_t i = 0; s->restarted_ms >= at_ms && i < s->senders_count; i++) {
+    for (size_t i = 0; s->restarted_ms > 0 && i < s->senders_count; i++) {
         const struct sender *x = &s->senders[i];
         if (x->since_ms >= at_ms && is_subset(&x->hash, 1, a->firing_hashes, a->firing_count))
             return true;
@@ -220,8 +222,14 @@ static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
     struct accepted_state *t = accepted_of(s, a);
     if (!t)
         return;
-    if (t->in_flight++)
+
+    /* An attempt from before a reload delays the next one by only four seconds. */
+    const bool is_replaced =
+        t->attempted_ms <= s->configured_ms && a->at_ms >= t->attempted_ms + 4000;
+    if (t->in_flight++ && !is_replaced)
         fail(s, "twice: two attempts at once", t->key);
+    t->attempted_ms = a->at_ms;
+
     if (t->any) {
         const struct alert_fixture_sent *last = &s->w.sent[t->last_index];
         bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes,
@@ -239,7 +247,10 @@ static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
     }
     for (size_t i = 0; i < s->senders_count; i++) {
         const struct sender *x = &s->senders[i];
-        if (must_fire(s, x, a->at_ms) &&
+
+        /* A restored alert counts as resolved if the log has a later resolution. */
+        const bool is_superseded = x->resolution_accepted && x->end_ms - LIFE_MS <= s->stopped_ms;
+        if (must_fire(s, x, a->at_ms) && !is_superseded &&
             is_subset(&x->hash, 1, a->resolved_hashes, a->resolved_count))
             fail(s, "false: said to be resolved", str_c(x->labels));
     }
@@ -271,6 +282,9 @@ static void observe_answers(struct sim *s)
             t->any = true;
             t->unknown = false;
             t->last_index = i;
+            for (struct sender *x = s->senders; x < s->senders + s->senders_count; x++)
+                x->resolution_accepted |=
+                    is_subset(&x->hash, 1, a->resolved_hashes, a->resolved_count);
         }
     }
 }
@@ -372,6 +386,7 @@ static void send(struct sim *s, struct sender *x)
         x->lapsed_ms = now_ms(s);
     x->sent_ms = now_ms(s);
     x->end_ms = now_ms(s) + LIFE_MS;
+    x->resolution_accepted = false;
     alert_fixture_post_at(&s->w, x->labels, x->since_ms - now_ms(s), LIFE_MS);
 }
 
