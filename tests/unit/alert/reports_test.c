@@ -158,7 +158,7 @@ static int64_t seen_at(struct alert_store *st)
 }
 
 /* Reports a firing that starts at `now`. */
-static void fire_anew(struct alert_store *st, uint64_t source, int64_t now)
+static void fire_from(struct alert_store *st, uint64_t source, int64_t now)
 {
     struct alert_spec spec = spec_of(source, now, now + 240);
     spec.starts_at = at(now);
@@ -395,10 +395,10 @@ static void new_start_is_a_new_incident_only_after_an_end(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    fire_anew(st, ANONYMOUS, 0);
-    fire_anew(st, ANONYMOUS, 100);
+    fire_from(st, ANONYMOUS, 0);
+    fire_from(st, ANONYMOUS, 100);
     assert_int_equal(seen_at(st), 0);
-    fire_anew(st, ANONYMOUS, 400);
+    fire_from(st, ANONYMOUS, 400);
     assert_int_equal(seen_at(st), 400);
     alert_store_free(st);
 }
@@ -412,7 +412,7 @@ static void escalation_timer_is_the_earliest_since_the_last_reset(void **state)
     static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
     for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
         struct alert_store *st = new_store(), *peer = new_store();
-        fire_anew(peer, A, 0);
+        fire_from(peer, A, 0);
         for (const char *next = orders[i]; *next; next++) {
             *alert_reports_add_escalation(slot(peer)->reports, 7) = timers[*next - '0'];
             share(peer, st, 0);
@@ -442,9 +442,9 @@ static void undated_request_after_suspension_is_not_shared(void **state)
     (void)state;
     struct alert_store *st = new_store();
     alert_store_resumed(st, at(10), at(100));
-    fire_anew(st, ANONYMOUS, 100);
+    fire_from(st, ANONYMOUS, 100);
     assert_false(alert_slot_begin_save(slot(st), at(100)).broadcast);
-    fire_anew(st, ANONYMOUS, 110);
+    fire_from(st, ANONYMOUS, 110);
     assert_int_equal(slot(st)->save_at, wire_time_to_ms(at(110)));
     assert_true(alert_slot_begin_save(slot(st), at(110)).broadcast);
     alert_store_free(st);
@@ -636,7 +636,7 @@ static void identifiers_and_hashes_match_the_specification(void **state)
     assert_int_equal(alert_source_of_group(7, 9), UINT64_C(0x8ff34785799e5cbb));
     assert_int_equal(alert_source_of_url(STR("http://p/graph?g0.expr=up")),
                      UINT64_C(0x743e755b3f6f2ded));
-    fire_anew(st, A, 0);
+    fire_from(st, A, 0);
     assert_int_equal(alert_reports_hash(slot(st)->reports, at(0)), UINT64_C(0x86173c1a693a3769));
     alert_store_free(st);
 }
