@@ -51,7 +51,8 @@ struct accepted_state { /* What a receiver has accepted for one notification log
     bool any;
     bool unknown; /* The process died during the last attempt, so its outcome is unknown. */
     size_t in_flight;
-    int64_t attempted_ms; /* The start of the latest attempt. */
+    int64_t attempted_ms;  /* The start of the latest attempt. */
+    int64_t overlapped_ms; /* When two attempts last began to overlap, or 0. */
 };
 struct sim {
     struct alert_fixture w;
@@ -204,12 +205,10 @@ static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms
            (ahead || unheard);
 }
 
-/* Returns true if an attempt lists an incident that began after at_ms, and the process has restarted.
- * After a restart it may have withheld the resolution of the previous incident. */
-static bool has_incident_after_restart(const struct sim *s, const struct alert_fixture_sent *a,
-                                       int64_t at_ms)
+/* Returns true if an attempt lists an incident that began after at_ms. */
+static bool has_new_incident(const struct sim *s, const struct alert_fixture_sent *a, int64_t at_ms)
 {
-    for (size_t i = 0; s->restarted_ms > 0 && i < s->senders_count; i++) {
+    for (size_t i = 0; i < s->senders_count; i++) {
         const struct sender *x = &s->senders[i];
         if (x->since_ms >= at_ms && is_subset(&x->hash, 1, a->firing_hashes, a->firing_count))
             return true;
@@ -229,6 +228,8 @@ static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
     if (t->in_flight++ && !is_replaced)
         fail(s, "twice: two attempts at once", t->key);
     t->attempted_ms = a->at_ms;
+    if (t->in_flight > 1)
+        t->overlapped_ms = a->at_ms;
 
     if (t->any) {
         const struct alert_fixture_sent *last = &s->w.sent[t->last_index];
@@ -239,7 +240,13 @@ static void check_attempt(struct sim *s, const struct alert_fixture_sent *a)
                                last->resolved_count);
         news = news || (!s->send_resolved[receiver_number(a->receiver)] &&
                         anything_changed_since(s, last->at_ms));
-        news = news || has_incident_after_restart(s, a, last->at_ms);
+
+        /* The order in which overlapping attempts arrive is unknown, so the state is sent again. */
+        news = news || (t->overlapped_ms && last->at_ms <= t->overlapped_ms);
+
+        /* After a restart, the previous resolution may have been withheld. */
+        if (s->restarted_ms > 0)
+            news = news || has_new_incident(s, a, last->at_ms);
         if (!news && !t->unknown && a->at_ms - last->at_ms < s->repeat_ms - 10000)
             fail(s, "twice: said again", t->key);
     } else if (a->firing_count == 0 && !t->unknown) {
