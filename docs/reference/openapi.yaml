@@ -145,6 +145,17 @@ paths:
                   status: {type: string, enum: [ready, settling, disabled]}
                   replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}
                   consistent: {type: boolean, description: True if no replica has a problem.}
+                  components:
+                    type: array
+                    description: The last attempt of each component of this replica to load its configuration.
+                    items:
+                      type: object
+                      required: [name, ok, at]
+                      properties:
+                        name: {type: string, enum: [Alertmanager, Prometheus]}
+                        ok: {type: boolean}
+                        error: {type: string}
+                        at: {type: string, format: date-time}
 
   /groups:
     get:

@@ -20,6 +20,7 @@ static const struct definition {
     const char *name, *severity;
     const char *summary; /* It is followed by the name of the replica. */
     const char *metric;  /* The series that shows the fault. */
+    bool resolves_at_once;
 } definitions[BUILTIN_KINDS] = {
     [BUILTIN_METRICS_PROCESS_DOWN] = { "TocsinMetricsProcessDown", "critical",
                                        "Scraping and rule evaluation were interrupted",
@@ -38,6 +39,9 @@ static const struct definition {
                                   "tocsin_alerts_rejected_total" },
     [BUILTIN_DISK_NEARLY_FULL] = { "TocsinDiskNearlyFull", "warning", "A data disk is nearly full",
                                    "tocsin_storage_available_bytes" },
+    [BUILTIN_CONFIG_INVALID] = { "TocsinConfigInvalid", "critical",
+                                 "A component could not load its configuration",
+                                 "tocsin_config_load_successful", .resolves_at_once = true },
 };
 
 enum phase { INACTIVE, FIRING, RESOLVED };
@@ -124,6 +128,7 @@ static struct builtin_conditions own_conditions(const struct builtin_alerts *b,
 {
     struct builtin_conditions c = { 0 };
     c.text[BUILTIN_METRICS_PROCESS_DOWN] = describe_metrics_process(b, in, a);
+    c.text[BUILTIN_CONFIG_INVALID] = in->config_error;
     if (in->alerts_rejected > b->alerts_rejected)
         c.text[BUILTIN_ALERTS_REJECTED] =
             arena_printf(a,
@@ -158,6 +163,8 @@ static bool advance(struct builtin_alerts *b, enum builtin_kind kind, mono_ms no
             s->until = mono_add(now, b->o.flush_delay_ms(b->o.arg, labels_of(kind, v)));
         }
         hold_until(s, mono_add(now, b->o.keep_firing_ms));
+        if (definitions[kind].resolves_at_once)
+            s->until = now;
 
         buf_reset(&s->description);
         buf_str(&s->description, own);

@@ -6,7 +6,8 @@
  *
  * An alert fires as soon as its condition holds. It keeps firing for some time after the condition
  * has ended, so that a crash loop is one alert, and at least until its groups have been flushed, so
- * that a brief fault is notified too.
+ * that a brief fault is notified too. The exception is an invalid configuration, which ends only when an
+ * operator repairs it.
  *
  * The module performs no I/O. A struct builtin_alerts must be used by one thread at a time. */
 #ifndef TOCSIN_ALERT_BUILTIN_H
@@ -22,6 +23,7 @@ enum builtin_kind {
     BUILTIN_LOAD_SHEDDING,
     BUILTIN_ALERTS_REJECTED,
     BUILTIN_DISK_NEARLY_FULL,
+    BUILTIN_CONFIG_INVALID,
     BUILTIN_KINDS
 };
 
@@ -47,6 +49,8 @@ struct builtin_inputs {
     /* The Alertmanager component. */
     uint64_t alerts_rejected; /* The number since the server started. */
     bool storage_nearly_full;
+
+    struct str config_error; /* The components that rejected their configuration, and why. */
 };
 
 /* A metrics process that has never failed may take this long to start without an alert. */

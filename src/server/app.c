@@ -21,17 +21,13 @@
 #include "base/url/url.h"
 #include "io/http_server/http_server.h"
 #include "io/os/clock_io.h"
-#include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
-#include "io/os/zones.h"
 #include "model/duration.h"
 #include "server/alertmanager/alertmanager.h"
 #include "server/app_int.h"
 #include "server/check.h"
-#include "server/config/lint.h"
 #include "server/data_dirs.h"
-#include "server/lifecycle/auto_reload.h"
 #include "server/options/features.h"
 #include "server/options/flag_list.h"
 #include "server/sandbox.h"
@@ -44,14 +40,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define CONFIG_FILE_MAX ((size_t)16 << 20)
 #define FAILURE_MESSAGE "tocsin exited with error"
 #define LISTENERS_MAX   64
-
-static bool is_combined(const struct app *a)
-{
-    return a->has_alerts && a->has_prometheus;
-}
 
 /* ---- versions ---- */
 
@@ -71,24 +61,6 @@ void app_version_block(struct buf *out, struct str name, const char *commit)
 
 /* ---- configuration ---- */
 
-/* Returns whether a notice explains the error of a failed load. */
-static bool explains_error(const struct notice *n)
-{
-    return n->kind == NOTICE_LOCATION || n->kind == NOTICE_HINT;
-}
-
-static void log_notices(const struct notices *ns, struct str file)
-{
-    for (size_t i = 0; i < ns->n; i++) {
-        if (explains_error(&ns->v[i]))
-            continue;
-        struct buf line = { 0 };
-        notice_write(&line, &ns->v[i]);
-        log_warn("configuration", LOG_STR("file", file), LOG_STR("notice", buf_view(&line)));
-        buf_deinit(&line);
-    }
-}
-
 static struct str join_paths(struct arena *arena, struct str_list paths)
 {
     struct buf joined = { 0 };
@@ -97,125 +69,10 @@ static struct str join_paths(struct arena *arena, struct str_list paths)
     return arena_str_take(arena, &joined);
 }
 
-static void warn_of_finding(void *arg, const struct config_finding *finding)
+static bool load_for_broker(void *arg, enum config_scope component, struct config **c,
+                            struct err *err)
 {
-    (void)arg;
-    log_warn("Found a mistake in the configuration", LOG_STR("file", finding->file),
-             LOG_INT("line", finding->line), LOG_STR("field", finding->field),
-             LOG_STR("err", finding->message));
-}
-
-/* Appends a line to the error for its location and for each suggestion, if the loader has any. */
-static void append_explanation(struct err *err, const struct config_input *input)
-{
-    for (size_t i = 0; i < input->notices->n; i++) {
-        struct buf line = { 0 };
-        if (!explains_error(&input->notices->v[i]))
-            continue;
-        notice_write(&line, &input->notices->v[i]);
-        err_set(err, err->code, "%s\n%.*s: %.*s", err->text, STR_ARG(input->path),
-                STR_ARG(buf_view(&line)));
-        buf_deinit(&line);
-    }
-}
-
-enum notice_handling { IGNORE_NOTICES, LOG_NOTICES };
-
-/* Reads and loads all configuration files from fs. */
-static bool read_config(struct app *a, struct fs *fs, enum notice_handling notices,
-                        struct config **c, struct err *err)
-{
-    const struct str_list *files = &a->o->config_files;
-    struct arena arena;
-    arena_init(&arena, ARENA_NO_LIMIT);
-    struct config_input *inputs = arena_alloc_array(&arena, files->n, sizeof *inputs);
-    bool ok = true;
-    for (size_t i = 0; i < files->n; i++) {
-        struct buf text = { 0 };
-        ok = ok && fs_read_file(fs, files->v[i], CONFIG_FILE_MAX, &text, err);
-        inputs[i] = (struct config_input){ files->v[i], arena_str_take(&arena, &text),
-                                           ARENA_NEW(&arena, struct notices) };
-        notices_init(inputs[i].notices);
-    }
-
-    const struct config_options options = {
-        .matcher_mode = features_matcher_mode(&a->process.features),
-        .fs = fs,
-        .local_zone = zones_get(STR("Local")),
-        .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
-        .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
-        .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
-        .environment = env_get
-    };
-    ok = ok && config_load_files(inputs, files->n, &options, c, err);
-    if (ok && ((a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) ||
-               (a->o->sandbox && !server_sandbox_check(*c, fs, err)))) {
-        config_release(*c);
-        ok = false;
-    }
-
-    if (!ok && a->o->config_check)
-        check_print_load_errors(inputs, files->n, err);
-    for (size_t i = 0; i < files->n; i++) {
-        if (notices == LOG_NOTICES)
-            log_notices(inputs[i].notices, inputs[i].path);
-        if (!ok && !a->o->config_check)
-            append_explanation(err, &inputs[i]);
-        notices_deinit(inputs[i].notices);
-    }
-    arena_deinit(&arena);
-    return ok;
-}
-
-bool app_load_quietly(struct app *a, struct fs *fs, struct config **c, struct err *err)
-{
-    return read_config(a, fs, IGNORE_NOTICES, c, err);
-}
-
-static bool load_for_broker(void *arg, struct config **c, struct err *err)
-{
-    return app_load_quietly(arg, fs_posix(), c, err);
-}
-
-/* Loads the configuration from disk. In combined mode, a->files then holds what was read. */
-static bool load_from_disk(struct app *a, struct config **c, struct err *err)
-{
-    file_snapshot_decode(a->files, STR_EMPTY);
-    bool ok = read_config(a, file_snapshot_fs(a->files), LOG_NOTICES, c, err);
-    if (!ok || !(*c)->has_alertmanager || !(*c)->prometheus.present)
-        file_snapshot_decode(a->files, STR_EMPTY);
-    return ok;
-}
-
-/* Loads the configuration for a reload, and rejects it if it would add or remove a component. */
-static bool load_for_reload(void *arg, struct config **c, struct err *err)
-{
-    struct app *a = arg;
-    auto_reload_reading(a->auto_reload);
-    if (!load_from_disk(a, c, err)) {
-        if (!a->has_alerts && err->code == ERR_INVALID)
-            err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
-        if (!a->has_alerts)
-            err_wrap(err, "couldn't load configuration (--config.file=%s)",
-                     bind_quote(a->config_names).text);
-        return false;
-    }
-
-    if (a->o->sandbox)
-        server_broker_reload(*c);
-    config_lint(*c, fs_posix(), warn_of_finding, NULL);
-
-    bool alerts = (*c)->has_alertmanager, prometheus = (*c)->prometheus.present;
-    if (alerts == a->has_alerts && prometheus == a->has_prometheus)
-        return true;
-
-    config_release(*c);
-    bool alerts_differ = alerts != a->has_alerts;
-    return err_set(
-        err, ERR_INVALID,
-        "a restart is required to change components: this file would %s the %s component",
-        (alerts_differ ? alerts : prometheus) ? "add" : "remove",
-        alerts_differ ? "Alertmanager" : "Prometheus");
+    return app_load_quietly(arg, fs_posix(), component, c, err);
 }
 
 static const struct config *running_config(void *arg)
@@ -313,7 +170,6 @@ static bool start_supervisor(void *arg, struct err *err)
     const struct supervisor_options options = { .runtime = a->runtime,
                                                 .process = &a->process,
                                                 .alerts = a->alerts,
-                                                .files = a->files,
                                                 .gossip_keys = prometheus_gossip_keys,
                                                 .memory_stop_bytes = a->memory.stop_bytes,
                                                 .started = report_ready,
@@ -348,7 +204,7 @@ static void free_supervisor(void *arg)
 static bool has_builtin_alerts(const struct app *a)
 {
     const struct str choice = a->o->builtin_alerts;
-    return str_eq(choice, STR("auto")) ? is_combined(a) : str_eq(choice, STR("on"));
+    return str_eq(choice, STR("auto")) ? app_is_combined(a) : str_eq(choice, STR("on"));
 }
 
 static bool serve_monitor(void *arg, struct err *err)
@@ -377,7 +233,9 @@ static void free_monitor(void *arg)
 static void backend_request(void *arg, struct api_op *q)
 {
     struct app *a = arg;
-    if (q->type == API_RELOAD)
+    if (q->type == API_RELOAD && a->supervisor)
+        supervisor_request_reload(a->supervisor, q);
+    else if (q->type == API_RELOAD)
         reload_request(a->process.reload, q);
     else
         alertmanager_submit(a->alerts, q);
@@ -393,7 +251,7 @@ static bool is_ready(void *arg, struct buf *why)
     struct app *a = arg;
     if (atomic_load(&a->ready))
         return !a->alerts || alertmanager_is_ready(a->alerts, why);
-    if (is_combined(a) && !runtime_is_quitting(a->runtime))
+    if (app_is_combined(a) && !runtime_is_quitting(a->runtime))
         buf_c(why, "waiting for the metrics process to start");
     return false;
 }
@@ -682,19 +540,6 @@ void app_free_listeners(void *arg)
                             &a->web.prometheus_stats);
 }
 
-static bool start_auto_reload(void *arg, struct err *err)
-{
-    struct app *a = arg;
-    (void)err;
-    a->auto_reload = auto_reload_new(&a->process, a->first);
-    return true;
-}
-
-static void free_auto_reload(void *arg)
-{
-    auto_reload_free(((struct app *)arg)->auto_reload);
-}
-
 static bool open_routes(void *arg, struct err *err)
 {
     struct app *a = arg;
@@ -750,14 +595,13 @@ static int run(struct app *a, struct config *c)
 {
     struct component components[6];
     size_t n = 0;
-    if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
-        components[n++] = (struct component){ a, start_auto_reload, .free = free_auto_reload };
+    components[n++] = (struct component){ a, app_start_reloads, .free = app_free_reloads };
     components[n++] = (struct component){ a, start_listeners, .free = app_free_listeners };
     if (a->has_alerts)
         components[n++] =
             (struct component){ a, start_alertmanager, .drain = drain_alertmanager,
                                 .stop = stop_alertmanager, .free = free_alertmanager };
-    if (is_combined(a))
+    if (app_is_combined(a))
         components[n++] = (struct component){ a, start_supervisor, serve_supervisor,
                                               .drain = drain_supervisor, .free = free_supervisor };
     else if (a->has_prometheus)
@@ -770,7 +614,7 @@ static int run(struct app *a, struct config *c)
 
     app_create_runtime(
         a, &(struct runtime_options){
-               .reload = { .load = load_for_reload, .arg = a, .path = a->config_names } });
+               .reload = { .load = app_load_for_reload, .arg = a, .path = a->config_names } });
     a->first = c;
     return app_run_components(a, components, n, c);
 }
@@ -795,9 +639,8 @@ static void set_alerts_budget(struct app *a)
     a->buffers_bytes_max = limit.bytes / 5;
 }
 
-/* Loads the first configuration and checks the flags against it. The caller releases *c even after
- * a failure. */
-static bool load_and_check(struct app *a, struct config **c, struct err *err)
+/* Applies the flags that loading the configuration depends on. */
+static bool apply_early_flags(struct app *a, struct err *err)
 {
     if (!features_parse(&a->process.features, a->o->enable_features, err))
         return err_wrap(err, "error parsing the feature flag list");
@@ -809,19 +652,52 @@ static bool load_and_check(struct app *a, struct config **c, struct err *err)
     if (a->o->expression_max_bytes < 64 << 10 || a->o->expression_max_bytes > 32 << 20)
         return err_set(err, ERR_INVALID, "--expression.max-size must be between 64KiB and 32MiB");
     regex_set_text_limit((size_t)a->o->expression_max_bytes);
+    return true;
+}
 
-    struct config *loaded;
-    if (!load_from_disk(a, &loaded, err))
-        return err_wrap(err, "error loading configuration file");
-    *c = loaded;
+static bool load_first(struct app *a, enum config_scope component, struct config **c,
+                       struct err *err)
+{
+    return app_load(a, file_snapshot_fs(a->files), component, c, err) ||
+           err_wrap(err, "error loading configuration file");
+}
 
-    a->has_alerts = loaded->has_alertmanager;
-    a->has_prometheus = loaded->prometheus.present;
+/* Chooses the data directories and checks the flags against the first configuration. */
+static bool check_setup(struct app *a, const struct config *loaded, struct err *err)
+{
     data_dirs_choose(&a->options, loaded, fs_posix());
     return check_options(a->o, &a->process.features, a->has_prometheus, err) &&
            (features_check_names(&a->process.features, a->has_prometheus, err) ||
             err_wrap(err, "error parsing the feature flag list")) &&
            check_flags(loaded, a->o, err);
+}
+
+/* Implements --config.check. Each component is checked as its process would load it. */
+static bool check_components(struct app *a, struct err *err)
+{
+    struct config *c = NULL;
+    struct err own = { 0 }, metrics = { 0 };
+    bool own_ok = load_first(a, app_own_component(a), &c, &own);
+    if (own_ok &&
+        (!check_setup(a, c, err) || (a->o->web_external_url.n && !external_url(a, err)))) {
+        config_release(c);
+        return false;
+    }
+    own_ok = own_ok && check_and_print_config(c, a->o, &a->process.features, &own);
+    config_release(c);
+    if (!app_is_combined(a))
+        return own_ok || err_copy(err, &own);
+
+    c = NULL;
+    const bool metrics_ok = load_first(a, CONFIG_PROMETHEUS, &c, &metrics) &&
+                            check_and_print_config(c, a->o, &a->process.features, &metrics);
+    config_release(c);
+
+    if (!own_ok)
+        load_error_add(err, CONFIG_ALERTMANAGER, err_text(&own));
+    if (!metrics_ok)
+        load_error_add(err, CONFIG_PROMETHEUS, err_text(&metrics));
+    return own_ok && metrics_ok;
 }
 
 /* Performs the startup work that must precede the runtime. */
@@ -832,22 +708,21 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
                                     : a->has_alerts    ? "alertmanager,prometheus"
                                                        : "prometheus"));
     data_dirs_log(a->o, c);
-    config_lint(c, fs_posix(), warn_of_finding, NULL);
     if (a->has_alerts)
         set_alerts_budget(a);
 
     const struct memory_limit limit =
         memory_limit_find(a->process.fs, a->o->memory_limit_bytes, memory_physical_bytes());
-    a->memory = memory_budget_divide(limit.bytes, is_combined(a)  ? MEMORY_COMBINED
-                                                  : a->has_alerts ? MEMORY_ALERTING_ONLY
-                                                                  : MEMORY_METRICS_ONLY);
+    a->memory = memory_budget_divide(limit.bytes, app_is_combined(a) ? MEMORY_COMBINED
+                                                  : a->has_alerts    ? MEMORY_ALERTING_ONLY
+                                                                     : MEMORY_METRICS_ONLY);
     if (a->has_prometheus)
         log_info("Memory budget for metrics", LOG_INT("bytes", a->memory.metrics_bytes),
                  LOG_INT("limit_bytes", limit.bytes), LOG_CSTR("source", limit.source));
 
     const struct server_broker_options broker = {
         .load = a->o->sandbox ? load_for_broker : NULL,
-        .child_main = is_combined(a) ? metrics_process_main : NULL,
+        .child_main = app_is_combined(a) ? metrics_process_main : NULL,
         .arg = a,
     };
     if ((broker.load || broker.child_main) && !server_broker_start(c, &broker, err))
@@ -886,12 +761,13 @@ int app_run(const struct options *options, const char *commit)
 
     struct config *c = NULL;
     struct err err = { 0 };
-    bool ok = load_and_check(a, &c, &err);
+    bool ok = apply_early_flags(a, &err);
+    app_find_components(a);
     if (ok && options->config_check)
-        ok = (a->o->web_external_url.n == 0 || external_url(a, &err)) &&
-             check_and_print_config(c, a->o, &a->process.features, &err);
+        ok = check_components(a, &err);
     else if (ok)
-        ok = prepare(a, c, &err);
+        ok = load_first(a, app_own_component(a), &c, &err) && check_setup(a, c, &err) &&
+             prepare(a, c, &err);
 
     int code = ok ? 0 : 1;
     if (!ok)

@@ -1,5 +1,5 @@
-/* The state of the server, shared by app.c and metrics_process.c. The metrics process starts with a
- * copy of it, made before the runtime was created. */
+/* The state of the server, shared by app.c, app_config.c and metrics_process.c. The metrics process
+ * starts with a copy of it, made before the runtime was created. */
 #ifndef TOCSIN_SERVER_APP_INT_H
 #define TOCSIN_SERVER_APP_INT_H
 
@@ -28,8 +28,9 @@ struct app {
     struct memory_budget memory;
 
     const struct config *first;      /* The first configuration. It is valid only during startup. */
-    struct file_snapshot *files;     /* The files that the configuration was last loaded from. */
+    struct file_snapshot *files;     /* The files of the load that is in progress. */
     struct auto_reload *auto_reload; /* NULL unless automatic reloading is enabled. */
+    enum config_scope components;    /* The components of the whole server. */
     bool has_alerts, has_prometheus; /* The components that this process or its child runs. */
 
     struct web_access *access;
@@ -50,14 +51,45 @@ struct app {
     /* Only in the metrics process. The sockets are indexed by enum child_socket. */
     struct parent_link *link;
     const int *parent_fds;
+    struct config *chosen; /* The first configuration, until it is applied. */
     struct loop_timer conditions_timer;
 
     bool routes_open;
     atomic_bool ready;
 };
 
-/* Loads the configuration files from fs without logging their notices. */
-MUST_CHECK bool app_load_quietly(struct app *a, struct fs *fs, struct config **c, struct err *err);
+static inline bool app_is_combined(const struct app *a)
+{
+    return a->has_alerts && a->has_prometheus;
+}
+
+/* ---- app_config.c ---- */
+
+/* Reads the configuration files into a->files, and decides which components run. */
+void app_find_components(struct app *a);
+
+/* Loads the sections of a component from fs and logs nothing. If the server has only one component,
+ * all sections are loaded. It fails if the files would add or remove a component.
+ * The caller releases *c. May be called on any thread. */
+MUST_CHECK bool app_load_quietly(const struct app *a, struct fs *fs, enum config_scope component,
+                                 struct config **c, struct err *err);
+
+/* Like app_load_quietly(), but logs warnings and announces log files to the broker.
+ * It must be called on the main thread. */
+MUST_CHECK bool app_load(const struct app *a, struct fs *fs, enum config_scope component,
+                         struct config **c, struct err *err);
+
+/* Returns the component that the main process runs. */
+enum config_scope app_own_component(const struct app *a);
+
+/* Callbacks of the main process for reload_options.load, and for the component that records the
+ * results of reloads, passes them to the metrics process and watches the files.
+ * The argument is the struct app. */
+bool app_load_for_reload(void *arg, struct config **c, struct err *err);
+bool app_start_reloads(void *arg, struct err *err);
+void app_free_reloads(void *arg);
+
+/* ---- app.c ---- */
 
 /* Creates the runtime and enters its loop, registry and reloads in a->process. */
 void app_create_runtime(struct app *a, const struct runtime_options *options);

@@ -235,6 +235,11 @@ static bool check_clients(const struct config *c, struct err *err)
            scrape_manager_check(c, err);
 }
 
+bool check_metrics_files(const struct config *c, struct err *err)
+{
+    return check_logs(c, err) && check_clients(c, err);
+}
+
 static void print_finding(void *count, const struct config_finding *finding)
 {
     ++*(size_t *)count;
@@ -303,8 +308,8 @@ static bool report_prometheus(const struct config *c, const struct options *o, s
     printf("%s\n  data: %.*s\n", separator[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
 
     static const char *const data_files[] = { "lock", "wal", "chunks_head", "wbl", NULL };
-    return check_existing_files(o->tsdb_path, data_files, R_OK | W_OK, err) && check_logs(c, err) &&
-           check_clients(c, err) && report_bucket(c, o, err);
+    return check_existing_files(o->tsdb_path, data_files, R_OK | W_OK, err) &&
+           check_metrics_files(c, err) && report_bucket(c, o, err);
 }
 
 static void print_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
@@ -347,12 +352,9 @@ bool check_flags(const struct config *c, const struct options *o, struct err *er
             prometheus_check(o, fs_posix(), err));
 }
 
-bool check_and_print_config(const struct config *c, const struct options *o,
-                            const struct features *f, struct err *err)
+/* Checks what the main process uses: the listeners and the Alertmanager component. */
+static bool report_main_process(const struct config *c, const struct options *o, struct err *err)
 {
-    if (!check_templates_and_rules(c, f, err))
-        return false;
-
     for (size_t i = 0; i < o->config_files.n; i++)
         printf("configuration: %.*s\n", STR_ARG(o->config_files.v[i]));
 
@@ -361,17 +363,21 @@ bool check_and_print_config(const struct config *c, const struct options *o,
         fprintf(stderr, "error: %s\n", err->text);
         return fail_with_count(1, err);
     }
-    bool tls = web_access_tls(web), ok = report_alertmanager(c, o, web, err);
+    print_addresses(o, c->has_alertmanager, c->prometheus.present, web_access_tls(web));
+    const bool ok = report_alertmanager(c, o, web, err);
     web_access_close(web);
-    if (!ok || !check_addresses("web.listen-address", o->web_listen_addresses, err) ||
-        !report_prometheus(c, o, err))
+    return ok && check_addresses("web.listen-address", o->web_listen_addresses, err);
+}
+
+bool check_and_print_config(const struct config *c, const struct options *o,
+                            const struct features *f, struct err *err)
+{
+    if (!check_templates_and_rules(c, f, err) ||
+        (c->excluded != CONFIG_ALERTMANAGER && !report_main_process(c, o, err)) ||
+        (c->excluded != CONFIG_PROMETHEUS && !report_prometheus(c, o, err)))
         return false;
 
     struct err secret = { 0 };
     secret_files_check(c, report_secret_error, &secret);
-    if (secret.code != ERR_NONE)
-        return err_copy(err, &secret);
-
-    print_addresses(o, c->has_alertmanager, c->prometheus.present, tls);
-    return true;
+    return secret.code == ERR_NONE || err_copy(err, &secret);
 }

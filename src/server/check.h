@@ -14,6 +14,9 @@
  * at the first write. Logs a warning if --cluster.peer has no effect. Both a normal startup and --config.check call this. */
 MUST_CHECK bool check_flags(const struct config *c, const struct options *o, struct err *err);
 
+/* Checks the log files and certificates that the Prometheus sections name. It creates nothing. */
+MUST_CHECK bool check_metrics_files(const struct config *c, struct err *err);
+
 /* Prints the reasons for a failed load to stderr, one per line, as "error: FILE:LINE: message". The
  * inputs hold the notices of that load. err is its error, and is replaced with a count. */
 void check_print_load_errors(const struct config_input *inputs, size_t count, struct err *err);

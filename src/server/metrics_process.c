@@ -8,8 +8,8 @@
  *
  * 1. The link to the main process, which delivers the configuration for opening the TSDB.
  * 2. An HTTP server for forwarded requests. It reports the progress of WAL replay.
- * 3. The Prometheus component.
- * 4. The first configuration. It is requested again, because WAL replay can outlast a reload.
+ * 3. The Prometheus component. It does not start without a valid configuration.
+ * 4. The first configuration. A reload during WAL replay is applied once the process is ready.
  * 5. The reports of its conditions, from which the main process derives built-in alerts.
  * 6. The routes. */
 #include "server/app_int.h"
@@ -18,6 +18,11 @@
 #include "base/url/url.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
+#include "longterm/objstore/objstore_config.h"
+#include "server/check.h"
+#include "server/prometheus/shipper.h"
+#include "server/ruler/rules_load.h"
+#include "server/supervisor/file_snapshot.h"
 #include "server/supervisor/parent_link.h"
 #include "server/supervisor/protocol.h"
 
@@ -31,7 +36,7 @@
 
 static bool load_from_parent(struct app *a, struct config **c, struct err *err)
 {
-    return app_load_quietly(a, a->process.config_fs, c, err);
+    return app_load(a, a->process.config_fs, CONFIG_PROMETHEUS, c, err);
 }
 
 static bool load_for_reload(void *arg, struct config **c, struct err *err)
@@ -39,6 +44,66 @@ static bool load_for_reload(void *arg, struct config **c, struct err *err)
     struct app *a = arg;
     parent_link_begin_reload(a->link);
     return load_from_parent(a, c, err);
+}
+
+static bool load_alerting_config(const struct process *p, struct config **c, struct err *err)
+{
+    const struct app *a = container_of((struct process *)(uintptr_t)p, struct app, process);
+    struct file_snapshot *files = file_snapshot_new(fs_posix());
+    parent_link_get_alerting_files(a->link, files);
+    const bool ok = app_load_quietly(a, file_snapshot_fs(files), CONFIG_ALERTMANAGER, c, err);
+    file_snapshot_free(files);
+    return ok;
+}
+
+static bool check_rules(struct app *a, struct err *err)
+{
+    const struct rules_load_options options = {
+        .fs = a->process.config_fs, .features = prometheus_promql_features(&a->process.features)
+    };
+    struct rules_loaded *rules = rules_load(a->chosen, &options, err);
+    if (!rules)
+        return false;
+    rules_loaded_free(rules);
+    return true;
+}
+
+/* Loads and checks a configuration that no process has accepted yet. Opening the TSDB applies the
+ * retention, so the checks of a reload would come too late. Invalid rule files are skipped later if
+ * there is no earlier configuration to keep. */
+static bool load_proposed(struct app *a, struct err *err)
+{
+    struct objstore *bucket = NULL;
+    const bool ok = load_from_parent(a, &a->chosen, err) && check_metrics_files(a->chosen, err) &&
+                    shipper_service_open_bucket(a->o, a->chosen, fs_posix(), &bucket, err) &&
+                    (!parent_link_has_accepted(a->link) || check_rules(a, err));
+    objstore_free(bucket);
+    return ok;
+}
+
+/* Sets a->chosen to the proposed configuration if that is valid, and otherwise to the accepted one. */
+static bool choose_config(void *arg, struct err *err)
+{
+    struct app *a = arg;
+    if (!fs_mkdir_all(fs_posix(), a->o->tsdb_path, err)) /* It may hold a log file. */
+        return false;
+
+    if (parent_link_use_proposed(a->link)) {
+        const bool ok = load_proposed(a, err);
+        parent_link_report_load(a->link, ok ? NULL : err);
+        if (ok || !parent_link_has_accepted(a->link))
+            return ok;
+        config_release(a->chosen);
+        a->chosen = NULL;
+    }
+
+    parent_link_use_accepted(a->link);
+    return load_from_parent(a, &a->chosen, err);
+}
+
+static void release_config(void *arg)
+{
+    config_release(((struct app *)arg)->chosen);
 }
 
 /* ---- the link and the HTTP server ---- */
@@ -96,13 +161,8 @@ static void receive_gossip(void *prometheus, struct str key, struct str bytes)
 static bool start_prometheus(void *arg, struct err *err)
 {
     struct app *a = arg;
-    struct config *c;
-    if (!load_from_parent(a, &c, err))
-        return false;
-
-    a->first = c;
+    a->first = a->chosen;
     bool ok = app_start_prometheus(a, err);
-    config_release(c);
     if (ok)
         parent_link_set_gossip_receiver(a->link, receive_gossip, a->prometheus);
     return ok;
@@ -118,9 +178,10 @@ static void drain_prometheus(void *arg)
 static bool apply_first_config(void *arg, struct err *err)
 {
     struct app *a = arg;
-    struct config *c;
-    parent_link_opened(a->link);
-    return load_from_parent(a, &c, err) && reload_first(a->process.reload, c, err);
+    struct config *c = a->chosen;
+    parent_link_join_reloads(a->link);
+    a->chosen = NULL;
+    return reload_first(a->process.reload, c, err);
 }
 
 static void report_conditions(void *arg)
@@ -179,6 +240,7 @@ int metrics_process_main(void *arg, const int *fds)
 
     a->parent_fds = fds;
     a->has_alerts = false;
+    a->process.load_alerting_config = load_alerting_config;
     crypto_random(&a->process.seed, sizeof a->process.seed);
     app_create_runtime(a, &(struct runtime_options){
                               .reload = { .load = load_for_reload, .arg = a, .is_silent = true },
@@ -187,6 +249,7 @@ int metrics_process_main(void *arg, const int *fds)
     const struct component components[] = {
         { a, start_link, .drain = drain_link, .free = free_link },
         { a, start_listener, .free = app_free_listeners },
+        { a, choose_config, .free = release_config },
         { a, start_prometheus, .drain = drain_prometheus, .stop = app_stop_prometheus },
         { a, .start = apply_first_config },
         { a, .serve = begin_reports, .drain = end_reports },

@@ -13,7 +13,7 @@
 
 struct logs {
     struct buf paths; /* Each path is followed by a NUL. */
-    bool (*load)(void *arg, struct config **c, struct err *err);
+    bool (*load)(void *arg, enum config_scope component, struct config **c, struct err *err);
     void *arg;
 };
 
@@ -48,9 +48,11 @@ static bool is_log(void *arg, struct str path)
     struct logs *logs = arg;
     struct config *c;
     struct err ignored = { 0 };
-    if (!has_path(&logs->paths, path) && logs->load(logs->arg, &c, &ignored)) {
-        add_logs(&logs->paths, c);
-        config_release(c);
+    for (enum config_scope component = CONFIG_ALERTMANAGER; component < CONFIG_BOTH; component++) {
+        if (!has_path(&logs->paths, path) && logs->load(logs->arg, component, &c, &ignored)) {
+            add_logs(&logs->paths, c);
+            config_release(c);
+        }
     }
     return has_path(&logs->paths, path);
 }

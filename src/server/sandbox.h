@@ -21,8 +21,8 @@ struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bo
 MUST_CHECK bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err);
 
 struct server_broker_options {
-    /* Reads the current configuration in the broker process. NULL without a sandbox. */
-    bool (*load)(void *arg, struct config **c, struct err *err);
+    /* Reads the current configuration of a component in the broker process. NULL without a sandbox. */
+    bool (*load)(void *arg, enum config_scope component, struct config **c, struct err *err);
 
     /* The main function of the metrics process. NULL unless the server is in combined mode. */
     int (*child_main)(void *arg, const int *fds);

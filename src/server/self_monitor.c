@@ -57,9 +57,25 @@ static int64_t flush_delay_ms(void *arg, struct labels labels)
     return longest_ms + m->o.process->options->dispatch_start_delay_ns / 1000000 + FLUSH_MARGIN_MS;
 }
 
+static struct str describe_config_errors(struct self_monitor *m)
+{
+    struct err all = { 0 };
+    for (enum config_scope component = CONFIG_ALERTMANAGER; component < CONFIG_BOTH; component++) {
+        const struct load_result last =
+            load_status_get(m->o.process->load_status, component, &m->arena);
+        if (last.error.n)
+            load_error_add(&all, component, last.error);
+    }
+
+    /* Shortening may have split a character. */
+    struct buf text = { 0 };
+    utf8_append_valid(&text, err_text(&all));
+    return arena_str_take(&m->arena, &text);
+}
+
 static struct builtin_inputs collect_inputs(struct self_monitor *m)
 {
-    struct builtin_inputs in = { 0 };
+    struct builtin_inputs in = { .config_error = describe_config_errors(m) };
     if (m->o.alerts) {
         in.alerts_rejected = alertmanager_alerts_rejected(m->o.alerts);
         in.storage_nearly_full = alertmanager_disk_is_nearly_full(m->o.alerts);

@@ -1,7 +1,7 @@
 /* Evaluates the built-in alerts (alert/builtin.h) once a second and sends them like the alerts of a
  * rule group: to the Alertmanager component or, without one, to the configured Alertmanagers.
  *
- * It has its own thread, because the main thread can wait for a hung metrics process during a
+ * It has its own thread, because the main thread can block on a file during a
  * reload. The functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_SELF_MONITOR_H
 #define TOCSIN_SERVER_SELF_MONITOR_H

@@ -18,6 +18,7 @@ from harness import *
 PATIENCE = 60
 SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}
 DOWN = "TocsinMetricsProcessDown"
+INVALID = "TocsinConfigInvalid"
 BUILTIN_ROUTE = {
     "matchers": ["alertname=~Tocsin.*"],
     "group_wait": "1s",
@@ -36,7 +37,7 @@ class Replica(Server):
     sent, and every notification except those of built-in alerts is repeated after a second.
     """
 
-    def __init__(self, sink, *flags, directory=None, keep_rules=False, **how):
+    def __init__(self, sink, *flags, directory=None, keep_rules=False, text=None, **how):
         self.sink, self.port, directory = sink, free_port(), directory or scratch()
         self.rules = Path(directory, "rules.yml")
         if not keep_rules:
@@ -49,9 +50,9 @@ class Replica(Server):
             "--web.enable-lifecycle",
             *flags,
         ]
-        super().__init__(self.config("first"), directory, self.port, extra=flags, **how)
+        super().__init__(text or self.config("first"), directory, self.port, extra=flags, **how)
 
-    def config(self, job):
+    def config(self, job, **sections):
         target = {"targets": [f"127.0.0.1:{self.port}"], "labels": {"instance": "self"}}
         return json.dumps(
             {
@@ -73,6 +74,7 @@ class Replica(Server):
                     }
                 ],
                 "receivers": [{"name": job, "webhook_configs": [{"url": self.sink.url}]}],
+                **sections,
             }
         )
 
@@ -104,6 +106,13 @@ class Replica(Server):
     def reload(self):
         status, _, body = call(self.port, "POST", "/-/reload")
         return status, body.decode()
+
+    def receiver(self):
+        return get_json(self.port, "/api/v2/receivers")[0]["name"]
+
+    def load_errors(self):
+        components = get_json(self.port, "/api/v2/tocsin/cluster")["components"]
+        return {c["name"]: c["error"] for c in components if not c["ok"]}
 
 
 def notifications(sink, name, status="firing"):
@@ -251,7 +260,7 @@ def test_metrics_outage_resolves_nothing_but_stops_repeats_and_inhibition(hold_w
         assert call(s.port, "GET", "/api/v1/query?query=1")[0] == 503
         assert call(s.port, "GET", "/federate")[0] == 503
 
-        # A reload does not wait for the replay, and the process then starts with its result.
+        # A reload does not wait for the replay, and the process applies it afterwards.
         s.write_rules(RULES[:1])
         Path(s.config_path).write_text(s.config("second"))
         assert s.reload()[0] == 200
@@ -308,12 +317,12 @@ def test_restarted_metrics_process_runs_the_last_accepted_config():
     Path(s.config_path).write_text(s.config("second"))
     assert s.reload()[0] == 200 and s.pools() == ["second"]
 
-    # Only the metrics process finds this error, and neither process may apply the configuration.
+    # The error in the rule file does not keep alerting from applying its part.
     s.write_rules([{"alert": "Broken", "expr": "sum("}])
     Path(s.config_path).write_text(s.config("third"))
     status, text = s.reload()
     assert status == 500 and "rules.yml" in text
-    assert get_json(s.port, "/api/v2/receivers")[0]["name"] == "second"
+    assert get_json(s.port, "/api/v2/receivers")[0]["name"] == "third"
 
     pid = s.child()
     os.kill(pid, signal.SIGKILL)
@@ -328,6 +337,113 @@ def test_restarted_metrics_process_runs_the_last_accepted_config():
     os.kill(pid, signal.SIGSTOP)
     s.kill()
     wait_for("the end of the metrics process", lambda: not is_running(pid))
+
+
+def test_each_component_applies_its_sections_and_reports_its_error():
+    sink = Sink()
+    s = Replica(sink)
+    wait_for("the metrics process", s.pools, PATIENCE)
+    bad_alerting, bad_metrics = (
+        {"inhibit_rules": 7},
+        {"remote_write": [{"url": "http://h/%zSECRET"}]},
+    )
+
+    for name, sections, failed, receiver, pool in (
+        ("a", bad_metrics, ["Prometheus"], "a", "first"),
+        ("b", bad_alerting, ["Alertmanager"], "a", "b"),
+        ("c", bad_alerting | bad_metrics, ["Alertmanager", "Prometheus"], "a", "b"),
+    ):
+        Path(s.config_path).write_text(s.config(name, **sections))
+        status, text = s.reload()
+        assert (status, re.findall(r"(\w+) component: ", text)) == (500, failed)
+        assert (s.receiver(), s.pools(), list(s.load_errors())) == (receiver, [pool], failed)
+        for component in "Alertmanager", "Prometheus":
+            metrics, label = samples(s.port), component.lower()
+            assert (
+                metrics[f'tocsin_config_load_successful{{component="{label}"}}']
+                == metrics[f"{label}_config_last_reload_successful"]
+                == (component not in failed)
+            )
+
+        code, _, text = run(
+            [TOCSIN, "--config.check", f"--config.file={s.config_path}"], cwd=scratch()
+        )
+        assert (code, re.findall(r"([A-Z]\w+) component: ", text)) == (1, failed)
+
+    url = f"--alertmanager.url=http://127.0.0.1:{s.port}"
+    assert "invalid Prometheus configuration" in run([TOCSINCTL, url, "-v", "cluster", "show"])[2]
+    wait_for("the alert", lambda: notifications(sink, INVALID), PATIENCE)
+    assert "SECRET" not in str([s.load_errors(), sink.bodies()])
+
+    Path(s.config_path).write_text(s.config("a"))
+    assert s.reload()[0] == 200 and not s.load_errors()
+    wait_for("its resolution", lambda: notifications(sink, INVALID, "resolved"), PATIENCE)
+    assert s.stop(PATIENCE) == 0
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [{"url": 7, "colour": "red"}, {"url": "http://h/", "tls_config": {"ca_file": "lost"}}],
+)
+def test_invalid_metrics_config_at_startup_leaves_tsdb_closed(mistake):
+    sink = Sink()
+    config = {
+        "route": {"receiver": "r", "group_by": ["alertname"], "group_wait": "0s"},
+        "receivers": [{"name": "r", "webhook_configs": [{"url": sink.url}]}],
+        "remote_write": [mistake],
+    }
+    s = Replica(sink, text=json.dumps(config), wait=False)
+    (body,) = wait_for("the alert", lambda: notifications(sink, INVALID), PATIENCE)
+    assert body["commonAnnotations"]["description"].startswith("Prometheus component: ")
+    assert call(s.port, "GET", "/-/healthy")[0] == 200
+    assert not list(Path(s.directory, "tsdb").glob("*"))
+
+    Path(s.config_path).write_text(s.config("repaired"))
+    assert s.reload()[0] == 200
+    wait_for("the job", lambda: s.pools() == ["repaired"] and not s.load_errors(), PATIENCE)
+    assert s.stop(PATIENCE) == 0
+
+
+def test_alerting_reloads_while_the_metrics_process_hangs():
+    s = Replica(Sink())
+    wait_for("the metrics process", s.pools, PATIENCE)
+    pid = s.child()
+    os.kill(pid, signal.SIGSTOP)
+    for name in "second", "third":
+        Path(s.config_path).write_text(s.config(name))
+        s.signal(signal.SIGHUP)
+        wait_for("the new receiver", lambda: s.receiver() == name, PATIENCE)
+
+    assert s.child() == pid
+    os.kill(pid, signal.SIGCONT)
+    wait_for("the new job", lambda: s.pools() == ["third"], PATIENCE)
+
+
+def test_health_check_fails_without_the_broker():
+    s = Replica(Sink())
+    assert call(s.port, "GET", "/-/healthy")[0] == 200
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            if re.search(rf"\(tocsin-broker\) . {s.p.pid} ", stat.read_text()):
+                broker = int(stat.parent.name)
+    os.kill(broker, signal.SIGKILL)
+    wait_for("the failure", lambda: call(s.port, "GET", "/-/healthy")[0] == 503, PATIENCE)
+
+
+@pytest.mark.long
+def test_startup_is_restarted_only_without_progress():
+    """The rule file is a pipe. One server blocks on it, and the other receives a line every second."""
+    pipes = [Path(scratch(), "rules.yml") for _ in range(2)]
+    for pipe in pipes:
+        os.mkfifo(pipe)
+    blocked, slow = [Replica(Sink(), directory=str(p.parent), keep_rules=True) for p in pipes]
+
+    with open(pipes[1], "w", buffering=1) as writer:
+        for _ in range(80):
+            writer.write("# comment\n")
+            time.sleep(1)
+    assert (blocked.failures("hang"), slow.failures("hang")) == (1, 0)
+    slow.wait_for_scrape()
 
 
 def test_startup_waits_for_wal_replay_only_while_a_peer_is_ready(hold_wal):

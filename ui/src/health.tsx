@@ -81,7 +81,7 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
             The last configuration reload failed
             {cluster && cluster.replicas.length > 1 && ` on ${failed.map(replicaName).join(", ")}`}.
           </b>{" "}
-          The previous configuration is still active. The server log has the error.
+          The affected component has not applied the change. The server log has the error.
         </Notice>
       )}
       {alerts.slice(0, SERVER_ALERTS_MAX).map(({ labels, severities, examples: [alert] }) => (

@@ -120,6 +120,7 @@ export interface Cluster {
   status: string;
   consistent: boolean;
   replicas: Replica[];
+  components: { name: string; ok: boolean; at: string }[]; // last configuration loads
 }
 
 export interface Event {

@@ -22,6 +22,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/progress.h"
 #include "io/os/systemd.h"
+#include "io/sandbox/broker.h"
 #include "io/sandbox/fd_passing.h"
 
 #include <errno.h>
@@ -289,7 +290,7 @@ void check_worker_liveness(struct http_server *s, int64_t now)
     }
 
     if (s->watchdog_interval_ms && all_responsive && !progress_stalled() &&
-        now - s->watchdog_sent_ms >= s->watchdog_interval_ms) {
+        now - s->watchdog_sent_ms >= s->watchdog_interval_ms && !broker_has_exited()) {
         s->watchdog_sent_ms = now;
         (void)systemd_notify(STR("WATCHDOG=1"));
     }

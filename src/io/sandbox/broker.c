@@ -202,6 +202,12 @@ void broker_stop(void)
     broker.pid = 0;
 }
 
+bool broker_has_exited(void)
+{
+    struct pollfd p = { .fd = broker.spawns };
+    return broker.pid && poll(&p, 1, 0) > 0;
+}
+
 int broker_open_file(const char *path)
 {
     int fd = -1, code = EACCES;

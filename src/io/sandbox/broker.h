@@ -35,6 +35,10 @@ MUST_CHECK bool broker_start(const struct broker_options *options, struct err *e
 /* Stops the broker, if there is one, and waits for it to exit. */
 void broker_stop(void);
 
+/* Returns true if this process has started a broker that no longer runs. Only a restart of the
+ * process brings it back. May be called on any thread. */
+bool broker_has_exited(void);
+
 /* Opens path for appending and creates the file if necessary. The caller owns the descriptor.
  * Returns -1 and sets errno on failure; EACCES also means that the path is not allowed or no broker
  * is running. May be called on any thread, and also in the most recently started child. */

@@ -116,7 +116,6 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
     struct alertmanager *am = arg;
     gauge_set(&am->stats.reload_ok, ok);
     gauge_set(&am->stats.reload_time, (double)at / 1000);
-    alert_thread_report_reload(am->alerts, !ok);
     if (!ok)
         return;
 
@@ -172,6 +171,11 @@ void alertmanager_broadcast(void *alertmanager, struct str key, struct str bytes
     struct alertmanager *am = alertmanager;
     if (am->gossip)
         gossip_thread_send(am->gossip, STR_EMPTY, key, bytes);
+}
+
+void alertmanager_report_reload(struct alertmanager *am, enum config_scope failing)
+{
+    alert_thread_report_reload(am->alerts, failing != CONFIG_NEITHER);
 }
 
 void alertmanager_report_rules(struct alertmanager *am, uint64_t hash, uint64_t count)

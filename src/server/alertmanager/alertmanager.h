@@ -19,6 +19,10 @@ MUST_CHECK bool alertmanager_start(const struct process *p,
 /* Broadcasts bytes under key if clustering is enabled. It may be called on any thread. */
 void alertmanager_broadcast(void *alertmanager, struct str key, struct str bytes);
 
+/* Reports the components that failed to load their configuration, for the cluster status. It may be
+ * called on any thread. */
+void alertmanager_report_reload(struct alertmanager *am, enum config_scope failing);
+
 /* Reports the hash and the number of the loaded rules, with which the cluster status compares the
  * replicas. It may be called on any thread. */
 void alertmanager_report_rules(struct alertmanager *am, uint64_t hash, uint64_t count);

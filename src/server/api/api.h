@@ -18,6 +18,7 @@
 #include "model/matcher.h"
 #include "server/api/backend.h"
 #include "server/api/error.h"
+#include "server/config/load_status.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -113,6 +114,7 @@ struct api {
     void *route_labels_arg;
     const struct api_flag *flags; /* Sorted by name. */
     size_t flags_count;
+    struct load_status *load_status; /* May be NULL. */
 
     /* Sends a GET request to the metrics process and calls `done` with c and the response body, on
      * any thread. The body is in the request's arena, and empty after a failure. The callback is

@@ -105,11 +105,15 @@ static bool start_side(struct backtest *b, enum backtest_side index, struct err 
     const bool is_proposed = index == SIDE_PROPOSED && in->routing.n > 0;
     struct side *side = &b->sides[index];
     *side = (struct side){ .backtest = b, .index = index };
-    if (!is_proposed && !in->config->route)
+    if (!is_proposed && !in->process->load_alerting_config)
         return true;
 
-    struct config *config =
-        is_proposed ? load_routing(in, err) : (struct config *)(uintptr_t)config_retain(in->config);
+    struct config *config = NULL;
+    if (is_proposed)
+        config = load_routing(in, err);
+    else if (!in->process->load_alerting_config(in->process, &config, err))
+        return false;
+
     const struct compiled_config_options options = { .routing_only = true };
     if (!config || !(side->config = compiled_config_new(config, &options, err)))
         return err_wrap(err, "config");

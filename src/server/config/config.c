@@ -452,20 +452,86 @@ static bool check_source(const struct config_cursor *cursor, struct err *err)
     return ok;
 }
 
-/* Parses the files into c->sources and sets *root to the tree that combines them. */
-static bool parse_sources(struct config *c, struct config_cursor *cursor,
-                          const struct yaml_node **root, struct err *err)
+/* Creates a configuration that has only its sources. Errors are recorded in the sources. */
+static struct config *parse_sources(const struct config_input *inputs, size_t count)
+{
+    struct config *c = MEM_NEW(struct config);
+    atomic_init(&c->refs, 1);
+    arena_init(&c->arena, ARENA_NO_LIMIT);
+    c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
+    c->sources_count = count;
+
+    bool has_route = false;
+    for (size_t i = 0; i < count; i++) {
+        struct config_source *source = &c->sources[i];
+        struct err *error = ARENA_NEW(&c->arena, struct err);
+        *source = (struct config_source){ .path = arena_str(&c->arena, inputs[i].path) };
+        source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
+
+        bool ok = yaml_parse(&source->doc, inputs[i].text, error);
+        if (inputs[i].read_error)
+            ok = err_copy(error, inputs[i].read_error);
+        if (ok) {
+            source->scope = config_scope_of_tree(source->doc.root);
+            has_route |= yaml_get(source->doc.root, STR("route")) != NULL;
+        } else {
+            source->scope = config_scope_of_text(inputs[i].text);
+            source->doc.root = NULL;
+            source->error = error;
+        }
+    }
+
+    for (size_t i = 0; i < count; i++)
+        if (c->sources[i].scope == CONFIG_NEITHER)
+            c->sources[i].scope = has_route ? CONFIG_PROMETHEUS : CONFIG_BOTH;
+    return c;
+}
+
+/* A component runs if any of the files would start it. */
+static enum config_scope components_of(const struct config *c, const struct config_options *options)
+{
+    enum config_scope components = options->tsdb_path_given ? CONFIG_PROMETHEUS : CONFIG_NEITHER;
+    for (size_t i = 0; i < c->sources_count; i++) {
+        const struct config_source *source = &c->sources[i];
+        if (source->error)
+            components |= source->scope;
+        if (has_prometheus_section(source->doc.root))
+            components |= CONFIG_PROMETHEUS;
+        if (has_alert_section(source->doc.root))
+            components |= CONFIG_ALERTMANAGER;
+    }
+    return components ? components : CONFIG_ALERTMANAGER;
+}
+
+enum config_scope config_find_components(const struct config_input *inputs, size_t count,
+                                         const struct config_options *options)
+{
+    struct config *c = parse_sources(inputs, count);
+    const enum config_scope components = components_of(c, options);
+    config_free(c);
+    return components;
+}
+
+/* Removes the parts of the excluded component from the sources, and sets *root to the tree that
+ * combines the rest. */
+static bool combine_sources(struct config *c, enum config_scope excluded,
+                            struct config_cursor *cursor, const struct yaml_node **root,
+                            struct err *err)
 {
     for (size_t i = 0; i < cursor->count; i++) {
-        struct config_source *source = &c->sources[c->sources_count++];
-        source->path = arena_str(&c->arena, cursor->inputs[i].path);
-        source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
-        config_cursor_set(cursor, source);
-        if (!yaml_parse(&source->doc, cursor->inputs[i].text, err)) {
-            config_locate_error(cursor->binding, STR_EMPTY, err);
-            return false;
+        struct config_source *source = &c->sources[i];
+
+        /* The error of a failed read already names the file. */
+        config_cursor_set(cursor, cursor->inputs[i].read_error ? NULL : source);
+        if (source->error && source->scope != excluded) {
+            config_locate_error(cursor->binding, STR_EMPTY, source->error);
+            return err_copy(err, source->error);
         }
-        if (cursor->count > 1 && !check_source(cursor, err))
+
+        if (excluded)
+            source->doc.root =
+                config_scope_exclude(source->doc.root, source->scope, excluded, &c->arena);
+        if (cursor->count > 1 && source->doc.root && !check_source(cursor, err))
             return false;
     }
 
@@ -499,26 +565,26 @@ static bool load(struct config *c, const struct config_options *options,
 {
     const struct yaml_node *root;
     struct config sections = { 0 };
-    if (!parse_sources(c, cursor, &root, err) ||
+    const enum config_scope components = components_of(c, options);
+    if (!combine_sources(c, options->excluded, cursor, &root, err) ||
         !bind_sections(cursor->binding, root, &sections, err))
         return false;
     adopt_sections(c, &sections);
     c->root = root;
     c->hash = hash_inputs(cursor);
 
-    /* A component runs if any of the files would start it. */
-    c->prometheus.present = options->tsdb_path_given;
-    for (size_t i = 0; i < c->sources_count; i++) {
-        c->prometheus.present |= has_prometheus_section(c->sources[i].doc.root);
-        c->has_alertmanager |= has_alert_section(c->sources[i].doc.root);
-    }
-    c->has_alertmanager |= !c->prometheus.present;
-    if (c->has_alertmanager && (!root || bind_is_null(root)))
+    c->excluded = options->excluded;
+    c->has_alertmanager = components & CONFIG_ALERTMANAGER;
+    c->prometheus.present = components & CONFIG_PROMETHEUS;
+
+    const enum config_scope loaded = components & ~options->excluded;
+    if ((loaded & CONFIG_ALERTMANAGER) && (!root || bind_is_null(root)))
         return err_set(err, ERR_INVALID, "no route provided in config");
 
     prepare(c, options, cursor);
-    if ((c->has_alertmanager && !finish_alertmanager_config(c, cursor, err)) ||
-        (c->prometheus.present && !finish_prometheus_config(c, root, options, cursor, err))) {
+    if (((loaded & CONFIG_ALERTMANAGER) && !finish_alertmanager_config(c, cursor, err)) ||
+        ((loaded & CONFIG_PROMETHEUS) &&
+         !finish_prometheus_config(c, root, options, cursor, err))) {
         if (err->line)
             notice_add(cursor->binding->notices, NOTICE_LOCATION, err->line, NULL, 0, "%s",
                        err->text);
@@ -532,10 +598,7 @@ bool config_load_files(const struct config_input *inputs, size_t count,
                        const struct config_options *options, struct config **out, struct err *err)
 {
     ASSERT(count > 0);
-    struct config *c = MEM_NEW(struct config);
-    atomic_init(&c->refs, 1);
-    arena_init(&c->arena, ARENA_NO_LIMIT);
-    c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
+    struct config *c = parse_sources(inputs, count);
 
     struct config_env env = { .matcher_mode = options->matcher_mode,
                               .fs = options->fs,

@@ -54,6 +54,9 @@ struct config_options {
     /* With --storage.tsdb.path, the Prometheus component runs even without any of its sections. */
     bool tsdb_path_given;
 
+    /* A component whose sections are neither checked nor loaded, or CONFIG_NEITHER. */
+    enum config_scope excluded;
+
     /* Resolves $NAME in external labels and returns an empty string if it is unset. If the callback
      * is NULL, all variables are unset. */
     struct str (*environment)(const char *name);
@@ -87,6 +90,9 @@ struct config {
     struct config_source *sources;
     size_t sources_count;
     const struct yaml_node *root; /* The tree that combines them. NULL if they are empty. */
+
+    /* See config_options. has_alertmanager and prometheus.present do not depend on it. */
+    enum config_scope excluded;
 
     bool has_alertmanager; /* Whether the Alertmanager component runs. */
     struct global_config global;
@@ -123,6 +129,11 @@ MUST_CHECK bool config_load(struct str text, const struct config_options *option
 MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count,
                                   const struct config_options *options, struct config **out,
                                   struct err *err);
+
+/* Returns the components that the files would start, even if they have mistakes. It is never
+ * CONFIG_NEITHER. Of the options, only tsdb_path_given is used. */
+enum config_scope config_find_components(const struct config_input *inputs, size_t count,
+                                         const struct config_options *options);
 
 /* Add and drop a reference. Both accept NULL and may be called on any thread. */
 const struct config *config_retain(const struct config *c);

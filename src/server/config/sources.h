@@ -13,12 +13,14 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/yaml/bind.h"
+#include "server/config/scope.h"
 
 /* The contents of one configuration file, as the caller read them. */
 struct config_input {
     struct str path; /* Its directory is the base of relative paths. Empty means ".". */
     struct str text;
-    struct notices *notices; /* Receives the warnings and hints for this file. May be NULL. */
+    struct notices *notices;      /* Receives the warnings and hints for this file. May be NULL. */
+    const struct err *read_error; /* Why the file could not be read, or NULL. */
 };
 
 /* A parsed file. The configuration snapshot owns it and borrows strings from the document. */
@@ -26,6 +28,8 @@ struct config_source {
     struct str path;
     struct str base; /* The directory that contains the file. */
     struct yaml_doc doc;
+    const struct err *error; /* Why the file could not be read or parsed, or NULL. */
+    enum config_scope scope; /* The components that the file configures. */
 };
 
 /* Tracks the file that the loader is working on, so that relative paths, notices and errors are

@@ -19,11 +19,15 @@ struct auto_reload {
     const struct process *process;
     struct loop_timer timer;
 
-    /* The retained configuration whose files are watched. It is the last one that was parsed, even
-     * if it was not applied. */
-    const struct config *watched;
-    struct buf config, others; /* The name and checksum of each file. */
-    bool failed;               /* The last reload failed. */
+    void (*retry)(void *arg);
+    void *arg;
+
+    /* The retained configurations whose files are watched. Each is the last one that was parsed for
+     * its component, even if it was not applied. */
+    const struct config *alertmanager, *prometheus;
+
+    /* The name and checksum of each file. */
+    struct buf config, templates, rules;
 };
 
 static void add_file(struct auto_reload *a, struct str path, struct buf *all)
@@ -60,14 +64,21 @@ static void checksum_config_files(struct auto_reload *a, struct buf *all)
     const struct str_list *files = &a->process->options->config_files;
     for (size_t i = 0; i < files->n; i++)
         add_file(a, files->v[i], all);
-    add_globs(a, a->watched->prometheus.scrape_config_files, all);
+    if (a->prometheus)
+        add_globs(a, a->prometheus->prometheus.scrape_config_files, all);
 }
 
-static void checksum_rules_and_templates(struct auto_reload *a, struct buf *all)
+static void checksum_templates(struct auto_reload *a, struct buf *all)
 {
     buf_reset(all);
-    add_globs(a, a->watched->prometheus.rule_files, all);
-    add_globs(a, a->watched->templates, all);
+    add_globs(a, a->alertmanager->templates, all);
+}
+
+static void checksum_rules(struct auto_reload *a, struct buf *all)
+{
+    buf_reset(all);
+    if (a->prometheus)
+        add_globs(a, a->prometheus->prometheus.rule_files, all);
 }
 
 static void check_for_changes(void *arg)
@@ -76,53 +87,58 @@ static void check_for_changes(void *arg)
     struct buf now = { 0 };
     checksum_config_files(a, &now);
     bool same = str_eq(buf_view(&now), buf_view(&a->config));
-    checksum_rules_and_templates(a, &now);
-    same = same && str_eq(buf_view(&now), buf_view(&a->others));
+    checksum_templates(a, &now);
+    same = same && str_eq(buf_view(&now), buf_view(&a->templates));
+    checksum_rules(a, &now);
+    same = same && str_eq(buf_view(&now), buf_view(&a->rules));
     buf_deinit(&now);
 
-    if (same && !a->failed)
-        return;
-    log_info("Reloading because a configuration file has changed");
-    reload_request(a->process->reload, NULL);
+    if (!same) {
+        log_info("Reloading because a configuration file has changed");
+        reload_request(a->process->reload, NULL);
+    } else if (load_status_failing(a->process->load_status)) {
+        a->retry(a->arg);
+    }
 }
 
-static bool record_checksums(void *arg, const struct config *c, void **prepared, struct err *err)
+void auto_reload_watch(struct auto_reload *a, const struct config *c)
 {
-    struct auto_reload *a = arg;
-    (void)prepared;
-    (void)err;
-    config_release(a->watched);
-    a->watched = config_retain(c);
-    checksum_rules_and_templates(a, &a->others);
-    return true;
-}
-
-static void ended(void *arg, bool ok, wall_ms at)
-{
-    (void)at;
-    ((struct auto_reload *)arg)->failed = !ok;
+    if (a && c->excluded != CONFIG_ALERTMANAGER) {
+        config_release(a->alertmanager);
+        a->alertmanager = config_retain(c);
+        checksum_templates(a, &a->templates);
+    }
+    if (a && c->excluded != CONFIG_PROMETHEUS) {
+        config_release(a->prometheus);
+        a->prometheus = config_retain(c);
+        checksum_rules(a, &a->rules);
+    }
 }
 
 void auto_reload_reading(struct auto_reload *a)
 {
-    if (a)
-        checksum_config_files(a, &a->config);
+    if (!a)
+        return;
+    checksum_config_files(a, &a->config);
+    checksum_templates(a, &a->templates);
+    checksum_rules(a, &a->rules);
 }
 
-struct auto_reload *auto_reload_new(const struct process *p, const struct config *first)
+struct auto_reload *auto_reload_new(const struct process *p, const struct config *first,
+                                    void (*retry)(void *arg), void *arg)
 {
     struct auto_reload *a = MEM_NEW(struct auto_reload);
     const int64_t requested_ms = p->options->config_auto_reload_interval_ms,
                   interval_ms = requested_ms > INTERVAL_MS_MIN ? requested_ms : INTERVAL_MS_MIN;
 
     a->process = p;
-    a->watched = config_retain(first);
+    a->retry = retry;
+    a->arg = arg;
+    auto_reload_watch(a, first);
     auto_reload_reading(a);
     log_info("Automatic configuration file reloading enabled", LOG_DUR("interval", interval_ms));
 
     a->timer = (struct loop_timer){ .fire = check_for_changes, .arg = a };
-    reload_add(p->reload, &(struct reload_participant){
-                              .arg = a, .prepare = record_checksums, .ended = ended });
     loop_timer_every(p->loop, &a->timer, interval_ms);
     return a;
 }
@@ -132,8 +148,10 @@ void auto_reload_free(struct auto_reload *a)
     if (!a)
         return;
     loop_timer_stop(a->process->loop, &a->timer);
-    config_release(a->watched);
+    config_release(a->alertmanager);
+    config_release(a->prometheus);
     buf_deinit(&a->config);
-    buf_deinit(&a->others);
+    buf_deinit(&a->templates);
+    buf_deinit(&a->rules);
     mem_free(a);
 }

@@ -11,10 +11,14 @@
 
 struct auto_reload;
 
-/* Starts watching the files of `first`, which has just been loaded. Must be called before any other
- * reload participant is added, so that the recorded checksums are never newer than the content that
- * the participants read. */
-struct auto_reload *auto_reload_new(const struct process *p, const struct config *first);
+/* Starts watching the files of `first`, which has just been loaded. `retry` is called at each check
+ * that finds no change while a component's last load has failed. */
+struct auto_reload *auto_reload_new(const struct process *p, const struct config *first,
+                                    void (*retry)(void *arg), void *arg);
+
+/* Watches the rule and template files that c names, and retains c. It must be called before those
+ * files are read, so that their checksums are never newer than their content. a may be NULL. */
+void auto_reload_watch(struct auto_reload *a, const struct config *c);
 
 /* Records the checksums of the configuration files just before they are read. a may be NULL. */
 void auto_reload_reading(struct auto_reload *a);

@@ -9,6 +9,7 @@
 #include "base/fs.h"
 #include "io/os/mailbox.h"
 #include "server/api/backend.h"
+#include "server/config/load_status.h"
 #include "server/lifecycle/alerting_link.h"
 #include "server/lifecycle/reload.h"
 #include "server/options/features.h"
@@ -26,18 +27,23 @@ struct process {
     struct fs *fs;
     struct loop *loop; /* The main thread's loop. */
     struct reload *reload;
-    struct web_access *web; /* The web configuration. NULL in a ruler. */
+    struct load_status *load_status; /* NULL in a ruler and in the metrics process. */
+    struct web_access *web;          /* The web configuration. NULL in a ruler. */
     struct metric_registry *registry;
 
     /* The memory budget for alerts, from which the limits of their queues are derived too. */
     size_t alerts_bytes_max;
 
-    /* The next two fields are set only in the metrics process of a combined server. */
+    /* The remaining fields are set only in the metrics process of a combined server. */
     const struct alerting_link *alerting;
 
     /* Rule files are read through this instead of `fs`, on the main thread. It returns the files of
      * the configuration that is being loaded (server/supervisor/file_snapshot.h). */
     struct fs *config_fs;
+
+    /* Loads the configuration that the Alertmanager component is running. The caller releases *c. May
+     * be called on any thread. */
+    bool (*load_alerting_config)(const struct process *p, struct config **c, struct err *err);
 };
 
 #endif

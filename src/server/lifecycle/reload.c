@@ -124,8 +124,8 @@ static void all_committed(struct reload *r)
 
     r->next = NULL;
     config_release(old);
+    secret_files_check(r->config, warn_of_secret, NULL);
     if (!r->o.is_silent) {
-        secret_files_check(r->config, warn_of_secret, NULL);
         log_info("Completed loading of configuration file",
                  LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path));
     }

@@ -1,4 +1,4 @@
-/* Applies a configuration atomically, in two phases. Every module that uses the configuration is a
+/* Applies the configuration of one process atomically, in two phases. Every module that uses it is a
  * participant. First all participants prepare, which may fail and has no visible effect. Then all
  * commit, which cannot fail. The first configuration is applied in the same way.
  *
@@ -57,7 +57,7 @@ struct reload_options {
     void *arg;
     struct str path; /* Used in log messages. */
 
-    /* Another process logs the reloads and checks the secret files. */
+    /* Another process logs the reloads. */
     bool is_silent;
 };
 struct reload *reload_new(const struct reload_options *options);

@@ -2,7 +2,7 @@
  *
  * Any thread adds messages to the outbox, and the link's thread moves them to the channel. Messages
  * for the main thread are left in `inbox`. The parent sends the next of those only after the child
- * has replied or in place of a reply, so a short queue is enough.
+ * has replied, so a short queue is enough.
  *
  * The alerts of a rule group are collected until its evaluation ends. They are sent earlier, as an
  * incomplete message, if they are many or if the evaluation goes on for long. A slow or crashing
@@ -59,13 +59,19 @@ struct parent_link {
     struct loop_timer heartbeat_timer, hold_timer;
     struct loop_call flush_call;
 
+    /* The progress of the main thread during startup. */
+    struct progress startup;
+    clockid_t main_clock;
+    struct timespec main_cpu_time;
+
     struct mutex lock; /* Protects the fields up to gossip_lock. Rank: leaf. */
     pthread_cond_t received;
     struct message_queue inbox, outbox;
     size_t channel_bytes; /* The bytes that the channel had queued when it was last used. */
-    bool flush_posted, failure_posted, dropping;
-    struct map64 evaluations; /* The values are struct keyed_list. */
-    struct buf replicas;      /* The payload of the last MESSAGE_REPLICAS. */
+    bool flush_posted, dropping;
+    struct map64 evaluations;  /* The values are struct keyed_list. */
+    struct buf replicas;       /* The payload of the last MESSAGE_REPLICAS. */
+    struct buf alerting_files; /* The payload of the last MESSAGE_ALERTING_FILES. */
 
     struct mutex gossip_lock; /* Protects the receiver and is held while it runs. */
     void (*receive_gossip)(void *arg, struct str key, struct str bytes);
@@ -74,6 +80,9 @@ struct parent_link {
     /* These fields belong to the main thread. */
     struct arena arena;
     struct file_snapshot *files;
+    struct buf start; /* The payload of MESSAGE_START. */
+    bool is_starting;
+    struct pb_field start_fields[START_FIELDS];
     struct loop_call failure_call;
     bool owes_result; /* The parent waits for the result of the current reload. */
 };
@@ -184,6 +193,25 @@ static void flush_outbox(void *arg)
         loop_timer_in(l->loop, &l->hold_timer, ALERTS_HOLD_MS);
 }
 
+/* The main thread makes progress if it has run at all. That covers every step of the startup, however
+ * slow the disk or the CPU is. */
+static void observe_startup(struct parent_link *l)
+{
+    struct timespec now = { 0 };
+    if (clock_gettime(l->main_clock, &now) != 0 || now.tv_sec != l->main_cpu_time.tv_sec ||
+        now.tv_nsec != l->main_cpu_time.tv_nsec)
+        progress_record(&l->startup);
+    l->main_cpu_time = now;
+}
+
+static void end_startup(struct parent_link *l)
+{
+    if (l->is_starting)
+        progress_stop(&l->startup);
+    l->is_starting = false;
+    buf_deinit(&l->start);
+}
+
 static void send_heartbeat(void *arg)
 {
     struct parent_link *l = arg;
@@ -191,6 +219,7 @@ static void send_heartbeat(void *arg)
     l->channel_bytes = channel_queued_bytes(l->channel);
     mutex_unlock(&l->lock);
 
+    observe_startup(l);
     progress_check(loop_now(l->loop));
     channel_send(l->channel, MESSAGE_HEARTBEAT, str_c(progress_stalled()));
 }
@@ -294,12 +323,7 @@ static void set_conditions(void *arg, const struct builtin_conditions *condition
 
 static void report_failed_reload(void *arg)
 {
-    struct parent_link *l = arg;
-    mutex_lock(&l->lock);
-    l->failure_posted = false;
-    mutex_unlock(&l->lock);
-    reload_report_failure(runtime_reload(l->runtime));
-    send_message(l, MESSAGE_FAILURE_NOTED, &(struct buf){ 0 });
+    reload_report_failure(runtime_reload(((struct parent_link *)arg)->runtime));
 }
 
 static void pass_to_main_thread(struct parent_link *l, enum message_type type, struct str payload)
@@ -323,20 +347,17 @@ static void receive(void *arg, enum message_type type, struct str payload)
         if (l->receive_gossip && pb_last_fields(payload, f, ARRAY_LEN(f)))
             l->receive_gossip(l->gossip_arg, f[1].bytes, f[2].bytes);
         mutex_unlock(&l->gossip_lock);
-    } else if (type == MESSAGE_REPLICAS) {
+    } else if (type == MESSAGE_REPLICAS || type == MESSAGE_ALERTING_FILES) {
+        struct buf *latest = type == MESSAGE_REPLICAS ? &l->replicas : &l->alerting_files;
         mutex_lock(&l->lock);
-        buf_reset(&l->replicas);
-        buf_str(&l->replicas, payload);
+        buf_reset(latest);
+        buf_str(latest, payload);
         mutex_unlock(&l->lock);
-    } else if (type == MESSAGE_RELOAD_FAILED) {
-        mutex_lock(&l->lock);
-        if (!l->failure_posted)
-            loop_post(runtime_loop(l->runtime), &l->failure_call);
-        l->failure_posted = true;
-        mutex_unlock(&l->lock);
+    } else if (type == MESSAGE_RELOAD_FAILED) { /* It arrives at most once. */
+        loop_post(runtime_loop(l->runtime), &l->failure_call);
     } else {
         pass_to_main_thread(l, type, payload);
-        if (type == MESSAGE_PREPARE)
+        if (type == MESSAGE_RELOAD)
             reload_request(runtime_reload(l->runtime), NULL);
     }
 }
@@ -363,20 +384,10 @@ static enum message_type wait_for_message(struct parent_link *l, struct buf *pay
 
 /* ---- configuration ---- */
 
-static void receive_files(struct parent_link *l, enum message_type expected)
-{
-    struct buf files;
-    const enum message_type type = wait_for_message(l, &files);
-    ASSERT(type == expected);
-    file_snapshot_decode(l->files, buf_view(&files));
-    buf_deinit(&files);
-}
-
-/* Moves the files that have been read into out, which is left empty if they are too large. */
-static void take_files(struct parent_link *l, struct buf *out)
+/* Encodes the files that have been read in out, which is left empty if they are too large. */
+static void encode_files(struct parent_link *l, struct buf *out)
 {
     file_snapshot_encode(l->files, out);
-    file_snapshot_decode(l->files, STR_EMPTY);
     if (out->n < MESSAGE_BYTES_MAX - ALERTS_PART_BYTES)
         return;
 
@@ -386,42 +397,62 @@ static void take_files(struct parent_link *l, struct buf *out)
     buf_deinit(out);
 }
 
-void parent_link_begin_reload(struct parent_link *l)
+bool parent_link_use_proposed(struct parent_link *l)
 {
-    receive_files(l, MESSAGE_PREPARE);
-    l->owes_result = true;
+    file_snapshot_decode(l->files, l->start_fields[START_PROPOSED].bytes);
+    return pb_bool(&l->start_fields[START_HAS_PROPOSED]);
 }
 
-/* Runs after all other modules have prepared, and lets the parent decide. */
-static bool await_decision(void *arg, const struct config *c, void **prepared, struct err *err)
+bool parent_link_has_accepted(const struct parent_link *l)
 {
-    struct parent_link *l = arg;
-    struct buf payload = { 0 };
-    (void)c;
-    (void)prepared;
-    if (!l->owes_result) /* The parent has already committed the first configuration. */
-        return true;
+    return l->start_fields[START_ACCEPTED].bytes.n > 0;
+}
 
-    take_files(l, &payload);
-    send_message(l, MESSAGE_PREPARED, &payload);
-    l->owes_result = wait_for_message(l, &payload) == MESSAGE_COMMIT;
-    buf_deinit(&payload);
-    return l->owes_result || err_set(err, ERR_CANCELLED, "the main process aborted the reload");
+void parent_link_use_accepted(struct parent_link *l)
+{
+    file_snapshot_decode(l->files, l->start_fields[START_ACCEPTED].bytes);
+}
+
+void parent_link_report_load(struct parent_link *l, const struct err *error)
+{
+    struct buf files = { 0 }, message = { 0 };
+    if (error) {
+        pb_write_str(&message, 1, err_text(error));
+    } else {
+        encode_files(l, &files);
+        pb_write_str(&message, 2, buf_view(&files));
+    }
+    send_message(l, MESSAGE_LOADED, &message);
+    buf_deinit(&files);
+}
+
+void parent_link_begin_reload(struct parent_link *l)
+{
+    struct buf files;
+    const enum message_type type = wait_for_message(l, &files);
+    ASSERT(type == MESSAGE_RELOAD);
+    file_snapshot_decode(l->files, buf_view(&files));
+    buf_deinit(&files);
+    l->owes_result = true;
 }
 
 static void reload_ended(void *arg, bool ok, wall_ms at)
 {
     struct parent_link *l = arg;
-    struct buf result = { 0 };
     (void)at;
     if (!l->owes_result)
         return;
 
-    if (!ok)
-        pb_write_str(&result, 1, err_text(reload_error(runtime_reload(l->runtime))));
     l->owes_result = false;
+    parent_link_report_load(l, ok ? NULL : reload_error(runtime_reload(l->runtime)));
     file_snapshot_decode(l->files, STR_EMPTY);
-    send_message(l, MESSAGE_RELOADED, &result);
+}
+
+void parent_link_get_alerting_files(struct parent_link *l, struct file_snapshot *out)
+{
+    mutex_lock(&l->lock);
+    file_snapshot_decode(out, buf_view(&l->alerting_files));
+    mutex_unlock(&l->lock);
 }
 
 /* ---- life cycle ---- */
@@ -481,22 +512,22 @@ bool parent_link_start(struct runtime *runtime, struct process *process, int cha
                                                         .receive = receive,
                                                         .closed = parent_closed,
                                                         .arg = l });
+    l->is_starting = true;
+    pthread_getcpuclockid(pthread_self(), &l->main_clock);
+    progress_start(&l->startup, "main");
     send_heartbeat(l);
     loop_timer_every(l->loop, &l->heartbeat_timer, HEARTBEAT_INTERVAL_MS);
     if (!loop_thread_start(&l->thread, "parent-link", l->loop, err))
         return false;
 
-    struct buf start;
-    struct pb_field f[3];
-    const enum message_type type = wait_for_message(l, &start);
+    const enum message_type type = wait_for_message(l, &l->start);
+    const struct str start = buf_view(&l->start);
     ASSERT(type == MESSAGE_START);
-    (void)pb_last_fields(buf_view(&start), f, ARRAY_LEN(f));
-    file_snapshot_decode(l->files, f[1].bytes);
-    process->external_url = arena_str(&l->arena, f[2].bytes);
-    process->listen_addresses = protocol_strings_read(&l->arena, buf_view(&start), 3);
+    (void)pb_last_fields(start, l->start_fields, START_FIELDS);
+    process->external_url = arena_str(&l->arena, l->start_fields[START_EXTERNAL_URL].bytes);
+    process->listen_addresses = protocol_strings_read(&l->arena, start, START_LISTEN_ADDRESS);
     process->config_fs = file_snapshot_fs(l->files);
     process->alerting = &l->interface;
-    buf_deinit(&start);
     return true;
 }
 
@@ -510,19 +541,18 @@ void parent_link_set_gossip_receiver(struct parent_link *l,
     mutex_unlock(&l->gossip_lock);
 }
 
-void parent_link_opened(struct parent_link *l)
+void parent_link_join_reloads(struct parent_link *l)
 {
-    reload_add(
-        runtime_reload(l->runtime),
-        &(struct reload_participant){ .arg = l, .prepare = await_decision, .ended = reload_ended });
-    send_message(l, MESSAGE_OPENED, &(struct buf){ 0 });
-    receive_files(l, MESSAGE_CONFIG);
+    reload_add(runtime_reload(l->runtime),
+               &(struct reload_participant){ .arg = l, .ended = reload_ended });
 }
 
 void parent_link_ready(struct parent_link *l, int64_t settle_ms)
 {
     struct buf files = { 0 }, message = { 0 };
-    take_files(l, &files);
+    end_startup(l);
+    encode_files(l, &files);
+    file_snapshot_decode(l->files, STR_EMPTY);
     pb_write_str(&message, 1, buf_view(&files));
     pb_write_i64(&message, 2, settle_ms);
     send_message(l, MESSAGE_READY, &message);
@@ -554,6 +584,8 @@ void parent_link_free(struct parent_link *l)
 
     lists_free(&l->evaluations);
     buf_deinit(&l->replicas);
+    buf_deinit(&l->alerting_files);
+    end_startup(l);
     file_snapshot_free(l->files);
     arena_deinit(&l->arena);
     pthread_cond_destroy(&l->received);

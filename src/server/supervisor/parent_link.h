@@ -8,6 +8,7 @@
 
 #include "server/lifecycle/process.h"
 #include "server/lifecycle/runtime.h"
+#include "server/supervisor/file_snapshot.h"
 
 /* Prepares a process that the broker has just started, and reports its process ID to the parent.
  * It must be called before the sandbox is entered. `fds` is indexed by enum child_socket. Returns
@@ -17,10 +18,20 @@ MUST_CHECK bool parent_link_announce(const int *fds);
 struct parent_link;
 
 /* Starts the thread and waits for the parent's first message. It sets the external URL, the listen
- * addresses, `alerting` and `config_fs` in *process. Configuration files that are then read through
- * config_fs have the contents that the parent committed. *out must be freed even after a failure. */
+ * addresses, `alerting` and `config_fs` in *process. *out must be freed even after a failure.
+ *
+ * Until parent_link_ready(), the heartbeats report a stall if the main thread stays blocked. */
 MUST_CHECK bool parent_link_start(struct runtime *runtime, struct process *process, int channel_fd,
                                   struct parent_link **out, struct err *err);
+
+/* Puts the files of a configuration that no process has loaded yet behind config_fs. Returns false if
+ * there is none. Otherwise parent_link_report_load() must follow, with NULL if they are valid. */
+bool parent_link_use_proposed(struct parent_link *l);
+void parent_link_report_load(struct parent_link *l, const struct err *error);
+
+/* Test for the last configuration that an earlier process accepted, and put it behind config_fs. */
+bool parent_link_has_accepted(const struct parent_link *l);
+void parent_link_use_accepted(struct parent_link *l);
 
 /* Sets the function that receives gossip messages on the link's thread. Messages are dropped while
  * it is NULL. When this function returns, the previous receiver is no longer running. */
@@ -28,9 +39,8 @@ void parent_link_set_gossip_receiver(struct parent_link *l,
                                      void (*receive)(void *arg, struct str key, struct str bytes),
                                      void *arg);
 
-/* Reports that the storage is open, waits for the configuration that is committed by now, and puts
- * it behind config_fs. It also joins the reloads, so all other participants must have been added. */
-void parent_link_opened(struct parent_link *l);
+/* Registers for the results of reloads. All other participants must have been added. */
+void parent_link_join_reloads(struct parent_link *l);
 
 /* Reports that the first configuration is applied. The rules will have fresh samples after
  * settle_ms. */
@@ -39,6 +49,10 @@ void parent_link_ready(struct parent_link *l, int64_t settle_ms);
 /* Puts the files of the reload that the parent has requested behind config_fs. The reload's load
  * callback calls this first. */
 void parent_link_begin_reload(struct parent_link *l);
+
+/* Fills `out` with the files of the Alertmanager component's active configuration. May be called on
+ * any thread. */
+void parent_link_get_alerting_files(struct parent_link *l, struct file_snapshot *out);
 
 /* Reports that no more alerts will be published. */
 void parent_link_drained(struct parent_link *l);

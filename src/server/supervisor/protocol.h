@@ -1,12 +1,8 @@
 /* The messages between the main process (the parent) and the metrics process (the child). Both run
  * the same executable image, so the protocol has no versions. Payloads are protobuf messages.
  *
- *   Startup     parent: START     child: OPENED (after WAL replay)
- *               parent: CONFIG    child: READY
- *   Reload      parent: PREPARE   child: PREPARED, or RELOADED with an error
- *               parent: COMMIT    child: RELOADED
- *               or      ABORT     (no reply)
- *   Failure     parent: RELOAD_FAILED   child: FAILURE_NOTED
+ *   Startup     parent: START     child: LOADED if files were proposed, and READY after WAL replay
+ *   Reload      parent: RELOAD    child: LOADED
  *   Shutdown    parent: STOP      child: DRAINED, and then it exits
  *
  * The parent does not trust the child, which parses input from scrape targets. The decoders
@@ -33,30 +29,34 @@ enum child_socket {
 /* "files" is an encoded snapshot (file_snapshot.h). */
 enum message_type {
     /* From the parent. */
-    MESSAGE_START = 1,     /* 1 files, 2 external URL, repeated 3 listen address */
-    MESSAGE_CONFIG,        /* files: the first configuration to apply */
-    MESSAGE_PREPARE,       /* files */
-    MESSAGE_COMMIT,        /* empty */
-    MESSAGE_ABORT,         /* empty */
-    MESSAGE_RELOAD_FAILED, /* empty: the last reload failed, for the child's metrics and status */
-    MESSAGE_REPLICAS,      /* repeated 1 host of another replica */
-    MESSAGE_STOP,          /* empty */
+    MESSAGE_START = 1,      /* See enum start_field. */
+    MESSAGE_RELOAD,         /* files */
+    MESSAGE_RELOAD_FAILED,  /* empty: the last load failed, for a new child's metrics and status */
+    MESSAGE_ALERTING_FILES, /* files: the configuration that the parent runs, for backtests */
+    MESSAGE_REPLICAS,       /* repeated 1 host of another replica */
+    MESSAGE_STOP,           /* empty */
 
     /* From the child. */
-    MESSAGE_HEARTBEAT,     /* The name of a thread that makes no progress, or empty. */
-    MESSAGE_OPENED,        /* empty */
-    MESSAGE_READY,         /* 1 files including rule files, 2 settle_ms (parent_link.h) */
-    MESSAGE_PREPARED,      /* files including rule files */
-    MESSAGE_RELOADED,      /* 1 the error text, if the configuration was rejected */
-    MESSAGE_FAILURE_NOTED, /* empty */
-    MESSAGE_ALERTS,        /* See protocol_alerts_begin(). */
-    MESSAGE_GROUPS,        /* The ID of each configured rule group, as 8 little-endian bytes. */
-    MESSAGE_RULES,         /* 1 hash, 2 count: see alerting_link.set_rules */
-    MESSAGE_STATUS,        /* See protocol_conditions_write(). */
-    MESSAGE_DRAINED,       /* empty: the child has sent its last alerts */
+    MESSAGE_HEARTBEAT, /* The name of a thread that makes no progress, or empty. */
+    MESSAGE_READY,     /* 1 files including rule files, 2 settle_ms (parent_link.h) */
+    MESSAGE_LOADED,    /* 1 the error text, or 2 files including the rule files read so far */
+    MESSAGE_ALERTS,    /* See protocol_alerts_begin(). */
+    MESSAGE_GROUPS,    /* The ID of each configured rule group, as 8 little-endian bytes. */
+    MESSAGE_RULES,     /* 1 hash, 2 count: see alerting_link.set_rules */
+    MESSAGE_STATUS,    /* See protocol_conditions_write(). */
+    MESSAGE_DRAINED,   /* empty: the child has sent its last alerts */
 
     /* In both directions. */
     MESSAGE_GOSSIP, /* 1 key, 2 bytes */
+};
+
+enum start_field {
+    START_ACCEPTED = 1, /* files: the last configuration that a child accepted, if any */
+    START_HAS_PROPOSED,
+    START_PROPOSED, /* files: a newer configuration. If they are empty, the child reads the disk. */
+    START_EXTERNAL_URL,
+    START_LISTEN_ADDRESS, /* repeated */
+    START_FIELDS
 };
 
 /* MESSAGE_ALERTS reports that one evaluation of a rule group produced these alerts. */

@@ -1,20 +1,80 @@
-/* Makes the metrics process a participant in the main process's reloads.
+/* Hands configurations to the metrics process. The main process does not wait for it, because an
+ * operator must be able to change routes while the metrics process is down or hung.
  *
- * The supervisor keeps the files of the committed configuration and starts every child with them.
- * A child adds the rule files that it has read and sends the result back, so the main process never
- * parses rules.
+ *   supervisor_configure() --> queued --> sent --LOADED--> accepted, or discarded with an error
  *
- * If no child is ready, the reload goes ahead without it, because an operator must be able to change
- * routes, or to remove the cause of a crash, while the metrics process is down. A child that has
- * finished WAL replay receives the configuration that is committed at that time. It waits for a
- * reload in progress, and a reload waits for a child that is applying its first configuration. */
+ * Newer files replace the queued ones. They are sent when a child starts, or when a ready child has
+ * finished its previous load. A child returns the files together with the rule files that it has
+ * read, and later children start from those. */
 #include "server/supervisor/supervisor_int.h"
 
 #include "base/log.h"
+#include "base/mem.h"
 #include "base/wire/pb.h"
+#include "io/os/clock_io.h"
 
-/* The main thread waits at most this long for the child to prepare. */
-#define PREPARE_TIMEOUT_MS 60000
+#define LOAD_TIMEOUT_MS 60000
+
+/* ---- reload requests ---- */
+
+struct reload_waiter {
+    struct supervisor *supervisor;
+    struct api_op *request;
+    struct api_op alerting; /* The reload of the main process. */
+    struct loop_call call;
+    struct reload_waiter *next;
+};
+
+/* Completes and frees a list of requests. The code of metrics_error is ERR_NONE for a success. */
+static void complete_waiters(struct reload_waiter **list, const struct err *metrics_error)
+{
+    while (*list) {
+        struct reload_waiter *w = *list;
+        struct api_op *q = w->request;
+        *list = w->next;
+
+        q->err.code = ERR_NONE;
+        if (!w->alerting.ok)
+            load_error_add(&q->err, CONFIG_ALERTMANAGER, err_text(&w->alerting.err));
+        if (metrics_error->code != ERR_NONE)
+            load_error_add(&q->err, CONFIG_PROMETHEUS, err_text(metrics_error));
+        q->ok = q->err.code == ERR_NONE;
+        mem_free(w);
+        q->done(q);
+    }
+}
+
+static void await_child(void *arg)
+{
+    struct reload_waiter *w = arg;
+    struct supervisor *s = w->supervisor;
+    struct proposal *newest = s->queued.exists ? &s->queued : &s->sent;
+    if (newest->exists && s->child.state == CHILD_READY) {
+        w->next = newest->waiters;
+        newest->waiters = w;
+    } else {
+        complete_waiters(&w, &s->newest_error);
+    }
+}
+
+/* Runs on any thread, after the main thread has called supervisor_configure(). */
+static void alerting_reloaded(struct api_op *op)
+{
+    struct reload_waiter *w = op->user;
+    loop_post(w->supervisor->loop, &w->call);
+}
+
+void supervisor_request_reload(struct supervisor *s, struct api_op *q)
+{
+    struct reload_waiter *w = MEM_NEW(struct reload_waiter);
+    w->supervisor = s;
+    w->request = q;
+    w->alerting = (struct api_op){ .type = API_RELOAD, .done = alerting_reloaded, .user = w };
+    w->call = (struct loop_call){ .run = await_child, .arg = w };
+    reload_request(s->o.process->reload, &w->alerting);
+}
+
+/* ---- proposals ---- */
 
 static void replace(struct buf *b, struct str contents)
 {
@@ -22,209 +82,166 @@ static void replace(struct buf *b, struct str contents)
     buf_str(b, contents);
 }
 
-/* Gives a child that has opened its storage the committed configuration. */
-static void configure_child(struct supervisor *s)
+static void publish_result(struct supervisor *s, const struct err *error)
 {
-    if (s->child.state != CHILD_OPENED || s->reload_stage != RELOAD_NONE)
+    if (!s->detached)
+        load_status_set(s->o.process->load_status, CONFIG_PROMETHEUS, clock_wall_ms(),
+                        error->code == ERR_NONE ? NULL : error);
+}
+
+static void dequeue(struct supervisor *s)
+{
+    buf_deinit(&s->sent.files);
+    s->sent = s->queued;
+    s->queued = (struct proposal){ 0 };
+}
+
+static void send_queued(struct supervisor *s)
+{
+    if (!s->queued.exists || s->sent.exists || s->child.state != CHILD_READY || s->stopping)
         return;
-    s->child.state = CHILD_CONFIGURING;
-    supervisor_send(s, MESSAGE_CONFIG, buf_view(&s->committed));
+    dequeue(s);
+    s->sent.is_reload = true;
+    supervisor_send(s, MESSAGE_RELOAD, buf_view(&s->sent.files));
+    loop_timer_in(s->loop, &s->load_timer, LOAD_TIMEOUT_MS);
 }
 
-static void end_reload(struct supervisor *s)
+/* Ends the load of the sent files. The code of `error` is ERR_NONE for a success. */
+static void finish_load(struct supervisor *s, const struct err *error)
 {
-    s->reload_stage = RELOAD_NONE;
-    buf_deinit(&s->proposed);
-    configure_child(s);
+    if (error->code == ERR_NONE)
+        log_info("The Prometheus component has loaded its configuration");
+    else
+        log_error("Loading configuration file failed", LOG_CSTR("component", "prometheus"),
+                  LOG_ERR(error));
+
+    if (!s->queued.exists)
+        s->newest_error = *error;
+    publish_result(s, s->newest_error.code == ERR_NONE ? error : &s->newest_error);
+
+    loop_timer_stop(s->loop, &s->load_timer);
+    complete_waiters(&s->sent.waiters, error);
+    buf_deinit(&s->sent.files);
+    s->sent = (struct proposal){ 0 };
+    send_queued(s);
 }
 
-/* ---- prepare ---- */
-
-/* Lets the main thread continue. After prepare, RELOAD_NONE means that reload_err rejects the configuration. */
-static void end_wait(struct supervisor *s, enum reload_stage stage)
-{
-    loop_timer_stop(s->loop, &s->prepare_timer);
-    s->reload_stage = stage;
-    if (stage == RELOAD_NONE)
-        end_reload(s);
-    supervisor_resume_main(s);
-}
-
-static void prepare_timed_out(void *arg)
+static void load_timed_out(void *arg)
 {
     supervisor_kill(arg, "hang", "killed because it did not finish loading a configuration");
 }
 
-static void begin_prepare(void *arg)
+/* ---- calls from the main thread ---- */
+
+static void queue_files(void *arg)
 {
     struct supervisor *s = arg;
-    if (s->child.state != CHILD_READY && s->child.state != CHILD_CONFIGURING) {
-        if (s->committed.n)
-            log_warn("The metrics process is not running, so it will check the rule files when it "
-                     "starts");
-        end_wait(s, RELOAD_UNCHECKED);
-        return;
-    }
+    s->queued.exists = true;
+    buf_reset(&s->queued.files);
+    file_snapshot_encode(s->call_files, &s->queued.files);
 
-    loop_timer_in(s->loop, &s->prepare_timer, PREPARE_TIMEOUT_MS);
-    s->reload_stage = s->child.state == CHILD_READY ? RELOAD_PREPARING : RELOAD_DEFERRED;
-    if (s->reload_stage == RELOAD_PREPARING)
-        supervisor_send(s, MESSAGE_PREPARE, buf_view(&s->proposed));
-}
-
-/* The supervisor's thread uses `proposed` and reload_err only while a reload is in progress. */
-static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
-{
-    struct supervisor *s = arg;
-    (void)c;
-    (void)prepared;
-    file_snapshot_encode(s->o.files, &s->proposed);
-    s->reload_err.code = ERR_NONE;
-    supervisor_call(s, begin_prepare);
-    return s->reload_err.code == ERR_NONE || err_copy(err, &s->reload_err);
-}
-
-/* ---- commit and abort ---- */
-
-static void end_commit(struct supervisor *s)
-{
-    end_reload(s);
-    reload_committed(s->reload_commit);
-}
-
-static void begin_commit(void *arg)
-{
-    struct supervisor *s = arg;
-    replace(&s->committed, buf_view(&s->proposed));
-    if (s->reload_stage == RELOAD_PREPARED) {
-        s->reload_stage = RELOAD_COMMITTING;
-        supervisor_send(s, MESSAGE_COMMIT, STR_EMPTY);
-    } else {
-        end_commit(s);
+    s->newest_error = s->call_error ? *s->call_error : (struct err){ 0 };
+    if (s->call_error)
+        publish_result(s, s->call_error);
+    else
         supervisor_skip_back_off(s);
-    }
-    s->last_reload_failed = false;
+    send_queued(s);
     supervisor_resume_main(s);
 }
 
-static void commit(void *arg, void *prepared, struct reload_commit *rc)
+void supervisor_configure(struct supervisor *s, const struct file_snapshot *files,
+                          const struct err *known_error)
 {
-    struct supervisor *s = arg;
-    (void)prepared;
-    s->reload_commit = rc;
-    supervisor_call(s, begin_commit);
+    s->call_files = files;
+    s->call_error = known_error;
+    supervisor_call(s, queue_files);
 }
 
-static void abort_reload(void *arg)
+static void store_alerting_files(void *arg)
 {
     struct supervisor *s = arg;
-    if (s->reload_stage == RELOAD_PREPARED)
-        supervisor_send(s, MESSAGE_ABORT, STR_EMPTY);
-    end_reload(s);
+    buf_reset(&s->alerting_files);
+    file_snapshot_encode(s->call_files, &s->alerting_files);
+    supervisor_send(s, MESSAGE_ALERTING_FILES, buf_view(&s->alerting_files));
     supervisor_resume_main(s);
 }
 
-static void drop(void *arg, void *prepared)
+void supervisor_set_alerting_files(struct supervisor *s, const struct file_snapshot *files)
 {
-    (void)prepared;
-    supervisor_call(arg, abort_reload);
+    s->call_files = files;
+    supervisor_call(s, store_alerting_files);
 }
 
-static void report_failure(void *arg)
+/* ---- the life cycle of a child ---- */
+
+void reloads_start_child(struct supervisor *s)
 {
-    struct supervisor *s = arg;
-    s->last_reload_failed = true;
-    if (s->child.state != CHILD_READY) {
-        supervisor_resume_main(s);
+    /* Without any files, the child reads the disk, as a restarted Prometheus does. */
+    if (s->queued.exists)
+        dequeue(s);
+    else if (s->accepted.n == 0)
+        s->sent.exists = true;
+
+    const struct process *p = s->o.process;
+    struct buf message = { 0 };
+    pb_write_str(&message, START_ACCEPTED, buf_view(&s->accepted));
+    pb_write_bool(&message, START_HAS_PROPOSED, s->sent.exists);
+    pb_write_str(&message, START_PROPOSED, buf_view(&s->sent.files));
+    pb_write_str(&message, START_EXTERNAL_URL, p->external_url);
+    for (size_t i = 0; i < p->listen_addresses.n; i++)
+        pb_write_str(&message, START_LISTEN_ADDRESS, p->listen_addresses.v[i]);
+    supervisor_send(s, MESSAGE_START, buf_view(&message));
+    supervisor_send(s, MESSAGE_ALERTING_FILES, buf_view(&s->alerting_files));
+    buf_deinit(&message);
+}
+
+void reloads_child_loaded(struct supervisor *s, struct str result)
+{
+    struct pb_field f[3];
+    struct err error = { 0 };
+    if (!s->sent.exists || !pb_last_fields(result, f, ARRAY_LEN(f)))
         return;
-    }
 
-    s->reload_stage = RELOAD_REPORTING;
-    loop_timer_in(s->loop, &s->prepare_timer, PREPARE_TIMEOUT_MS);
-    supervisor_send(s, MESSAGE_RELOAD_FAILED, STR_EMPTY);
-}
-
-static void ended(void *arg, bool ok, wall_ms at)
-{
-    (void)at;
-    if (!ok)
-        supervisor_call(arg, report_failure);
-}
-
-void reloads_register(struct supervisor *s)
-{
-    s->prepare_timer = (struct loop_timer){ .fire = prepare_timed_out, .arg = s };
-    reload_add(s->o.process->reload,
-               &(struct reload_participant){
-                   .arg = s, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
-}
-
-/* ---- the child's messages ---- */
-
-void reloads_child_opened(struct supervisor *s)
-{
-    configure_child(s);
+    /* The child returns no files if they are too large. */
+    if (f[1].bytes.n)
+        err_set(&error, ERR_INVALID, "%.*s", STR_ARG(f[1].bytes));
+    else
+        replace(&s->accepted, f[2].bytes.n ? f[2].bytes : buf_view(&s->sent.files));
+    finish_load(s, &error);
 }
 
 void reloads_child_ready(struct supervisor *s, struct str files)
 {
     if (files.n)
-        replace(&s->committed, files);
-    if (s->last_reload_failed)
+        replace(&s->accepted, files);
+    if (s->newest_error.code != ERR_NONE)
         supervisor_send(s, MESSAGE_RELOAD_FAILED, STR_EMPTY);
-    if (s->reload_stage == RELOAD_DEFERRED)
-        begin_prepare(s);
-}
-
-void reloads_child_prepared(struct supervisor *s, struct str files)
-{
-    if (s->reload_stage != RELOAD_PREPARING)
-        return;
-    if (files.n)
-        replace(&s->proposed, files);
-    end_wait(s, RELOAD_PREPARED);
-}
-
-void reloads_child_finished(struct supervisor *s, struct str result)
-{
-    struct pb_field f[3];
-    if (s->reload_stage == RELOAD_COMMITTING) {
-        end_commit(s);
-    } else if (s->reload_stage == RELOAD_PREPARING) {
-        (void)pb_last_fields(result, f, ARRAY_LEN(f));
-        err_set(&s->reload_err, ERR_INVALID, "%.*s", STR_ARG(f[1].bytes));
-        end_wait(s, RELOAD_NONE);
-    }
-}
-
-void reloads_child_noted_failure(struct supervisor *s)
-{
-    if (s->reload_stage == RELOAD_REPORTING)
-        end_wait(s, RELOAD_NONE);
+    send_queued(s);
 }
 
 void reloads_child_lost(struct supervisor *s)
 {
-    switch (s->reload_stage) {
-    case RELOAD_DEFERRED:
-        end_wait(s, RELOAD_UNCHECKED);
-        break;
-    case RELOAD_PREPARING: /* The new configuration may be the cause. */
-        err_set(&s->reload_err, ERR_UNAVAILABLE,
+    /* If a working child ends during a reload, the new files may be the cause, so they are discarded.
+     * The files of a child that was still starting go to the next one. */
+    if (s->sent.is_reload) {
+        struct err error = { 0 };
+        err_set(&error, ERR_UNAVAILABLE,
                 "the metrics process ended while it was loading this configuration");
-        end_wait(s, RELOAD_NONE);
-        break;
-    case RELOAD_PREPARED:
-        s->reload_stage = RELOAD_UNCHECKED;
-        break;
-    case RELOAD_COMMITTING:
-        end_commit(s);
-        break;
-    case RELOAD_REPORTING:
-        end_wait(s, RELOAD_NONE);
-        break;
-    case RELOAD_NONE:
-    case RELOAD_UNCHECKED:
-        break;
+        finish_load(s, &error);
     }
+    complete_waiters(&s->sent.waiters, &s->newest_error);
+    complete_waiters(&s->queued.waiters, &s->newest_error);
+}
+
+void reloads_init(struct supervisor *s)
+{
+    s->load_timer = (struct loop_timer){ .fire = load_timed_out, .arg = s };
+}
+
+void reloads_deinit(struct supervisor *s)
+{
+    buf_deinit(&s->sent.files);
+    buf_deinit(&s->queued.files);
+    buf_deinit(&s->accepted);
+    buf_deinit(&s->alerting_files);
 }

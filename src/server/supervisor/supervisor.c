@@ -345,17 +345,10 @@ static void receive(void *arg, enum message_type type, struct str payload)
         buf_deinit(&s->conditions);
         buf_str(&s->conditions, payload);
         mutex_unlock(&s->status_lock);
-    } else if (type == MESSAGE_OPENED && c->state == CHILD_OPENING) {
-        c->state = CHILD_OPENED;
-        reloads_child_opened(s);
-    } else if (type == MESSAGE_READY && c->state == CHILD_CONFIGURING) {
+    } else if (type == MESSAGE_READY && c->state == CHILD_STARTING) {
         child_ready(s, payload);
-    } else if (type == MESSAGE_PREPARED) {
-        reloads_child_prepared(s, payload);
-    } else if (type == MESSAGE_RELOADED) {
-        reloads_child_finished(s, payload);
-    } else if (type == MESSAGE_FAILURE_NOTED) {
-        reloads_child_noted_failure(s);
+    } else if (type == MESSAGE_LOADED) {
+        reloads_child_loaded(s, payload);
     } else if (type == MESSAGE_DRAINED) {
         detach(s);
     }
@@ -431,18 +424,6 @@ static bool request_child(struct child *c, struct err *err)
     return ok;
 }
 
-static void send_start(struct supervisor *s)
-{
-    const struct process *p = s->o.process;
-    struct buf message = { 0 };
-    pb_write_str(&message, 1, buf_view(&s->committed));
-    pb_write_str(&message, 2, p->external_url);
-    for (size_t i = 0; i < p->listen_addresses.n; i++)
-        pb_write_str(&message, 3, p->listen_addresses.v[i]);
-    supervisor_send(s, MESSAGE_START, buf_view(&message));
-    buf_deinit(&message);
-}
-
 static void spawn(void *arg)
 {
     struct supervisor *s = arg;
@@ -461,9 +442,9 @@ static void spawn(void *arg)
                                                         .receive = receive,
                                                         .closed = end_child,
                                                         .arg = s });
-    set_state(s, CHILD_OPENING);
+    set_state(s, CHILD_STARTING);
     http_forwarder_set_socket(s->forwarder, c->fds[CHILD_CONNECTIONS]);
-    send_start(s);
+    reloads_start_child(s);
     relay_cluster_state(s);
     loop_timer_in(s->loop, &s->memory_timer, REAP_POLL_MS);
 }
@@ -506,7 +487,7 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
                         NULL);
 
     relay_init(s);
-    reloads_register(s);
+    reloads_init(s);
     return loop_thread_start(&s->thread, "supervisor", s->loop, err);
 }
 
@@ -567,10 +548,10 @@ void supervisor_free(struct supervisor *s)
     if (s->own_statm_fd >= 0)
         close(s->own_statm_fd);
 
-    struct buf *buffers[] = { &s->committed, &s->proposed, &s->last_failure, &s->groups,
-                              &s->conditions };
+    struct buf *buffers[] = { &s->last_failure, &s->groups, &s->conditions };
     for (size_t i = 0; i < ARRAY_LEN(buffers); i++)
         buf_deinit(buffers[i]);
+    reloads_deinit(s);
     metrics_merge_deinit(&s->merge);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &s->stats);
     mutex_deinit(&s->merge_lock);

@@ -4,7 +4,7 @@
  * The supervisor starts the process through the broker (io/sandbox/broker.h) and restarts it with
  * back-off. It kills the process if the heartbeats stop or if both processes together approach the
  * memory limit. It also connects the process with the rest of the server: it forwards HTTP requests,
- * includes the process in reloads, passes its alerts to the Alertmanager component, and relays
+ * hands it each configuration, passes its alerts to the Alertmanager component, and relays
  * gossip in both directions. policy.h has the time limits, and protocol.h the messages.
  *
  * The work happens on the supervisor's own thread, which never waits for the metrics process. Unless
@@ -25,9 +25,6 @@ struct supervisor_options {
     const struct process *process;
     struct alertmanager *alerts;
 
-    /* The files from which the configuration that is being prepared was loaded. */
-    const struct file_snapshot *files;
-
     /* The gossip keys that belong to the metrics process. */
     struct str_list gossip_keys;
 
@@ -41,12 +38,25 @@ struct supervisor_options {
 
 struct supervisor;
 
-/* Starts the thread and registers for reloads, as the last participant. *out is set even on failure
+/* Starts the thread. *out is set even on failure
  * and must go through supervisor_drain() and supervisor_free(). */
 MUST_CHECK bool supervisor_start(const struct supervisor_options *options, struct supervisor **out,
                                  struct err *err);
 
-/* Starts the first metrics process. The first configuration must have been committed. */
+/* Passes a copy of new configuration files to the metrics process, now or when it next can load them,
+ * and does not wait. The result goes to process->load_status. `known_error` is a mistake that the
+ * caller has already found in them, or NULL. */
+void supervisor_configure(struct supervisor *s, const struct file_snapshot *files,
+                          const struct err *known_error);
+
+/* Records a copy of the files that the Alertmanager component has applied, for backtests. */
+void supervisor_set_alerting_files(struct supervisor *s, const struct file_snapshot *files);
+
+/* Works as reload_request() does, but q also waits for the result of a metrics process that is
+ * ready. The error names each component that failed. May be called on any thread. */
+void supervisor_request_reload(struct supervisor *s, struct api_op *q);
+
+/* Starts the first metrics process. supervisor_configure() must have been called. */
 void supervisor_serve(struct supervisor *s);
 
 /* Tells the metrics process to shut down, and waits a bounded time for its last alerts. Afterwards

@@ -1,7 +1,7 @@
 /* The state of the supervisor, shared by these files:
  *
  * - supervisor.c starts, monitors and stops the metrics process.
- * - reloads.c includes the process in reloads.
+ * - reloads.c hands configurations to the process.
  * - relay.c carries alerts, gossip and HTTP requests.
  *
  * Fields belong to the supervisor's thread unless noted. */
@@ -19,14 +19,12 @@
 #include <semaphore.h>
 #include <sys/types.h>
 
-/*   NONE --spawn--> OPENING --OPENED--> OPENED --CONFIG--> CONFIGURING --READY--> READY
- *    ^                 |                  |                    |                    |
- *    '---reaped--- EXITING <--------------'--- the channel closed, or killed -------' */
+/*   NONE --spawn--> STARTING --READY--> READY
+ *    ^                 |                  |
+ *    '---reaped--- EXITING <--------------'   when the channel closes, or after a kill */
 enum child_state {
     CHILD_NONE,
-    CHILD_OPENING,
-    CHILD_OPENED,
-    CHILD_CONFIGURING,
+    CHILD_STARTING,
     CHILD_READY,
     CHILD_EXITING,
 };
@@ -48,15 +46,12 @@ struct child {
     struct err kill_detail;
 };
 
-/* The supervisor's part in the current reload. */
-enum reload_stage {
-    RELOAD_NONE,
-    RELOAD_DEFERRED, /* The main thread waits until the child has applied its first configuration. */
-    RELOAD_PREPARING,  /* The main thread waits for the child's reply. */
-    RELOAD_PREPARED,   /* The child waits for the decision. */
-    RELOAD_UNCHECKED,  /* No child takes part. The next one starts with the result. */
-    RELOAD_COMMITTING, /* The reload waits for the child's commit. */
-    RELOAD_REPORTING,  /* The main thread waits until the child has recorded a failed reload. */
+/* A configuration that no child has accepted or rejected yet. */
+struct proposal {
+    bool exists;
+    bool is_reload; /* It was sent to a child that was ready. */
+    struct buf files;
+    struct reload_waiter *waiters; /* The requests that wait for the result. */
 };
 
 struct supervisor_stats {
@@ -79,6 +74,8 @@ struct supervisor {
     /* The main thread's current request; see supervisor_call(). */
     struct loop_call main_call;
     sem_t main_resumed;
+    const struct file_snapshot *call_files;
+    const struct err *call_error;
 
     /* Startup and shutdown. */
     bool startup_over, has_failed;
@@ -89,12 +86,10 @@ struct supervisor {
     struct loop_timer drain_timer;
 
     /* Reloads. The buffers hold encoded file snapshots. */
-    enum reload_stage reload_stage;
-    struct buf committed, proposed;
-    struct err reload_err;
-    struct reload_commit *reload_commit;
-    struct loop_timer prepare_timer;
-    bool last_reload_failed;
+    struct proposal sent, queued; /* The child is loading the first, and the second is newer. */
+    struct buf accepted, alerting_files;
+    struct err newest_error; /* What is known to be wrong with the newest files, or ERR_NONE. */
+    struct loop_timer load_timer;
 
     /* Relaying. */
     struct http_forwarder *forwarder;
@@ -131,16 +126,17 @@ void supervisor_skip_back_off(struct supervisor *s);
 
 /* ---- reloads.c ---- */
 
-void reloads_register(struct supervisor *s);
+void reloads_init(struct supervisor *s);
+void reloads_deinit(struct supervisor *s);
+
+/* Sends MESSAGE_START and the configuration to a new child. */
+void reloads_start_child(struct supervisor *s);
 
 /* Handle the child's messages. */
-void reloads_child_opened(struct supervisor *s);
 void reloads_child_ready(struct supervisor *s, struct str files);
-void reloads_child_prepared(struct supervisor *s, struct str files);
-void reloads_child_finished(struct supervisor *s, struct str result);
-void reloads_child_noted_failure(struct supervisor *s);
+void reloads_child_loaded(struct supervisor *s, struct str result);
 
-/* Continues the current reload without the child, which is exiting. */
+/* Completes the requests that wait for the child, which is exiting. */
 void reloads_child_lost(struct supervisor *s);
 
 /* ---- relay.c ---- */

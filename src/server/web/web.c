@@ -19,6 +19,7 @@
 #include "io/http/compress.h"
 #include "io/http/router.h"
 #include "io/os/progress.h"
+#include "io/sandbox/broker.h"
 #include "model/expfmt/write.h"
 #include "server/api/v1.h"
 #include "server/web/web_ui.h"
@@ -296,8 +297,11 @@ static bool is_head_request(const struct api_call *c)
 static void handle_healthy(struct api_call *c)
 {
     const char *stalled = progress_stalled();
+    const bool lacks_broker = broker_has_exited();
     if (is_head_request(c))
-        api_respond_empty(c, stalled ? 503 : 200);
+        api_respond_empty(c, stalled || lacks_broker ? 503 : 200);
+    else if (lacks_broker)
+        respond_text(c, 503, STR("The broker process has exited.\n"));
     else if (stalled)
         respond_text(
             c, 503,

@@ -81,6 +81,11 @@ function Replicas() {
                 </tbody>
               </table>
             </div>
+            {c.components.map(({ name, ok, at }) => (
+              <p class={ok ? "dim" : "trouble"}>
+                {name} configuration {ok ? "loaded" : "rejected"} <Time at={at} />
+              </p>
+            ))}
           </>
         )}
       </Loaded>

@@ -4,6 +4,7 @@
  * only within a shard. Silences are compared across the whole cluster. */
 #include "base/json/writer.h"
 #include "server/api/api.h"
+#include "server/api/time_param.h"
 
 #define CLOCK_OFFSET_MAX_MS 2000  /* A smaller offset may be network latency. */
 #define STATUS_STALE_MS     45000 /* Three status message intervals. */
@@ -132,6 +133,41 @@ static struct str sharing_problem(const struct api_op *q, const struct api_node 
     return STR_EMPTY;
 }
 
+static struct load_result last_load(const struct api_op *q, enum config_scope component)
+{
+    const struct api_call *c = q->user;
+    return load_status_get(c->api->load_status, component, q->arena);
+}
+
+/* Only a replica itself knows which of its components failed to load the configuration, and why. */
+static struct str load_problem(const struct api_op *q, enum config_scope component)
+{
+    const struct str error = last_load(q, component).error;
+    if (error.n == 0)
+        return STR_EMPTY;
+    return arena_printf(q->arena, "has an invalid %s configuration: %.*s",
+                        config_scope_name(component), STR_ARG(error));
+}
+
+static void write_component(struct json_writer *w, const struct api_op *q,
+                            enum config_scope component)
+{
+    const struct load_result result = last_load(q, component);
+    if (result.at == 0)
+        return;
+
+    struct buf at = { 0 };
+    api_datetime_write(&at, wire_time_from_ms(result.at), 0);
+    jw_object(w);
+    jw_kv(w, STR("name"), str_c(config_scope_name(component)));
+    jw_kv_bool(w, STR("ok"), result.error.n == 0);
+    if (result.error.n)
+        jw_kv(w, STR("error"), result.error);
+    jw_kv(w, STR("at"), buf_view(&at));
+    jw_object_end(w);
+    buf_deinit(&at);
+}
+
 /* Writes the problems of a replica. Returns true if there is at least one. */
 static bool write_problems(struct json_writer *w, const struct api_op *q, const struct api_node *n,
                            const struct majority *majority)
@@ -146,6 +182,8 @@ static bool write_problems(struct json_writer *w, const struct api_op *q, const 
                            (long long)(n->last_seen_age_ms / 1000))
             : STR_EMPTY,
         has_status && n->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
+        n->self ? load_problem(q, CONFIG_ALERTMANAGER) : STR_EMPTY,
+        n->self ? load_problem(q, CONFIG_PROMETHEUS) : STR_EMPTY,
         has_status && n->config != majority->config ? STR("has a different configuration")
                                                     : STR_EMPTY,
         is_reporting_rules(n) && n->rules != majority->rules ? STR("has different rules")
@@ -241,6 +279,12 @@ static void on_nodes(struct api_op *q)
     }
     jw_array_end(&w);
     jw_kv_bool(&w, STR("consistent"), consistent);
+    if (c->api->load_status) {
+        jw_key_array(&w, STR("components"));
+        write_component(&w, q, CONFIG_ALERTMANAGER);
+        write_component(&w, q, CONFIG_PROMETHEUS);
+        jw_array_end(&w);
+    }
     jw_object_end(&w);
     api_body_end(c);
 }
