@@ -117,11 +117,11 @@ groups:
       description: Timers and gossip probes run late. Check for CPU throttling and swapping.
 
   - alert: TocsinLoadShedding
-    expr: tocsin_load_shedding{job="tocsin", share!="queries"} > 0
+    expr: tocsin_load_shedding{job="tocsin", work!="queries"} > 0
     for: 10m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.instance }} is rejecting {{ $labels.share }} because it is short of memory."
+      summary: "{{ $labels.instance }} is rejecting {{ $labels.work }} because it is short of memory."
       description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise --memory.limit.
 
 - name: tocsin-object-storage

@@ -240,16 +240,16 @@ tests:
 - name: a moment of load shedding is ignored, a longer period fires
   interval: 1m
   input_series:
-  - series: 'tocsin_load_shedding{job="tocsin", instance="a", share="series"}'
+  - series: 'tocsin_load_shedding{job="tocsin", instance="a", work="series"}'
     values: '0 1x4 0 1x12'
-  - series: 'tocsin_load_shedding{job="tocsin", instance="a", share="queries"}'
+  - series: 'tocsin_load_shedding{job="tocsin", instance="a", work="queries"}'
     values: '1x19'
   alert_rule_test:
   - {eval_time: 5m, alertname: TocsinLoadShedding}
   - eval_time: 18m
     alertname: TocsinLoadShedding
     exp_alerts:
-    - exp_labels: {severity: critical, job: tocsin, instance: a, share: series}
+    - exp_labels: {severity: critical, job: tocsin, instance: a, work: series}
       exp_annotations:
         summary: a is rejecting series because it is short of memory.
         description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise --memory.limit.

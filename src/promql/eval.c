@@ -25,53 +25,14 @@ bool eval_fail(struct eval *ev, const char *fmt, ...)
 
 static bool out_of_memory(struct eval *ev)
 {
-    err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory", ev->memory_max);
-    return promql_budget_reject(ev->run->budget, ev->err);
-}
-
-bool promql_budget_reject(struct promql_budget *b, struct err *err)
-{
-    if (!b)
-        return false;
-
-    atomic_fetch_add_explicit(&b->rejections, 1, memory_order_relaxed);
-    if (b->setting) {
-        const struct err cause = *err;
-        err_set(err, cause.code, "%s (limited by %s)", cause.text, b->setting);
-    }
-    return false;
-}
-
-bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t needed,
-                           struct err *err)
-{
-    enum { AHEAD = 1 << 20 };
-    if (needed <= *reserved)
-        return true;
-
-    const size_t ahead = b->max_bytes / 16 < AHEAD ? b->max_bytes / 16 : AHEAD;
-    size_t missing = needed + ahead - *reserved;
-    size_t before = atomic_fetch_add_explicit(&b->used_bytes, missing, memory_order_relaxed);
-    *reserved += missing;
-    if (needed <= (b->small_bytes ? b->small_bytes : PROMQL_BUDGET_SMALL) ||
-        before + missing <= b->max_bytes)
-        return true;
-
-    err_set(err, ERR_LIMIT, "all queries together need more than %zu bytes of memory",
-            b->max_bytes);
-    return promql_budget_reject(b, err);
-}
-
-void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept)
-{
-    if (kept >= *reserved)
-        return;
-    atomic_fetch_sub_explicit(&b->used_bytes, *reserved - kept, memory_order_relaxed);
-    *reserved = kept;
+    const bool has_flag = ev->run->memory && ev->run->memory_class == MEMORY_QUERIES;
+    memory_count_rejection(ev->run->memory, ev->run->memory_class);
+    return err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory%s",
+                   ev->memory_max, has_flag ? " (limited by --query.max-memory)" : "");
 }
 
 /* Checks that the arenas of the query can grow by `more` bytes, and reserves that much from the
- * shared budget. */
+ * memory policy. */
 static bool reserve_memory(struct eval *ev, size_t more)
 {
     struct eval *root = ev;
@@ -85,9 +46,10 @@ static bool reserve_memory(struct eval *ev, size_t more)
     if (used + more > root->peak_bytes)
         root->peak_bytes = used + more;
 
-    struct promql_budget *b = ev->run->budget;
-    return !b || LIKELY(used + more <= root->reserved_bytes) ||
-           promql_budget_reserve(b, &root->reserved_bytes, used + more, ev->err);
+    /* promql_run() replaces the error or starts again. */
+    return LIKELY(used + more <= root->memory.bytes) ||
+           memory_reserve(&root->memory, used + more) ||
+           err_set(ev->err, ERR_LIMIT, "not enough memory");
 }
 
 static bool check_stop(struct eval *ev)
@@ -530,8 +492,9 @@ static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *e, stru
     return ok;
 }
 
-bool promql_run(const struct promql_expr *e, const struct promql_run *run,
-                struct promql_result **out, struct err *err)
+/* Makes one attempt. *memory moves into the result, or is released after a failure. */
+static bool run_once(const struct promql_expr *e, const struct promql_run *run,
+                     struct memory_reservation *memory, struct promql_result **out, struct err *err)
 {
     *out = NULL;
     enum promql_type type = promql_expr_type(e);
@@ -554,24 +517,44 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
             run->subquery_step_ms > 0 ? run->subquery_step_ms : PROMQL_SUBQUERY_STEP_MS,
         .samples_max = run->samples_max ? run->samples_max : PROMQL_SAMPLES_MAX,
         .memory_max = run->memory_max_bytes ? run->memory_max_bytes : PROMQL_MEMORY_MAX,
+        .memory = *memory,
         .err = err,
     };
 
     bool ok = plan_and_evaluate(&ev, e, r);
-    r->budget = run->budget;
-    r->reserved_bytes = ev.reserved_bytes;
+    *memory = ev.memory;
     map_deinit(&ev.annotations.by_key);
     map_deinit(&ev.cache);
 
     if (!ok) {
         promql_result_free(r);
+        memory_release(memory, 0);
         return false;
     }
 
     /* The arenas of the time slices have been released. */
-    if (r->budget)
-        promql_budget_shrink(r->budget, &r->reserved_bytes, r->arena.used_bytes);
+    r->memory = *memory;
+    memory_release(&r->memory, r->arena.used_bytes);
     *out = r;
+    return true;
+}
+
+bool promql_run(const struct promql_expr *e, const struct promql_run *run,
+                struct promql_result **out, struct err *err)
+{
+    /* A rule waits less, because it holds up the later rules of its group. */
+    enum { QUERY_WAIT_MS = 120000, RULE_WAIT_MS = 30000 };
+    int64_t wait_ms = run->memory_class == MEMORY_RULES ? RULE_WAIT_MS : QUERY_WAIT_MS;
+    struct memory_reservation memory = { .policy = run->memory, .class = run->memory_class };
+
+    while (!run_once(e, run, &memory, out, err)) {
+        if (memory.refused_bytes == 0)
+            return false;
+        if (!memory_wait(&memory, &wait_ms, run->stop))
+            return check_stop(&(struct eval){ .run = run, .err = err }) &&
+                   memory_reject(&memory, "the query", err);
+        *err = (struct err){ 0 };
+    }
     return true;
 }
 
@@ -580,7 +563,6 @@ void promql_result_free(struct promql_result *r)
     if (!r)
         return;
     arena_deinit(&r->arena);
-    if (r->budget)
-        promql_budget_shrink(r->budget, &r->reserved_bytes, 0);
+    memory_release(&r->memory, 0);
     mem_free(r);
 }

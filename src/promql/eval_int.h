@@ -118,7 +118,9 @@ struct eval {
     struct query_annotations annotations;
     struct err *err;
     size_t samples, samples_peak, samples_max, memory_max;
-    size_t reserved_bytes, peak_bytes; /* Of the whole query. Only the root uses them. */
+    struct memory_reservation
+        memory; /* Of the whole query, like peak_bytes. Only the root has them. */
+    size_t peak_bytes;
     uint64_t samples_total;
     uint64_t *per_step; /* Samples read per step of query_frame, or NULL if disabled. */
     const struct frame *query_frame;

@@ -23,6 +23,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json/writer.h"
+#include "base/memory_policy.h"
 #include "base/str.h"
 #include "model/storage/storage.h"
 #include "promql/ast.h"
@@ -102,32 +103,6 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n);
 
 enum promql_stop { PROMQL_CONTINUE, PROMQL_CANCELLED, PROMQL_TIMED_OUT };
 
-/* A memory limit shared by concurrent queries and by results that have not been freed. It is
- * thread-safe. A small query is never rejected, so that large ones cannot lock it out. */
-struct promql_budget {
-    size_t max_bytes;
-    size_t small_bytes;  /* The most that a small query needs. 0 selects PROMQL_BUDGET_SMALL. */
-    const char *setting; /* What determines the limit, for error messages. May be NULL. */
-    _Atomic size_t used_bytes;
-
-    /* The number of queries that exceeded this budget or their own memory limit. */
-    _Atomic uint64_t rejections;
-};
-#define PROMQL_BUDGET_SMALL ((size_t)15 << 20)
-
-/* Counts a rejection, adds the budget's setting to the message in err, and returns false. With a
- * NULL budget, it only returns false. */
-bool promql_budget_reject(struct promql_budget *b, struct err *err);
-
-/* Raises the caller's reservation *reserved to at least `needed` bytes, with up to 1 MiB to spare. Fails
- * with ERR_LIMIT if the budget is exceeded. The reservation is raised even then, and the caller
- * must release it. */
-MUST_CHECK bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t needed,
-                                      struct err *err);
-
-/* Releases all but `kept` bytes of the reservation. */
-void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept);
-
 struct result_cache;
 
 /* The parameters of one query. */
@@ -142,7 +117,8 @@ struct promql_run {
     int64_t subquery_step_ms;
     size_t samples_max;           /* 0 selects PROMQL_SAMPLES_MAX. */
     size_t memory_max_bytes;      /* 0 selects PROMQL_MEMORY_MAX. */
-    struct promql_budget *budget; /* Optional. Must outlive the result. */
+    struct memory_policy *memory; /* Optional. Must outlive the result. */
+    enum memory_class memory_class;
     unsigned features;
     const _Atomic int *stop; /* Optional. Holds an enum promql_stop. */
 
@@ -179,7 +155,7 @@ struct promql_stats {
     int64_t start_ms, step_ms;
 };
 
-/* The result of a query. It owns everything that it points to, except for the budget. */
+/* The result of a query. It owns everything that it points to, except for the memory policy. */
 struct promql_result {
     enum promql_type type;
     int64_t t; /* The timestamp of a scalar or string. */
@@ -194,11 +170,12 @@ struct promql_result {
     struct str_list warnings, infos;
     struct promql_stats stats;
     struct arena arena;
-    struct promql_budget *budget;
-    size_t reserved_bytes; /* Reserved from the budget. */
+    struct memory_reservation memory;
 };
 
 /* Evaluates e. The caller frees *out with promql_result_free().
+ *
+ * If other work holds the memory that the query needs, it frees its own, waits and starts again.
  *
  * On failure, *out is NULL. ERR_INVALID is an execution error or an expression type that a range
  * query does not accept. ERR_LIMIT, ERR_CANCELLED and ERR_TIMEOUT use Prometheus's messages where

@@ -68,12 +68,19 @@ struct result_cache *result_cache_new(size_t max_bytes)
     return cache;
 }
 
+void result_cache_clear(struct result_cache *cache)
+{
+    mutex_lock(&cache->lock);
+    while (cache->oldest)
+        evict(cache, cache->oldest);
+    mutex_unlock(&cache->lock);
+}
+
 void result_cache_free(struct result_cache *cache)
 {
     if (!cache)
         return;
-    while (cache->oldest)
-        evict(cache, cache->oldest);
+    result_cache_clear(cache);
     map_deinit(&cache->by_key);
     mutex_deinit(&cache->lock);
     mem_free(cache);

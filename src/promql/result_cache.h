@@ -21,6 +21,9 @@ struct result_cache;
 struct result_cache *result_cache_new(size_t max_bytes);
 void result_cache_free(struct result_cache *cache);
 
+/* Removes all entries. Running queries keep those that they are reading. */
+void result_cache_clear(struct result_cache *cache);
+
 struct result_cache_stats {
     size_t bytes;
 

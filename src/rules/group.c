@@ -237,24 +237,28 @@ static bool record_result(struct rule_eval *e, const struct rule_elements *found
 
 /* ---- Evaluation ---- */
 
-/* Fails if the alerts for a result would need more memory than a query may use. An alert is much
+/* Fails if the memory has no room for the additional alerts of a result. An alert is much
  * larger than its element of the result, because it has copies of the labels and annotations. */
-static bool alerts_fit(const struct rule_eval *e, const struct rule_elements *found,
-                       struct err *err)
+static bool alerts_fit(struct rule_eval *e, const struct rule_elements *found, struct err *err)
 {
     enum { ALERT_BYTES = 1024 };
     const struct promql_run *limits = &e->env->query;
+    const size_t active = e->rule->active.n;
+    if (found->n <= active)
+        return true;
+
     size_t bytes = found->n * ALERT_BYTES;
     for (size_t i = 0; i < found->n; i++) {
         for (size_t k = 0; k < found->v[i].labels.n; k++)
             bytes += found->v[i].labels.v[k].name.n + found->v[i].labels.v[k].value.n;
     }
-    if (limits->memory_max_bytes == 0 || bytes <= limits->memory_max_bytes)
-        return true;
 
-    err_set(err, ERR_LIMIT, "%zu alerts need more than %zu bytes of memory", found->n,
-            limits->memory_max_bytes);
-    return promql_budget_reject(limits->budget, err);
+    const size_t more_bytes = bytes / found->n * (found->n - active);
+    e->alerts_memory = (struct memory_reservation){ .policy = limits->memory,
+                                                    .class = limits->memory_class,
+                                                    .kept_bytes = bytes - more_bytes };
+    return memory_reserve(&e->alerts_memory, more_bytes) ||
+           memory_reject(&e->alerts_memory, "the set of new alerts", err);
 }
 
 /* Publishes the health of a rule. `err` is NULL after a successful evaluation. */
@@ -286,6 +290,7 @@ static void evaluate_rule(struct rule_eval *e)
     bool ok = rule_query(e, r->expr, e->query_ms, &result, &found, &err) &&
               (r->spec.is_alert ? alerts_fit(e, &found, &err) && alerting_evaluate(e, &found, &err)
                                 : record_result(e, &found, &err));
+    memory_release(&e->alerts_memory, 0);
     ASSERT(!ok || !e->rejected);
     r->failed = !ok && !e->rejected;
     if (r->spec.is_alert && !e->alerts_sent)
@@ -370,7 +375,8 @@ static void run_sequentially(struct group_eval *t)
 {
     struct rule_group *g = t->group;
     struct rule_env shared = *t->env;
-    const size_t cache_bytes = t->env->query.memory_max_bytes / 8;
+    const struct memory_policy *memory = t->env->query.memory;
+    const size_t cache_bytes = memory ? memory_limit_bytes(memory) / 64 : 0;
     if (cache_bytes && cache_bytes < SELECT_CACHE_BYTES_MAX)
         g->reads.bytes_max = cache_bytes;
     rule_select_cache_begin(&g->reads, t->env->storage, t->query_ms);

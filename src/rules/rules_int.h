@@ -139,6 +139,7 @@ struct rule_eval {
     struct buf scratch;
     struct label *labels; /* Scratch space for rule_labels(). */
     size_t labels_capacity;
+    struct memory_reservation alerts_memory; /* For the alerts that the evaluation creates. */
     size_t samples;
     size_t begun;          /* The result of query_begins() for the running query. */
     struct str query_text; /* The running query, from the rule or from a template. */

@@ -236,6 +236,7 @@ static bool count_rejection(struct scrape_appender *in, enum append_status statu
     switch (status) {
     case APPEND_OK:
         return true;
+    case APPEND_MEMORY_BUSY:
     case APPEND_SERIES_CAPPED: /* I4 */
         in->counts.capped++;
         return true;

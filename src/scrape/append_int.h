@@ -37,7 +37,7 @@ struct scrape_append_input {
     struct scrape_stats *stats;
     enum expfmt_syntax syntax;
     struct str body;
-    size_t budget_bytes; /* The memory that all scrapes share. */
+    size_t budget_bytes; /* The most memory that one scrape could get. */
     wall_ms t;           /* The timestamp for samples that have none. */
     wall_ms t_max;       /* Samples with a later timestamp are rejected. */
 };

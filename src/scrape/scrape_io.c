@@ -17,8 +17,8 @@
  * - L6: When file descriptors are scarce, a target whose last scrape got a response may use the
  *   largest share of the limit, and a failed target the smallest. The share grows with every denied
  *   attempt, so that hanging targets cannot exclude others indefinitely.
- * - L7: A target's reservation in the memory budget is updated after each piece of the response and
- *   each slice. A scrape that exceeds it fails, and the target's cache is cleared. */
+ * - L7: A target's memory reservation is updated after each piece of the response and
+ *   each slice. If it is refused, the scrape fails, and the target's cache is cleared. */
 #include "scrape/scrape_io.h"
 
 #include "base/log.h"
@@ -127,7 +127,7 @@ struct scrape {
     struct response_state *reading; /* NULL until body bytes arrive. */
     size_t body_max;
     bool too_long, over_budget;
-    struct scrape_reservation reservation; /* L7 */
+    struct memory_reservation reservation; /* L7 */
     struct appender *appender;
     struct err err; /* The reason if the scrape failed. */
     int64_t body_bytes;
@@ -233,28 +233,29 @@ static void expect_size(struct buf *b, size_t previous_bytes)
         buf_expect(b, previous_bytes + previous_bytes / 8);
 }
 
-/* ---- Memory budget (L7) ---- */
+/* ---- Memory (L7) ---- */
 
-/* Reserves the target's cache and response buffers plus more_bytes. Returns false if the budget has
- * no room for them. */
+static size_t scrape_bytes_max(const struct scrape *s)
+{
+    return memory_size_max(MEMORY_SCRAPES, memory_limit_bytes(s->shard->scraper->o.memory));
+}
+
+/* Reserves the response buffers, the growth of the target's cache, and more_bytes. Returns false if
+ * the memory has no room for them. */
 static bool reserve_memory(struct scrape *s, size_t more_bytes)
 {
-    size_t bytes = cache_bytes(&s->cache) + more_bytes;
-    if (s->reading)
-        bytes += s->reading->body.n + s->reading->plain.n;
-    if (!scrape_budget_reserve(s->shard->scraper->o.budget, &s->reservation, bytes))
+    const size_t cached_bytes = cache_bytes(&s->cache);
+    size_t bytes = s->reading->body.n + s->reading->plain.n + more_bytes;
+    if (cached_bytes > s->reservation.kept_bytes)
+        bytes += cached_bytes - s->reservation.kept_bytes;
+    if (!memory_reserve(&s->reservation, bytes))
         s->over_budget = true;
     return !s->over_budget;
 }
 
 static bool fail_budget(struct scrape *s)
 {
-    struct scrape_budget *budget = s->shard->scraper->o.budget;
-    atomic_fetch_add(&budget->rejections, 1);
-    return err_set(&s->err, ERR_LIMIT,
-                   "memory budget exceeded: the response needs at least %zu bytes, and all scrapes "
-                   "share %zu bytes (limited by --memory.limit)",
-                   s->reservation.bytes, budget->max_bytes);
+    return memory_reject(&s->reservation, "the response", &s->err);
 }
 
 /* ---- Storage ---- */
@@ -310,7 +311,7 @@ static struct scrape_append_input append_input_of(const struct scrape *s)
                                          .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
                                          .appender = s->appender,
                                          .stats = s->shard->scraper->o.stats,
-                                         .budget_bytes = s->shard->scraper->o.budget->max_bytes,
+                                         .budget_bytes = scrape_bytes_max(s),
                                          .t = s->t,
                                          .t_max = clock_wall_ms() + FUTURE_LIMIT_MS };
 }
@@ -459,7 +460,7 @@ static void finish_scrape(struct scrape *s, const struct scrape_append_counts *n
     s->reading = NULL;
     if (s->over_budget)
         cache_clear(&s->cache);
-    (void)reserve_memory(s, 0);
+    memory_release(&s->reservation, 0);
     schedule_next_scrape(s);
 }
 
@@ -493,7 +494,7 @@ static void parse_next_slice(void *arg)
     case SCRAPE_APPEND_DONE:
         if (in->counts.capped)
             err_set(&s->err, ERR_LIMIT,
-                    "memory budget exceeded: %llu series were rejected because the target creates "
+                    "not enough memory: %llu series were rejected because the target creates "
                     "too many (limited by --memory.limit); its other series are stored",
                     (unsigned long long)in->counts.capped);
         finish_scrape(s, &in->counts);
@@ -816,6 +817,9 @@ static void begin_scrape(void *arg)
     s->watch = stopwatch_start();
     s->err.code = ERR_NONE;
     s->too_long = s->over_budget = false;
+    s->reservation = (struct memory_reservation){ .policy = s->shard->scraper->o.memory,
+                                                  .class = MEMORY_SCRAPES,
+                                                  .kept_bytes = cache_bytes(&s->cache) };
     s->body_bytes = 0;
 
     if (forced_error(s)) {
@@ -890,8 +894,7 @@ static void set_job(struct scrape *s, struct scrape_job *job)
 
     /* A compressed body can be slightly larger than the uncompressed one. A job without a limit
      * fails when it exceeds the memory budget, which is checked after each piece. */
-    s->body_max = limit ? limit + limit / 64 + 1024 : 2 * s->shard->scraper->o.budget->max_bytes;
-    s->reservation.may_overdraw = limit > 0;
+    s->body_max = limit ? limit + limit / 64 + 1024 : 2 * scrape_bytes_max(s);
 }
 
 static void set_metadata_source(struct target *t, struct scrape_cache *c, bool shown)
@@ -958,7 +961,7 @@ static void scrape_free(struct scrape *s)
 
     set_metadata_source(s->target, &s->cache, false);
     cache_deinit(&s->cache);
-    (void)scrape_budget_reserve(sh->scraper->o.budget, &s->reservation, 0);
+    memory_release(&s->reservation, 0);
     scrape_job_release(s->job);
     scrape_job_release(s->next_job);
     target_release(s->target);

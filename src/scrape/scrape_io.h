@@ -1,24 +1,24 @@
 /* The scraper threads. Each has an event loop, HTTP clients and a share of the targets. It scrapes
  * them when they are due, parses the responses and stores the samples.
  *
- * The size of a response is limited by the memory budget (budget.h) and by the job's
+ * The size of a response is limited by the memory policy and by the job's
  * body_size_limit.
  *
  * A single thread starts and stops the scraper. */
 #ifndef TOCSIN_SCRAPE_SCRAPE_IO_H
 #define TOCSIN_SCRAPE_SCRAPE_IO_H
 
+#include "base/memory_policy.h"
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 #include "model/storage/storage.h"
-#include "scrape/budget.h"
 #include "scrape/scrape.h"
 
 struct scraper;
 struct scraper_options {
     struct storage *storage;
     struct scrape_stats *stats;
-    struct scrape_budget *budget;
+    struct memory_policy *memory;
     unsigned threads; /* 0 means one per CPU core. At most four are used. */
     struct str user_agent;
 

@@ -131,7 +131,6 @@ bool app_start_prometheus(void *arg, struct err *err)
 {
     struct app *a = arg;
     const struct prometheus_options options = { .process = &a->process,
-                                                .memory_bytes = a->memory.metrics_bytes,
                                                 .config = a->first,
                                                 .route_prefix = a->web.prefix,
                                                 .started = a->api.backend.started,
@@ -171,7 +170,8 @@ static bool start_supervisor(void *arg, struct err *err)
                                                 .process = &a->process,
                                                 .alerts = a->alerts,
                                                 .gossip_keys = prometheus_gossip_keys,
-                                                .memory_stop_bytes = a->memory.stop_bytes,
+                                                .memory_stop_bytes = memory_threshold_bytes(
+                                                    MEMORY_METRICS_PROCESS, a->memory_limit_bytes),
                                                 .started = report_ready,
                                                 .arg = a };
     if (!supervisor_start(&options, &a->supervisor, err))
@@ -564,12 +564,23 @@ void app_close_routes(void *arg)
         (void)http_server_stop(a->server, DRAIN_MS);
 }
 
+static uint64_t usable_limit_bytes(const struct app *a)
+{
+    return a->memory_limit_bytes > MEMORY_LIMIT_BYTES_MIN ? a->memory_limit_bytes
+                                                          : MEMORY_LIMIT_BYTES_MIN;
+}
+
 void app_create_runtime(struct app *a, const struct runtime_options *options)
 {
     a->runtime = runtime_new(options);
     a->process.loop = runtime_loop(a->runtime);
     a->process.registry = runtime_registry(a->runtime);
     a->process.reload = runtime_reload(a->runtime);
+
+    memory_budget_open(&a->memory, usable_limit_bytes(a));
+    a->process.memory = a->memory.policy;
+    if (!a->parent_fds)
+        memory_budget_register(&a->memory, a->process.registry);
 }
 
 int app_run_components(struct app *a, const struct component *components, size_t count,
@@ -587,6 +598,7 @@ int app_run_components(struct app *a, const struct component *components, size_t
 
     int code = runtime_run(a->runtime, &mode);
     runtime_free(a->runtime);
+    memory_budget_close(&a->memory);
     return code;
 }
 
@@ -622,21 +634,14 @@ static int run(struct app *a, struct config *c)
 /* Derives the limits of the Alertmanager component from the memory limit. */
 static void set_alerts_budget(struct app *a)
 {
-    /* The process cannot run within a lower limit anyway, and must still accept alerts. */
-    const uint64_t limit_bytes_min = 16 << 20, bodies_bytes_default = 256 << 20;
-    struct memory_limit limit =
-        memory_limit_find(fs_posix(), a->o->memory_limit_bytes, memory_physical_bytes());
-    if (limit.bytes < limit_bytes_min)
-        limit.bytes = limit_bytes_min;
-    struct memory_budget budget = memory_budget_divide(
-        limit.bytes, a->has_prometheus ? MEMORY_COMBINED : MEMORY_ALERTING_ONLY);
-
-    a->api.alerts_bytes_max = a->process.alerts_bytes_max = budget.alert_store_bytes;
+    const uint64_t limit_bytes = usable_limit_bytes(a), bodies_bytes_default = 256 << 20;
+    a->api.alerts_bytes_max = a->process.alerts_bytes_max =
+        a->has_prometheus ? limit_bytes / 8 : limit_bytes / 20 * 9;
 
     /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
-    if (limit.bytes / 8 < bodies_bytes_default)
-        a->bodies_bytes_max = limit.bytes / 8;
-    a->buffers_bytes_max = limit.bytes / 5;
+    if (limit_bytes / 8 < bodies_bytes_default)
+        a->bodies_bytes_max = limit_bytes / 8;
+    a->buffers_bytes_max = limit_bytes / 5;
 }
 
 /* Applies the flags that loading the configuration depends on. */
@@ -708,17 +713,14 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
                                     : a->has_alerts    ? "alertmanager,prometheus"
                                                        : "prometheus"));
     data_dirs_log(a->o, c);
-    if (a->has_alerts)
-        set_alerts_budget(a);
 
     const struct memory_limit limit =
         memory_limit_find(a->process.fs, a->o->memory_limit_bytes, memory_physical_bytes());
-    a->memory = memory_budget_divide(limit.bytes, app_is_combined(a) ? MEMORY_COMBINED
-                                                  : a->has_alerts    ? MEMORY_ALERTING_ONLY
-                                                                     : MEMORY_METRICS_ONLY);
-    if (a->has_prometheus)
-        log_info("Memory budget for metrics", LOG_INT("bytes", a->memory.metrics_bytes),
-                 LOG_INT("limit_bytes", limit.bytes), LOG_CSTR("source", limit.source));
+    a->memory_limit_bytes = limit.bytes;
+    log_info("Using memory limit", LOG_INT("limit_bytes", limit.bytes),
+             LOG_CSTR("source", limit.source));
+    if (a->has_alerts)
+        set_alerts_budget(a);
 
     const struct server_broker_options broker = {
         .load = a->o->sandbox ? load_for_broker : NULL,

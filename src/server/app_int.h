@@ -12,6 +12,9 @@
 /* How long each step of the shutdown waits for work in progress. */
 #define DRAIN_MS 5000
 
+/* The server cannot run within a lower memory limit anyway, and must still accept alerts. */
+#define MEMORY_LIMIT_BYTES_MIN (UINT64_C(16) << 20)
+
 struct app_stats {
     struct gauge build_info;
 };
@@ -25,6 +28,7 @@ struct app {
     struct arena arena; /* Holds strings that live as long as the process. */
     struct app_stats stats;
     struct metric_desc build_info;
+    uint64_t memory_limit_bytes;
     struct memory_budget memory;
 
     const struct config *first;      /* The first configuration. It is valid only during startup. */

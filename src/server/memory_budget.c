@@ -1,4 +1,4 @@
-/* Reads the memory limit from the cgroup file system, and divides it into shares.
+/* Reads the memory limit from the cgroup file system, and measures the process.
  *
  * Each line of /proc/self/cgroup has the form "ID:CONTROLLERS:PATH" (see cgroups(7)). The line of
  * cgroup v2 has no controllers, and the relevant line of v1 lists "memory". A limit on any ancestor
@@ -8,12 +8,15 @@
 #include "server/memory_budget.h"
 
 #include "base/num.h"
+#include "io/os/clock_io.h"
+#include "io/os/process_metrics.h"
 
+#include <fcntl.h>
+#include <malloc.h>
 #include <unistd.h>
 
-#define CGROUP_LIST_BYTES_MAX       65536
-#define LIMIT_FILE_BYTES_MAX        4096 /* The size that some kernels report for these files. */
-#define COMBINED_ALERTING_BYTES_MAX (UINT64_C(2) << 30)
+#define CGROUP_LIST_BYTES_MAX 65536
+#define LIMIT_FILE_BYTES_MAX  4096 /* The size that some kernels report for these files. */
 
 struct hierarchy {
     struct str controller; /* Empty for cgroup v2. */
@@ -97,19 +100,63 @@ uint64_t memory_physical_bytes(void)
     return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-struct memory_budget memory_budget_divide(uint64_t limit_bytes, enum memory_mode mode)
+/* ---- the policy of this process ---- */
+
+static uint64_t measure(void *arg)
 {
-    struct memory_budget b = { .limit_bytes = limit_bytes,
-                               .stop_bytes = limit_bytes - limit_bytes / 10 };
+    return process_memory_bytes(((struct memory_budget *)arg)->statm_fd);
+}
 
-    if (mode == MEMORY_ALERTING_ONLY)
-        b.alerting_bytes = b.stop_bytes;
-    else if (mode == MEMORY_COMBINED)
-        b.alerting_bytes = limit_bytes / 4 < COMBINED_ALERTING_BYTES_MAX
-                               ? limit_bytes / 4
-                               : COMBINED_ALERTING_BYTES_MAX;
+static void trim(void *arg)
+{
+    (void)arg;
+    malloc_trim(0);
+}
 
-    b.alert_store_bytes = b.alerting_bytes / 2;
-    b.metrics_bytes = b.stop_bytes - b.alerting_bytes;
-    return b;
+static mono_ms now(void *arg)
+{
+    (void)arg;
+    return clock_mono();
+}
+
+static void sleep_ms(void *arg, int64_t ms)
+{
+    (void)arg;
+    usleep((useconds_t)ms * 1000);
+}
+
+void memory_budget_open(struct memory_budget *b, uint64_t limit_bytes)
+{
+    b->statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    b->policy =
+        memory_policy_new(limit_bytes, &(struct memory_probe){ b, measure, trim, now, sleep_ms });
+}
+
+void memory_budget_close(struct memory_budget *b)
+{
+    memory_policy_free(b->policy);
+    if (b->statm_fd >= 0)
+        close(b->statm_fd);
+}
+
+static const struct metric_desc metrics[] = {
+    METRIC(GAUGE, struct memory_budget, limit_bytes, "tocsin_memory_limit_bytes",
+           "Memory that all processes of the server may use together."),
+    METRIC(
+        GAUGE, struct memory_budget, used_bytes, "tocsin_memory_used_bytes",
+        "Anonymous memory of the server, plus memory that was granted but is not allocated yet."),
+};
+
+static void collect_metrics(void *stats, void *arg)
+{
+    struct memory_budget *b = stats;
+    const struct memory_usage usage = memory_get_usage(b->policy);
+    (void)arg;
+    gauge_set(&b->limit_bytes, (double)usage.limit_bytes);
+    gauge_set(&b->used_bytes, (double)usage.used_bytes);
+}
+
+void memory_budget_register(struct memory_budget *b, struct metric_registry *registry)
+{
+    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), b, collect_metrics, NULL);
 }

@@ -602,7 +602,6 @@ struct tsdb_health tsdb_get_health(struct tsdb *db)
 {
     return (struct tsdb_health){
         .series_bytes = head_series_bytes(&db->head),
-        .series_rejected = counter_get(&db->head.stats.over_budget),
         .blocks_quarantined = (uint64_t)gauge_get(&db->stats.blocks_quarantined),
     };
 }

@@ -61,9 +61,11 @@ struct tsdb_options {
      * means 256 MiB. */
     uint64_t stalled_max_bytes;
 
-    /* The memory budget for the series in the head; 0 means no limit. When it runs low, the head
-     * rejects new series (head/series_budget_int.h). If the WAL holds more series than fit,
-     * tsdb_open() writes them to blocks instead of loading them (head_load.c). */
+    /* Decides which new series the head accepts (head/series_budget_int.h). NULL accepts all. */
+    struct memory_policy *memory;
+
+    /* The most memory for the series that are loaded at startup; 0 means no limit. If the WAL holds
+     * more, tsdb_open() writes them to blocks instead (head_load.c). */
     uint64_t series_max_bytes;
 
     /* Rename a corrupt block to <ULID>.<n>.quarantined and continue without it. A WAL with a
@@ -107,7 +109,6 @@ struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena 
 
 struct tsdb_health {
     uint64_t series_bytes;       /* The estimated memory of the series in the head. */
-    uint64_t series_rejected;    /* Samples that were rejected because of series_max_bytes. */
     uint64_t blocks_quarantined; /* Quarantined blocks that are still in the directory. */
 };
 

@@ -1,5 +1,5 @@
 """Tests that an overload or a bad file fails only its cause: the target, rule, query or request that
-exceeds its memory budget, a corrupt block, or an invalid rule file.
+does not fit into memory, a corrupt block, or an invalid rule file.
 """
 
 import contextlib
@@ -121,8 +121,8 @@ class Node:
 def test_memory_overload_fails_only_the_offending_client_or_target():
     scrapes = itertools.count()
     series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 1000) for i in range(2500))
-    bomb = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 20 * 1024, 1)
-    help_texts = b"".join(b"# HELP m%d x\n" % i for i in range(50000))
+    bomb = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 60 * 1024, 1)
+    help_texts = b"".join(b"# HELP m%d x\n" % i for i in range(300000))
     targets = Targets(
         healthy=lambda: b"",
         exploding=lambda: b"stable 1\n" + series.replace(b"@", b"%d" % next(scrapes)),
@@ -160,9 +160,12 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     )
 
     status, _, body = node.query(EXPENSIVE)
-    assert status == 422 and b"--query.max-memory" in body, body
-    status, _, body = node.write(__name__="large", text="x" * 900_000)
-    assert status == 413 and b"--memory.limit" in body, body
+    assert status == 422 and b"--memory.limit" in body, body
+
+    # A snappy block starts with its length: 14 MiB could fit later, and 30 MiB never.
+    for length, expected in (b"\x80\x80\x80\x07", 503), (b"\x80\x80\x80\x0f", 413):
+        status, _, body = call(node.port, "POST", "/api/v1/write", length, {"Content-Encoding": "snappy"})
+        assert status == expected and b"--memory.limit" in body, body
 
     # New series of other sources are still accepted, and their alert is notified.
     assert node.write(__name__="small")[0] == 204
@@ -171,9 +174,9 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     assert node.target_errors()["healthy"] == node.rule_errors()["Trouble"] == ""
 
     metrics = samples(node.port)
-    for share in "series", "scrapes", "rules", "queries", "writes":
-        assert metrics[f'tocsin_load_shedding{{share="{share}"}}'] == 1, share
-        assert metrics[f'tocsin_memory_share_rejections_total{{share="{share}"}}'] > 0, share
+    for work in "series", "scrapes", "rules", "queries", "writes":
+        assert metrics[f'tocsin_load_shedding{{work="{work}"}}'] == 1, work
+        assert metrics[f'tocsin_memory_rejections_total{{work="{work}"}}'] > 0, work
 
     node.wait_for_notification("TocsinLoadShedding")
 

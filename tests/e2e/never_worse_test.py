@@ -109,11 +109,11 @@ def test_metrics_overload_on_all_replicas_stays_within_the_memory_limit():
     huge = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 240 * 1024, 1)
     targets.pages["exploding"] = lambda: series.replace(b"@", b"%d" % next(scrapes))
     for r in replicas:
-        shedding = 'tocsin_load_shedding{share="series"}'
+        shedding = 'tocsin_load_shedding{work="series"}'
         wait_for("rejected series", lambda: samples(r.port)[shedding], PATIENCE, 0.5)
     targets.pages["huge"] = lambda: huge
     for r in replicas:
-        shedding = 'tocsin_load_shedding{share="scrapes"}'
+        shedding = 'tocsin_load_shedding{work="scrapes"}'
         wait_for("a rejected scrape", lambda: samples(r.port)[shedding], PATIENCE, 0.5)
         assert call(r.port, "GET", "/api/v1/query?query=" + EXPENSIVE, timeout=PATIENCE)[0] == 422
 

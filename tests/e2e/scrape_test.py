@@ -213,7 +213,7 @@ def test_scrape_decompresses_large_body_and_rejects_endless_one():
 
     pages = {
         "gzip": gzipped(b"#" * (3 << 20) + b"\na 1\n"),
-        "lines": gzipped(b"a 3\n" + b"\n" * 4_000_000),
+        "lines": gzipped(b"a 3\n" + b"\n" * 12_000_000),
         "zstd": lambda c: respond(
             c,
             ZSTD_HEAD + b"\x02\x00\x10#" * 24 + b"\x29\x00\x00\na 2\n",
@@ -246,14 +246,14 @@ def test_size_of_a_scrape_follows_the_memory_limit():
     )
     small, large = (
         Server(config, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=" + limit])
-        for limit in ("1GB", "16GB")
+        for limit in ("256MB", "1GB")
     )
     wait_for("the sample", lambda: value(large, "sum by (job) (a)") == {"large": 1}, 90)
 
     def error():
         return get_json(small.port, "/api/v1/targets")["data"]["activeTargets"][0]["lastError"]
 
-    wait_for("the rejection", lambda: "memory budget exceeded" in error(), 90)
+    wait_for("the rejection", lambda: "not enough memory" in error(), 90)
     exporter.socket.close()
 
 

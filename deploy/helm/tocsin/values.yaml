@@ -39,7 +39,7 @@ keysSecret: ""
 # the SHA-256 hash of the token.
 keysSecretTokenSha256: ""
 
-# The server derives its memory budgets from the limit. 2Gi is enough for about 450,000 series.
+# The server rejects work near the limit. 2Gi is enough for about 450,000 series.
 resources:
   requests: { cpu: 100m, memory: 512Mi }
   limits: { memory: 2Gi }

@@ -84,6 +84,7 @@ struct str append_status_text(enum append_status s)
         [APPEND_STORAGE_FULL] = STR_INIT(
             "storage takes no samples: the disk is full and the bound on memory is reached"),
         [APPEND_SERIES_CAPPED] = STR_INIT("no room for a new series within --memory.limit"),
+        [APPEND_MEMORY_BUSY] = STR_INIT("other work is using the memory for a new series"),
     };
     ASSERT((size_t)s < ARRAY_LEN(texts));
     return texts[s];

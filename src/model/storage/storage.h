@@ -296,6 +296,8 @@ enum append_status {
     /* The series is new and the memory budget has no room for it, or it has too many chunks. Other
      * series are still accepted. */
     APPEND_SERIES_CAPPED,
+    /* The series is new, and other work holds the memory for it. The sender should retry. */
+    APPEND_MEMORY_BUSY,
 };
 
 struct append_options {

@@ -154,8 +154,9 @@ bool v1_account_memory(struct api_call *c, size_t bytes, struct err *err)
     if (atomic_load_explicit(&j->stop, memory_order_relaxed))
         return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
     j->held_bytes = bytes;
-    return !c->v1->budget.max_bytes ||
-           promql_budget_reserve(&c->v1->budget, &j->reserved_bytes, bytes, err);
+    j->memory.policy = c->v1->memory;
+    j->memory.class = MEMORY_QUERIES;
+    return memory_reserve(&j->memory, bytes) || memory_reject(&j->memory, "the request", err);
 }
 
 /* Wraps a streamed body, which outlives its job, and releases the memory reservation when the body
@@ -164,8 +165,7 @@ struct held_body {
     http_body_pull *pull;
     void (*end)(void *arg);
     void *arg;
-    struct promql_budget *budget;
-    size_t reserved_bytes;
+    struct memory_reservation memory;
 };
 
 static bool pull_held(void *arg, struct buf *out, bool *done)
@@ -179,21 +179,19 @@ static void end_held(void *arg)
     struct held_body *b = arg;
     if (b->end)
         b->end(b->arg);
-    promql_budget_shrink(b->budget, &b->reserved_bytes, 0);
+    memory_release(&b->memory, 0);
 }
 
 /* Moves the job's memory reservation to the streamed body, or releases it if there is none. */
 static void transfer_reservation(struct api_call *c)
 {
     struct http_response *res = c->res;
-    promql_budget_shrink(&c->v1->budget, &c->job->reserved_bytes,
-                         res->pull ? c->job->held_bytes : 0);
-    if (c->job->reserved_bytes == 0)
+    memory_release(&c->job->memory, res->pull ? c->job->held_bytes : 0);
+    if (c->job->memory.bytes == 0)
         return;
 
     struct held_body *b = ARENA_NEW(c->req->arena, struct held_body);
-    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, &c->v1->budget,
-                             c->job->reserved_bytes };
+    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, c->job->memory };
     res->pull = pull_held;
     res->pull_end = end_held;
     res->pull_arg = b;

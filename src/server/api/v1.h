@@ -85,9 +85,8 @@ struct api_v1 {
     int64_t min_step_ms;       /* --query.default-step */
     int64_t metadata_range_ms; /* --query.metadata.default-time-range */
 
-    /* The memory limit for all queries together. It is unlimited if max_bytes is 0. */
-    struct promql_budget budget;
-    struct result_cache *cache; /* Optional. It belongs to the owner of this struct. */
+    struct memory_policy *memory; /* Limits reads and writes. May be NULL. */
+    struct result_cache *cache;   /* Optional. It belongs to the owner of this struct. */
 
     /* The active and the most expensive queries (query_monitor.h). Optional and borrowed. */
     struct query_monitor *monitor;
@@ -103,9 +102,6 @@ struct api_v1 {
     atomic_int backups_running;
     struct receiver *receiver;
 
-    /* The memory for the remote write and OTLP requests that are being processed. It is unlimited
-     * if max_bytes is 0. */
-    struct promql_budget write_budget;
     bool otlp_enabled; /* --web.enable-otlp-receiver */
     bool otlp_delta;   /* otlp-native-delta-ingestion */
 
@@ -192,8 +188,8 @@ struct api_v1_job {
     size_t sets_count;
     int64_t per_metric_limit;
 
-    /* Memory in use, and memory reserved from the shared budget. */
-    size_t held_bytes, reserved_bytes;
+    size_t held_bytes; /* The part of the reservation that is in use. */
+    struct memory_reservation memory;
 
     /* The outcome, for logs and metrics. */
     bool is_query;           /* True for /query and /query_range. */

@@ -61,7 +61,8 @@ struct backtest {
     struct task *tasks;
     size_t tasks_count, tasks_capacity;
     uint64_t evaluations, evaluations_done;
-    size_t tasks_bytes, reserved_bytes;
+    size_t tasks_bytes;
+    struct memory_reservation memory;
 };
 
 static const struct rule_spec *rule_of(const struct task *t)
@@ -379,8 +380,7 @@ static bool check_limits(struct backtest *b, struct err *err)
                        "the backtest needs more than %zu MiB of memory; use a shorter range or "
                        "rules that return fewer series",
                        BYTES_MAX >> 20);
-    return !b->in->query.budget ||
-           promql_budget_reserve(b->in->query.budget, &b->reserved_bytes, bytes, err);
+    return memory_reserve(&b->memory, bytes) || memory_reject(&b->memory, "the backtest", err);
 }
 
 /* Runs the next evaluation of a task. */
@@ -487,7 +487,8 @@ static void add_warnings(struct backtest *b)
 
 bool backtest_run(const struct backtest_input *in, struct buf *out, struct err *err)
 {
-    struct backtest b = { .in = in };
+    struct backtest b = { .in = in,
+                          .memory = { .policy = in->query.memory, .class = MEMORY_QUERIES } };
     arena_init(&b.arena, ARENA_NO_LIMIT);
     arena_init(&b.scratch, ARENA_NO_LIMIT);
     overlay_init(&b.overlay, in->query.storage);
@@ -505,8 +506,7 @@ bool backtest_run(const struct backtest_input *in, struct buf *out, struct err *
         simulation_free(b.sides[side].simulation);
         compiled_config_release(b.sides[side].config);
     }
-    if (in->query.budget)
-        promql_budget_shrink(in->query.budget, &b.reserved_bytes, 0);
+    memory_release(&b.memory, 0);
     mem_free(b.tasks);
     report_deinit(&b.report);
     overlay_deinit(&b.overlay);

@@ -15,7 +15,7 @@ struct backtest_input {
     const struct rule_list *loaded; /* The loaded rule groups, or NULL. */
 
     /* The storage, the limits and the stop flag of the queries. The backtest also reserves its own
-     * memory from query.budget. */
+     * memory from query.memory. */
     struct promql_run query;
 
     struct str rules;   /* A proposed rule file. If it is empty, all loaded rules are replayed. */

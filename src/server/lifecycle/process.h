@@ -7,6 +7,7 @@
 #define TOCSIN_SERVER_LIFECYCLE_PROCESS_H
 
 #include "base/fs.h"
+#include "base/memory_policy.h"
 #include "io/os/mailbox.h"
 #include "server/api/backend.h"
 #include "server/config/load_status.h"
@@ -30,6 +31,7 @@ struct process {
     struct load_status *load_status; /* NULL in a ruler and in the metrics process. */
     struct web_access *web;          /* The web configuration. NULL in a ruler. */
     struct metric_registry *registry;
+    struct memory_policy *memory; /* NULL in a ruler. */
 
     /* The memory budget for alerts, from which the limits of their queues are derived too. */
     size_t alerts_bytes_max;

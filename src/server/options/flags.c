@@ -247,12 +247,12 @@ static const struct flag flags[] = {
       "Fail a query when the samples that it selects and returns exceed this number. 0 disables "
       "the limit."),
     F(BYTES, query_max_memory_bytes, "query.max-memory", NULL,
-      "Memory that all API queries together may use. A query that needs more fails. The default "
-      "is a share of --memory.limit, and at most 2GB. Rules have a separate budget.",
+      "Memory that one API query may use, as far as --memory.limit has room. A query that needs "
+      "more fails. The default is 2GB.",
       .placeholder = "SIZE"),
     F(BYTES, query_cache_bytes, "query.cache-size", "64MiB",
-      "Memory for the results of range queries, so that a refresh evaluates only the new steps. "
-      "At most a sixteenth of --query.max-memory is used. 0 disables the cache.",
+      "Memory for the results of range queries, so that a refresh evaluates only the new steps. At "
+      "most 1/32 of --memory.limit is used. 0 disables the cache.",
       .placeholder = "SIZE"),
     F(PROM_DURATION, query_lookback_delta_ms, "query.lookback-delta", "5m",
       "How far back an instant selector or /federate searches for the latest sample of a series."),
@@ -372,9 +372,9 @@ static const struct flag flags[] = {
 
     FLAGS_HEADING("Process and logging"),
     F(BYTES, memory_limit_bytes, "memory.limit", NULL,
-      "Memory that the server may use in total. It is divided into budgets, and a target, rule or "
-      "request that exceeds its budget fails. The default is the limit of the process's cgroup, "
-      "or else the physical memory.",
+      "Memory that the server may use in total. Near this limit, it rejects the work that causes "
+      "the shortage. The default is the limit of the process's cgroup, or else the physical "
+      "memory.",
       .placeholder = "SIZE"),
     F(BYTES, expression_max_bytes, "expression.max-size", "1MiB",
       "Reject a PromQL query or a regular expression that is longer than this, from 64KiB to "

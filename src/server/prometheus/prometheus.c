@@ -37,14 +37,13 @@
 #define AGENT_KEEP_MS        (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
 #define EXEMPLARS_DEFAULT    100000
-#define HEALTH_INTERVAL_MS   60000
 #define STALLED_BYTES_MAX    ((size_t)256 << 20)
 
 struct prometheus_stats {
     struct gauge build_info, reload_ok, reload_time, retention_percentage, rule_files_skipped;
     struct gauge cache_bytes;
     struct counter steps_reused, steps_evaluated;
-    struct metric_vec *share_limit, *share_used, *share_rejections, *shedding;
+    struct metric_vec *rejections, *shedding;
 };
 
 struct prometheus {
@@ -55,10 +54,6 @@ struct prometheus {
     struct prometheus_stats stats;
     struct api_v1 api;
     struct api_queries queries;
-    struct promql_budget rules_budget;
-    struct scrape_budget scrape_budget;
-    struct shedding_tracker shedding;
-    struct loop_timer health_timer; /* On the main loop. */
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
     struct api_rules *api_rules; /* NULL without --ruler.path. */
@@ -102,18 +97,13 @@ static const struct metric_desc metrics[] = {
     METRIC(COUNTER, struct prometheus_stats, steps_evaluated,
            "tocsin_query_cache_evaluated_steps_total",
            "Steps of cacheable range queries that were not in the result cache."),
-    METRIC_VEC(GAUGE, struct prometheus_stats, share_limit, "tocsin_memory_share_limit_bytes",
-               "Size of a share of the memory budget.", "share"),
-    METRIC_VEC(GAUGE, struct prometheus_stats, share_used, "tocsin_memory_share_used_bytes",
-               "Estimated use of a share of the memory budget.", "share"),
-    METRIC_VEC(COUNTER, struct prometheus_stats, share_rejections,
-               "tocsin_memory_share_rejections_total",
+    METRIC_VEC(COUNTER, struct prometheus_stats, rejections, "tocsin_memory_rejections_total",
                "Samples of new series, scrapes, rule evaluations or requests that were rejected "
-               "because their share of the memory budget had no room.",
-               "share"),
+               "for lack of memory.",
+               "work"),
     METRIC_VEC(GAUGE, struct prometheus_stats, shedding, "tocsin_load_shedding",
-               "1 if a share of the memory budget rejected something in the last five minutes.",
-               "share"),
+               "1 if this kind of work was rejected for lack of memory in the last five minutes.",
+               "work"),
 };
 
 /* ---- settings: the configuration file overrides the flags ---- */
@@ -164,52 +154,50 @@ static void publish_retention(struct prometheus *p, const struct settings *s)
 
 /* ---- memory and health ---- */
 
-static size_t share_bytes(const struct prometheus *p, enum memory_share share)
+/* The classes under which rejections are counted, with their values of the label `work`. */
+static const struct {
+    enum memory_class class;
+    const char *name;
+} kinds_of_work[] = {
+    { MEMORY_SERIES, "series" },   { MEMORY_SCRAPES, "scrapes" }, { MEMORY_RULES, "rules" },
+    { MEMORY_QUERIES, "queries" }, { MEMORY_WRITES, "writes" },
+};
+
+static void clear_cache(void *cache)
 {
-    return (size_t)memory_share_bytes(p->o.memory_bytes, share);
+    result_cache_clear(cache);
 }
 
-static void init_budget(struct promql_budget *b, size_t max_bytes, const char *setting)
+static void init_query_memory(struct prometheus *p)
 {
-    /* Even if all query threads run small queries, they overdraw the budget by little. */
-    const size_t small_bytes = max_bytes / 32 + 1;
-    b->max_bytes = max_bytes;
-    b->small_bytes = small_bytes < PROMQL_BUDGET_SMALL ? small_bytes : PROMQL_BUDGET_SMALL;
-    b->setting = setting;
-}
+    const struct options *o = p->process->options;
+    p->api.memory = p->process->memory;
+    p->api.memory_max_bytes =
+        o->query_max_memory_bytes > 0 ? (size_t)o->query_max_memory_bytes : PROMQL_MEMORY_MAX;
 
-static void init_budgets(struct prometheus *p)
-{
-    const int64_t flag_bytes = p->process->options->query_max_memory_bytes;
-    size_t query_bytes = share_bytes(p, SHARE_QUERIES);
-    if (flag_bytes > 0)
-        query_bytes = (size_t)flag_bytes;
-    else if (query_bytes > PROMQL_MEMORY_MAX)
-        query_bytes = PROMQL_MEMORY_MAX;
-
-    const size_t cache_bytes = (size_t)p->process->options->query_cache_bytes;
-    if (cache_bytes > 0)
+    const size_t cache_bytes = (size_t)o->query_cache_bytes;
+    const size_t cache_bytes_max = memory_limit_bytes(p->api.memory) / 32;
+    if (cache_bytes > 0) {
         p->api.cache =
-            result_cache_new(cache_bytes < query_bytes / 16 ? cache_bytes : query_bytes / 16);
-
-    p->api.memory_max_bytes = query_bytes;
-    init_budget(&p->api.budget, query_bytes, "--query.max-memory");
-    init_budget(&p->rules_budget, share_bytes(p, SHARE_RULES), "--memory.limit");
-    init_budget(&p->api.write_budget, share_bytes(p, SHARE_WRITES), "--memory.limit");
-    p->scrape_budget.max_bytes = share_bytes(p, SHARE_SCRAPES);
-    shedding_tracker_init(&p->shedding);
+            result_cache_new(cache_bytes < cache_bytes_max ? cache_bytes : cache_bytes_max);
+        memory_set_cache(p->api.memory, clear_cache, p->api.cache);
+    }
 }
 
-static struct memory_share_state state_of(struct promql_budget *b)
+/* Returns the size of the largest head that WAL replay may load. Replay needs up to a quarter more
+ * than the head, and must not reach the use at which the process is killed. */
+static uint64_t replay_bytes_max(const struct prometheus *p)
 {
-    return (struct memory_share_state){ .limit_bytes = b->max_bytes,
-                                        .used_bytes = atomic_load(&b->used_bytes),
-                                        .rejections = atomic_load(&b->rejections) };
+    const struct memory_usage usage = memory_get_usage(p->process->memory);
+    const uint64_t threshold = memory_threshold_bytes(MEMORY_SMALL, usage.limit_bytes);
+    const uint64_t least_bytes = usage.limit_bytes / 16;
+    if (usage.used_bytes + least_bytes > threshold)
+        return least_bytes;
+    return (threshold - usage.used_bytes) / 5 * 4;
 }
 
 /* The faults that the component works around. */
 struct prometheus_health {
-    struct memory_share_state shares[SHARES];
     uint64_t blocks_quarantined, rule_files_skipped;
 };
 
@@ -217,28 +205,10 @@ struct prometheus_health {
 static struct prometheus_health get_health(struct prometheus *p)
 {
     const struct tsdb_health tsdb = tsdb_get_health(p->db);
-    struct prometheus_health health = {
-        .shares[SHARE_SERIES] = { .limit_bytes = share_bytes(p, SHARE_SERIES),
-                                  .used_bytes = tsdb.series_bytes,
-                                  .rejections = tsdb.series_rejected },
-        .shares[SHARE_SCRAPES] = { .limit_bytes = p->scrape_budget.max_bytes,
-                                   .used_bytes = atomic_load(&p->scrape_budget.used_bytes),
-                                   .rejections = atomic_load(&p->scrape_budget.rejections) },
-        .shares[SHARE_RULES] = state_of(&p->rules_budget),
-        .shares[SHARE_QUERIES] = state_of(&p->api.budget),
-        .shares[SHARE_WRITES] = state_of(&p->api.write_budget),
+    return (struct prometheus_health){
         .blocks_quarantined = tsdb.blocks_quarantined,
         .rule_files_skipped = (uint64_t)gauge_get(&p->stats.rule_files_skipped),
     };
-
-    shedding_tracker_update(&p->shedding, clock_mono(), health.shares);
-    return health;
-}
-
-/* Dates recent rejections even if nothing else reads the state. */
-static void sample_health(void *arg)
-{
-    (void)get_health(arg);
 }
 
 struct builtin_conditions prometheus_get_conditions(struct prometheus *p, struct arena *a)
@@ -259,15 +229,16 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *p, struct
                          (unsigned long long)health.blocks_quarantined);
 
     /* A query that is too expensive affects only its client, which receives the error. */
-    struct buf shares = { 0 };
-    for (enum memory_share i = 0; i < SHARES; i++)
-        if (i != SHARE_QUERIES && health.shares[i].is_shedding)
-            buf_printf(&shares, "%s%s", shares.n ? ", " : "", memory_share_name(i));
-    if (shares.n)
-        c.text[BUILTIN_LOAD_SHEDDING] =
-            arena_printf(a, "These shares of the memory budget are rejecting work: %.*s.",
-                         STR_ARG(buf_view(&shares)));
-    buf_deinit(&shares);
+    struct buf names = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(kinds_of_work); i++) {
+        const enum memory_class class = kinds_of_work[i].class;
+        if (class != MEMORY_QUERIES && memory_get_rejections(p->process->memory, class).is_recent)
+            buf_printf(&names, "%s%s", names.n ? ", " : "", kinds_of_work[i].name);
+    }
+    if (names.n)
+        c.text[BUILTIN_LOAD_SHEDDING] = arena_printf(
+            a, "This work was rejected for lack of memory: %.*s.", STR_ARG(buf_view(&names)));
+    buf_deinit(&names);
 
     struct disk_space disk;
     if (disk_space_measure(p->process->options->tsdb_path, &disk) && disk.is_nearly_full)
@@ -284,7 +255,6 @@ static void collect_metrics(void *stats, void *arg)
 {
     struct prometheus_stats *s = stats;
     struct prometheus *p = arg;
-    const struct prometheus_health health = get_health(p);
     if (p->api.cache) {
         const struct result_cache_stats cache = result_cache_stats(p->api.cache);
         gauge_set(&s->cache_bytes, (double)cache.bytes);
@@ -292,14 +262,13 @@ static void collect_metrics(void *stats, void *arg)
         counter_add(&s->steps_evaluated, cache.steps_evaluated - counter_get(&s->steps_evaluated));
     }
 
-    for (enum memory_share i = 0; i < SHARES; i++) {
-        const struct memory_share_state *state = &health.shares[i];
-        const struct str name = str_c(memory_share_name(i));
-        struct counter *rejections = metric_vec_counter(s->share_rejections, &name);
-        counter_add(rejections, state->rejections - counter_get(rejections));
-        gauge_set(metric_vec_gauge(s->share_limit, &name), (double)state->limit_bytes);
-        gauge_set(metric_vec_gauge(s->share_used, &name), (double)state->used_bytes);
-        gauge_set(metric_vec_gauge(s->shedding, &name), state->is_shedding);
+    for (size_t i = 0; i < ARRAY_LEN(kinds_of_work); i++) {
+        const struct memory_rejections rejections =
+            memory_get_rejections(p->process->memory, kinds_of_work[i].class);
+        const struct str name = str_c(kinds_of_work[i].name);
+        struct counter *total = metric_vec_counter(s->rejections, &name);
+        counter_add(total, rejections.count - counter_get(total));
+        gauge_set(metric_vec_gauge(s->shedding, &name), rejections.is_recent);
     }
 }
 
@@ -321,7 +290,7 @@ static bool open_store(struct prometheus *p, struct err *err)
 
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    const size_t stalled_bytes = share_bytes(p, SHARE_SERIES) / 8;
+    const size_t stalled_bytes = memory_limit_bytes(p->process->memory) / 24;
     const struct tsdb_options t = {
         .fs = p->process->fs,
         .dir = o->tsdb_path,
@@ -341,7 +310,8 @@ static bool open_store(struct prometheus *p, struct err *err)
                                                                            : TSDB_SNAPPY,
         .wal_segment_bytes = (uint64_t)o->tsdb_wal_segment_bytes,
         .wal_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0,
-        .series_max_bytes = share_bytes(p, SHARE_SERIES),
+        .memory = p->process->memory,
+        .series_max_bytes = replay_bytes_max(p),
         .stalled_max_bytes = stalled_bytes < STALLED_BYTES_MAX ? stalled_bytes : STALLED_BYTES_MAX,
         .quarantine_blocks = tolerates_bad_files(p),
         .seed = p->process->seed,
@@ -516,7 +486,6 @@ static bool start_rules(struct prometheus *p, struct err *err)
         .features = p->api.features,
         .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
         .storage = remote_reader_storage(p->reader),
-        .budget = &p->rules_budget,
         .skipped_files = tolerates_bad_files(p) ? &p->stats.rule_files_skipped : NULL,
         .queries = &p->queries,
         .sink = alert_delivery_sink(p->delivery),
@@ -555,8 +524,7 @@ static void describe_external_url(struct prometheus *p)
 
 static bool start_scraping(struct prometheus *p, struct err *err)
 {
-    if (!scrape_manager_start(p->process, tsdb_storage(p->db), &p->scrape_budget, p->discovery,
-                              &p->scraping, err))
+    if (!scrape_manager_start(p->process, tsdb_storage(p->db), p->discovery, &p->scraping, err))
         return false;
     remote_write_set_scrape_pools(p->sending, scrape_manager_pools(p->scraping));
     describe_external_url(p);
@@ -574,7 +542,7 @@ static bool start_receiving(struct prometheus *p, struct err *err)
         .storage = p->api.local,
         .registry = p->process->registry,
         .seed = p->process->seed,
-        .memory_max_bytes = 2 * share_bytes(p, SHARE_WRITES),
+        .memory_max_bytes = memory_limit_bytes(p->process->memory) / 8,
         .is_on_disk = is_on_disk,
         .disk_arg = p->db,
         .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
@@ -690,8 +658,6 @@ static bool start(struct prometheus *p, struct err *err)
     metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats,
                         collect_metrics, p);
     gauge_set(&p->stats.build_info, 1);
-    p->health_timer = (struct loop_timer){ .fire = sample_health, .arg = p };
-    loop_timer_every(p->process->loop, &p->health_timer, HEALTH_INTERVAL_MS);
 
     if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) ||
         !maintenance_start(&p->maintenance, p->db, p->process->options->tsdb_block_reload_ms, err))
@@ -712,8 +678,7 @@ bool prometheus_start(const struct prometheus_options *options, struct prometheu
     p->o = *options;
     p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
-    ASSERT(options->memory_bytes > 0);
-    init_budgets(p);
+    init_query_memory(p);
     metric_stats_init(metrics, ARRAY_LEN(metrics), &p->stats);
     describe_server(p);
     return start(p, err);
@@ -743,7 +708,6 @@ void prometheus_stop(struct prometheus *p)
     prometheus_quiesce(p, 0);
     shipper_service_stop(p->shipping);
     maintenance_stop(&p->maintenance);
-    loop_timer_stop(p->process->loop, &p->health_timer);
 
     backtest_service_stop(p->backtests);
     for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
@@ -765,9 +729,9 @@ void prometheus_stop(struct prometheus *p)
     tsdb_close(p->db);
     shipper_service_free(p->shipping);
     regex_release(p->api.cors_origin);
+    memory_set_cache(p->process->memory, NULL, NULL);
     result_cache_free(p->api.cache);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &p->stats);
-    shedding_tracker_deinit(&p->shedding);
     arena_deinit(&p->arena);
     mem_free(p);
 }

@@ -15,7 +15,6 @@
 #include "server/lifecycle/reload.h"
 #include "server/options/features.h"
 #include "server/options/options.h"
-#include "server/prometheus/memory_shares.h"
 
 /* Converts the enabled features to a set of enum promql_features flags. */
 unsigned prometheus_promql_features(const struct features *f);
@@ -30,7 +29,6 @@ struct prometheus_options {
     struct str route_prefix;     /* For example "/a", or empty. */
     struct wire_time started;
     struct storage_opening *replay; /* Receives the progress of opening the TSDB. */
-    uint64_t memory_bytes;          /* The component's part of the memory limit. */
 };
 
 /* Opens the TSDB, including WAL replay and repair, and starts the threads. The flags must have been

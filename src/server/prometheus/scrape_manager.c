@@ -205,8 +205,8 @@ static void collect(void *stats, void *arg)
 }
 
 bool scrape_manager_start(const struct process *p, struct storage *storage,
-                          struct scrape_budget *budget, struct discovery_stats *stats,
-                          struct scrape_manager **out, struct err *err)
+                          struct discovery_stats *stats, struct scrape_manager **out,
+                          struct err *err)
 {
     const struct options *o = p->options;
     struct scrape_manager *s = *out = MEM_NEW(struct scrape_manager);
@@ -218,7 +218,7 @@ bool scrape_manager_start(const struct process *p, struct storage *storage,
     const struct scraper_options scraper = {
         .storage = storage,
         .stats = &s->stats,
-        .budget = budget,
+        .memory = p->memory,
         .user_agent = USER_AGENT,
         .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .tolerance_ms =

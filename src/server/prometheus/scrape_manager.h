@@ -8,7 +8,6 @@
 #include "base/metric.h"
 #include "discovery/stats.h"
 #include "model/storage/storage.h"
-#include "scrape/budget.h"
 #include "scrape/scrape.h"
 #include "server/lifecycle/process.h"
 #include "server/lifecycle/reload.h"
@@ -18,8 +17,8 @@ struct scrape_manager;
 /* Starts the threads. Scraping begins when the first configuration is applied. *out must be stopped
  * even after a failure. */
 MUST_CHECK bool scrape_manager_start(const struct process *p, struct storage *storage,
-                                     struct scrape_budget *budget, struct discovery_stats *stats,
-                                     struct scrape_manager **out, struct err *err);
+                                     struct discovery_stats *stats, struct scrape_manager **out,
+                                     struct err *err);
 
 /* Fails if no HTTP client can be built for one of the scrape configurations. */
 MUST_CHECK bool scrape_manager_check(const struct config *c, struct err *err);

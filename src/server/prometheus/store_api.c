@@ -93,6 +93,11 @@ bool store_api_start(struct store_api *s, struct err *err)
         return true;
     if (s->api->memory_max_bytes < server.memory_max)
         server.memory_max = s->api->memory_max_bytes;
+
+    /* A call holds no reservation, so it must fit into the margin above the thresholds. */
+    const uint64_t margin_bytes = memory_limit_bytes(s->process->memory) / 10;
+    if (margin_bytes < server.memory_max)
+        server.memory_max = margin_bytes;
     server.watchdog = s->watchdog;
     server.access = s->process->web;
     server.source = (struct store_source){ .open = open_parts,

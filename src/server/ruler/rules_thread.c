@@ -259,12 +259,6 @@ static void reject(struct query_job *job, const char *why)
 
 static void evaluation_done(void *arg);
 
-/* Returns the memory limit of one rule. It leaves a third of the budget to the other rules. */
-static size_t rule_memory_max(const struct promql_budget *b)
-{
-    return b && b->max_bytes / 3 * 2 < PROMQL_MEMORY_MAX ? b->max_bytes / 3 * 2 : PROMQL_MEMORY_MAX;
-}
-
 static void submit(struct rules_thread *r, const struct rule_work *work)
 {
     const struct options *o = r->o.process->options;
@@ -293,8 +287,8 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
         .query = { .lookback_ms = o->query_lookback_delta_ms,
                    .subquery_step_ms = global->evaluation_interval_ms,
                    .samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0,
-                   .memory_max_bytes = rule_memory_max(r->o.budget),
-                   .budget = r->o.budget,
+                   .memory = r->o.process->memory,
+                   .memory_class = MEMORY_RULES,
                    .features = r->o.features,
                    .stop = &t->stop },
         .arg = t,

@@ -21,9 +21,6 @@ struct rules_thread_options {
     bool concurrent;   /* The feature concurrent-rule-eval is enabled. */
     struct storage *storage;
 
-    /* The memory that all evaluations share. If NULL, only PROMQL_MEMORY_MAX applies. */
-    struct promql_budget *budget;
-
     /* If not NULL, invalid rule files in the first configuration are skipped and counted here. A
      * reload still fails for them, and a successful one resets the count. */
     struct gauge *skipped_files;

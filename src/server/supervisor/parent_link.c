@@ -53,6 +53,7 @@ struct keyed_list {
 struct parent_link {
     struct alerting_link interface;
     struct runtime *runtime;
+    struct memory_policy *memory;
     struct loop *loop;
     struct loop_thread thread;
     struct channel *channel;
@@ -342,6 +343,9 @@ static void receive(void *arg, enum message_type type, struct str payload)
     struct pb_field f[3];
     if (type == MESSAGE_STOP) {
         runtime_quit(l->runtime);
+    } else if (type == MESSAGE_MEMORY) {
+        (void)pb_last_fields(payload, f, ARRAY_LEN(f));
+        memory_set_other_process(l->memory, pb_u64(&f[1]));
     } else if (type == MESSAGE_GOSSIP) {
         mutex_lock(&l->gossip_lock);
         if (l->receive_gossip && pb_last_fields(payload, f, ARRAY_LEN(f)))
@@ -495,6 +499,7 @@ bool parent_link_start(struct runtime *runtime, struct process *process, int cha
                                            .replicas = list_replicas,
                                            .set_conditions = set_conditions };
     l->runtime = runtime;
+    l->memory = process->memory;
     l->files = file_snapshot_new(process->fs);
     arena_init(&l->arena, ARENA_NO_LIMIT);
     mutex_init(&l->lock);

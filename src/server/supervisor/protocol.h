@@ -34,6 +34,7 @@ enum message_type {
     MESSAGE_RELOAD_FAILED,  /* empty: the last load failed, for a new child's metrics and status */
     MESSAGE_ALERTING_FILES, /* files: the configuration that the parent runs, for backtests */
     MESSAGE_REPLICAS,       /* repeated 1 host of another replica */
+    MESSAGE_MEMORY,         /* 1 the bytes that the parent uses */
     MESSAGE_STOP,           /* empty */
 
     /* From the child. */

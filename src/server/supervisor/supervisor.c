@@ -370,6 +370,27 @@ static void tick(void *arg)
                                                              : "it sent no heartbeat");
 }
 
+/* Lets the memory policy of each process count the other one. */
+static void exchange_memory_use(struct supervisor *s, uint64_t child_bytes)
+{
+    enum { STEP_BYTES = 256 << 10 };
+    struct memory_policy *memory = s->o.process->memory;
+    memory_set_other_process(memory, child_bytes);
+
+    /* The child cannot trim this process, so that happens here before the child would refuse work. */
+    (void)memory_admit(memory, MEMORY_QUERIES, child_bytes, 0);
+
+    const uint64_t own_bytes = memory_get_usage(memory).used_bytes - child_bytes;
+    if (own_bytes / STEP_BYTES == s->child.reported_bytes / STEP_BYTES)
+        return;
+
+    struct buf message = { 0 };
+    pb_write_u64(&message, 1, own_bytes);
+    supervisor_send(s, MESSAGE_MEMORY, buf_view(&message));
+    s->child.reported_bytes = own_bytes;
+    buf_deinit(&message);
+}
+
 static void check_memory(void *arg)
 {
     struct supervisor *s = arg;
@@ -386,6 +407,7 @@ static void check_memory(void *arg)
         malloc_trim(0);
         used_bytes = child_bytes + process_memory_bytes(s->own_statm_fd);
     }
+    exchange_memory_use(s, child_bytes);
     gauge_set(&s->stats.memory_bytes, (double)child_bytes);
     if (used_bytes >= stop_bytes && child_bytes)
         supervisor_kill(s, "memory",
@@ -444,6 +466,8 @@ static void spawn(void *arg)
                                                         .arg = s });
     set_state(s, CHILD_STARTING);
     http_forwarder_set_socket(s->forwarder, c->fds[CHILD_CONNECTIONS]);
+    c->reported_bytes = 0;
+    exchange_memory_use(s, 0);
     reloads_start_child(s);
     relay_cluster_state(s);
     loop_timer_in(s->loop, &s->memory_timer, REAP_POLL_MS);

@@ -145,6 +145,7 @@ static enum append_status reject(struct head_appender *a, enum append_status s)
         counter_add_shared(&st->duplicates, 1);
         break;
     case APPEND_SERIES_CAPPED:
+    case APPEND_MEMORY_BUSY:
     case APPEND_STORAGE_FULL:
         counter_add_shared(&st->rejected, 1);
         break;

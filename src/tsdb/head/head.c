@@ -38,7 +38,7 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     atomic_init(&h->ooo_window, o->out_of_order_ms);
     h->truncate_pending = INT64_MIN;
     h->next_ref = 1;
-    h->budget.max_bytes = o->series_max_bytes;
+    h->budget.memory = o->memory;
 
     isolation_init(&h->isolation);
     rwlock_init(&h->index_lock);
@@ -341,15 +341,15 @@ struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t r
 static struct series_origin origin_of(const struct append_options *o, struct labels ls)
 {
     if (o->source)
-        return (struct series_origin){ o->source,
-                                       o->is_essential ? SERIES_ESSENTIAL : SERIES_SCRAPED };
+        return (struct series_origin){ o->source, o->is_essential ? MEMORY_RULES : MEMORY_SERIES };
 
     uint64_t source = 0;
     for (size_t i = 0; i < ls.n; i++) {
         if (str_eq(ls.v[i].name, STR("job")) || str_eq(ls.v[i].name, STR("instance")))
             source = str_hash(ls.v[i].value, source);
     }
-    return (struct series_origin){ source, o->is_essential ? SERIES_ESSENTIAL : SERIES_RECEIVED };
+    return (struct series_origin){ source,
+                                   o->is_essential ? MEMORY_RULES : MEMORY_RECEIVED_SERIES };
 }
 
 struct head_series *head_series_admit(struct head *h, struct labels ls,
@@ -368,9 +368,12 @@ struct head_series *head_series_admit(struct head *h, struct labels ls,
     const uint64_t used_bytes = head_series_bytes(h), index_bytes = h->index.bytes;
     s = find_series(h, ls, hash, slot); /* Another thread may have created it. */
 
-    if (!s && !series_budget_admit(&h->budget, origin, used_bytes)) {
-        counter_add_shared(&h->stats.over_budget, 1);
-        *status = APPEND_SERIES_CAPPED;
+    const enum memory_verdict verdict =
+        s ? MEMORY_GRANT : series_budget_admit(&h->budget, origin, used_bytes);
+    if (verdict != MEMORY_GRANT) {
+        /* A target or rule tries again by itself. A remote sender must be told to. */
+        const bool is_retried = verdict == MEMORY_WAIT && origin.class == MEMORY_RECEIVED_SERIES;
+        *status = is_retried ? APPEND_MEMORY_BUSY : APPEND_SERIES_CAPPED;
     } else if (!s) {
         s = create_series(h, ls, hash, 0, slot);
         if (s)

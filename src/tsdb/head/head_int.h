@@ -149,7 +149,7 @@ struct head_stats {
     struct counter checkpoint_deletions, checkpoint_deletions_failed, unknown_refs;
     struct counter appended_floats, appended_histograms, out_of_order, out_of_bounds, too_old,
         ooo_appended, duplicates;
-    struct counter exemplars_appended, exemplars_out_of_order, rejected, over_budget;
+    struct counter exemplars_appended, exemplars_out_of_order, rejected;
     struct gauge series, chunks, replay_seconds;
     struct histogram gc_seconds, wal_truncate_seconds;
 };

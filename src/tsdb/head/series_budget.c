@@ -4,8 +4,6 @@
  * The estimated size of a series includes room for one entry. */
 #include "tsdb/head/series_budget_int.h"
 
-#define OPEN_PERCENT     75
-#define FREE_DIVISOR     4
 #define GROWTH_BYTES_MIN 1024
 #define REJECTED         ((uintptr_t)1)
 
@@ -14,34 +12,45 @@ void series_budget_deinit(struct series_budget *b)
     map64_deinit(&b->growth);
 }
 
-static uint64_t percent_of(const struct series_budget *b, unsigned percent)
+enum memory_verdict series_budget_admit(struct series_budget *b, struct series_origin origin,
+                                        uint64_t head_bytes)
 {
-    return b->max_bytes / 100 * percent + b->max_bytes % 100 * percent / 100;
-}
-
-bool series_budget_admit(struct series_budget *b, struct series_origin origin, uint64_t used_bytes)
-{
-    if (b->max_bytes == 0 || used_bytes < percent_of(b, OPEN_PERCENT))
-        return true;
-
-    const uint64_t ceiling = percent_of(b, origin.class);
-    if (used_bytes >= ceiling)
-        return false;
+    if (!b->memory)
+        return MEMORY_GRANT;
 
     const uintptr_t entry = (uintptr_t)map64_get(&b->growth, origin.source);
-    if (entry >> 1 <= (ceiling - used_bytes) / FREE_DIVISOR)
-        return true;
+    const uint64_t growth_bytes = entry >> 1;
 
-    map64_put(&b->growth, origin.source, (void *)(entry | REJECTED));
-    return false;
+    /* Replay needs another eighth for staged samples. */
+    const struct memory_usage estimate = { .limit_bytes = memory_limit_bytes(b->memory),
+                                           .used_bytes = head_bytes + head_bytes / 8 };
+    enum memory_verdict verdict = memory_decide(origin.class, growth_bytes, 0, estimate);
+
+    /* The head keeps the memory of removed series for new ones, so it is measured although it is free.
+     * Above the head's previous size, the last series is added to the use, now that its size is known. */
+    if (verdict == MEMORY_GRANT && head_bytes < b->head_bytes_peak) {
+        verdict = memory_admit(b->memory, MEMORY_RULES, growth_bytes, 0);
+    } else if (verdict == MEMORY_GRANT) {
+        verdict = memory_admit(b->memory, origin.class, growth_bytes, b->last_series_bytes);
+        b->head_bytes_peak = head_bytes;
+        b->last_series_bytes = 0;
+    }
+
+    if (verdict != MEMORY_GRANT) {
+        memory_count_rejection(b->memory, MEMORY_SERIES);
+        if (entry)
+            map64_put(&b->growth, origin.source, (void *)(entry | REJECTED));
+    }
+    return verdict;
 }
 
 void series_budget_charge(struct series_budget *b, uint64_t source, uint64_t bytes)
 {
-    if (b->max_bytes == 0 || bytes == 0)
+    if (!b->memory || bytes == 0)
         return;
 
     const uintptr_t entry = (uintptr_t)map64_get(&b->growth, source);
+    b->last_series_bytes = bytes;
     map64_put(&b->growth, source, (void *)(entry + ((uintptr_t)bytes << 1)));
 }
 

@@ -3,6 +3,7 @@
 #include "lib/tsdb_fixture.h"
 
 #include "base/log.h"
+#include "lib/fake_memory.h"
 #include "lib/tsdb_fixture/fixture.h"
 
 #include <stdio.h>
@@ -128,6 +129,8 @@ static void take_options(struct tsdb_options *o)
     o->wal_max_bytes = (uint64_t)scenario_number("log-max", (int64_t)o->wal_max_bytes);
     o->stalled_max_bytes = (uint64_t)scenario_number("stalled-max", (int64_t)o->stalled_max_bytes);
     o->series_max_bytes = (uint64_t)scenario_number("memory", (int64_t)o->series_max_bytes);
+    if (scenario_has("limit"))
+        o->memory = fake_memory_replace((uint64_t)scenario_number("limit", 0));
     o->quarantine_blocks |= scenario_has("quarantine");
     o->snapshot_on_shutdown |= scenario_has("snapshot");
     o->no_overlap_compaction |= scenario_has("leave-overlaps");

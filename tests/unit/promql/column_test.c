@@ -11,10 +11,9 @@
 static struct arena arena;
 static struct err err;
 
-static struct eval begin(size_t memory_max, struct promql_budget *budget)
+static struct eval begin(size_t memory_max)
 {
     static struct promql_run run;
-    run.budget = budget;
     arena_init(&arena, ARENA_NO_LIMIT);
     return (struct eval){ .run = &run, .a = &arena, .err = &err, .memory_max = memory_max };
 }
@@ -26,7 +25,7 @@ static void promql_grouping_key_terminates_each_label_name_and_value(void **stat
                                { STR("f"), STR("g") } };
     const struct labels ls = { v, ARRAY_LEN(v) };
     const struct str_list names = { &v[2].name, 1 };
-    struct eval ev = begin(SIZE_MAX, NULL);
+    struct eval ev = begin(SIZE_MAX);
     struct buf b = { 0 };
     (void)state;
     const struct str key = labels_bytes(&ev, ls);
@@ -55,7 +54,7 @@ static void promql_label_set_and_drop_work_on_every_subset(void **state)
                                  { STR("__unit__"), STR("5") },  { STR("a"), STR("6") } };
     const unsigned of_the_name = 2 | 8 | 16;
     const size_t n = ARRAY_LEN(all);
-    struct eval ev = begin(SIZE_MAX, NULL);
+    struct eval ev = begin(SIZE_MAX);
     (void)state;
     for (unsigned bits = 0; bits < 1u << n; bits++) {
         const struct labels ls = subset(all, n, bits);
@@ -73,7 +72,7 @@ static void promql_label_set_and_drop_work_on_every_subset(void **state)
 
 static void promql_allocation_succeeds_up_to_exact_memory_limit(void **state)
 {
-    struct eval ev = begin(160, NULL);
+    struct eval ev = begin(160);
     (void)state;
     assert_non_null(eval_alloc(&ev, 4, 16));
     assert_null(eval_alloc(&ev, 13, 8));
@@ -91,7 +90,7 @@ static void promql_vector_growth_preserves_series(void **state)
 {
     struct column columns[100];
     struct vector vec = { 0 };
-    struct eval ev = begin(SIZE_MAX, NULL);
+    struct eval ev = begin(SIZE_MAX);
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(columns); i++) {
         assert_true(vector_add(&ev, &vec, &columns[i]));
@@ -102,38 +101,6 @@ static void promql_vector_growth_preserves_series(void **state)
     arena_deinit(&arena);
 }
 
-static void query_reserves_memory_budget_with_one_mib_spare(void **state)
-{
-    const size_t mib = 1 << 20;
-    struct promql_budget b = { .max_bytes = 30 * mib, .used_bytes = 10 * mib };
-    struct eval ev = begin(SIZE_MAX, &b);
-    (void)state;
-    assert_non_null(eval_alloc(&ev, 4, 16));
-    assert_true(ev.reserved_bytes == mib + 64 && b.used_bytes == 11 * mib + 64);
-    assert_true(promql_budget_reserve(&b, &ev.reserved_bytes, mib + 64, &err) &&
-                ev.reserved_bytes == mib + 64);
-    assert_true(promql_budget_reserve(&b, &ev.reserved_bytes, 19 * mib, &err) &&
-                b.used_bytes == 30 * mib);
-    promql_budget_shrink(&b, &ev.reserved_bytes, 21 * mib);
-    assert_true(ev.reserved_bytes == 20 * mib && b.used_bytes == 30 * mib);
-    promql_budget_shrink(&b, &ev.reserved_bytes, 5 * mib);
-    assert_true(ev.reserved_bytes == 5 * mib && b.used_bytes == 15 * mib);
-    assert_null(eval_alloc(&ev, 19 * mib - 63, 1));
-    assert_string_equal(err.text, "all queries together need more than 31457280 bytes of memory");
-    assert_int_equal(arena.used_bytes, 64);
-    arena_deinit(&arena);
-}
-
-static void small_query_is_accepted_when_memory_budget_is_full(void **state)
-{
-    (void)state;
-    for (size_t over = 0; over < 2; over++) {
-        struct promql_budget b = { .max_bytes = 1, .used_bytes = 1 };
-        assert_int_equal(
-            promql_budget_reserve(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL + over, &err), !over);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -141,8 +108,6 @@ int main(void)
         cmocka_unit_test(promql_label_set_and_drop_work_on_every_subset),
         cmocka_unit_test(promql_allocation_succeeds_up_to_exact_memory_limit),
         cmocka_unit_test(promql_vector_growth_preserves_series),
-        cmocka_unit_test(query_reserves_memory_budget_with_one_mib_spare),
-        cmocka_unit_test(small_query_is_accepted_when_memory_budget_is_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

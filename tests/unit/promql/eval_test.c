@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "base/rng.h"
+#include "lib/fake_memory.h"
 #include "model/storage/memory.h"
 #include "promql/eval_int.h"
 #include "promql/promql.h"
@@ -177,13 +178,13 @@ static void query_over_resource_limit_fails(void **state)
 #define TWICE(x) "label_join(" x ",\"i\",\"\",\"i\",\"i\",\"i\",\"i\")"
 #define GROWING  TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE("x"))))))))))
 
-static enum err_code run_within(struct storage *st, const char *text, struct promql_budget *b,
+static enum err_code run_within(struct storage *st, const char *text, struct memory_policy *memory,
                                 const _Atomic int *stop)
 {
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(str_c(text), 0, &err);
     const struct promql_run run = {
-        .storage = st, .end_ms = 99000, .start_ms = 99000, .budget = b, .stop = stop
+        .storage = st, .end_ms = 99000, .start_ms = 99000, .memory = memory, .stop = stop
     };
     struct promql_result *r;
     bool ok = promql_run(e, &run, &r, &err);
@@ -197,18 +198,26 @@ static void shared_memory_budget_limits_all_but_small_queries(void **state)
 {
     (void)state;
     struct storage *st = filled_storage(500, 100);
-    struct promql_budget b = { .max_bytes = (size_t)64 << 20 };
-    assert_int_equal(run_within(st, GROWING, &b, NULL), ERR_LIMIT);
-    assert_int_equal(b.used_bytes, 0);
-    b.used_bytes = b.max_bytes; /* Other queries hold the whole budget. */
-    assert_int_equal(run_within(st, GROWING, &b, NULL), ERR_LIMIT);
-    assert_int_equal(run_within(st, "sum(rate(x[1m]))", &b, NULL), ERR_NONE);
-    assert_int_equal(b.used_bytes, b.max_bytes);
+    struct fake_memory f = { 0 };
+    struct memory_policy *memory = fake_memory_policy(&f, 64 << 20);
+    assert_int_equal(run_within(st, GROWING, memory, NULL), ERR_LIMIT);
+    assert_int_equal(memory_get_usage(memory).used_bytes, 0);
+
+    /* A rule holds most of the memory. A large query succeeds only if that rule ends. */
+    const char *large = "count_over_time(vector(time())[7d:1s])";
+    struct memory_reservation rule = { .policy = memory, .class = MEMORY_RULES };
+    assert_true(memory_reserve(&rule, 40 << 20));
+    assert_int_equal(run_within(st, "sum(rate(x[1m]))", memory, NULL), ERR_NONE);
+    assert_int_equal(run_within(st, large, memory, NULL), ERR_LIMIT);
+    f.released_in_sleep = &rule;
+    assert_int_equal(run_within(st, large, memory, NULL), ERR_NONE);
+    assert_int_equal(memory_get_usage(memory).used_bytes, 0);
+    memory_policy_free(memory);
     memory_storage_free(st);
 }
 
 struct canceller {
-    struct promql_budget budget;
+    struct memory_policy *memory;
     _Atomic int stop;
 };
 
@@ -216,7 +225,7 @@ struct canceller {
 static void *cancel_after_growth(void *arg)
 {
     struct canceller *l = arg;
-    while (atomic_load(&l->budget.used_bytes) < (size_t)8 << 20)
+    while (memory_get_usage(l->memory).used_bytes < (size_t)8 << 20)
         sched_yield();
     atomic_store(&l->stop, PROMQL_CANCELLED);
     return NULL;
@@ -226,11 +235,13 @@ static void query_with_growing_labels_stops_when_cancelled(void **state)
 {
     (void)state;
     struct storage *st = filled_storage(500, 100);
-    struct canceller l = { .budget = { .max_bytes = PROMQL_MEMORY_MAX } };
+    struct fake_memory f = { 0 };
+    struct canceller l = { .memory = fake_memory_policy(&f, 2 * PROMQL_MEMORY_MAX) };
     pthread_t thread;
     assert_int_equal(pthread_create(&thread, NULL, cancel_after_growth, &l), 0);
-    assert_int_equal(run_within(st, GROWING, &l.budget, &l.stop), ERR_CANCELLED);
+    assert_int_equal(run_within(st, GROWING, l.memory, &l.stop), ERR_CANCELLED);
     pthread_join(thread, NULL);
+    memory_policy_free(l.memory);
     memory_storage_free(st);
 }
 
@@ -458,18 +469,20 @@ static void promql_rejects_oversized_label_values(void **state)
 static void query_result_holds_reserved_memory_and_reports_timings(void **state)
 {
     struct storage *st = filled_storage(1, 1);
-    struct promql_budget b = { .max_bytes = PROMQL_MEMORY_MAX };
+    struct fake_memory f = { 0 };
+    struct memory_policy *memory = fake_memory_policy(&f, PROMQL_MEMORY_MAX);
     struct promql_result *r;
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(STR("x"), 0, &err);
     (void)state;
-    assert_true(promql_run(e, &(struct promql_run){ .storage = st, .is_range = true, .budget = &b },
-                           &r, &err));
+    assert_true(promql_run(
+        e, &(struct promql_run){ .storage = st, .is_range = true, .memory = memory }, &r, &err));
     assert_true(r->n == 1 && r->stats.steps_count == 1 && !r->stats.per_step);
-    assert_true(r->reserved_bytes >= r->arena.used_bytes && r->reserved_bytes == b.used_bytes);
+    assert_true(r->memory.bytes > 0 && r->memory.bytes == memory_get_usage(memory).used_bytes);
     assert_true(r->stats.eval_s >= r->stats.inner_s && r->stats.eval_s >= r->stats.prepare_s);
     promql_result_free(r);
-    assert_int_equal(b.used_bytes, 0);
+    assert_int_equal(memory_get_usage(memory).used_bytes, 0);
+    memory_policy_free(memory);
     promql_expr_free(e);
     memory_storage_free(st);
 }

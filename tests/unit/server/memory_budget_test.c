@@ -1,4 +1,4 @@
-/* Tests the search for the memory limit and its division. The file layouts follow cgroups(7) and
+/* Tests the search for the memory limit. The file layouts follow cgroups(7) and
  * the kernel's cgroup documentation. The shares are calculated by hand from memory_budget.h. */
 #include "server/memory_budget.h"
 
@@ -74,31 +74,10 @@ static void memory_limit_comes_from_flag_cgroup_or_machine(void **state)
     }
 }
 
-static void memory_budget_shares_depend_on_the_enabled_components(void **state)
-{
-    static const uint64_t gib = UINT64_C(1) << 30;
-    const struct {
-        enum memory_mode mode;
-        struct memory_budget budget;
-    } cases[] = {
-        { MEMORY_ALERTING_ONLY, { 1000, 900, 900, 450, 0 } },
-        { MEMORY_METRICS_ONLY, { 1000, 900, 0, 0, 900 } },
-        { MEMORY_COMBINED, { 1000, 900, 250, 125, 650 } },
-        { MEMORY_COMBINED, { 100 * gib, 90 * gib, 2 * gib, gib, 88 * gib } },
-    };
-
-    (void)state;
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct memory_budget b = memory_budget_divide(cases[i].budget.limit_bytes, cases[i].mode);
-        assert_memory_equal(&b, &cases[i].budget, sizeof b);
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(memory_limit_comes_from_flag_cgroup_or_machine),
-        cmocka_unit_test(memory_budget_shares_depend_on_the_enabled_components),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

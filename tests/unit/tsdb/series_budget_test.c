@@ -1,6 +1,8 @@
-/* Tests the admission of new series. The expected values are calculated from the rules in
- * series_budget_int.h, for a budget of one million bytes and series of 1,000 bytes. */
+/* Tests the admission of new series. The expected values are calculated from the thresholds in
+ * docs/concepts/overload.md, for a limit of one million bytes and series of 1,000 bytes. */
 #include "tsdb/head/series_budget_int.h"
+
+#include "lib/fake_memory.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,86 +13,93 @@
 
 #define SERIES 1000
 
-struct fixture {
+static struct fixture {
     struct series_budget budget;
-    uint64_t used_bytes;
-};
+    struct fake_memory memory;
+    uint64_t head_bytes;
+} f;
+
+static void begin(uint64_t other_bytes)
+{
+    f = (struct fixture){ .memory.live_bytes = other_bytes };
+    f.budget.memory = fake_memory_policy(&f.memory, 1000000);
+}
+
+static void end(void)
+{
+    memory_policy_free(f.budget.memory);
+    series_budget_deinit(&f.budget);
+}
 
 /* Offers up to `count` series of one source, and returns the number that were accepted. */
-static unsigned create(struct fixture *f, uint64_t source, enum series_class class, unsigned count)
+static unsigned create(uint64_t source, enum memory_class class, unsigned count)
 {
+    const struct series_origin origin = { source, class };
     unsigned n = 0;
-    for (; n < count &&
-           series_budget_admit(&f->budget, (struct series_origin){ source, class }, f->used_bytes);
-         n++) {
-        series_budget_charge(&f->budget, source, SERIES);
-        f->used_bytes += SERIES;
+    for (; n < count && series_budget_admit(&f.budget, origin, f.head_bytes) == MEMORY_GRANT; n++) {
+        series_budget_charge(&f.budget, source, SERIES);
+        f.head_bytes += SERIES;
+        f.memory.live_bytes += SERIES;
     }
     return n;
 }
 
 static void growing_target_leaves_series_memory_for_others(void **state)
 {
-    struct fixture f = { .budget.max_bytes = 1000000 };
     (void)state;
-    assert_int_equal(create(&f, 1, SERIES_SCRAPED, 5000), 750);
+    begin(240000);
+    assert_int_equal(create(1, MEMORY_SERIES, 5000), 400); /* 240 + n + n / 4 <= 740 */
+    assert_int_equal(create(2, MEMORY_SERIES, 5000), 80);
+    assert_int_equal(create(3, MEMORY_SERIES, 10), 10);
+    assert_int_equal(create(1, MEMORY_SERIES, 1), 0);
+    assert_int_equal(create(4, MEMORY_RECEIVED_SERIES, 1), 0);
+    assert_int_equal(create(5, MEMORY_RULES, 40), 40);
 
-    /* n <= (950 - 750 - n) / 4 holds up to n = 40. */
-    assert_int_equal(create(&f, 2, SERIES_SCRAPED, 5000), 41);
-    assert_int_equal(create(&f, 3, SERIES_SCRAPED, 10), 10);
-    assert_int_equal(create(&f, 1, SERIES_SCRAPED, 1), 0);
-
-    f.used_bytes = 749999;
-    assert_int_equal(create(&f, 1, SERIES_SCRAPED, 5000), 1);
-    series_budget_deinit(&f.budget);
+    /* The memory of removed series is still measured, but can be used again. */
+    assert_int_equal(create(6, MEMORY_SERIES, 1), 0);
+    f.head_bytes = 0;
+    assert_int_equal(create(6, MEMORY_SERIES, 10), 10);
+    end();
 }
 
-static void series_memory_ceiling_depends_on_how_series_are_ingested(void **state)
+static void series_that_will_outgrow_the_limit_are_rejected(void **state)
 {
-    static const enum series_class classes[] = { SERIES_RECEIVED, SERIES_SCRAPED,
-                                                 SERIES_ESSENTIAL };
-    static const uint64_t ceilings[] = { 900000, 950000, 1000000 };
-    struct fixture f = { .budget.max_bytes = 1000000 };
     (void)state;
-
-    for (uint64_t i = 0; i < 3; i++) {
-        for (uint64_t source = 0; source < 2000; source++)
-            create(&f, i * 2000 + source, classes[i], 1);
-        assert_int_equal(f.used_bytes, ceilings[i]);
-    }
-    series_budget_deinit(&f.budget);
+    begin(0);
+    f.head_bytes = 700000;
+    assert_int_equal(create(1, MEMORY_SERIES, 1), 0);
+    end();
 }
 
 static void series_growth_of_a_target_decays_unless_it_is_rejected(void **state)
 {
-    struct fixture f = { .budget.max_bytes = 1000000 };
     wall_ms now = 1000;
     (void)state;
+    begin(200000);
     series_budget_age(&f.budget, now);
-    assert_int_equal(create(&f, 1, SERIES_SCRAPED, 375), 375);
-    assert_int_equal(create(&f, 2, SERIES_SCRAPED, 375), 375);
+    assert_int_equal(create(1, MEMORY_SERIES, 200) + create(2, MEMORY_SERIES, 200), 400);
+    f.memory.live_bytes = 720000;
 
-    /* Source 1 is stable and source 2 keeps trying. Three halvings leave 46,875 bytes, and
-     * 46.875 + n <= (200 - n) / 4 holds up to n = 2. */
+    /* Source 1 is stable and source 2 keeps trying. */
     for (int i = 0; i < 3; i++) {
-        assert_int_equal(create(&f, 2, SERIES_SCRAPED, 1), 0);
+        assert_int_equal(create(2, MEMORY_SERIES, 1), 0);
         series_budget_age(&f.budget, now + SERIES_BUDGET_HALF_LIFE_MS - 1);
         series_budget_age(&f.budget, now += SERIES_BUDGET_HALF_LIFE_MS);
     }
-    assert_int_equal(create(&f, 2, SERIES_SCRAPED, 1), 0);
-    assert_int_equal(create(&f, 1, SERIES_SCRAPED, 100), 3);
+    assert_int_equal(create(2, MEMORY_SERIES, 1), 0);
+    assert_int_equal(create(1, MEMORY_SERIES, 100), 11); /* 720 + n + (25 + n) / 4 <= 740 */
 
     for (int i = 0; i < 12; i++)
         series_budget_age(&f.budget, now += SERIES_BUDGET_HALF_LIFE_MS);
     assert_int_equal(f.budget.growth.count, 0);
-    series_budget_deinit(&f.budget);
+    end();
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(growing_target_leaves_series_memory_for_others),
-        cmocka_unit_test(series_memory_ceiling_depends_on_how_series_are_ingested),
+        cmocka_unit_test(series_that_will_outgrow_the_limit_are_rejected),
         cmocka_unit_test(series_growth_of_a_target_decays_unless_it_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

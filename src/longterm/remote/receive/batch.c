@@ -102,8 +102,9 @@ bool in_batch_rejected(struct in_batch *in, enum append_status status, struct la
     /* If only new series are rejected, keep the existing ones: rules need them, and a retry would
      * delay them too. */
     in->partial |= status == APPEND_SERIES_CAPPED;
-    return in_batch_problem(in, status == APPEND_STORAGE_FULL ? 503 : 400, "%.*s for series %.*s",
-                            STR_ARG(why), STR_ARG(series));
+    const bool is_temporary = status == APPEND_STORAGE_FULL || status == APPEND_MEMORY_BUSY;
+    return in_batch_problem(in, is_temporary ? 503 : 400, "%.*s for series %.*s", STR_ARG(why),
+                            STR_ARG(series));
 }
 
 /* ---- bounds ---- */

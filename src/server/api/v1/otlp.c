@@ -9,44 +9,58 @@ static bool is_json(const struct api_call *c)
     return str_eq(http_request_header(c->req, STR("Content-Type")), STR("application/json"));
 }
 
-/* Decompresses the body and converts JSON to protobuf as needed. *out points into the request body,
- * plain or message. */
-static bool decode_body(struct api_call *c, struct buf *plain, struct buf *message, struct str *out,
-                        struct err *err)
+/* Decompresses the body into plain. Its size is not known in advance, so the reservation doubles until
+ * it is enough. On failure, it sets *result. */
+static bool decompress(struct api_call *c, struct memory_reservation *memory, struct buf *plain,
+                       struct write_response *result)
 {
-    *out = c->req->body;
-    if (http_request_header(c->req, STR("Content-Encoding")).n) {
-        if (!gzip_decode(c->req->body, v1_write_bytes_max(c), plain, err))
-            return false;
-        *out = buf_view(plain);
-    }
+    enum { USUAL_RATIO = 16, FIRST_BYTES_MAX = 2 << 20 };
+    struct err err = { 0 };
+    size_t limit = (c->req->body.n + 1) * USUAL_RATIO;
+    if (limit > FIRST_BYTES_MAX)
+        limit = FIRST_BYTES_MAX;
 
-    if (!is_json(c))
-        return true;
-    if (!otlp_from_json(c->req->arena, *out, message, err))
-        return false;
-    *out = buf_view(message);
-    return true;
+    while (v1_write_reserve(c, limit, memory, result)) {
+        buf_reset(plain);
+        if (gzip_decode(c->req->body, limit, plain, &err))
+            return true;
+        if (err.code != ERR_LIMIT || limit == REMOTE_WRITE_BYTES_MAX) {
+            result->text = arena_str(c->req->arena, err_text(&err));
+            break;
+        }
+        limit = limit < REMOTE_WRITE_BYTES_MAX / 2 ? limit * 2 : REMOTE_WRITE_BYTES_MAX;
+    }
+    return false;
 }
 
 static void handle_otlp(struct api_call *c)
 {
     struct buf plain = { 0 }, message = { 0 };
     struct err err = { 0 };
-    struct str bytes;
+    struct str bytes = c->req->body;
     struct write_response result = { .status = 400 };
     const struct otlp_settings s = { .config = &c->config->prometheus.otlp,
                                      .lookback_ms = c->v1->lookback_ms,
                                      .type_and_unit = c->v1->features & PROMQL_TYPE_AND_UNIT,
                                      .delta = c->v1->otlp_delta };
 
-    size_t reserved = 0;
-    if (!decode_body(c, &plain, &message, &bytes, &err))
+    struct memory_reservation memory = { 0 };
+    bool ok = true;
+    if (http_request_header(c->req, STR("Content-Encoding")).n) {
+        ok = decompress(c, &memory, &plain, &result);
+        bytes = buf_view(&plain);
+    }
+    ok = ok && v1_write_reserve(c, bytes.n, &memory, &result);
+
+    if (ok && is_json(c)) {
+        ok = otlp_from_json(c->req->arena, bytes, &message, &err);
         result.text = err_text(&err);
-    else if (v1_write_reserve(c, bytes.n, &reserved, &result))
+        bytes = buf_view(&message);
+    }
+    if (ok)
         receiver_write_otlp(c->v1->receiver, &s, c->req->arena, bytes, wire_time_to_ms(c->now),
                             &result);
-    promql_budget_shrink(&c->v1->write_budget, &reserved, 0);
+    memory_release(&memory, 0);
     buf_deinit(&plain);
     buf_deinit(&message);
 

@@ -33,7 +33,8 @@ static bool query_options(struct api_call *c)
     j->run.features = c->v1->features;
     j->run.samples_max = c->v1->samples_max;
     j->run.memory_max_bytes = c->v1->memory_max_bytes;
-    j->run.budget = c->v1->budget.max_bytes ? &c->v1->budget : NULL;
+    j->run.memory = c->v1->memory;
+    j->run.memory_class = MEMORY_QUERIES;
     j->run.subquery_step_ms = atomic_load_explicit(&c->v1->interval_ms, memory_order_relaxed);
     j->run.stop = &j->stop;
     j->run.cache = j->stats.n ? NULL : c->v1->cache; /* Statistics must cover every step. */

@@ -35,23 +35,24 @@ static void end_streamed(void *arg)
 }
 
 /* A response of type SAMPLES. It stays in memory until the client has read it and counts against
- * the query memory budget. */
+ * the memory limit. */
 struct buffered_response {
-    struct promql_budget *budget;
-    size_t reserved_bytes;
+    struct memory_reservation memory;
     const _Atomic int *stop; /* enum promql_stop */
     struct buf body;
     size_t at;
 };
 
-/* Aborts the read if the job was stopped or the response exceeds the memory budget. */
+/* Aborts the read if the job was stopped or the response does not fit into memory. */
 static bool check_progress(void *arg, size_t response_bytes, struct err *err)
 {
     struct buffered_response *w = arg;
     if (atomic_load_explicit(w->stop, memory_order_relaxed) != PROMQL_CONTINUE)
         return err_set(err, ERR_CANCELLED, "remote read was canceled");
-    return !w->budget->max_bytes ||
-           promql_budget_reserve(w->budget, &w->reserved_bytes, response_bytes, err);
+
+    /* The response is compressed into a second buffer. */
+    return memory_reserve(&w->memory, 2 * response_bytes) ||
+           memory_reject(&w->memory, "the response", err);
 }
 
 static bool pull_buffered(void *arg, struct buf *out, bool *done)
@@ -67,7 +68,7 @@ static bool pull_buffered(void *arg, struct buf *out, bool *done)
 static void end_buffered(void *arg)
 {
     struct buffered_response *w = arg;
-    promql_budget_shrink(w->budget, &w->reserved_bytes, 0);
+    memory_release(&w->memory, 0);
     buf_deinit(&w->body);
     mem_free(w);
 }
@@ -80,7 +81,7 @@ static void respond_samples(struct api_call *c, struct read_request *q,
     struct buf message = { 0 };
     struct err err = { 0 };
 
-    w->budget = &c->v1->budget;
+    w->memory = (struct memory_reservation){ .policy = c->v1->memory, .class = MEMORY_QUERIES };
     w->stop = &c->job->stop;
     watched.check_continue = check_progress;
     watched.arg = w;
@@ -96,7 +97,7 @@ static void respond_samples(struct api_call *c, struct read_request *q,
         return;
     }
 
-    promql_budget_shrink(w->budget, &w->reserved_bytes, w->body.n);
+    memory_release(&w->memory, w->body.n);
     http_response_header(c->res, STR("Content-Type"), STR("application/x-protobuf"));
     http_response_header(c->res, STR("Content-Encoding"), STR("snappy"));
     api_respond_stream(c, pull_buffered, w, end_buffered);

@@ -112,16 +112,13 @@ void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(str
 /* Returns the memory limit of one query in bytes. */
 size_t v1_memory_max(const struct api_call *c);
 
-/* Returns the largest decompressed remote write or OTLP request that the server accepts. */
-size_t v1_write_bytes_max(const struct api_call *c);
-
 /* Reserves the memory for processing a write request of message_bytes after decompression. On
  * failure, sets *result to the response: 413 if the request can never fit, and 503 if the sender
- * should retry. In both cases, the caller releases *reserved with promql_budget_shrink(). */
-bool v1_write_reserve(struct api_call *c, uint64_t message_bytes, size_t *reserved,
+ * should retry. The caller zeroes *memory before the first call and releases it at the end. */
+bool v1_write_reserve(struct api_call *c, uint64_t message_bytes, struct memory_reservation *memory,
                       struct write_response *result);
 
-/* Reports the job's current memory use to the shared budget. The last value stays reserved until a
+/* Reports the job's current memory use to the memory policy. The last value stays reserved until a
  * streamed response is finished or abandoned. Call it periodically. It fails with ERR_LIMIT, or
  * with ERR_TIMEOUT if the job must stop. */
 MUST_CHECK bool v1_account_memory(struct api_call *c, size_t bytes, struct err *err);

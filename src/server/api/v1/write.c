@@ -79,39 +79,26 @@ static void set_written_headers(struct api_call *c, const struct write_response 
 /* A request needs its decompressed size, and about as much again until its samples are committed. */
 #define MEMORY_PER_BYTE 2
 
-size_t v1_write_bytes_max(const struct api_call *c)
-{
-    /* A quarter of the budget is left for other requests and for rounding up the reservation. */
-    const size_t fits = c->v1->write_budget.max_bytes / 4 * 3 / MEMORY_PER_BYTE;
-    return fits && fits < REMOTE_WRITE_BYTES_MAX ? fits : REMOTE_WRITE_BYTES_MAX;
-}
-
-bool v1_write_reserve(struct api_call *c, uint64_t message_bytes, size_t *reserved,
+bool v1_write_reserve(struct api_call *c, uint64_t message_bytes, struct memory_reservation *memory,
                       struct write_response *result)
 {
-    struct promql_budget *budget = &c->v1->write_budget;
-    struct err ignored;
-
     /* The decoder rejects a request above the protocol's limit without allocating. */
-    if (budget->max_bytes == 0 || message_bytes > REMOTE_WRITE_BYTES_MAX)
+    if (message_bytes > REMOTE_WRITE_BYTES_MAX)
         return true;
 
-    if (message_bytes > v1_write_bytes_max(c)) {
-        atomic_fetch_add(&budget->rejections, 1);
-        result->status = 413;
-        result->text = arena_printf(
-            c->req->arena,
-            "memory budget exceeded: the request has more than %zu bytes after decompression "
-            "(limited by --memory.limit)",
-            v1_write_bytes_max(c));
-        return false;
-    }
-
-    if (promql_budget_reserve(budget, reserved, (size_t)message_bytes * MEMORY_PER_BYTE, &ignored))
+    const size_t bytes = (size_t)message_bytes * MEMORY_PER_BYTE;
+    memory->policy = c->v1->memory;
+    memory->class = MEMORY_WRITES;
+    if (memory_reserve(memory, bytes))
         return true;
-    result->status = 503;
-    result->text = STR("memory budget exceeded: too many large write requests are in progress "
-                       "(limited by --memory.limit)");
+
+    /* A sender drops the samples after status 413, and even series leave the memory in time. */
+    struct err err;
+    memory_reject(memory, "the request", &err);
+    const bool can_fit =
+        bytes <= memory_size_max(MEMORY_WRITES, memory_limit_bytes(memory->policy));
+    result->status = can_fit ? 503 : 413;
+    result->text = arena_str(c->req->arena, err_text(&err));
     return false;
 }
 
@@ -123,9 +110,9 @@ static void handle_write(struct api_call *c, enum write_version version)
 
     /* A snappy block starts with its decompressed length. */
     uint64_t length = 0;
-    size_t reserved = 0;
+    struct memory_reservation memory = { 0 };
     struct str body = c->req->body;
-    bool fits = !uvarint_take(&body, &length) || v1_write_reserve(c, length, &reserved, &result);
+    bool fits = !uvarint_take(&body, &length) || v1_write_reserve(c, length, &memory, &result);
 
     bool decoded = fits && snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
     if (decoded)
@@ -134,7 +121,7 @@ static void handle_write(struct api_call *c, enum write_version version)
     else if (fits)
         result.text = err_text(&err);
     receiver_release_buffer(c->v1->receiver, &message);
-    promql_budget_shrink(&c->v1->write_budget, &reserved, 0);
+    memory_release(&memory, 0);
 
     if (decoded && version == WRITE_V2)
         set_written_headers(c, &result);

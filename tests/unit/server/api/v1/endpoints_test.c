@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "lib/config_fixture.h"
+#include "lib/fake_memory.h"
 #include "lib/rules_fixture.h"
 #include "lib/spy_store.h"
 #include "lib/visit.h"
@@ -68,7 +69,7 @@ static void print_job(struct api_call *c)
     scenario_print("a job of %s, %lld ms at most", threads[j->threads], (long long)j->timeout_ms);
     if (j->is_query)
         scenario_print(
-            "a query%s that read %llu samples; failure: %s", j->run.budget ? " on a budget" : "",
+            "a query%s that read %llu samples; failure: %s", j->run.memory ? " on a budget" : "",
             (unsigned long long)j->ran.samples_total, scenario_code_text(j->failed.code));
 }
 
@@ -174,7 +175,8 @@ static void set(void)
     v->samples_max = v->read_samples_max =
         (size_t)scenario_number("samples", (int64_t)v->samples_max);
     v->memory_max_bytes = (size_t)scenario_number("memory", (int64_t)v->memory_max_bytes);
-    v->budget.max_bytes = (size_t)scenario_number("budget", (int64_t)v->budget.max_bytes);
+    if (scenario_has("budget"))
+        v->memory = fake_memory_replace((uint64_t)scenario_number("budget", 0));
     v->external_host = scenario_has("host") ? scenario_option("host") : v->external_host;
     v->client_rules = scenario_has("client-rules") ? client_rules : v->client_rules;
     v->alertmanagers = scenario_has("alertmanagers") ? alertmanagers : v->alertmanagers;
@@ -317,7 +319,7 @@ static void request(void)
         api_v1_handle_ruler(&c, str_from(v.req.path, strlen("/config/v1")));
     else
         api_v1_handle(&c, v.req.path);
-    const size_t held = w.v1.budget.used_bytes;
+    const size_t held = memory_get_usage(w.v1.memory).used_bytes;
     print_chunk_sizes(&v.res);
     if (scenario_has("held"))
         scenario_print("it held %s", held == 0              ? "nothing"
@@ -325,7 +327,7 @@ static void request(void)
                                      : held < 1 << 20       ? "a little"
                                                             : "much");
     visit_end(&v);
-    assert_int_equal(w.v1.budget.used_bytes, 0);
+    assert_int_equal(memory_get_usage(w.v1.memory).used_bytes, 0);
 }
 
 static void begin(void)

@@ -1,0 +1,326 @@
+/* Combines measurements and reservations into one figure for the memory in use.
+ *
+ * A measurement does not tell how much of the reservations has been allocated. The memory outside of
+ * them, called the base, therefore lies between `measured - reserved` and `measured`. Each measurement
+ * moves the base into that range, and no further. The use is `base + reserved`, which is never below
+ * the measurement and does not forget a reservation whose pages are still untouched.
+ *
+ * Measurements are taken when work asks for memory, so an idle server does not wake up for them. */
+#include "base/memory_policy.h"
+
+#include "base/lock.h"
+#include "base/mem.h"
+
+enum {
+    HEADROOM_DIVISOR = 4,
+    MEASURE_INTERVAL_MS = 10,
+    RECLAIM_INTERVAL_MS = 100,
+    RECLAIM_PAUSE_FACTOR = 20, /* Reclaiming takes at most a twentieth of the time. */
+    WAIT_POLL_MS = 20,
+    YIELD_MS = 5 * WAIT_POLL_MS,
+    RECENT_MS = 5 * 60 * 1000,
+    AHEAD_BYTES = 64 << 10, /* A reservation is rounded up by this, to take the lock rarely. */
+};
+
+static const unsigned threshold_percent[MEMORY_CLASSES] = {
+    [MEMORY_QUERIES] = 70, [MEMORY_RECEIVED_SERIES] = 72, [MEMORY_SERIES] = 74,
+    [MEMORY_SCRAPES] = 80, [MEMORY_RULES] = 80,           [MEMORY_WRITES] = 80,
+    [MEMORY_SMALL] = 84,   [MEMORY_METRICS_PROCESS] = 90,
+};
+
+struct memory_policy {
+    struct memory_probe probe;
+    uint64_t limit_bytes;
+
+    struct mutex lock; /* Protects the remaining fields. Only the lock of a cache ranks below it. */
+    uint64_t measured_bytes, base_bytes, reserved_bytes, other_process_bytes;
+    mono_ms measure_at, reclaim_at;
+    mono_ms queries_yield_until; /* More important work is waiting for memory. */
+    void (*clear_cache)(void *arg);
+    void *cache_arg;
+    uint64_t rejections[MEMORY_CLASSES];
+    mono_ms rejected_at[MEMORY_CLASSES];
+};
+
+static uint64_t subtract_or_zero(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+/* ---- The decision ---- */
+
+uint64_t memory_threshold_bytes(enum memory_class class, uint64_t limit_bytes)
+{
+    return limit_bytes / 100 * threshold_percent[class];
+}
+
+/* Returns the largest size that fits into free_bytes together with its headroom. */
+static uint64_t size_within(uint64_t free_bytes)
+{
+    return free_bytes / (HEADROOM_DIVISOR + 1) * HEADROOM_DIVISOR;
+}
+
+uint64_t memory_size_max(enum memory_class class, uint64_t limit_bytes)
+{
+    return size_within(memory_threshold_bytes(class, limit_bytes));
+}
+
+enum memory_verdict memory_decide(enum memory_class class, uint64_t size_bytes, uint64_t more_bytes,
+                                  struct memory_usage usage)
+{
+    if (usage.limit_bytes == 0)
+        return MEMORY_GRANT;
+
+    const uint64_t threshold = memory_threshold_bytes(class, usage.limit_bytes);
+    if (more_bytes > threshold)
+        return MEMORY_NEVER;
+
+    const uint64_t needed = usage.used_bytes + more_bytes + size_bytes / HEADROOM_DIVISOR;
+    if (needed <= threshold)
+        return MEMORY_GRANT;
+
+    /* Some small work is always in progress, so waiting for the last percent would not end. */
+    const uint64_t released = subtract_or_zero(usage.transient_bytes, usage.limit_bytes / 100);
+    return needed - threshold <= released ? MEMORY_WAIT : MEMORY_NEVER;
+}
+
+/* ---- Measuring. The caller holds the lock. ---- */
+
+static uint64_t lowest_base(const struct memory_policy *p)
+{
+    return subtract_or_zero(p->measured_bytes, p->reserved_bytes);
+}
+
+static void measure(struct memory_policy *p, mono_ms now)
+{
+    p->measure_at = mono_add(now, MEASURE_INTERVAL_MS);
+    p->measured_bytes = p->probe.measure(p->probe.arg);
+    if (p->base_bytes > p->measured_bytes)
+        p->base_bytes = p->measured_bytes;
+    if (p->base_bytes < lowest_base(p))
+        p->base_bytes = lowest_base(p);
+}
+
+static void reclaim(struct memory_policy *p, mono_ms now)
+{
+    if (p->clear_cache)
+        p->clear_cache(p->cache_arg);
+    p->probe.trim(p->probe.arg);
+
+    const mono_ms end = p->probe.now(p->probe.arg);
+    p->reclaim_at = mono_add(end, RECLAIM_INTERVAL_MS + RECLAIM_PAUSE_FACTOR * (end.ms - now.ms));
+    measure(p, end);
+}
+
+/* Returns the use as the holder of a reservation of own_bytes sees it. */
+static struct memory_usage usage_of(struct memory_policy *p, mono_ms now, uint64_t own_bytes)
+{
+    if (!mono_before(now, p->measure_at))
+        measure(p, now);
+
+    /* A base above its lower bound may be memory that was freed and is now part of a reservation. */
+    const uint64_t uncertain_bytes = subtract_or_zero(p->base_bytes, lowest_base(p));
+    return (struct memory_usage){
+        .limit_bytes = p->limit_bytes,
+        .used_bytes = p->base_bytes + p->reserved_bytes + p->other_process_bytes,
+        .transient_bytes = p->reserved_bytes - own_bytes + uncertain_bytes,
+    };
+}
+
+static enum memory_verdict decide(struct memory_policy *p, enum memory_class class,
+                                  uint64_t size_bytes, uint64_t more_bytes, uint64_t own_bytes)
+{
+    const mono_ms now = p->probe.now(p->probe.arg);
+    enum memory_verdict verdict =
+        memory_decide(class, size_bytes, more_bytes, usage_of(p, now, own_bytes));
+    if (verdict != MEMORY_GRANT && !mono_before(now, p->reclaim_at)) {
+        reclaim(p, now);
+        verdict = memory_decide(class, size_bytes, more_bytes, usage_of(p, now, own_bytes));
+    }
+    return verdict;
+}
+
+/* ---- The account ---- */
+
+struct memory_policy *memory_policy_new(uint64_t limit_bytes, const struct memory_probe *probe)
+{
+    struct memory_policy *p = MEM_NEW(struct memory_policy);
+    p->probe = *probe;
+    p->limit_bytes = limit_bytes;
+    mutex_init(&p->lock);
+    return p;
+}
+
+void memory_policy_free(struct memory_policy *p)
+{
+    if (p)
+        mutex_deinit(&p->lock);
+    mem_free(p);
+}
+
+uint64_t memory_limit_bytes(const struct memory_policy *p)
+{
+    return p->limit_bytes;
+}
+
+void memory_set_cache(struct memory_policy *p, void (*clear)(void *arg), void *arg)
+{
+    mutex_lock(&p->lock);
+    p->clear_cache = clear;
+    p->cache_arg = arg;
+    mutex_unlock(&p->lock);
+}
+
+void memory_set_other_process(struct memory_policy *p, uint64_t bytes)
+{
+    mutex_lock(&p->lock);
+    p->other_process_bytes = bytes;
+    mutex_unlock(&p->lock);
+}
+
+struct memory_usage memory_get_usage(struct memory_policy *p)
+{
+    if (!p)
+        return (struct memory_usage){ 0 };
+
+    mutex_lock(&p->lock);
+    const struct memory_usage usage = usage_of(p, p->probe.now(p->probe.arg), 0);
+    mutex_unlock(&p->lock);
+    return usage;
+}
+
+enum memory_verdict memory_admit(struct memory_policy *p, enum memory_class class,
+                                 uint64_t size_bytes, uint64_t more_bytes)
+{
+    if (!p)
+        return MEMORY_GRANT;
+
+    mutex_lock(&p->lock);
+    const enum memory_verdict verdict = decide(p, class, size_bytes, more_bytes, 0);
+    if (verdict == MEMORY_GRANT) {
+        p->base_bytes += more_bytes;
+        p->measured_bytes += more_bytes;
+    }
+    mutex_unlock(&p->lock);
+    return verdict;
+}
+
+void memory_count_rejection(struct memory_policy *p, enum memory_class class)
+{
+    if (!p)
+        return;
+
+    mutex_lock(&p->lock);
+    p->rejections[class]++;
+    p->rejected_at[class] = p->probe.now(p->probe.arg);
+    mutex_unlock(&p->lock);
+}
+
+struct memory_rejections memory_get_rejections(struct memory_policy *p, enum memory_class class)
+{
+    mutex_lock(&p->lock);
+    const uint64_t count = p->rejections[class];
+    const int64_t age_ms = p->probe.now(p->probe.arg).ms - p->rejected_at[class].ms;
+    mutex_unlock(&p->lock);
+    return (struct memory_rejections){ count, count > 0 && age_ms < RECENT_MS };
+}
+
+/* ---- Reservations ---- */
+
+static bool is_small(const struct memory_policy *p, uint64_t bytes)
+{
+    return bytes <= p->limit_bytes / 100;
+}
+
+/* Decides whether r may grow to `bytes`. The caller holds the lock. */
+static enum memory_verdict decide_growth(const struct memory_reservation *r, size_t bytes)
+{
+    struct memory_policy *p = r->policy;
+    const uint64_t size = (uint64_t)bytes + r->kept_bytes;
+    const enum memory_class class = is_small(p, size) ? MEMORY_SMALL : r->class;
+    const enum memory_verdict verdict = decide(p, class, size, bytes - r->bytes, r->bytes);
+
+    /* Otherwise a stream of queries could keep taking the memory that a rule is waiting for. */
+    const mono_ms now = p->probe.now(p->probe.arg);
+    if (verdict == MEMORY_WAIT && r->class != MEMORY_QUERIES)
+        p->queries_yield_until = mono_add(now, YIELD_MS);
+    if (verdict == MEMORY_GRANT && class == MEMORY_QUERIES &&
+        mono_before(now, p->queries_yield_until))
+        return MEMORY_WAIT;
+    return verdict;
+}
+
+bool memory_reserve(struct memory_reservation *r, size_t bytes)
+{
+    struct memory_policy *p = r->policy;
+    if (!p || bytes <= r->bytes)
+        return true;
+
+    mutex_lock(&p->lock);
+    const enum memory_verdict verdict = decide_growth(r, bytes);
+    if (verdict == MEMORY_GRANT) {
+        const size_t ahead = bytes < AHEAD_BYTES ? bytes : AHEAD_BYTES;
+        p->reserved_bytes += bytes + ahead - r->bytes;
+        r->bytes = bytes + ahead;
+    } else {
+        r->refused_bytes = bytes;
+        r->refusal = verdict;
+    }
+    mutex_unlock(&p->lock);
+    return verdict == MEMORY_GRANT;
+}
+
+void memory_release(struct memory_reservation *r, size_t bytes)
+{
+    struct memory_policy *p = r->policy;
+    if (bytes >= r->bytes)
+        return;
+
+    /* After a large release, the last measurement and the last trim are out of date. */
+    mutex_lock(&p->lock);
+    if (!is_small(p, r->bytes - bytes))
+        p->measure_at = p->reclaim_at = (mono_ms){ 0 };
+    p->reserved_bytes -= r->bytes - bytes;
+    r->bytes = bytes;
+    mutex_unlock(&p->lock);
+}
+
+/* Returns what to reserve for the next attempt of work that was refused at needed_bytes. Its final
+ * size is unknown. Doubling keeps the number of attempts low, as far as that would fit. */
+static size_t next_attempt_bytes(const struct memory_reservation *r, size_t needed_bytes)
+{
+    const struct memory_usage usage = memory_get_usage(r->policy);
+    const uint64_t threshold = memory_threshold_bytes(r->class, usage.limit_bytes);
+    const uint64_t alone_bytes =
+        size_within(subtract_or_zero(threshold, usage.used_bytes - usage.transient_bytes));
+    const uint64_t spare_bytes = subtract_or_zero(alone_bytes, needed_bytes) / 2;
+    return needed_bytes + (spare_bytes < needed_bytes ? (size_t)spare_bytes : needed_bytes);
+}
+
+bool memory_wait(struct memory_reservation *r, int64_t *wait_ms, const _Atomic int *stop)
+{
+    ASSERT(r->bytes == 0);
+    const size_t needed_bytes = r->refused_bytes;
+    while (r->refusal == MEMORY_WAIT && *wait_ms > 0 && !(stop && *stop)) {
+        r->policy->probe.sleep_ms(r->policy->probe.arg, WAIT_POLL_MS);
+        *wait_ms -= WAIT_POLL_MS;
+
+        if (memory_reserve(r, next_attempt_bytes(r, needed_bytes)) ||
+            (r->refusal == MEMORY_NEVER && memory_reserve(r, needed_bytes))) {
+            r->refused_bytes = 0;
+            r->refusal = MEMORY_GRANT;
+            return true;
+        }
+    }
+    r->refused_bytes = needed_bytes;
+    return false;
+}
+
+bool memory_reject(const struct memory_reservation *r, const char *what, struct err *err)
+{
+    memory_count_rejection(r->policy, r->class);
+    return err_set(err, ERR_LIMIT,
+                   "not enough memory: %s needs at least %zu bytes%s (limited by --memory.limit)",
+                   what, r->refused_bytes,
+                   r->refusal == MEMORY_WAIT ? ", which other work is using" : "");
+}

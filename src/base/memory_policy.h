@@ -1,0 +1,137 @@
+/* Decides which work may use memory. docs/concepts/overload.md describes the behaviour.
+ *
+ * There are no shares. Work may grow until the measured use of the whole server reaches the threshold
+ * of its class, less a quarter of the work's own size. The largest consumer therefore stops first and
+ * leaves room for the others. This is the dynamic threshold of Choudhury and Hahne, "Dynamic Queue
+ * Length Thresholds for Shared-Memory Packet Switches" (1998).
+ *
+ * Work that ends soon, such as a query, holds a reservation, so that other work knows whether waiting
+ * helps. State that stays, such as a series, is only checked and then found by the next measurement.
+ *
+ * All I/O is behind struct memory_probe. The functions may be called on any thread. */
+#ifndef TOCSIN_BASE_MEMORY_POLICY_H
+#define TOCSIN_BASE_MEMORY_POLICY_H
+
+#include "base/clock.h"
+#include "base/err.h"
+
+#include <stdatomic.h>
+
+/* The classes differ only in their threshold. */
+enum memory_class {
+    MEMORY_QUERIES,
+    MEMORY_RECEIVED_SERIES,
+    MEMORY_SERIES,
+    MEMORY_SCRAPES,
+    MEMORY_RULES,
+    MEMORY_WRITES,
+    MEMORY_SMALL,           /* Any reservation of at most 1% of the limit. */
+    MEMORY_METRICS_PROCESS, /* The supervisor kills the process. The rest is for the kernel. */
+    MEMORY_CLASSES
+};
+
+/* ---- The decision ---- */
+
+struct memory_usage {
+    uint64_t limit_bytes; /* 0 means that there is no limit. */
+    uint64_t used_bytes;
+    uint64_t transient_bytes; /* The part of used_bytes that other work will release soon. */
+};
+
+enum memory_verdict {
+    MEMORY_GRANT,
+    MEMORY_WAIT,  /* It fits once the transient memory is released. */
+    MEMORY_NEVER, /* It does not fit even then. */
+};
+
+/* Returns the use at which a class stops. */
+uint64_t memory_threshold_bytes(enum memory_class class, uint64_t limit_bytes);
+
+/* Returns the size that one consumer of a class could reach in an otherwise empty server. */
+uint64_t memory_size_max(enum memory_class class, uint64_t limit_bytes);
+
+/* Decides whether a consumer may grow by more_bytes to size_bytes. The function is pure. */
+enum memory_verdict memory_decide(enum memory_class class, uint64_t size_bytes, uint64_t more_bytes,
+                                  struct memory_usage usage);
+
+/* ---- The account of a process ---- */
+
+/* Except for sleep_ms, the callbacks run under the policy's lock. */
+struct memory_probe {
+    void *arg;
+    uint64_t (*measure)(
+        void *arg);          /* Returns the bytes of this process that cannot be paged out. */
+    void (*trim)(void *arg); /* Returns freed memory to the system. */
+    mono_ms (*now)(void *arg);
+    void (*sleep_ms)(void *arg, int64_t ms);
+};
+
+struct memory_policy;
+
+/* Creates the account of this process with a copy of the probe. limit_bytes must be positive. */
+struct memory_policy *memory_policy_new(uint64_t limit_bytes, const struct memory_probe *probe);
+
+/* Frees p, which may be NULL. */
+void memory_policy_free(struct memory_policy *p);
+
+uint64_t memory_limit_bytes(const struct memory_policy *p);
+
+/* Sets the function that empties the caches, or NULL. It runs under the policy's lock. */
+void memory_set_cache(struct memory_policy *p, void (*clear)(void *arg), void *arg);
+
+/* Sets the use of the server's other process. */
+void memory_set_other_process(struct memory_policy *p, uint64_t bytes);
+
+/* Returns the use of the whole server. If p is NULL, the result has no limit. */
+struct memory_usage memory_get_usage(struct memory_policy *p);
+
+/* Applies memory_decide() to the current use. Before a refusal, it empties the caches and trims the
+ * allocator, unless it has just done so. A grant counts as used until the next measurement. If p is
+ * NULL, everything is granted. */
+enum memory_verdict memory_admit(struct memory_policy *p, enum memory_class class,
+                                 uint64_t size_bytes, uint64_t more_bytes);
+
+/* Records that work has failed for lack of memory. p may be NULL. */
+void memory_count_rejection(struct memory_policy *p, enum memory_class class);
+
+struct memory_rejections {
+    uint64_t count;
+    bool is_recent; /* There was one in the last five minutes. */
+};
+struct memory_rejections memory_get_rejections(struct memory_policy *p, enum memory_class class);
+
+/* ---- Reservations ---- */
+
+/* The memory of one piece of work, which one thread at a time may use. The owner sets the first two
+ * fields and zeroes the rest. */
+struct memory_reservation {
+    struct memory_policy *policy; /* If it is NULL, everything is granted. */
+    enum memory_class class;
+    size_t bytes;
+
+    /* State that the owner has kept from earlier work. It counts towards the owner's size. */
+    size_t kept_bytes;
+
+    /* The size that was last refused, or 0, and the reason. */
+    size_t refused_bytes;
+    enum memory_verdict refusal;
+};
+
+/* Raises a reservation to at least `bytes`. If that is refused, it returns false and leaves the size
+ * unchanged. The caller then waits or calls memory_reject(). */
+MUST_CHECK bool memory_reserve(struct memory_reservation *r, size_t bytes);
+
+/* Lowers a reservation to at most `bytes`. Its owner must finally lower it to 0. */
+void memory_release(struct memory_reservation *r, size_t bytes);
+
+/* Blocks after a refusal until the refused size, and room to grow, has been reserved. The caller must
+ * have freed its memory and released r, so that waiters cannot block each other. Returns false if
+ * waiting cannot help, when *wait_ms has been used up, or when *stop is not 0. stop may be NULL. */
+MUST_CHECK bool memory_wait(struct memory_reservation *r, int64_t *wait_ms,
+                            const _Atomic int *stop);
+
+/* Counts the last refusal as a rejection, describes it as ERR_LIMIT, and returns false. `what` is
+ * the work, such as "the query". */
+bool memory_reject(const struct memory_reservation *r, const char *what, struct err *err);
+
+#endif

@@ -1,0 +1,116 @@
+/* Tests the memory policy. The expected values are calculated from the thresholds in
+ * docs/concepts/overload.md, for a limit of 1,000 MB. */
+#include "base/memory_policy.h"
+
+#include "lib/fake_memory.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#define MB UINT64_C(1000000)
+
+static void large_consumer_stops_before_a_small_one(void **state)
+{
+    struct memory_usage usage = { .limit_bytes = 1000 * MB, .used_bytes = 600 * MB };
+    (void)state;
+    assert_int_equal(memory_decide(MEMORY_QUERIES, 400 * MB, 0, usage), MEMORY_GRANT);
+    assert_int_equal(memory_decide(MEMORY_QUERIES, 400 * MB, 1, usage), MEMORY_NEVER);
+    assert_int_equal(memory_decide(MEMORY_QUERIES, 80 * MB, 80 * MB, usage), MEMORY_GRANT);
+    assert_int_equal(memory_decide(MEMORY_RULES, 400 * MB, 100 * MB, usage), MEMORY_GRANT);
+    assert_int_equal(memory_decide(MEMORY_RULES, UINT64_MAX, UINT64_MAX, usage), MEMORY_NEVER);
+
+    usage.transient_bytes = 200 * MB;
+    assert_int_equal(memory_decide(MEMORY_QUERIES, 200 * MB, 200 * MB, usage), MEMORY_WAIT);
+    assert_int_equal(memory_decide(MEMORY_QUERIES, 250 * MB, 250 * MB, usage), MEMORY_NEVER);
+}
+
+static void reservation_counts_once_whether_allocated_or_not(void **state)
+{
+    struct fake_memory f = { .live_bytes = 100 * MB };
+    struct memory_reservation r = { .policy = fake_memory_policy(&f, 1000 * MB) };
+    (void)state;
+    assert_true(memory_reserve(&r, 300 * MB));
+    assert_int_equal(memory_get_usage(r.policy).used_bytes / MB, 400);
+    f.live_bytes = 400 * MB;
+    assert_int_equal(memory_get_usage(r.policy).used_bytes / MB, 400);
+    f.live_bytes = 450 * MB;
+    assert_int_equal(memory_get_usage(r.policy).used_bytes / MB, 450);
+
+    f.live_bytes = 50 * MB;
+    memory_release(&r, 0);
+    memory_set_other_process(r.policy, 20 * MB);
+    assert_int_equal(memory_get_usage(r.policy).used_bytes, 70 * MB);
+    memory_policy_free(r.policy);
+}
+
+static void clear_cache(void *arg)
+{
+    struct fake_memory *f = arg;
+    f->freed_bytes += f->live_bytes;
+    f->live_bytes = 0;
+}
+
+static void cache_and_freed_memory_go_before_any_work(void **state)
+{
+    struct fake_memory f = { .live_bytes = 300 * MB, .freed_bytes = 300 * MB };
+    struct memory_reservation r = { .policy = fake_memory_policy(&f, 1000 * MB) };
+    (void)state;
+    memory_set_cache(r.policy, clear_cache, &f);
+    assert_true(memory_reserve(&r, 50 * MB) && f.live_bytes > 0);
+    assert_true(memory_reserve(&r, 500 * MB) && f.live_bytes == 0);
+    memory_policy_free(r.policy);
+}
+
+static void waiting_rule_gets_memory_before_queries(void **state)
+{
+    struct fake_memory f = { 0 };
+    struct memory_policy *p = fake_memory_policy(&f, 1000 * MB);
+    struct memory_reservation query = { .policy = p, .class = MEMORY_QUERIES }, small = query;
+    struct memory_reservation rule = { .policy = p, .class = MEMORY_RULES };
+    (void)state;
+    assert_true(memory_reserve(&query, 400 * MB));
+    assert_false(memory_reserve(&rule, 400 * MB));
+    assert_false(memory_reserve(&query, 410 * MB));
+    assert_true(memory_reserve(&small, MB));
+
+    assert_false(memory_wait(&rule, &(int64_t){ 1000 }, NULL));
+    f.released_in_sleep = &query;
+    assert_false(memory_wait(&rule, &(int64_t){ 1000 }, &(_Atomic int){ 1 }));
+    assert_true(memory_wait(&rule, &(int64_t){ 1000 }, NULL) && rule.bytes > 400 * MB);
+    memory_policy_free(p);
+}
+
+static void work_that_never_fits_is_rejected_without_waiting(void **state)
+{
+    struct fake_memory f = { .live_bytes = 820 * MB };
+    struct memory_reservation r = { .policy = fake_memory_policy(&f, 1000 * MB) };
+    struct err err;
+    int64_t wait_ms = 1000;
+    (void)state;
+    assert_false(memory_reserve(&r, 11 * MB) || memory_wait(&r, &wait_ms, NULL));
+    assert_int_equal(wait_ms, 1000);
+    assert_true(memory_reserve(&r, 10 * MB));
+
+    assert_false(memory_get_rejections(r.policy, r.class).is_recent);
+    assert_false(memory_reject(&r, "the query", &err));
+    assert_true(memory_get_rejections(r.policy, r.class).is_recent);
+    f.now_ms += 5 * 60 * 1000;
+    assert_false(memory_get_rejections(r.policy, r.class).is_recent);
+    memory_policy_free(r.policy);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(large_consumer_stops_before_a_small_one),
+        cmocka_unit_test(reservation_counts_once_whether_allocated_or_not),
+        cmocka_unit_test(cache_and_freed_memory_go_before_any_work),
+        cmocka_unit_test(waiting_rule_gets_memory_before_queries),
+        cmocka_unit_test(work_that_never_fits_is_rejected_without_waiting),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
