@@ -1,25 +1,21 @@
-/* The admission policy that keeps the alerts of a replica within a number of bytes.
+/* Applies the memory policy (base/memory_policy.h) to new alerts.
  *
- * Three quarters of the budget form a common pool, which admits any alert. The rest is divided into
- * three reserves for the time in which a flood has filled that pool. Each reserve classifies alerts
- * by one attribute and gives every class a small share:
+ * The budget estimates the peak memory of the stored alerts and reports it to the policy. While even
+ * the least important alert would fit, nothing else happens. Otherwise the owner ranks the alert,
+ * which gives its class. Its size is the memory of the alerts that resemble it, so a flood stops
+ * before an alert that differs from the flood in its name, its origin, its route or its group.
  *
- *      name     the alertname
- *      prefix   the first bytes of the alertname, for floods with generated names
- *      origin   the generator URL and the label names, which identify a rule or a sender
+ * Stored alerts are never evicted. The built-in alerts (builtin.h) are always admitted and hold no
+ * charge.
  *
- * An alert is rejected only if no reserve has room for its class. A flood exhausts a reserve only
- * if it varies that attribute, so an alert still gets in if it differs from the flood in one
- * attribute that the flood does not vary. Stored alerts are never evicted. The
- * built-in alerts (builtin.h) are always admitted and hold no charge.
- *
- * The policy knows nothing of how alerts are stored or merged. The owner of an alert keeps the
+ * The budget knows nothing of how alerts are stored or merged. The owner of an alert keeps the
  * charge that admitted it and returns it when the alert is freed. A budget must be used by one
  * thread at a time. */
 #ifndef TOCSIN_ALERT_BUDGET_H
 #define TOCSIN_ALERT_BUDGET_H
 
 #include "alert/alert.h"
+#include "base/memory_policy.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -31,13 +27,25 @@
 /* The part of the budget that one alert holds. A zeroed charge holds nothing. */
 struct alert_charge {
     uint32_t bytes;
-    uint32_t account; /* Identifies the reserve and the class, or is 0 for the common pool. */
+    uint16_t name, origin; /* The counters that include the bytes. */
 };
 
 struct alert_budget;
 
-/* Creates a budget of bytes_max bytes. If bytes_max is 0, every alert is admitted. */
-struct alert_budget *alert_budget_new(size_t bytes_max);
+/* Creates a budget. If `memory` is NULL, its own estimate is judged against the limit bytes_max, and 0
+ * admits every alert. */
+struct alert_budget *alert_budget_new(struct memory_policy *memory, size_t bytes_max);
+
+/* What the routing configuration says about an alert. */
+struct alert_rank {
+    enum { ALERT_RANK_UNKNOWN, ALERT_RANK_MUTED, ALERT_RANK_NOTIFIED, ALERT_RANK_PROTECTED } kind;
+    size_t group_alerts; /* The number of alerts in the group that it would join. */
+    size_t route_groups; /* The number of groups of that group's route. */
+};
+
+/* Sets the function that ranks an alert while memory is short, or NULL. It must not change alerts. */
+typedef struct alert_rank alert_rank_fn(void *arg, struct labels labels);
+void alert_budget_set_ranking(struct alert_budget *b, alert_rank_fn *rank, void *arg);
 
 /* Frees the budget. All charges must have been released. */
 void alert_budget_free(struct alert_budget *b);
@@ -53,12 +61,8 @@ void alert_budget_release(struct alert_budget *b, struct alert_charge *charge);
 
 /* Sets the bytes of state that alerts have caused but that no charge covers, such as aggregation
  * groups and the notification log. That state is never discarded, so it reduces the room for new
- * alerts instead: first in the common pool, and then in the reserves, which keep an eighth of their
- * size. */
+ * alerts instead. */
 void alert_budget_set_overhead(struct alert_budget *b, size_t bytes);
-
-/* Returns true if the common pool has room for this many further bytes of overhead. */
-bool alert_budget_has_room(const struct alert_budget *b, size_t bytes);
 
 /* Returns the sum of all charges and the overhead, in bytes. */
 size_t alert_budget_used_bytes(const struct alert_budget *b);
@@ -66,7 +70,7 @@ size_t alert_budget_used_bytes(const struct alert_budget *b);
 /* Returns the estimated bytes of one further encoded copy of an average alert. */
 size_t alert_budget_copy_bytes(const struct alert_budget *b);
 
-/* Returns true if more than half of the common pool is used. The owner should then free resolved
+/* Returns true if the alerts contribute to a shortage. The owner should then free resolved
  * alerts promptly. */
 bool alert_budget_is_tight(const struct alert_budget *b);
 

@@ -132,7 +132,7 @@ static struct builtin_conditions own_conditions(const struct builtin_alerts *b,
     if (in->alerts_rejected > b->alerts_rejected)
         c.text[BUILTIN_ALERTS_REJECTED] =
             arena_printf(a,
-                         "The memory budget for alerts is exhausted. Alerts rejected since the "
+                         "The memory has no room for more alerts. Alerts rejected since the "
                          "server started: %llu.",
                          (unsigned long long)in->alerts_rejected);
     if (in->storage_nearly_full)

@@ -81,7 +81,7 @@ struct alert_store {
 #define BUDGET_METRICS                                                                             \
     METRIC(COUNTER, struct alert_stats, over_budget, "tocsin_alerts_rejected_total",               \
            "New alerts from clients, rules, peers or the disk that did not fit into the memory "   \
-           "budget for alerts."),                                                                  \
+           "limit."),                                                                              \
         METRIC(COUNTER, struct alert_stats, updates_truncated,                                     \
                "tocsin_alert_updates_truncated_total",                                             \
                "Alert updates that were applied without their annotations, because those did not " \
@@ -91,8 +91,6 @@ struct alert_store {
                "tocsin_alert_tombstones_dropped_total",                                            \
                "Resolved alerts that were forgotten early for lack of memory. A peer that missed " \
                "the resolution can make such an alert fire again until it expires."),              \
-        METRIC(GAUGE, struct alert_stats, budget_bytes, "tocsin_alerts_memory_budget_bytes",       \
-               "Memory budget for alerts, their groups and the notification log."),                \
         METRIC(                                                                                    \
             GAUGE, struct alert_stats, used_bytes, "tocsin_alerts_memory_used_bytes",              \
             "Estimated peak memory of the stored alerts, their groups and the notification log.")
@@ -316,12 +314,11 @@ struct alert_store *alert_store_new(const struct alert_store_options *options)
     st->names_in_metrics = options->names_in_metrics;
     metric_stats_init(alert_metrics_named, alert_metrics_named_count, &st->stats);
     gauge_set(&st->stats.limit, (double)st->limit.max);
-    st->budget = alert_budget_new(options->bytes_max);
+    st->budget = alert_budget_new(options->memory, options->bytes_max);
     st->tombstone_bytes_max = options->bytes_max && options->bytes_max / 8 < TOMBSTONE_BYTES_MAX
                                   ? options->bytes_max / 8
                                   : TOMBSTONE_BYTES_MAX;
     st->next_save_at = INT64_MAX;
-    gauge_set(&st->stats.budget_bytes, (double)options->bytes_max);
     return st;
 }
 
@@ -366,7 +363,7 @@ uint64_t alert_store_replica_id(const struct alert_store *st)
     return st->replica_id;
 }
 
-const struct alert_budget *alert_store_budget(const struct alert_store *st)
+struct alert_budget *alert_store_budget(const struct alert_store *st)
 {
     return st->budget;
 }

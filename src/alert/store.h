@@ -71,7 +71,7 @@ struct alert_stats {
     struct metric_vec *limited_named; /* The same count by alertname. */
     struct gauge limit;
     struct counter over_budget, updates_truncated, tombstones_dropped;
-    struct gauge budget_bytes, used_bytes;
+    struct gauge used_bytes;
 };
 extern const struct metric_desc alert_metrics[];
 extern const size_t alert_metrics_count;
@@ -83,7 +83,10 @@ extern const size_t alert_metrics_named_count;
 struct alert_store_options {
     int64_t per_alertname_limit; /* There is no limit if this is 0 or less. */
     bool names_in_metrics;       /* The feature flag alert-names-in-metrics. */
-    size_t bytes_max;            /* The memory budget, or 0 for none. */
+
+    /* See alert_budget_new(). Tombstones may take an eighth of bytes_max in any case. */
+    struct memory_policy *memory;
+    size_t bytes_max;
 };
 struct alert_store;
 struct alert_store *alert_store_new(const struct alert_store_options *options);
@@ -97,7 +100,7 @@ void alert_store_set_replica_id(struct alert_store *st, uint64_t id);
 uint64_t alert_store_replica_id(const struct alert_store *st);
 
 /* Returns the memory budget, which the store owns. */
-const struct alert_budget *alert_store_budget(const struct alert_store *st);
+struct alert_budget *alert_store_budget(const struct alert_store *st);
 
 /* Sets the bytes that other modules hold because of alerts. See alert_budget_set_overhead(). */
 void alert_store_set_overhead(struct alert_store *st, size_t bytes);

@@ -23,9 +23,17 @@ enum {
 };
 
 static const unsigned threshold_percent[MEMORY_CLASSES] = {
-    [MEMORY_QUERIES] = 70, [MEMORY_RECEIVED_SERIES] = 72, [MEMORY_SERIES] = 74,
-    [MEMORY_SCRAPES] = 80, [MEMORY_RULES] = 80,           [MEMORY_WRITES] = 80,
-    [MEMORY_SMALL] = 84,   [MEMORY_METRICS_PROCESS] = 90,
+    [MEMORY_QUERIES] = 70,
+    [MEMORY_MUTED_ALERTS] = 70,
+    [MEMORY_RECEIVED_SERIES] = 72,
+    [MEMORY_SERIES] = 74,
+    [MEMORY_LARGE_GROUP_ALERTS] = 76,
+    [MEMORY_SCRAPES] = 80,
+    [MEMORY_RULES] = 80,
+    [MEMORY_WRITES] = 80,
+    [MEMORY_SMALL] = 84,
+    [MEMORY_ALERTS] = 88,
+    [MEMORY_METRICS_PROCESS] = 90,
 };
 
 struct memory_policy {
@@ -33,7 +41,7 @@ struct memory_policy {
     uint64_t limit_bytes;
 
     struct mutex lock; /* Protects the remaining fields. Only the lock of a cache ranks below it. */
-    uint64_t measured_bytes, base_bytes, reserved_bytes, other_process_bytes;
+    uint64_t measured_bytes, base_bytes, reserved_bytes, peak_bytes, other_process_bytes;
     mono_ms measure_at, reclaim_at;
     mono_ms queries_yield_until; /* More important work is waiting for memory. */
     void (*clear_cache)(void *arg);
@@ -88,15 +96,18 @@ enum memory_verdict memory_decide(enum memory_class class, uint64_t size_bytes, 
 
 static uint64_t lowest_base(const struct memory_policy *p)
 {
-    return subtract_or_zero(p->measured_bytes, p->reserved_bytes);
+    return subtract_or_zero(p->measured_bytes, p->reserved_bytes + p->peak_bytes);
 }
 
 static void measure(struct memory_policy *p, mono_ms now)
 {
     p->measure_at = mono_add(now, MEASURE_INTERVAL_MS);
     p->measured_bytes = p->probe.measure(p->probe.arg);
-    if (p->base_bytes > p->measured_bytes)
-        p->base_bytes = p->measured_bytes;
+
+    /* State with a peak size is taken to occupy at least a quarter of that. */
+    const uint64_t highest_base = subtract_or_zero(p->measured_bytes, p->peak_bytes / 4);
+    if (p->base_bytes > highest_base)
+        p->base_bytes = highest_base;
     if (p->base_bytes < lowest_base(p))
         p->base_bytes = lowest_base(p);
 }
@@ -122,7 +133,7 @@ static struct memory_usage usage_of(struct memory_policy *p, mono_ms now, uint64
     const uint64_t uncertain_bytes = subtract_or_zero(p->base_bytes, lowest_base(p));
     return (struct memory_usage){
         .limit_bytes = p->limit_bytes,
-        .used_bytes = p->base_bytes + p->reserved_bytes + p->other_process_bytes,
+        .used_bytes = p->base_bytes + p->reserved_bytes + p->peak_bytes + p->other_process_bytes,
         .transient_bytes = p->reserved_bytes - own_bytes + uncertain_bytes,
     };
 }
@@ -178,6 +189,13 @@ void memory_set_other_process(struct memory_policy *p, uint64_t bytes)
     mutex_unlock(&p->lock);
 }
 
+void memory_set_peak(struct memory_policy *p, uint64_t bytes)
+{
+    mutex_lock(&p->lock);
+    p->peak_bytes = bytes;
+    mutex_unlock(&p->lock);
+}
+
 struct memory_usage memory_get_usage(struct memory_policy *p)
 {
     if (!p)
@@ -189,12 +207,18 @@ struct memory_usage memory_get_usage(struct memory_policy *p)
     return usage;
 }
 
+enum memory_verdict memory_check(struct memory_policy *p, enum memory_class class,
+                                 uint64_t size_bytes, uint64_t more_bytes)
+{
+    mutex_lock(&p->lock);
+    const enum memory_verdict verdict = decide(p, class, size_bytes, more_bytes, 0);
+    mutex_unlock(&p->lock);
+    return verdict;
+}
+
 enum memory_verdict memory_admit(struct memory_policy *p, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
-    if (!p)
-        return MEMORY_GRANT;
-
     mutex_lock(&p->lock);
     const enum memory_verdict verdict = decide(p, class, size_bytes, more_bytes, 0);
     if (verdict == MEMORY_GRANT) {

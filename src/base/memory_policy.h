@@ -20,12 +20,15 @@
 /* The classes differ only in their threshold. */
 enum memory_class {
     MEMORY_QUERIES,
+    MEMORY_MUTED_ALERTS,
     MEMORY_RECEIVED_SERIES,
     MEMORY_SERIES,
+    MEMORY_LARGE_GROUP_ALERTS,
     MEMORY_SCRAPES,
     MEMORY_RULES,
     MEMORY_WRITES,
-    MEMORY_SMALL,           /* Any reservation of at most 1% of the limit. */
+    MEMORY_SMALL, /* Any reservation of at most 1% of the limit. */
+    MEMORY_ALERTS,
     MEMORY_METRICS_PROCESS, /* The supervisor kills the process. The rest is for the kernel. */
     MEMORY_CLASSES
 };
@@ -82,12 +85,19 @@ void memory_set_cache(struct memory_policy *p, void (*clear)(void *arg), void *a
 /* Sets the use of the server's other process. */
 void memory_set_other_process(struct memory_policy *p, uint64_t bytes);
 
+/* Sets the peak size of lasting state that is mostly smaller. It counts as used, like a reservation,
+ * but no work waits for it. */
+void memory_set_peak(struct memory_policy *p, uint64_t bytes);
+
 /* Returns the use of the whole server. If p is NULL, the result has no limit. */
 struct memory_usage memory_get_usage(struct memory_policy *p);
 
 /* Applies memory_decide() to the current use. Before a refusal, it empties the caches and trims the
- * allocator, unless it has just done so. A grant counts as used until the next measurement. If p is
- * NULL, everything is granted. */
+ * allocator, unless it has just done so. */
+enum memory_verdict memory_check(struct memory_policy *p, enum memory_class class,
+                                 uint64_t size_bytes, uint64_t more_bytes);
+
+/* Like memory_check(), but a grant counts as used until the next measurement. */
 enum memory_verdict memory_admit(struct memory_policy *p, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes);
 

@@ -163,16 +163,13 @@ void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
 /* ---- Senders ---- */
 
 /* Describes the alerts of a request that did not fit, of which `first` is the first. */
-static void report_over_budget(const struct alert_engine *engine, struct engine_request *request,
-                               const struct alert_spec *first)
+static void report_over_budget(struct engine_request *request, const struct alert_spec *first)
 {
     struct str name = str_sub(labels_get(first->labels, STR("alertname")), 0, NAME_SHOWN_BYTES);
     err_set(request->err, ERR_LIMIT,
-            "%zu of %zu alerts were rejected, starting with alertname \"%.*s\": the memory budget "
-            "for alerts (%zu MiB) has no room for more like them; send fewer or raise the memory "
-            "limit",
-            request->over_budget, request->specs_count, STR_ARG(name),
-            engine->o.alerts.bytes_max >> 20);
+            "%zu of %zu alerts were rejected, starting with alertname \"%.*s\": the memory has no "
+            "room for more like them; send fewer or raise the memory limit",
+            request->over_budget, request->specs_count, STR_ARG(name));
 }
 
 void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
@@ -203,7 +200,7 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
 
     engine_heartbeats_receive(engine, now, request);
     if (first_rejected)
-        report_over_budget(engine, request, first_rejected);
+        report_over_budget(request, first_rejected);
 
     /* While the disk fails, the alerts stay in memory until a snapshot persists them. If nothing is
      * buffered, no batch would complete the request. */

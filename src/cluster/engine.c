@@ -169,9 +169,8 @@ static void relieve_budget(struct alert_engine *engine, struct engine_time now)
 
     uint64_t rejected = counter_get(&alert_store_stats(engine->alerts)->over_budget);
     if (rejected > engine->over_budget_logged)
-        ENGINE_LOG(engine, LOG_WARN, "Memory budget for alerts is exhausted, rejecting new alerts",
-                   LOG_INT("rejected", rejected - engine->over_budget_logged),
-                   LOG_INT("budget_bytes", engine->o.alerts.bytes_max));
+        ENGINE_LOG(engine, LOG_WARN, "Memory is short, rejecting new alerts",
+                   LOG_INT("rejected", rejected - engine->over_budget_logged));
     engine->over_budget_logged = rejected;
 }
 

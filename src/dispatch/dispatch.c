@@ -109,6 +109,7 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
                       dispatch_metrics_count, &d->stats);
     alert_store_on_end(alerts, ALERT_CACHE_DISPATCH, dispatch_route_cache_clear, NULL);
+    alert_budget_set_ranking(alert_store_budget(alerts), dispatch_rank_alert, d);
     return d;
 }
 
@@ -227,6 +228,7 @@ void dispatch_free(struct dispatch *d)
     while (d->old_inhibitors_count)
         inhibitor_free(d->old_inhibitors[--d->old_inhibitors_count]);
 
+    alert_budget_set_ranking(alert_store_budget(d->alerts), NULL, NULL);
     free_route_cache(d);
     silencer_free(d->silencer);
     free_restored(d);
@@ -331,6 +333,7 @@ static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bo
                       struct notify_out *out)
 {
     struct stopwatch watch = stopwatch_start();
+    d->rank_steps = 0;
     uint64_t steps_end = routing_steps(d) + (d->unrouted_count ? SLICE_STEPS : EVENT_STEPS);
     for (size_t i = 0; i < n; i++) {
         dispatch_update_budget(d);

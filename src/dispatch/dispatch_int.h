@@ -138,6 +138,7 @@ struct dispatch {
     /* The estimated peak bytes of the groups, and the number of pairs of a group member and an
      * integration, each of which renders the alert. */
     size_t groups_bytes, renderings;
+    uint64_t rank_steps; /* The cost of ranking the alerts of the current event. */
 
     /* The cost of the groups before a reload or restart, which counts until they are rebuilt. */
     size_t previous_groups_bytes;
@@ -175,6 +176,11 @@ struct restored_timer {
     uint64_t config; /* Otherwise, the hash of the configuration it was saved with. */
     wall_ms failing_since;
 };
+
+/* ---- rank.c ---- */
+
+/* Ranks a new alert while memory is short. The argument is the dispatcher. */
+alert_rank_fn dispatch_rank_alert;
 
 /* ---- group.c ---- */
 

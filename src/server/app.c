@@ -631,12 +631,15 @@ static int run(struct app *a, struct config *c)
     return app_run_components(a, components, n, c);
 }
 
-/* Derives the limits of the Alertmanager component from the memory limit. */
+/* Derives the sizes of the queues and buffers of the main process from the memory limit. */
 static void set_alerts_budget(struct app *a)
 {
     const uint64_t limit_bytes = usable_limit_bytes(a), bodies_bytes_default = 256 << 20;
-    a->api.alerts_bytes_max = a->process.alerts_bytes_max =
-        a->has_prometheus ? limit_bytes / 8 : limit_bytes / 20 * 9;
+    const uint64_t combined_bytes_max = 1 << 30;
+    uint64_t alerts_bytes = limit_bytes / 20 * 9;
+    if (a->has_prometheus)
+        alerts_bytes = limit_bytes / 8 < combined_bytes_max ? limit_bytes / 8 : combined_bytes_max;
+    a->api.alerts_bytes_max = a->process.alerts_bytes_max = alerts_bytes;
 
     /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
     if (limit_bytes / 8 < bodies_bytes_default)

@@ -231,6 +231,9 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max);
 
+/* Returns true if an active silence matches the labels of an alert that is not stored. */
+bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels);
+
 /* Returns true if an earlier query has found the silences of the alert, so that the next is cheap. */
 bool silencer_has_cached(const struct alert_slot *s);
 

@@ -338,6 +338,24 @@ size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_sl
     return active;
 }
 
+struct prediction {
+    struct wire_time now;
+    bool is_silenced;
+};
+
+static void note_if_active(void *arg, struct entry *e)
+{
+    struct prediction *p = arg;
+    p->is_silenced |= silence_state_at(e->value, p->now) == SILENCE_ACTIVE;
+}
+
+bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels)
+{
+    struct prediction p = { .now = now };
+    silence_store_visit(sl->silences, now, labels, note_if_active, &p);
+    return p.is_silenced;
+}
+
 bool silencer_has_cached(const struct alert_slot *s)
 {
     return s->cache[ALERT_CACHE_SILENCE] != NULL;

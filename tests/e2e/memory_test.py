@@ -2,6 +2,7 @@
 does not fit into memory, a corrupt block, or an invalid rule file.
 """
 
+import concurrent.futures
 import contextlib
 import gzip
 import itertools
@@ -53,7 +54,8 @@ class Targets:
 class Node:
     """A server with a rule that alerts on the metric `trouble`."""
 
-    def __init__(self, jobs=(), alerting=True):
+    def __init__(self, jobs=(), alerting=True, cgroup=None):
+        self.join = cgroup and (lambda: (cgroup / "cgroup.procs").write_text("0"))
         self.home, self.sink = Path(scratch()), Sink()
         config = {
             "global": {"evaluation_interval": "1s", "scrape_interval": "2s"},
@@ -86,6 +88,7 @@ class Node:
                 *flags,
             ],
             cwd=self.home,
+            preexec=self.join,
         )
 
     def start(self, *flags):
@@ -164,7 +167,9 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
 
     # A snappy block starts with its length: 14 MiB could fit later, and 30 MiB never.
     for length, expected in (b"\x80\x80\x80\x07", 503), (b"\x80\x80\x80\x0f", 413):
-        status, _, body = call(node.port, "POST", "/api/v1/write", length, {"Content-Encoding": "snappy"})
+        status, _, body = call(
+            node.port, "POST", "/api/v1/write", length, {"Content-Encoding": "snappy"}
+        )
         assert status == expected and b"--memory.limit" in body, body
 
     # New series of other sources are still accepted, and their alert is notified.
@@ -184,6 +189,124 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     targets.pages["metadata"] = lambda: b"# HELP m x\nm 1\n"
     wait_for("recovery", lambda: node.values("up{job='metadata'}") == [1], PATIENCE)
     assert node.process.stop() == 0
+
+
+def post_pods(port, name, batch, count=100, **labels):
+    """Posts alerts of about 2 KiB, and returns the status."""
+    pods = [
+        alert(name, {"pod": f"{batch}-{i}", **labels}, {"text": "x" * 2000}) for i in range(count)
+    ]
+    return call(port, "POST", "/api/v2/alerts", pods, timeout=PATIENCE)[0]
+
+
+def flood_until_rejected(port, name, **labels):
+    assert any(post_pods(port, name, batch, **labels) == 429 for batch in range(1000))
+
+
+@pytest.mark.parametrize("muted", ["discarded", "silenced", "inhibited"])
+def test_alerts_of_one_rule_are_rejected_in_the_order_of_their_importance(muted):
+    sink = Sink()
+    config = {
+        "route": {
+            "receiver": "r",
+            "group_by": ["namespace"],
+            "group_wait": "0s",
+            "routes": [{"matchers": ["fate=discarded"], "receiver": "nobody"}],
+        },
+        "inhibit_rules": [
+            {"source_matchers": ["role=source"], "target_matchers": ["fate=inhibited"]}
+        ],
+        "receivers": [{"name": "r", "webhook_configs": [{"url": sink.url}]}, {"name": "nobody"}],
+    }
+    port = Server(json.dumps(config), extra=["--memory.limit=64MiB"]).port
+    post_silence(port, silence({"fate": "silenced"}))
+    post_alerts(port, alert("Maintenance", {"role": "source", "namespace": "other"}))
+
+    flood_until_rejected(port, "PodDown", namespace="test", fate=muted)
+    assert samples(port)["tocsin_memory_used_bytes"] > 30 << 20
+    assert post_pods(port, "PodDown", "notified", 200, namespace="test") == 200
+
+    flood_until_rejected(port, "PodDown", namespace="test")
+    assert post_pods(port, "PodDown", "inhibiting", 200, namespace="test", role="source") == 200
+    assert post_pods(port, "PodDown", "first", 20, namespace="prod") == 200
+    wait_for(
+        "the page",
+        lambda: {"namespace": "prod"} in [b["groupLabels"] for b in sink.bodies()],
+        PATIENCE,
+    )
+    assert all(b["status"] == "firing" for b in sink.bodies())
+
+
+@pytest.fixture
+def cgroup():
+    """Creates a cgroup of 192 MiB below that of the test, and checks that the kernel killed nothing."""
+    own = dict(
+        line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines()
+    )
+    if "memory" in own:
+        parent, limit, events = "memory" + own["memory"], "limit_in_bytes", "oom_control"
+    else:
+        parent, limit, events = own[""], "max", "events"
+    path = Path(f"/sys/fs/cgroup/{parent}/tocsin-test-{os.getpid()}")
+
+    with contextlib.ExitStack() as cleanup:
+        try:
+            path.mkdir()
+            cleanup.callback(wait_for, "an empty cgroup", lambda: path.rmdir() or True, PATIENCE)
+            with open(path / f"memory.{limit}", "r+") as f:
+                f.write(str(192 << 20))
+        except OSError:
+            skip_missing("a writable memory cgroup")
+        yield path
+
+        for pid in (path / "cgroup.procs").read_text().split():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+        assert "oom_kill 0" in (path / f"memory.{events}").read_text()
+
+
+def test_simultaneous_overloads_stay_within_a_kernel_enforced_limit(cgroup):
+    scrapes, done = itertools.count(), threading.Event()
+    series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 1000) for i in range(10000))
+    targets = Targets(
+        healthy=lambda: b"", exploding=lambda: series.replace(b"@", b"%d" % next(scrapes))
+    )
+    node = Node(targets.jobs, cgroup=cgroup)
+    config = json.loads((node.home / "config.yml").read_text())
+    config["route"] |= {"group_by": ["alertname"], "group_interval": "3s"}
+    (node.home / "config.yml").write_text(json.dumps(config))
+    node.start("--data.maintenance-interval=3s")
+    assert samples(node.port)["tocsin_memory_limit_bytes"] == 192 << 20
+
+    def query(days):
+        while not done.wait(0.3):
+            path = "/api/v1/query?timeout=5&query=" + EXPENSIVE.replace("1y", f"{days}d")
+            call(node.port, "GET", path, timeout=PATIENCE)
+
+    def flood():
+        for batch in itertools.takewhile(lambda _: not done.wait(0.1), itertools.count()):
+            assert post_pods(node.port, "Flood", batch) in (200, 429)
+
+    def notified(name):
+        return any(name in body[:4096] for *_, body in node.sink.calls)
+
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        clients = [pool.submit(flood), *(pool.submit(query, days) for days in (3, 15, 365))]
+        try:
+            for name in b"TocsinAlertsRejected", b"TocsinLoadShedding":
+                wait_for(name.decode(), lambda: notified(name), 2 * PATIENCE)
+            post_alerts(node.port, alert("Unrelated"))
+            targets.pages["healthy"] = lambda: b"trouble 1\n"
+            wait_for(
+                "both pages", lambda: notified(b"Unrelated") and notified(b"Trouble"), PATIENCE
+            )
+        finally:
+            done.set()
+        for client in clients:
+            client.result()
+
+    assert "The metrics process failed" not in node.process.output()
+    assert node.process.stop(PATIENCE) == 0
 
 
 def test_unfinished_http_requests_stay_within_the_memory_limit():

@@ -347,3 +347,25 @@ void inhibitor_gc(struct inhibitor *in, struct wire_time now)
             source_free(source);
     }
 }
+
+static bool starts_with_firing_source(const struct map64 *lists, uint64_t key, struct wire_time now)
+{
+    const struct source_link *first = map64_get(lists, key);
+    return first && alert_slot_state(first->slot, now) == ALERT_FIRING;
+}
+
+enum inhibit_role inhibitor_predict(struct inhibitor *in, struct wire_time now, struct labels ls)
+{
+    enum inhibit_role role = INHIBIT_UNAFFECTED;
+    for (const struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
+        if (matches(in, &c->rule->source, ls))
+            return INHIBIT_SOURCE;
+
+        const uint64_t key = equal_key(in, c->rule, ls);
+        const bool has_source = starts_with_firing_source(&c->one_sided, key, now) ||
+                                starts_with_firing_source(&c->two_sided, key, now);
+        if (has_source && matches(in, &c->rule->target, ls))
+            role = INHIBIT_MUTED;
+    }
+    return role;
+}

@@ -64,6 +64,10 @@ bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_sl
 const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
                                           struct alert_slot *s);
 
+/* Predicts the role of an alert that is not stored. An alert that has both roles is a source. */
+enum inhibit_role { INHIBIT_UNAFFECTED, INHIBIT_SOURCE, INHIBIT_MUTED };
+enum inhibit_role inhibitor_predict(struct inhibitor *in, struct wire_time now, struct labels ls);
+
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
 uint64_t inhibitor_steps(const struct inhibitor *in);
 

@@ -445,6 +445,7 @@ static struct replica *create_replica(struct alert_thread *t)
     const int64_t ms = 1000000;
     struct alert_engine_options k = {
         .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit,
+                    .memory = t->process->memory,
                     .bytes_max = t->process->alerts_bytes_max,
                     .names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS) },
         .silences = { .retention_ms = flags->data_retention_ns / ms,

@@ -104,8 +104,9 @@ struct api {
 
     /* Reported as versionInfo: the compatible upstream version and tocsin's revision. */
     struct str version, revision;
-    int64_t ack_max_age_ms;  /* the lifetime of a new acknowledgement */
-    size_t alerts_bytes_max; /* The memory budget for alerts, or 0 for none. */
+    int64_t ack_max_age_ms; /* the lifetime of a new acknowledgement */
+    size_t
+        alerts_bytes_max; /* A third of it limits the decoded alerts of a request. 0: no limit. */
 
     /* Renders the route labels of a group from its current alerts, allocating in a. If the callback
      * is NULL, responses have no route labels. */

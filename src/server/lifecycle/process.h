@@ -33,7 +33,7 @@ struct process {
     struct metric_registry *registry;
     struct memory_policy *memory; /* NULL in a ruler. */
 
-    /* The memory budget for alerts, from which the limits of their queues are derived too. */
+    /* The size from which the limits of the queues and the history of alerts are derived. */
     size_t alerts_bytes_max;
 
     /* The remaining fields are set only in the metrics process of a combined server. */

@@ -363,6 +363,10 @@ static void tick(void *arg)
     check_startup(s);
     relay_cluster_state(s);
 
+    /* The child cannot trim this process, so that happens here before the child would refuse work. */
+    (void)memory_check(s->o.process->memory, MEMORY_QUERIES,
+                       process_memory_bytes(s->child.statm_fd), 0);
+
     liveness->silent += !relay_is_paused(s);
     if (policy_is_hung(liveness))
         supervisor_kill(s, "hang", "killed because %s",
@@ -376,9 +380,6 @@ static void exchange_memory_use(struct supervisor *s, uint64_t child_bytes)
     enum { STEP_BYTES = 256 << 10 };
     struct memory_policy *memory = s->o.process->memory;
     memory_set_other_process(memory, child_bytes);
-
-    /* The child cannot trim this process, so that happens here before the child would refuse work. */
-    (void)memory_admit(memory, MEMORY_QUERIES, child_bytes, 0);
 
     const uint64_t own_bytes = memory_get_usage(memory).used_bytes - child_bytes;
     if (own_bytes / STEP_BYTES == s->child.reported_bytes / STEP_BYTES)

@@ -88,7 +88,7 @@ static void flood_of_one_name_leaves_room_for_others(void **state)
 
     /* The other name differs from the flood in nothing else. */
     for (int i = 0; i < 5; i++)
-        assert_true(admits(st, (struct test_alert){ .name = "Flood1", .url = more.url, .id = i }));
+        assert_true(admits(st, (struct test_alert){ .name = "Flooded", .url = more.url, .id = i }));
     alert_store_free(st);
 }
 
@@ -100,9 +100,9 @@ static void flood_of_many_names_leaves_room_for_others(void **state)
         bool varies_url;
         int run;
     } floods[] = {
-        { "Flood", "", true, 1 },   /* Only the prefix is constant. */
-        { "", "Flood", false, 1 },  /* Only the origin is constant. */
-        { "", "Flood", true, 500 }, /* Unrelated names flood one after another. */
+        { "Flood", "", true, 1 },   /* The names differ only in digits. */
+        { "", "Flood", false, 1 },  /* The origin is constant too. */
+        { "", "Flood", true, 500 }, /* Different origins flood one after another. */
     };
     for (size_t i = 0; i < ARRAY_LEN(floods); i++) {
         struct alert_store *st = store_new();
@@ -166,9 +166,9 @@ static void overhead_displaces_alerts_but_not_all(void **state)
     alert_store_set_overhead(st, 10 * BUDGET_BYTES);
     assert_true(alert_budget_is_tight(alert_store_budget(st)));
 
-    for (int i = 0; i < 100; i++)
+    for (int i = 0; i < 1000; i++)
         (void)admits(st, (struct test_alert){ .name = "Flood", .id = i });
-    assert_in_range(alert_store_count(st), 1, 10);
+    assert_in_range(alert_store_count(st), 1, BUDGET_BYTES / 32 / 1000);
     assert_true(admits(st, (struct test_alert){ .name = "DiskFull" }));
     alert_store_free(st);
 }

@@ -44,7 +44,7 @@ static void mixed_request_stores_other_alerts_and_names_the_flood(void **state)
     assert_non_null(strstr(q->err.text, " of 2000 alerts were rejected, starting with alertname"));
     assert_non_null(alert_store_get(alert_engine_alerts(w.k),
                                     labels_fingerprint(specs[FLOOD_ALERTS - 1].labels)));
-    assert_true(str_contains(buf_view(&w.lines), STR("Memory budget for alerts is exhausted")));
+    assert_true(str_contains(buf_view(&w.lines), STR("Memory is short")));
 
     make_silence(&w, 0);
     end(&w);
