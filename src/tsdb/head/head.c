@@ -371,7 +371,7 @@ struct head_series *head_series_admit(struct head *h, struct labels ls,
     const enum memory_verdict verdict =
         s ? MEMORY_GRANT : series_budget_admit(&h->budget, origin, used_bytes);
     if (verdict != MEMORY_GRANT) {
-        /* A target or rule tries again by itself. A remote sender must be told to. */
+        /* A target or rule tries again by itself. A remote sender needs a status for that. */
         const bool is_retried = verdict == MEMORY_WAIT && origin.class == MEMORY_RECEIVED_SERIES;
         *status = is_retried ? APPEND_MEMORY_BUSY : APPEND_SERIES_CAPPED;
     } else if (!s) {
