@@ -85,7 +85,7 @@ def notified(sink):
 
 def test_rule_fires_and_resolves_with_one_notification_each():
     sink = Sink()
-    server = start("alone", sink)
+    server = start("alone", sink, ["--alerts.builtin=off"])  # The failed reload would alert too.
     server.page.value = 75
     wait_for("the notification", lambda: notified(sink) == ["firing"], 20)
     alert = sink.bodies()[0]["alerts"][0]
