@@ -18,6 +18,7 @@
 #include "model/matcher.h"
 #include "server/api/backend.h"
 #include "server/api/error.h"
+#include "server/config/load_status.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -103,8 +104,9 @@ struct api {
 
     /* Reported as versionInfo: the compatible upstream version and tocsin's revision. */
     struct str version, revision;
-    int64_t ack_max_age_ms;  /* the lifetime of a new acknowledgement */
-    size_t alerts_bytes_max; /* The memory budget for alerts, or 0 for none. */
+    int64_t ack_max_age_ms; /* the lifetime of a new acknowledgement */
+    size_t
+        alerts_bytes_max; /* A third of it limits the decoded alerts of a request. 0: no limit. */
 
     /* Renders the route labels of a group from its current alerts, allocating in a. If the callback
      * is NULL, responses have no route labels. */
@@ -113,6 +115,7 @@ struct api {
     void *route_labels_arg;
     const struct api_flag *flags; /* Sorted by name. */
     size_t flags_count;
+    struct load_status *load_status; /* May be NULL. */
 
     /* Sends a GET request to the metrics process and calls `done` with c and the response body, on
      * any thread. The body is in the request's arena, and empty after a failure. The callback is

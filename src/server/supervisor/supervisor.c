@@ -345,17 +345,10 @@ static void receive(void *arg, enum message_type type, struct str payload)
         buf_deinit(&s->conditions);
         buf_str(&s->conditions, payload);
         mutex_unlock(&s->status_lock);
-    } else if (type == MESSAGE_OPENED && c->state == CHILD_OPENING) {
-        c->state = CHILD_OPENED;
-        reloads_child_opened(s);
-    } else if (type == MESSAGE_READY && c->state == CHILD_CONFIGURING) {
+    } else if (type == MESSAGE_READY && c->state == CHILD_STARTING) {
         child_ready(s, payload);
-    } else if (type == MESSAGE_PREPARED) {
-        reloads_child_prepared(s, payload);
-    } else if (type == MESSAGE_RELOADED) {
-        reloads_child_finished(s, payload);
-    } else if (type == MESSAGE_FAILURE_NOTED) {
-        reloads_child_noted_failure(s);
+    } else if (type == MESSAGE_LOADED) {
+        reloads_child_loaded(s, payload);
     } else if (type == MESSAGE_DRAINED) {
         detach(s);
     }
@@ -370,11 +363,33 @@ static void tick(void *arg)
     check_startup(s);
     relay_cluster_state(s);
 
+    /* The child cannot trim this process, so that happens here before the child would refuse work. */
+    (void)memory_check(s->o.process->memory, MEMORY_QUERIES,
+                       process_memory_bytes(s->child.statm_fd), 0);
+
     liveness->silent += !relay_is_paused(s);
     if (policy_is_hung(liveness))
         supervisor_kill(s, "hang", "killed because %s",
                         liveness->stalled > liveness->silent ? "a thread made no progress"
                                                              : "it sent no heartbeat");
+}
+
+/* Lets the memory policy of each process count the other one. */
+static void exchange_memory_use(struct supervisor *s, uint64_t child_bytes)
+{
+    enum { STEP_BYTES = 256 << 10 };
+    struct memory_policy *memory = s->o.process->memory;
+    memory_set_other_process(memory, child_bytes);
+
+    const uint64_t own_bytes = memory_get_usage(memory).used_bytes - child_bytes;
+    if (own_bytes / STEP_BYTES == s->child.reported_bytes / STEP_BYTES)
+        return;
+
+    struct buf message = { 0 };
+    pb_write_u64(&message, 1, own_bytes);
+    supervisor_send(s, MESSAGE_MEMORY, buf_view(&message));
+    s->child.reported_bytes = own_bytes;
+    buf_deinit(&message);
 }
 
 static void check_memory(void *arg)
@@ -393,6 +408,7 @@ static void check_memory(void *arg)
         malloc_trim(0);
         used_bytes = child_bytes + process_memory_bytes(s->own_statm_fd);
     }
+    exchange_memory_use(s, child_bytes);
     gauge_set(&s->stats.memory_bytes, (double)child_bytes);
     if (used_bytes >= stop_bytes && child_bytes)
         supervisor_kill(s, "memory",
@@ -431,18 +447,6 @@ static bool request_child(struct child *c, struct err *err)
     return ok;
 }
 
-static void send_start(struct supervisor *s)
-{
-    const struct process *p = s->o.process;
-    struct buf message = { 0 };
-    pb_write_str(&message, 1, buf_view(&s->committed));
-    pb_write_str(&message, 2, p->external_url);
-    for (size_t i = 0; i < p->listen_addresses.n; i++)
-        pb_write_str(&message, 3, p->listen_addresses.v[i]);
-    supervisor_send(s, MESSAGE_START, buf_view(&message));
-    buf_deinit(&message);
-}
-
 static void spawn(void *arg)
 {
     struct supervisor *s = arg;
@@ -461,9 +465,11 @@ static void spawn(void *arg)
                                                         .receive = receive,
                                                         .closed = end_child,
                                                         .arg = s });
-    set_state(s, CHILD_OPENING);
+    set_state(s, CHILD_STARTING);
     http_forwarder_set_socket(s->forwarder, c->fds[CHILD_CONNECTIONS]);
-    send_start(s);
+    c->reported_bytes = 0;
+    exchange_memory_use(s, 0);
+    reloads_start_child(s);
     relay_cluster_state(s);
     loop_timer_in(s->loop, &s->memory_timer, REAP_POLL_MS);
 }
@@ -506,7 +512,7 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
                         NULL);
 
     relay_init(s);
-    reloads_register(s);
+    reloads_init(s);
     return loop_thread_start(&s->thread, "supervisor", s->loop, err);
 }
 
@@ -567,10 +573,10 @@ void supervisor_free(struct supervisor *s)
     if (s->own_statm_fd >= 0)
         close(s->own_statm_fd);
 
-    struct buf *buffers[] = { &s->committed, &s->proposed, &s->last_failure, &s->groups,
-                              &s->conditions };
+    struct buf *buffers[] = { &s->last_failure, &s->groups, &s->conditions };
     for (size_t i = 0; i < ARRAY_LEN(buffers); i++)
         buf_deinit(buffers[i]);
+    reloads_deinit(s);
     metrics_merge_deinit(&s->merge);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &s->stats);
     mutex_deinit(&s->merge_lock);
