@@ -17,7 +17,7 @@ struct rule_select_entry {
     struct rule_select_entry *next;
     uint64_t key;
     struct matchers matchers;
-    struct querier *querier; /* Owns the labels, so it stays open until the evaluation ends. */
+    struct querier *querier; /* Owns the label strings until the evaluation ends. */
     struct cached_series *first;
     bool dropped;
 };
@@ -111,6 +111,8 @@ static bool fill_entry(struct rule_select_cache *r, struct shared_querier *q,
         return false;
 
     bool ok = querier_select(read->querier, ms, hints, &set, &ignored);
+    if (ok)
+        set->may_reuse = true;
     while (ok && (ok = series_set_next(set, &s, &ignored)) && s) {
         columns_reset(&c);
         ok = series_read(s, range.mint, range.maxt, &c, &ignored) && c.hn == 0 && !c.st &&
@@ -118,8 +120,11 @@ static bool fill_entry(struct rule_select_cache *r, struct shared_querier *q,
         if (!ok || c.n == 0)
             continue;
 
+        struct label *labels = arena_alloc_array(&r->arena, s->labels.n, sizeof *labels);
+        for (size_t i = 0; i < s->labels.n; i++)
+            labels[i] = s->labels.v[i];
         struct cached_series *kept = arena_alloc(&r->arena, sizeof *kept + c.n * sizeof *kept->v);
-        *kept = (struct cached_series){ .base = { &kept_ops, s->labels }, .n = c.n };
+        *kept = (struct cached_series){ .base = { &kept_ops, { labels, s->labels.n } }, .n = c.n };
         for (size_t i = 0; i < c.n; i++)
             kept->v[i] = (struct cached_sample){ c.t[i], c.v[i] };
         *end = kept;

@@ -11,8 +11,9 @@
  * - An optional source that fails is not read further, but the series that it already returned are
  *   kept.
  *
- * A binary heap of sources yields the next series. Merged sets and series are in the arena. Only
- * samples that interleave are moved. */
+ * A binary heap of sources yields the next series. A source advances only when the caller requests
+ * the following series, so it may reuse its buffers whenever the merged set may. Only samples that
+ * interleave are moved. */
 #include "model/storage/merge.h"
 
 #include "base/mem.h"
@@ -154,6 +155,7 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
 struct part {
     struct series *series;
     int64_t apart_ms; /* See struct merge_source. */
+    size_t order;     /* The position of the source in the caller's list. */
 };
 struct merged_series {
     struct series base;
@@ -272,7 +274,7 @@ struct series *merge_series(struct arena *a, struct series **v, size_t n)
 {
     struct part *parts = arena_alloc_array(a, n, sizeof *parts);
     for (size_t i = 0; i < n; i++)
-        parts[i] = (struct part){ v[i], 0 };
+        parts[i] = (struct part){ .series = v[i], .order = i };
     return merge_parts(a, parts, n);
 }
 
@@ -292,15 +294,20 @@ struct source_head {
 struct merged_set {
     struct series_set base;
     struct arena *arena;
-    struct source_head *heads; /* A heap ordered by (labels, order), without exhausted sources. */
-    size_t n, sources;
-    bool started;
+    struct source_head *heads; /* A heap ordered by (labels, order), with exhausted sources last. */
+    size_t n;
     struct err failed;
-    struct part *equal; /* Scratch space for the series of one label set. */
+
+    /* The ascending heap positions of the sources that must advance before the next series. */
+    size_t *consumed;
+    size_t consumed_count;
+    struct merged_series current; /* Has room for a part from every source. */
 };
 
 static bool head_less(const struct source_head *a, const struct source_head *b)
 {
+    if (!a->series || !b->series)
+        return a->series != NULL;
     int c = labels_cmp_prometheus(a->series->labels, b->series->labels);
     return c != 0 ? c < 0 : a->order < b->order;
 }
@@ -323,69 +330,73 @@ static void sift_down(struct merged_set *m, size_t i)
     }
 }
 
-/* Reads the next series of a source. *more is false at its end or after a tolerated error. */
-static bool head_advance(struct merged_set *m, struct source_head *h, bool *more, struct err *err)
+/* Reads the next series of a source. A tolerated error exhausts the source. */
+static bool head_advance(struct merged_set *m, struct source_head *h, struct err *err)
 {
-    const bool ok = series_set_next(h->set, &h->series, err);
-    *more = ok && h->series;
-    if (ok || !h->warning || err->code == ERR_CANCELLED)
-        return ok;
+    h->set->may_reuse = m->base.may_reuse;
+    if (series_set_next(h->set, &h->series, err))
+        return true;
+
+    h->series = NULL;
+    if (!h->warning || err->code == ERR_CANCELLED)
+        return false;
     if (h->warning->n == 0)
         *h->warning = arena_str(m->arena, err_text(err));
     *err = (struct err){ 0 };
     return true;
 }
 
-/* Reads the first series of every source and builds the heap. */
-static bool merged_start(struct merged_set *m, struct err *err)
+/* Advances the consumed sources and restores the heap from the bottom up. */
+static bool advance_consumed(struct merged_set *m, struct err *err)
 {
-    size_t n = 0;
-    for (size_t i = 0; i < m->n; i++) {
-        bool more;
-        struct source_head h = m->heads[i];
-        if (!head_advance(m, &h, &more, err))
+    for (size_t i = 0; i < m->consumed_count; i++)
+        if (!head_advance(m, &m->heads[m->consumed[i]], err))
             return false;
-        if (more)
-            m->heads[n++] = h;
-    }
-
-    m->n = n;
-    for (size_t i = n / 2; i-- > 0;)
-        sift_down(m, i);
-    m->started = true;
+    while (m->consumed_count > 0)
+        sift_down(m, m->consumed[--m->consumed_count]);
     return true;
 }
 
-static bool merged_pop(struct merged_set *m, struct err *err)
+/* Collects the series with the smallest labels in m->current. Their sources form a subtree at the
+ * root of the heap, which is traversed breadth first. */
+static void consume_smallest(struct merged_set *m)
 {
-    bool more;
-    if (!head_advance(m, &m->heads[0], &more, err))
-        return false;
-    if (!more)
-        m->heads[0] = m->heads[--m->n];
-    sift_down(m, 0);
-    return true;
+    const struct labels labels = m->heads[0].series->labels;
+    struct part *parts = m->current.v;
+    m->consumed[m->consumed_count++] = 0;
+
+    for (size_t i = 0; i < m->consumed_count; i++) {
+        const struct source_head *h = &m->heads[m->consumed[i]];
+        size_t at = i;
+        for (; at > 0 && parts[at - 1].order > h->order; at--)
+            parts[at] = parts[at - 1];
+        parts[at] = (struct part){ h->series, h->apart_ms, h->order };
+
+        const size_t left = 2 * m->consumed[i] + 1;
+        for (size_t child = left; child <= left + 1 && child < m->n; child++)
+            if (m->heads[child].series && labels_eq(labels, m->heads[child].series->labels))
+                m->consumed[m->consumed_count++] = child;
+    }
+
+    m->current.base.labels = labels;
+    m->current.n = m->consumed_count;
 }
 
 static bool merged_next(struct series_set *set, struct series **out, struct err *err)
 {
     struct merged_set *m = container_of(set, struct merged_set, base);
     *out = NULL;
-    if (m->failed.code != ERR_NONE)
+    if (m->failed.code != ERR_NONE || !advance_consumed(m, &m->failed))
         return err_copy(err, &m->failed);
+    if (m->n == 0 || !m->heads[0].series)
+        return true;
 
-    bool ok = m->started || merged_start(m, &m->failed);
-    if (ok && m->n) {
-        struct labels labels = m->heads[0].series->labels;
-        size_t n = 0;
-        do {
-            m->equal[n++] = (struct part){ m->heads[0].series, m->heads[0].apart_ms };
-            ok = merged_pop(m, &m->failed);
-        } while (ok && m->n && n < m->sources && labels_eq(labels, m->heads[0].series->labels));
-        if (ok)
-            *out = merge_parts(m->arena, m->equal, n);
-    }
-    return ok || err_copy(err, &m->failed);
+    consume_smallest(m);
+    if (set->may_reuse && m->current.n > 1)
+        *out = &m->current.base;
+    else
+        *out = merge_parts(m->arena, m->current.v, m->current.n);
+    return true;
 }
 
 static const struct series_set_ops merged_set_ops = { .next = merged_next };
@@ -396,7 +407,9 @@ static struct merged_set *merged_set_new(struct arena *a, size_t n)
     struct merged_set *m = ARENA_NEW(a, struct merged_set);
     *m = (struct merged_set){ .base = { .ops = &merged_set_ops }, .arena = a };
     m->heads = arena_alloc_array(a, n, sizeof *m->heads);
-    m->equal = arena_alloc_array(a, n, sizeof *m->equal);
+    m->consumed = arena_alloc_array(a, n, sizeof *m->consumed);
+    m->current.base.ops = &merged_series_ops;
+    m->current.v = arena_alloc_array(a, n, sizeof *m->current.v);
     return m;
 }
 
@@ -405,7 +418,7 @@ static void merged_set_add(struct merged_set *m, struct series_set *set, int64_t
 {
     m->heads[m->n] =
         (struct source_head){ .set = set, .order = m->n, .apart_ms = apart_ms, .warning = warning };
-    m->sources = ++m->n;
+    m->consumed[m->consumed_count++] = m->n++;
 }
 
 struct series_set *merge_series_sets(struct arena *a, struct series_set **v, size_t n)

@@ -25,6 +25,7 @@ static struct filtered_querier *filtered_of(struct querier *q)
 static bool next_series(struct series_set *set, struct series **s, struct err *err)
 {
     const struct filtered_set *f = container_of(set, struct filtered_set, base);
+    f->inner->may_reuse = set->may_reuse;
     while (series_set_next(f->inner, s, err))
         if (!*s || !map_get(&f->overlay->names, labels_get((*s)->labels, STR("__name__"))))
             return true;

@@ -43,6 +43,7 @@ struct bucket_series_view {
 struct bucket_series_set {
     struct series_set base;
     struct series_set *inner;
+    struct bucket_series_view current; /* Holds the series if the caller allows reuse. */
 
     /* Limits the time range, because chunks may extend into the range of local storage. */
     struct querier *q;
@@ -144,12 +145,14 @@ static bool bucket_set_next(struct series_set *base, struct series **out, struct
     struct series *inner;
     *out = NULL;
 
+    set->inner->may_reuse = base->may_reuse;
     if (!series_set_next(set->inner, &inner, err))
         return false;
     if (!inner)
         return true;
 
-    struct bucket_series_view *s = ARENA_NEW(set->q->arena, struct bucket_series_view);
+    struct bucket_series_view *s =
+        base->may_reuse ? &set->current : ARENA_NEW(set->q->arena, struct bucket_series_view);
     *s = (struct bucket_series_view){ .base = { &series_ops, inner->labels },
                                       .inner = inner,
                                       .set = set };

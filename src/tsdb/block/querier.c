@@ -1,9 +1,9 @@
 /* Implements the querier interface for a block. Postings are iterated lazily in reference order,
  * which is also label order. Chunks are decoded only when a series is read.
  *
- * - Q1: Each returned series takes space for its labels and chunk references in the query's arena.
- *   The strings stay in the mapping. Chunk pages behind a scan are evicted, so resident memory does
- *   not grow with the amount of data read.
+ * - Q1: Unless the caller allows reuse, each series takes space for its labels and chunk references
+ *   in the query's arena. The strings stay in the mapping. Chunk pages behind a scan are evicted,
+ *   so resident memory does not grow with the amount of data read.
  * - Q2: A series is omitted if all its chunks in the time range are completely deleted. */
 #include "tsdb/block/block.h"
 
