@@ -113,10 +113,13 @@ static bool fold_histogram(struct aggregation_state *z, struct group *g, size_t 
     } else if (z->op == AGG_SUM || z->op == AGG_AVG) {
         if (!g->totals && !(g->totals = eval_alloc(ev, z->f->n, sizeof(struct histogram_total *))))
             return false;
+        const size_t used_before = ev->a->used_bytes;
         if (!g->totals[i])
             g->totals[i] = ARENA_NEW(ev->a, struct histogram_total);
         bool failed = g->totals[i]->failed;
-        histogram_total_add(ev, g->totals[i], c->h[i], z->op == AGG_AVG);
+        histogram_total_add(ev, ev->a, g->totals[i], c->h[i], z->op == AGG_AVG);
+        if (!slice_count_bytes(ev, ev->a->used_bytes - used_before))
+            return false;
         if (g->totals[i]->failed != failed)
             annotate_mixed_schemas(ev, z->node->u.aggregate.expr->start, metric_name(c->labels));
     } else {
@@ -208,7 +211,7 @@ static void fold_variance(struct group *g, const struct column *c, size_t n)
     }
 }
 
-/* Retains a copy of c, because a quantile needs all values of a step together. */
+/* Retains the floats of c, because a quantile needs all values of a step together. */
 static bool fold_quantile(struct aggregation_state *z, struct group *g, const struct column *c,
                           size_t n)
 {
@@ -217,7 +220,8 @@ static bool fold_quantile(struct aggregation_state *z, struct group *g, const st
         floats += c->kind[i] == CELL_FLOAT;
         g->kind[i] |= c->kind[i] == CELL_FLOAT;
     }
-    return floats == 0 || vector_add(z->ev, &g->members, column_copy(z->ev, c, n));
+    const struct column values = { .kind = c->kind, .v = c->v };
+    return floats == 0 || vector_add(z->ev, &g->members, column_copy(z->ev, &values, n));
 }
 
 static bool quantile_at(struct aggregation_state *z, const struct group *g, size_t i, double q,
@@ -290,14 +294,20 @@ static bool count_value(struct aggregation_state *z, const struct column *c, siz
         float_histogram_write(&text, c->h[i]);
     else
         num_write_f64(&text, c->v[i], 'f', -1);
-    struct labels ls = labels_set(z->ev, base, z->label, arena_str_take(z->ev->a, &text));
+    struct labels ls =
+        labels_set(z->ev, base, z->label, arena_str_take(eval_scratch(z->ev), &text));
     if (z->node->u.aggregate
             .without) /* The clause can name the new label, which is then dropped. */
         ls = grouping_labels(z, ls);
     struct column marks = { .drop_name = false };
 
     struct label_entry *entry = label_index_get(z->ev, &z->by_labels, ls, NULL);
-    struct group *g = entry->value ? entry->value : (entry->value = group_make(z, &marks, ls));
+    if (!entry->value) {
+        entry->labels = labels_copy(z->ev->a, ls);
+        entry->value = group_make(z, &marks, entry->labels);
+    }
+
+    struct group *g = entry->value;
     if (!g)
         return false;
     g->a[i]++;
@@ -358,7 +368,7 @@ static bool finish_groups(struct aggregation_state *z, const double *q, column_e
     struct column *out = z->n ? column_new(z->ev, n) : NULL;
     for (size_t k = 0; k < z->n; k++) {
         struct group *g = z->groups[k];
-        if (!out || !eval_poll(z->ev))
+        if (!out || !eval_next_series(z->ev))
             return false;
         column_clear(out, n);
         out->labels = g->labels;
@@ -425,8 +435,7 @@ bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_
     }
 
     column_emit *accumulate = z.op == AGG_COUNT_VALUES ? count_values_one : fold_column;
-    bool ok = (z.op == AGG_QUANTILE ? eval_vector : eval_streaming)(ev, f, n->u.aggregate.expr,
-                                                                    accumulate, &z);
+    bool ok = eval_vector(ev, f, n->u.aggregate.expr, accumulate, &z);
     eval_uncount(ev, before);
 
     if (ok && z.histograms_ignored)

@@ -126,7 +126,7 @@ struct str annotation_metric_suffix(struct eval *ev, struct str metric)
     struct buf b = { 0 };
     buf_c(&b, " for metric name ");
     go_quote(&b, metric);
-    return arena_str_take(ev->a, &b);
+    return arena_str_take(eval_scratch(ev), &b);
 }
 
 static void write_time(struct buf *b, int64_t t)
@@ -179,7 +179,7 @@ void annotations_format(struct eval *ev, bool warnings, struct str_list *out)
 
 const char *eval_quote(struct eval *ev, struct str s)
 {
-    return go_quote_in(ev->a, s).p;
+    return go_quote_in(eval_scratch(ev), s).p;
 }
 
 const char *eval_format_labels(struct eval *ev, struct labels ls)

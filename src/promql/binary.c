@@ -20,10 +20,10 @@ static void add_histograms(struct eval *ev, const struct promql_node *n, const s
                            const struct point *r, struct point *out)
 {
     bool sub = n->u.binary.op == OP_SUB;
-    struct float_histogram *h = histogram_clone(ev, l->h);
+    struct float_histogram *h = histogram_clone(eval_scratch(ev), l->h);
     struct histogram_notes notes = { 0 };
-    bool ok = sub ? float_histogram_sub(ev->a, h, r->h, &notes)
-                  : float_histogram_add(ev->a, h, r->h, &notes);
+    bool ok = sub ? float_histogram_sub(eval_scratch(ev), h, r->h, &notes)
+                  : float_histogram_add(eval_scratch(ev), h, r->h, &notes);
     if (!ok) {
         annotate_warning(ev, n->start,
                          "incompatible bucket layout encountered for binary operator %.*s",
@@ -41,19 +41,19 @@ static void add_histograms(struct eval *ev, const struct promql_node *n, const s
 
     if (sub)
         h->hint = RESET_GAUGE;
-    float_histogram_compact(ev->a, h);
+    float_histogram_compact(eval_scratch(ev), h);
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
 }
 
 static void scale_histogram(struct eval *ev, const struct float_histogram *h, double by,
                             bool divide, struct point *out)
 {
-    struct float_histogram *copy = histogram_clone(ev, h);
+    struct float_histogram *copy = histogram_clone(eval_scratch(ev), h);
     if (divide)
         float_histogram_div(copy, by);
     else
         float_histogram_mul(copy, by);
-    float_histogram_compact(ev->a, copy);
+    float_histogram_compact(eval_scratch(ev), copy);
     *out = (struct point){ CELL_HISTOGRAM, 0, copy };
 }
 
@@ -109,7 +109,8 @@ static size_t apply_to_cells(struct by_scalar *b, struct column *c)
     const struct promql_node *n = b->node;
     enum promql_op op = n->u.binary.op;
     bool compare = promql_op_is_comparison(op);
-    for (size_t i = 0; i < b->f->n; i++) {
+    const struct step_range extent = column_extent(c, b->f->n);
+    for (size_t i = extent.begin; i < extent.end; i++) {
         if (c->kind[i] == CELL_NONE)
             continue;
         struct point own = { c->kind[i], c->v[i], c->kind[i] == CELL_HISTOGRAM ? c->h[i] : NULL };
@@ -142,7 +143,8 @@ static bool try_float_arithmetic(const struct by_scalar *b, struct column *c)
     enum promql_op op = b->node->u.binary.op;
     if (c->h || promql_op_is_comparison(op) || promql_op_is_trim(op))
         return false;
-    for (size_t i = 0; i < b->f->n; i++)
+    const struct step_range extent = column_extent(c, b->f->n);
+    for (size_t i = extent.begin; i < extent.end; i++)
         c->v[i] = b->scalar_left ? math_op(op, b->scalar[i], c->v[i])
                                  : math_op(op, c->v[i], b->scalar[i]);
     return true;

@@ -1,5 +1,5 @@
-/* Operations on columns and label sets. Results are allocated in the query's arena. Arrays that can
- * be large are allocated with eval_alloc(), which enforces the memory limits. */
+/* Operations on columns and label sets. Arrays that can be large are allocated with eval_alloc(),
+ * which enforces the memory limits. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
@@ -34,15 +34,22 @@ size_t column_cells(const struct column *c, size_t n)
     return cells;
 }
 
-void column_extent(const struct column *c, size_t n, size_t *begin, size_t *end)
+struct step_range column_extent(const struct column *c, size_t n)
 {
-    size_t first = 0;
-    while (first < n && c->kind[first] == CELL_NONE)
-        first++;
-    while (n > first && c->kind[n - 1] == CELL_NONE)
-        n--;
-    *begin = first;
-    *end = n;
+    /* A short-lived series leaves most cells empty, so they are skipped many at a time. */
+    static const uint8_t empty[32] = { CELL_NONE };
+    size_t begin = 0, end = n;
+    while (end - begin >= sizeof empty && memcmp(c->kind + begin, empty, sizeof empty) == 0)
+        begin += sizeof empty;
+    while (end - begin >= sizeof empty &&
+           memcmp(c->kind + end - sizeof empty, empty, sizeof empty) == 0)
+        end -= sizeof empty;
+
+    while (begin < end && c->kind[begin] == CELL_NONE)
+        begin++;
+    while (begin < end && c->kind[end - 1] == CELL_NONE)
+        end--;
+    return (struct step_range){ begin, end };
 }
 
 size_t column_cost(const struct column *c, size_t n)
@@ -62,8 +69,11 @@ size_t column_cost(const struct column *c, size_t n)
 bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
                           const struct float_histogram *h)
 {
-    if (!c->h && !(c->h = eval_alloc(ev, n, sizeof *c->h)))
-        return false;
+    if (!c->h) {
+        if (!c->h_buffer && !(c->h_buffer = eval_alloc(ev, n, sizeof *c->h)))
+            return false;
+        c->h = c->h_buffer;
+    }
     c->kind[i] = CELL_HISTOGRAM;
     c->h[i] = h;
     return true;
@@ -75,17 +85,24 @@ struct column *column_copy(struct eval *ev, const struct column *c, size_t n)
     if (!k)
         return NULL;
 
-    k->labels = c->labels;
+    k->labels = labels_copy_array(ev, c->labels);
     k->drop_name = c->drop_name;
     memcpy(k->kind, c->kind, n * sizeof *k->kind);
     memcpy(k->v, c->v, n * sizeof *k->v);
-    if (c->h) {
-        k->h = eval_alloc(ev, n, sizeof *k->h);
-        if (!k->h)
-            return NULL;
-        memcpy(k->h, c->h, n * sizeof *k->h);
+    if (!c->h)
+        return k;
+    if (!(k->h = eval_alloc(ev, n, sizeof *k->h)))
+        return NULL;
+
+    /* Consecutive steps often select the same sample, which is copied only once. */
+    const size_t used_before = ev->a->used_bytes;
+    for (size_t i = 0; i < n; i++) {
+        if (c->kind[i] != CELL_HISTOGRAM)
+            continue;
+        const bool repeats = i > 0 && c->kind[i - 1] == CELL_HISTOGRAM && c->h[i - 1] == c->h[i];
+        k->h[i] = repeats ? k->h[i - 1] : histogram_clone(ev->a, c->h[i]);
     }
-    return k;
+    return slice_count_bytes(ev, ev->a->used_bytes - used_before) ? k : NULL;
 }
 
 bool vector_add(struct eval *ev, struct vector *vec, struct column *c)
@@ -163,7 +180,7 @@ struct labels labels_without_name(struct eval *ev, struct labels ls)
     if (found == 1 && at == 0)
         return (struct labels){ ls.v + 1, ls.n - 1 };
 
-    struct label *v = arena_alloc_array(ev->a, ls.n - found + 1, sizeof *v);
+    struct label *v = arena_alloc_array(eval_scratch(ev), ls.n - found + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
         if (!label_is_metric_identity(ls.v[i].name))
@@ -181,7 +198,7 @@ struct labels labels_set(struct eval *ev, struct labels ls, struct str name, str
         return ls;
 
     size_t n = ls.n - (exists ? 1 : 0) + (value.n ? 1 : 0);
-    struct label *v = arena_alloc_array(ev->a, n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(eval_scratch(ev), n + 1, sizeof *v);
     if (at)
         memcpy(v, ls.v, at * sizeof *v);
     size_t k = at;
@@ -217,7 +234,7 @@ bool label_is_projected(struct str name, const struct str_list *names, bool keep
 struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
                              bool keep)
 {
-    struct label *v = arena_alloc_array(ev->a, ls.n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(eval_scratch(ev), ls.n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
         if (label_is_projected(ls.v[i].name, names, keep))

@@ -75,7 +75,7 @@ void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept
 static bool reserve_memory(struct eval *ev, size_t more)
 {
     struct eval *root = ev;
-    size_t used = ev->a->used_bytes;
+    size_t used = ev->a->used_bytes + ev->scratch->series.used_bytes;
     while (root->parent) {
         root = root->parent;
         used += root->a->used_bytes;
@@ -104,6 +104,15 @@ static bool check_stop(struct eval *ev)
 bool eval_poll(struct eval *ev)
 {
     return check_stop(ev) && reserve_memory(ev, 0);
+}
+
+bool eval_next_series(struct eval *ev)
+{
+    /* Polling comes first, so that the memory of the previous series counts towards the limits. */
+    const bool ok = eval_poll(ev);
+    if (ev->scratch->series.used_bytes > 0)
+        arena_reset(&ev->scratch->series);
+    return ok;
 }
 
 bool eval_count(struct eval *ev, size_t samples)
@@ -150,16 +159,6 @@ static bool collect_one(void *arg, struct column *c)
     return vector_add(k->ev, k->out, column_copy(k->ev, c, k->n));
 }
 
-bool eval_streaming(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                    column_emit *emit, void *arg)
-{
-    const void *outer = ev->streaming_arg;
-    ev->streaming_arg = arg;
-    bool ok = eval_vector(ev, f, n, emit, arg);
-    ev->streaming_arg = outer;
-    return ok;
-}
-
 bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n,
                          struct uniqueness *u, column_emit *emit, void *arg)
 {
@@ -186,7 +185,7 @@ bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emi
 
     for (size_t k = 0; k < vec->n; k++) {
         const struct column *c = vec->v[k];
-        if ((k & 63) == 63 && !eval_poll(ev))
+        if (!eval_next_series(ev))
             return false;
 
         scratch->labels = c->labels;
@@ -259,10 +258,11 @@ struct negator {
 static bool negate_one(void *arg, struct column *c)
 {
     struct negator *g = arg;
-    for (size_t i = 0; i < g->n; i++) {
+    const struct step_range extent = column_extent(c, g->n);
+    for (size_t i = extent.begin; i < extent.end; i++) {
         c->v[i] = -c->v[i];
         if (c->kind[i] == CELL_HISTOGRAM) {
-            struct float_histogram *h = histogram_clone(g->ev, c->h[i]);
+            struct float_histogram *h = histogram_clone(eval_scratch(g->ev), c->h[i]);
             float_histogram_mul(h, -1);
             c->h[i] = h;
         }
@@ -311,6 +311,82 @@ static bool vector_node(struct eval *ev, const struct frame *f, const struct pro
     return false;
 }
 
+/* The value of a step-invariant vector, which all time slices of a query share. */
+struct invariant_value {
+    struct vector vector;
+    size_t samples_held;
+    uint64_t samples_read;
+};
+
+/* Evaluates a step-invariant vector over a frame of one step. For time slices, the root evaluates
+ * it on first use and keeps the value, because the arena and querier of a slice do not last. */
+static bool eval_invariant(struct eval *ev, const struct frame *one, const struct promql_node *n,
+                           column_emit *emit, void *arg)
+{
+    if (!ev->is_partial)
+        return vector_node(ev, one, n, emit, arg);
+
+    struct eval *root = ev;
+    while (root->parent)
+        root = root->parent;
+
+    struct invariant_value *value = map64_get(&root->invariants, (uintptr_t)n);
+    if (!value) {
+        const size_t held_before = root->samples;
+        const uint64_t read_before = root->samples_total;
+        value = ARENA_NEW(root->a, struct invariant_value);
+        if (!eval_collect(root, one, n, &value->vector))
+            return false;
+
+        /* The samples count for each slice that uses them. */
+        value->samples_held = root->samples - held_before;
+        value->samples_read = root->samples_total - read_before;
+        eval_uncount(root, held_before);
+        root->samples_total = read_before;
+        map64_put(&root->invariants, (uintptr_t)n, value);
+    }
+
+    ev->samples_total += value->samples_read;
+    return eval_count(ev, value->samples_held) && emit_vector(ev, 1, &value->vector, emit, arg);
+}
+
+/* Evaluates n without the cache of repeated subexpressions. */
+static bool eval_uncached(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                          column_emit *emit, void *arg)
+{
+    if (!n->invariant || (f->n == 1 && !ev->is_partial))
+        return vector_node(ev, f, n, emit, arg);
+
+    /* A step-invariant expression is evaluated at the first step only. */
+    const struct frame one = { f->start, f->step, 1 };
+    struct repeater r = { .ev = ev, .n = f->n, .emit = emit, .arg = arg };
+    const uint64_t read_before = ev->samples_total;
+    return eval_invariant(ev, &one, n, repeat_one, &r) && repeat_statistics(ev, f, read_before);
+}
+
+/* Copies the columns of a repeated subexpression into the cache on their way to the first user. */
+struct cache_filler {
+    struct eval *ev;
+    size_t n;
+    struct cached *cached;
+    column_emit *emit;
+    void *arg;
+};
+
+static bool cache_and_emit(void *arg, struct column *c)
+{
+    struct cache_filler *filler = arg;
+    struct eval *ev = filler->ev;
+
+    /* The limit leaves room for a time slice to be split first, which costs less than evaluating
+     * the expression again for each use. */
+    if (ev->a->used_bytes > slice_bytes_max(ev) / 2 * 3)
+        filler->cached->state = CACHED_TOO_LARGE;
+    else if (!vector_add(ev, &filler->cached->vector, column_copy(ev, c, filler->n)))
+        return false;
+    return filler->emit(filler->arg, c);
+}
+
 bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
                  column_emit *emit, void *arg)
 {
@@ -319,25 +395,20 @@ bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_nod
     if (!eval_poll(ev))
         return false;
 
-    /* A repeated subexpression is evaluated once and then served from the cache. */
-    if (n->shared && f == ev->query_frame) {
-        struct cached *c = n->shared;
-        struct promql_node own = *n;
-        own.shared = NULL;
-        if (!c->ready && !eval_collect(ev, f, &own, &c->vector))
-            return false;
-        c->ready = true;
-        return emit_vector(ev, f->n, &c->vector, emit, arg);
-    }
+    struct cached *cached = f == ev->query_frame ? n->shared : NULL;
+    if (!cached || cached->state == CACHED_TOO_LARGE)
+        return eval_uncached(ev, f, n, emit, arg);
+    if (cached->state == CACHED_READY)
+        return emit_vector(ev, f->n, &cached->vector, emit, arg);
 
-    /* A step-invariant expression is evaluated at the first step only. */
-    if (n->invariant && f->n > 1) {
-        const struct frame one = { f->start, f->step, 1 };
-        struct repeater r = { .ev = ev, .n = f->n, .emit = emit, .arg = arg };
-        uint64_t read_before = ev->samples_total;
-        return vector_node(ev, &one, n, repeat_one, &r) && repeat_statistics(ev, f, read_before);
-    }
-    return vector_node(ev, f, n, emit, arg);
+    /* An earlier attempt may have ended with an error that a binary operator has postponed. */
+    cached->vector.n = 0;
+    struct cache_filler filler = { ev, f->n, cached, emit, arg };
+    if (!eval_uncached(ev, f, n, cache_and_emit, &filler))
+        return false;
+    if (cached->state == CACHED_NOT_YET)
+        cached->state = CACHED_READY;
+    return true;
 }
 
 /* ---- Scalars ---- */
@@ -438,9 +509,13 @@ bool names_may_differ(const struct promql_node *n)
     case NODE_UNARY:
         return !n->u.unary.minus && names_may_differ(n->u.unary.expr);
     case NODE_CALL:
-        return n->u.call.fn->keeps_name;
+        if (!n->u.call.fn->keeps_name)
+            return false;
+        return !n->u.call.fn->range || names_may_differ(n->u.call.args[0]);
     case NODE_BINARY:
-        return n->u.binary.op >= OP_EQ; /* Only arithmetic always drops names. */
+        if (n->u.binary.op < OP_EQ) /* Only arithmetic always drops names. */
+            return false;
+        return n->u.binary.r->type != PROMQL_SCALAR || names_may_differ(n->u.binary.l);
     case NODE_AGGREGATE:
         return grouped_by_name(n);
     case NODE_NUMBER:
@@ -543,9 +618,13 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
 
     struct promql_result *r = MEM_NEW(struct promql_result);
     arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
+    struct eval_scratch scratch;
+    arena_init_recycled(&scratch.series, ARENA_NO_LIMIT);
+    arena_init_recycled(&scratch.operation, ARENA_NO_LIMIT);
     struct eval ev = {
         .run = run,
         .a = &r->arena,
+        .scratch = &scratch,
         .text = promql_text(e),
         .features = run->features,
         .delayed = (run->features & PROMQL_DELAYED_NAME_REMOVAL) != 0,
@@ -562,6 +641,9 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
     r->reserved_bytes = ev.reserved_bytes;
     map_deinit(&ev.annotations.by_key);
     map_deinit(&ev.cache);
+    map64_deinit(&ev.invariants);
+    arena_deinit(&scratch.series);
+    arena_deinit(&scratch.operation);
 
     if (!ok) {
         promql_result_free(r);

@@ -4,13 +4,16 @@
  * series over a frame. It has one cell per step, which is empty or holds a float or a histogram.
  *
  * Evaluation pushes columns towards the root: eval_vector() calls an emit callback once per series.
- * The column is valid only during that call, so a callback that needs it later must use
- * column_copy(). The callback may change the cells and replace the labels. It must not modify the
- * histograms, because they are shared.
+ * The column, its label array and its histograms are valid only during that call, so a callback
+ * that needs them later must use column_copy(). The strings of the labels remain valid. The
+ * callback may change the cells and replace the labels. It must not modify the histograms, because
+ * they are shared.
  *
  * Invariants:
  * - E1: An emitted column has at least one non-empty cell.
  * - E2: Two columns of one expression that have equal labels never have a sample at the same step.
+ * - E3: A callback never evaluates an expression. Only one column is therefore on its way to the
+ *   root at a time, and all nodes can share scratch memory that is reset for each column.
  *
  * Unless a comment states otherwise, times are in milliseconds, results are allocated in the
  * query's arena, a size_t parameter n is the number of steps, and `at` is a byte offset into the
@@ -38,6 +41,11 @@ static inline int64_t frame_time(const struct frame *f, size_t i)
     return f->start + (int64_t)i * f->step;
 }
 
+/* The steps [begin, end) of a frame. */
+struct step_range {
+    size_t begin, end;
+};
+
 enum cell { CELL_NONE, CELL_FLOAT, CELL_HISTOGRAM };
 struct column {
     struct labels labels;
@@ -47,6 +55,7 @@ struct column {
     uint8_t *kind; /* One enum cell per step. */
     double *v;
     const struct float_histogram **h; /* One entry per step, or NULL if there are no histograms. */
+    const struct float_histogram **h_buffer; /* Keeps the array for the next series. */
 };
 
 /* The contents of one cell. */
@@ -89,7 +98,7 @@ struct query_annotations {
 struct cached {
     struct str key;
     int uses; /* Number of occurrences in the query. */
-    bool ready;
+    enum { CACHED_NOT_YET, CACHED_READY, CACHED_TOO_LARGE } state;
     struct vector vector;
 };
 
@@ -104,13 +113,21 @@ struct slice {
     size_t retry_steps; /* The length to try next, if the attempt was abandoned. */
 };
 
+/* The short-lived memory of a query. */
+struct eval_scratch {
+    struct arena series;    /* Valid until eval_next_series() (E3). */
+    struct arena operation; /* Used within one operation on histograms, and otherwise empty. */
+};
+
 /* The state of one query evaluation. Each time slice works on a copy with its own arena. */
 struct eval {
     struct eval *parent; /* The evaluation that this one is a slice of, or NULL. */
     struct slice *slice;
     const struct promql_run *run;
     struct arena *a;
+    struct eval_scratch *scratch;
     struct querier *querier;
+    bool is_partial; /* The querier covers only a time slice, and no step-invariant vector. */
     struct str text;
     unsigned features;
     bool delayed; /* PROMQL_DELAYED_NAME_REMOVAL is enabled. */
@@ -122,8 +139,8 @@ struct eval {
     uint64_t samples_total;
     uint64_t *per_step; /* Samples read per step of query_frame, or NULL if disabled. */
     const struct frame *query_frame;
-    struct map cache;          /* Maps canonical query text to struct cached. */
-    const void *streaming_arg; /* The callback argument of the active eval_streaming() call. */
+    struct map cache;        /* Maps canonical query text to struct cached. */
+    struct map64 invariants; /* Maps a node to its value for all slices. Only the root uses it. */
     struct strs storage_warnings;
 
     /* The result of a step depends on the start or end of the query, or on the order of series in
@@ -138,6 +155,16 @@ bool eval_fail(struct eval *ev, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* Fails if the query was cancelled, has timed out or exceeds a memory limit. */
 MUST_CHECK bool eval_poll(struct eval *ev);
+
+/* Releases the scratch memory of the previous series and calls eval_poll(). A loop that produces
+ * columns calls it before each one. An emit callback must not call it. */
+MUST_CHECK bool eval_next_series(struct eval *ev);
+
+/* Returns the arena for data that only the current series needs. */
+static inline struct arena *eval_scratch(struct eval *ev)
+{
+    return &ev->scratch->series;
+}
 
 /* Adds to the number of samples held in memory. Fails if the sample limit is exceeded. */
 MUST_CHECK bool eval_count(struct eval *ev, size_t samples);
@@ -186,13 +213,14 @@ void annotations_merge(struct eval *ev, const struct query_annotations *from);
 /* Formats either the warnings or the informational messages into *out. */
 void annotations_format(struct eval *ev, bool warnings, struct str_list *out);
 
-/* Returns the message suffix ` for metric name "M"`, or an empty string if metric is empty. */
+/* Returns the message suffix ` for metric name "M"` in scratch memory, or an empty string if metric
+ * is empty. */
 struct str annotation_metric_suffix(struct eval *ev, struct str metric);
 
 /* Returns the value of the __name__ label, or an empty string. */
 struct str metric_name(struct labels ls);
 
-/* Returns s quoted like Go's %q verb. */
+/* Returns s quoted like Go's %q verb, in scratch memory. */
 const char *eval_quote(struct eval *ev, struct str s);
 
 /* Returns the label set in Prometheus notation. */
@@ -216,14 +244,13 @@ void column_clear(struct column *c, size_t n);
 /* Returns the number of non-empty cells. */
 size_t column_cells(const struct column *c, size_t n);
 
-/* Sets *begin to the first non-empty cell and *end to the index after the last. They are equal if
- * all cells are empty. */
-void column_extent(const struct column *c, size_t n, size_t *begin, size_t *end);
+/* Returns the shortest range that contains all non-empty cells. */
+struct step_range column_extent(const struct column *c, size_t n);
 
 /* Returns the size of c for the sample limit: 1 per float, and 1 per 16 bytes of a histogram. */
 size_t column_cost(const struct column *c, size_t n);
 
-/* Copies the cells of c. The copy shares the labels and histograms of the original. */
+/* Copies the cells, the histograms and the label array of c. */
 struct column *column_copy(struct eval *ev, const struct column *c, size_t n);
 
 /* Calls eval_count() for every column of vec. */
@@ -251,7 +278,8 @@ struct str labels_bytes(struct eval *ev, struct labels ls);
 /* Returns whether the label is __name__, __type__ or __unit__. */
 bool label_is_metric_identity(struct str name);
 
-/* Returns ls without the labels __name__, __type__ and __unit__. */
+/* Returns ls without the labels __name__, __type__ and __unit__. This function, labels_drop(),
+ * labels_set() and labels_project() return a part of ls or an array in scratch memory. */
 struct labels labels_without_name(struct eval *ev, struct labels ls);
 
 /* Returns a copy of ls that shares its strings. */
@@ -346,11 +374,6 @@ MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *f,
 MUST_CHECK bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
                             column_emit *emit, void *arg);
 
-/* Like eval_vector(), for a callback that does not retain a column's label array. The storage can
- * then reuse one array for all series that go directly to the callback. */
-MUST_CHECK bool eval_streaming(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                               column_emit *emit, void *arg);
-
 /* Evaluates the scalar expression n and stores one value per step in out. */
 MUST_CHECK bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n,
                             double *out);
@@ -404,6 +427,9 @@ MUST_CHECK bool packer_finish(struct packer *p, struct promql_series **series, s
  * time slices if that is cheaper, and adds the columns to the packer. */
 MUST_CHECK bool eval_packed(struct eval *ev, const struct promql_node *n, struct packer *p,
                             size_t first);
+
+/* Returns the working memory in bytes above which a query trades CPU time for memory. */
+size_t slice_bytes_max(const struct eval *ev);
 
 /* These two functions report an array allocation and a column that was read from the storage. They
  * fail if the current slice must be abandoned. */
@@ -480,8 +506,13 @@ struct range_series {
 };
 typedef bool range_visit(void *arg, const struct range_series *s);
 
+/* Returns a range that contains every step whose modified_time() is within distance_ms of a sample
+ * of s. It keeps the cost of a short-lived series independent of the length of the frame. */
+struct step_range steps_near_samples(const struct frame *f, const struct promql_time_modifiers *p,
+                                     const struct range_series *s, int64_t distance_ms);
+
 /* Calls visit for each series of a range selector or subquery, with the samples for all steps of f.
- * The sample arrays are valid only during the call. */
+ * The samples and the label array are valid only during the call. */
 MUST_CHECK bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n,
                            range_visit *visit, void *arg);
 
@@ -502,10 +533,10 @@ struct window {
 /* The sample indexes [from, to) of every window over a float series. The series of one target have
  * the same timestamps, so the indexes can often be reused for the next series. */
 struct spans {
-    uint32_t *from, *to; /* One entry per step. */
+    uint32_t *from, *to; /* One entry per step, valid within range_call.steps. */
     int64_t *t;          /* The timestamps that the indexes were computed for. */
     size_t n, capacity;
-    uint32_t least, most; /* Sizes of the smallest and largest windows. */
+    uint32_t most; /* The size of the largest window. */
     uint64_t total;
     bool fresh; /* The indexes were recomputed for the current series. */
 };
@@ -522,6 +553,7 @@ struct range_call {
     int64_t range_ms;
     double *params[FUNCTION_ARGS_MAX]; /* Values of the scalar arguments per step. */
     const struct range_series *series;
+    struct step_range steps; /* The windows of all other steps are empty for this series. */
     struct str metric;
     struct str checked_metric; /* The last metric name that was checked for a counter suffix. */
     size_t step;
@@ -568,8 +600,8 @@ static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
 
 /* ---- the anchored and smoothed modifiers (extended.c) ----
  *
- * The windows include the samples within the lookback of the range. Results are allocated in the
- * query's arena. A false result from a function marked MUST_CHECK means that ev->err is set. */
+ * The windows include the samples within the lookback of the range. Histograms are allocated in
+ * scratch memory. A false result from a function marked MUST_CHECK means that ev->err is set. */
 
 /* Fails if p has a modifier that the named function does not support. */
 MUST_CHECK bool extended_check(struct eval *ev, const char *function,
@@ -649,25 +681,33 @@ double average_value(const struct average *a);
 
 /* An accumulator for the sum or average of histograms. c holds the rounding error of h. */
 struct histogram_total {
-    struct float_histogram *h, *c;
+    struct float_histogram h, c;
+    void *buffer; /* Holds the arrays of h and c. */
+    size_t buffer_bytes;
     size_t n;
     bool running;
     bool seen_reset, seen_no_reset, failed, reconciled;
 };
 
-/* Adds h. Sets t->failed if exponential and custom buckets are mixed. */
-void histogram_total_add(struct eval *ev, struct histogram_total *t,
+/* Adds h. The accumulator allocates from `a` only when it gains buckets. Sets t->failed if
+ * exponential and custom buckets are mixed. */
+void histogram_total_add(struct eval *ev, struct arena *a, struct histogram_total *t,
                          const struct float_histogram *h, bool avg);
 
-/* Finishes a non-empty accumulator and returns its value. Must be called only once. */
+/* Finishes a non-empty accumulator and returns its value in scratch memory. Must be called only
+ * once. */
 const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
                                                     bool avg);
 
-/* Returns a deep copy of h. */
-struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h);
+/* Returns a deep copy of h in the given arena. */
+struct float_histogram *histogram_clone(struct arena *a, const struct float_histogram *h);
 
-/* Returns a copy of h without the observations above the value `at` if upper is true, or without
- * those below it otherwise. */
+/* Returns whether a counter was reset between two consecutive samples. */
+bool histogram_is_reset(struct eval *ev, const struct float_histogram *current,
+                        const struct float_histogram *previous);
+
+/* Returns a copy of h, in scratch memory, without the observations above the value `at` if upper is
+ * true, or without those below it otherwise. */
 const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
                                              double at, bool upper);
 
@@ -770,14 +810,18 @@ struct str string_arg(const struct promql_node *call, size_t i);
  * step-invariant and repeated subexpressions are marked. */
 struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root);
 
-/* Computes the time range that the tree reads. Returns false, without an error, if it reads no
- * data. */
+/* Computes the time range that the tree reads through ev->querier. Returns false, without an error,
+ * if it reads no data. */
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
                  int64_t *maxt);
 
 /* Returns whether evaluating n over parts of a frame gives the same samples and errors as
  * evaluating it over the whole frame. */
 bool plan_steps_are_independent(const struct promql_node *n);
+
+/* Returns whether n computes each column from one stored series without retaining it, and never
+ * emits two columns with equal labels. */
+bool plan_is_per_series(const struct eval *ev, const struct promql_node *n);
 
 /* Returns the longest time span that one step of n reads through ranges and subqueries. */
 int64_t plan_longest_range(const struct promql_node *n);

@@ -143,8 +143,8 @@ static void combine(const struct histogram_calc *k, struct float_histogram *h, e
                     const struct float_histogram *other)
 {
     struct histogram_notes notes = { 0 };
-    bool ok = op == OP_ADD ? float_histogram_add(k->ev->a, h, other, &notes)
-                           : float_histogram_sub(k->ev->a, h, other, &notes);
+    bool ok = op == OP_ADD ? float_histogram_add(eval_scratch(k->ev), h, other, &notes)
+                           : float_histogram_sub(eval_scratch(k->ev), h, other, &notes);
     ASSERT(ok);
     if (notes.bounds_reconciled)
         annotate_info(k->ev, k->at, "mismatched custom buckets were reconciled during %s",
@@ -155,14 +155,14 @@ static void combine(const struct histogram_calc *k, struct float_histogram *h, e
 static bool edge_spans_reset(const struct histogram_calc *k, struct edge e)
 {
     return k->is_counter && e.left != e.right &&
-           float_histogram_is_reset(k->ev->a, k->w->h[e.right], k->w->h[e.left]);
+           histogram_is_reset(k->ev, k->w->h[e.right], k->w->h[e.left]);
 }
 
 /* The counterpart of float_at(). The result is a new histogram in the query's arena. */
 static struct float_histogram *histogram_at(const struct histogram_calc *k, struct edge e)
 {
     const struct window *w = k->w;
-    struct float_histogram *h = histogram_clone(k->ev, w->h[e.right]);
+    struct float_histogram *h = histogram_clone(eval_scratch(k->ev), w->h[e.right]);
     if (e.left == e.right)
         return h;
 
@@ -190,11 +190,11 @@ static struct float_histogram *histogram_losses(const struct histogram_calc *k,
 
     for (size_t i = r->first.left + 1; i <= r->last.right; i++) {
         const struct float_histogram *next = i == r->last.right ? last : k->w->h[i];
-        if (previous && float_histogram_is_reset(k->ev->a, next, previous)) {
+        if (previous && histogram_is_reset(k->ev, next, previous)) {
             if (lost)
                 combine(k, lost, OP_ADD, previous);
             else
-                lost = histogram_clone(k->ev, previous);
+                lost = histogram_clone(eval_scratch(k->ev), previous);
         }
         previous = next;
     }
@@ -269,7 +269,7 @@ bool extended_rate(struct range_call *c, const struct window *w, bool is_counter
     struct float_histogram *change = histogram_change(&k, &edges);
     if (change) {
         float_histogram_div(change, divisor);
-        float_histogram_compact(c->ev->a, change);
+        float_histogram_compact(eval_scratch(c->ev), change);
         *out = (struct point){ CELL_HISTOGRAM, 0, change };
     }
     return true;

@@ -3,11 +3,25 @@
 
 #include <math.h>
 
-struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h)
+struct float_histogram *histogram_clone(struct arena *a, const struct float_histogram *h)
 {
-    struct float_histogram *copy = ARENA_NEW(ev->a, struct float_histogram);
-    float_histogram_copy(ev->a, h, copy);
+    struct float_histogram *copy = ARENA_NEW(a, struct float_histogram);
+    float_histogram_copy(a, h, copy);
     return copy;
+}
+
+static void end_operation(struct eval *ev)
+{
+    if (ev->scratch->operation.used_bytes > 0)
+        arena_reset(&ev->scratch->operation);
+}
+
+bool histogram_is_reset(struct eval *ev, const struct float_histogram *current,
+                        const struct float_histogram *previous)
+{
+    const bool is_reset = float_histogram_is_reset(&ev->scratch->operation, current, previous);
+    end_operation(ev);
+    return is_reset;
 }
 
 /* ---- Sums and averages ---- */
@@ -22,57 +36,109 @@ static bool any_infinite(const struct float_histogram *h)
     return inf;
 }
 
-void histogram_total_add(struct eval *ev, struct histogram_total *t,
+/* Copies an array to *next, advances *next and returns the copy. */
+static void *place_array(char **next, const void *array, size_t bytes)
+{
+    if (bytes == 0)
+        return NULL;
+    void *copy = memcpy(*next, array, bytes);
+    *next += bytes;
+    return copy;
+}
+
+static void place_side(char **next, struct float_side *sum, struct float_side *error)
+{
+    _Static_assert(sizeof *sum->spans % sizeof(double) == 0, "the buckets must stay aligned");
+    const size_t bucket_bytes = sum->buckets_count * sizeof(double);
+    sum->spans = place_array(next, sum->spans, sum->spans_count * sizeof *sum->spans);
+    sum->buckets = place_array(next, sum->buckets, bucket_bytes);
+    error->spans = sum->spans;
+    error->buckets = place_array(next, error->buckets, bucket_bytes);
+}
+
+/* Copies a sum and its rounding error, which must not refer to t->buffer, into the accumulator. */
+static void store_total(struct arena *a, struct histogram_total *t,
+                        const struct float_histogram *sum, const struct float_histogram *error)
+{
+    const size_t spans = sum->positive.spans_count + sum->negative.spans_count;
+    const size_t buckets = sum->positive.buckets_count + sum->negative.buckets_count;
+    const size_t bounds_bytes = sum->custom_values_count * sizeof(double);
+    const size_t bytes =
+        spans * sizeof(struct histogram_span) + 2 * buckets * sizeof(double) + bounds_bytes;
+    if (bytes > t->buffer_bytes) {
+        t->buffer_bytes += bytes;
+        t->buffer = arena_alloc(a, t->buffer_bytes);
+    }
+
+    char *next = t->buffer;
+    t->h = *sum;
+    t->c = *error;
+    place_side(&next, &t->h.positive, &t->c.positive);
+    place_side(&next, &t->h.negative, &t->c.negative);
+    t->h.custom_values = place_array(&next, sum->custom_values, bounds_bytes);
+    t->c.custom_values = t->h.custom_values;
+}
+
+/* Adds h to a non-empty accumulator. `work` is an empty arena for intermediate values. Returns false
+ * if the bucket types are incompatible. */
+static bool accumulate(struct arena *work, struct arena *a, struct histogram_total *t,
+                       const struct float_histogram *h, bool avg)
+{
+    struct histogram_notes notes = { 0 };
+    const double count = (double)t->n;
+
+    /* An average is accumulated as a sum until that overflows, and then as a running mean. */
+    if (avg && !t->running) {
+        struct float_histogram *sum = histogram_clone(work, &t->h);
+        struct float_histogram *error = histogram_clone(work, &t->c);
+        if (!float_histogram_kahan_add(work, sum, error, h, &notes))
+            return false;
+        t->reconciled |= notes.bounds_reconciled;
+        if (!any_infinite(sum)) {
+            store_total(a, t, sum, error);
+            return true;
+        }
+        t->running = true;
+        float_histogram_div(&t->h, count - 1);
+        float_histogram_div(&t->c, count - 1);
+    }
+
+    if (t->running) {
+        float_histogram_mul(&t->h, (count - 1) / count);
+        float_histogram_mul(&t->c, (count - 1) / count);
+        struct float_histogram *part = histogram_clone(work, h);
+        float_histogram_div(part, count);
+        h = part;
+    }
+
+    if (!float_histogram_kahan_add(work, &t->h, &t->c, h, &notes))
+        return false;
+    t->reconciled |= notes.bounds_reconciled;
+
+    /* Equal layouts are added in place. Otherwise some arrays of the sum are now in `work`. */
+    if (work->used_bytes > 0)
+        store_total(a, t, histogram_clone(work, &t->h), histogram_clone(work, &t->c));
+    return true;
+}
+
+void histogram_total_add(struct eval *ev, struct arena *a, struct histogram_total *t,
                          const struct float_histogram *h, bool avg)
 {
+    struct arena *work = &ev->scratch->operation;
     if (t->failed)
         return;
     t->n++;
     t->seen_reset |= h->hint == RESET_YES;
     t->seen_no_reset |= h->hint == RESET_NO;
+
     if (t->n == 1) {
-        t->h = histogram_clone(ev, h);
-        t->c = ARENA_NEW(ev->a, struct float_histogram);
-        float_histogram_kahan_init(ev->a, t->h, t->c);
-        return;
+        struct float_histogram no_error;
+        float_histogram_kahan_init(work, h, &no_error);
+        store_total(a, t, h, &no_error);
+    } else {
+        t->failed = !accumulate(work, a, t, h, avg);
     }
-
-    struct histogram_notes notes = { 0 };
-    double k = (double)t->n;
-
-    /* An average is accumulated as a sum until that overflows, and then as a running mean. */
-    if (avg && !t->running) {
-        struct float_histogram sum = { 0 }, c = { 0 };
-        float_histogram_copy(ev->a, t->h, &sum);
-        float_histogram_copy(ev->a, t->c, &c);
-        if (!float_histogram_kahan_add(ev->a, &sum, &c, h, &notes)) {
-            t->failed = true;
-            return;
-        }
-        t->reconciled |= notes.bounds_reconciled;
-        if (!any_infinite(&sum)) {
-            *t->h = sum;
-            *t->c = c;
-            return;
-        }
-        t->running = true;
-        float_histogram_div(t->h, k - 1);
-        float_histogram_div(t->c, k - 1);
-    }
-
-    const struct float_histogram *add = h;
-    if (t->running) {
-        double q = (k - 1) / k;
-        float_histogram_mul(t->h, q);
-        float_histogram_mul(t->c, q);
-        struct float_histogram *part = histogram_clone(ev, h);
-        float_histogram_div(part, k);
-        add = part;
-    }
-
-    if (!float_histogram_kahan_add(ev->a, t->h, t->c, add, &notes))
-        t->failed = true;
-    t->reconciled |= notes.bounds_reconciled;
+    end_operation(ev);
 }
 
 const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
@@ -80,12 +146,14 @@ const struct float_histogram *histogram_total_value(struct eval *ev, struct hist
 {
     ASSERT(t->n > 0);
     if (avg && !t->running && t->n > 1) {
-        float_histogram_div(t->h, (double)t->n);
-        float_histogram_div(t->c, (double)t->n);
+        float_histogram_div(&t->h, (double)t->n);
+        float_histogram_div(&t->c, (double)t->n);
     }
-    float_histogram_kahan_finish(t->h, t->c);
-    float_histogram_compact(ev->a, t->h);
-    return t->h;
+
+    struct float_histogram *value = histogram_clone(eval_scratch(ev), &t->h);
+    float_histogram_kahan_finish(value, &t->c);
+    float_histogram_compact(eval_scratch(ev), value);
+    return value;
 }
 
 /* ---- Trimming ---- */
@@ -180,7 +248,7 @@ static bool populated(const struct float_side *s)
 const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
                                              double at, bool upper)
 {
-    struct float_histogram *out = histogram_clone(ev, h);
+    struct float_histogram *out = histogram_clone(eval_scratch(ev), h);
     struct histogram_walk w;
     struct histogram_bucket b;
     bool negatives = populated(&h->negative), positives = populated(&h->positive), changed = false;
@@ -218,6 +286,6 @@ const struct float_histogram *histogram_trim(struct eval *ev, const struct float
         out->count = count.sum;
         out->sum = sum.sum + sum.c;
     }
-    float_histogram_compact(ev->a, out);
+    float_histogram_compact(eval_scratch(ev), out);
     return out;
 }

@@ -123,7 +123,7 @@ static struct str info_key(struct info_call *z, struct str name, struct labels l
         buf_byte(&b, '\xff');
         buf_str(&b, labels_get(ls, identity[i]));
     }
-    return arena_str_take(z->ev->a, &b);
+    return arena_str_take(eval_scratch(z->ev), &b);
 }
 
 static bool collect_info_series(void *arg, struct column *c)
@@ -138,8 +138,8 @@ static bool collect_info_series(void *arg, struct column *c)
     if (!(z->infos = eval_grow(ev, z->infos, z->infos_count, &z->infos_capacity, sizeof *z->infos)))
         return false;
     struct info_series *s = &z->infos[z->infos_count++];
-    s->labels = c->labels;
-    s->key = info_key(z, metric_name(c->labels), c->labels);
+    s->labels = labels_copy_array(ev, c->labels);
+    s->key = arena_str(ev->a, info_key(z, metric_name(c->labels), c->labels));
     s->values = column_copy(ev, c, z->f->n);
     return s->values != NULL;
 }
@@ -293,9 +293,7 @@ static bool join_series(struct info_call *z, struct column *c)
 {
     struct eval *ev = z->ev;
     size_t n = z->f->n, count = 0;
-    size_t *candidates = eval_alloc(ev, z->infos_count, sizeof *candidates);
-    if (!candidates)
-        return false;
+    size_t *candidates = arena_alloc_array(eval_scratch(ev), z->infos_count, sizeof *candidates);
     for (size_t k = 0; k < z->infos_count; k++)
         if (str_eq(info_key(z, metric_name(z->infos[k].labels), c->labels), z->infos[k].key))
             candidates[count++] = k;
@@ -321,7 +319,7 @@ static bool join_series(struct info_call *z, struct column *c)
             if (!out) {
                 if (!(out = column_new(ev, n)) || !vector_add(ev, &z->out, out))
                     return false;
-                out->labels = ls;
+                out->labels = labels_copy_array(ev, ls);
                 out->drop_name = c->drop_name;
             }
         }
@@ -353,7 +351,7 @@ bool fn_info(struct eval *ev, const struct frame *f, const struct promql_node *n
     for (size_t k = 0; k < z.in.n && ok; k++) {
         struct column *c = z.in.v[k];
         bool is_info = all_accept(z.names, z.names_count, metric_name(c->labels));
-        ok = eval_poll(ev) && (is_info ? vector_add(ev, &z.out, c) : join_series(&z, c));
+        ok = eval_next_series(ev) && (is_info ? vector_add(ev, &z.out, c) : join_series(&z, c));
     }
 
     for (size_t i = 0; i < ARRAY_LEN(res); i++)

@@ -3,7 +3,8 @@
  * The signature of a series is the set of labels on which it is matched. The "one" side is collected
  * and indexed by signature. Columns with the same signature share an entry, which records the
  * column that is present at each step. Each column of the "many" side is then matched and emitted
- * as it arrives, so that side is never held in memory.
+ * as it arrives, so that side is never held in memory. The set operators likewise index their right
+ * operand and stream the left one.
  *
  * Invariants:
  * - M1: An entry has at most one column per step. A second one is an error if the other side has
@@ -60,6 +61,8 @@ struct matching {
     size_t samples;     /* The samples of the results, and those that their consumer holds. */
     bool failed;        /* An error is postponed until the "many" side has been evaluated. */
     struct err error;
+    bool (*match)(struct matching *z, struct column *c); /* Processes a streamed column. */
+    struct vector alternatives;                          /* The right operand of `or`. */
     column_emit *emit;
     void *arg;
 };
@@ -348,7 +351,7 @@ static bool change_partner(struct matching *z, struct labels many, struct labels
 }
 
 /* Matches a column of the "many" side. The partner can differ between steps. */
-static bool match_column(struct matching *z, const struct column *c)
+static bool match_column(struct matching *z, struct column *c)
 {
     const struct point filled = { CELL_FLOAT, z->m->fill_right_value, NULL };
     for (size_t i = 0; z->duplicates && i < z->f->n; i++)
@@ -413,33 +416,38 @@ static bool postpone_error(struct matching *z)
     return z->error.code == ERR_INVALID;
 }
 
+static bool report_postponed_error(struct matching *z)
+{
+    return !z->failed || err_copy(z->ev->err, &z->error);
+}
+
 static bool match_or_postpone(void *arg, struct column *c)
 {
     struct matching *z = arg;
-    return z->failed || match_column(z, c) || postpone_error(z);
+    return z->failed || z->match(z, c) || postpone_error(z);
 }
 
-static bool evaluate_operands(struct matching *z)
+/* Passes the columns of the "one" side to `index`, and then those of the other side to z->match. */
+static bool evaluate_operands(struct matching *z, column_emit *index)
 {
     struct eval *ev = z->ev;
     const struct promql_node *l = z->node->u.binary.l, *r = z->node->u.binary.r;
     if (z->swapped)
-        return eval_vector(ev, z->f, l, index_column, z) &&
-               eval_streaming(ev, z->f, r, match_or_postpone, z);
+        return eval_vector(ev, z->f, l, index, z) && eval_vector(ev, z->f, r, match_or_postpone, z);
 
     /* The annotations of the right operand are added last, since the last position of a repeated
      * message is the one that is reported. */
     const struct query_annotations earlier = ev->annotations;
     const size_t before = ev->samples;
     ev->annotations = (struct query_annotations){ 0 };
-    bool ok = eval_vector(ev, z->f, r, index_column, z) || postpone_error(z);
+    bool ok = eval_vector(ev, z->f, r, index, z) || postpone_error(z);
     struct query_annotations of_right = ev->annotations;
     ev->annotations = earlier;
 
     /* For the sample limit, the right operand also counts as if it had been evaluated last. */
     const size_t right_samples = ev->samples - before;
     eval_uncount(ev, before);
-    ok = ok && eval_streaming(ev, z->f, l, match_or_postpone, z) && eval_count(ev, right_samples);
+    ok = ok && eval_vector(ev, z->f, l, match_or_postpone, z) && eval_count(ev, right_samples);
     annotations_merge(ev, &of_right);
     map_deinit(&of_right.by_key);
     return ok;
@@ -456,6 +464,7 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
                           .swapped = m->card == CARD_ONE_TO_MANY,
                           .unique.armed = !ev->delayed && (m->fill_left || m->fill_right),
                           .out = column_new(ev, f->n),
+                          .match = match_column,
                           .emit = emit,
                           .arg = arg };
     z.signature = (struct label_filter){ .keeps = is_in_signature, .arg = m };
@@ -464,13 +473,9 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
     z.included = (struct label_filter){ .keeps = result_includes, .arg = &z };
     const size_t before = ev->samples;
 
-    bool ok = z.out && evaluate_operands(&z);
-    if (ok && z.failed) {
-        *ev->err = z.error;
-        ok = false;
-    }
+    bool ok = z.out && evaluate_operands(&z, index_column) && report_postponed_error(&z);
     for (size_t k = 0; ok && m->fill_left && k < z.entries_count; k++)
-        ok = fill_unmatched(&z, z.entries[k]);
+        ok = eval_next_series(ev) && fill_unmatched(&z, z.entries[k]);
 
     eval_uncount(ev, before);
     ok = ok && eval_count(ev, z.samples);
@@ -482,65 +487,89 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
 
 /* ---- and, or, unless ---- */
 
-/* Maps each signature in v to an array that is non-zero at the steps that have a sample. */
-static bool index_presence(struct matching *z, const struct vector *v)
+/* The set operators map each signature of the right operand to an array with one element per step.
+ * An element is non-zero if the operand that filters the other one has a sample at that step. That
+ * operand is the left one for `or`, and otherwise the right one. */
+
+/* Returns the array for the signature of c, or NULL if the right operand lacks the signature. */
+static uint8_t *find_presence(struct matching *z, const struct column *c)
 {
-    for (size_t k = 0; k < v->n; k++) {
-        const struct column *c = v->v[k];
-        struct label_entry *entry =
-            label_filter_lookup(z->ev, &z->signature, &z->by_signature, c->labels, true);
-        if (!entry->value && !(entry->value = eval_alloc(z->ev, z->f->n, 1)))
-            return false;
-        uint8_t *any = entry->value;
-        for (size_t i = 0; i < z->f->n; i++)
-            any[i] |= c->kind[i];
-    }
+    const struct label_entry *entry =
+        label_filter_lookup(z->ev, &z->signature, &z->by_signature, c->labels, false);
+    return entry ? entry->value : NULL;
+}
+
+static void mark_presence(uint8_t *present, const struct column *c, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        present[i] |= c->kind[i];
+}
+
+static bool index_right_column(void *arg, struct column *c)
+{
+    struct matching *z = arg;
+    struct label_entry *entry =
+        label_filter_lookup(z->ev, &z->signature, &z->by_signature, c->labels, true);
+    if (!entry->value && !(entry->value = eval_alloc(z->ev, z->f->n, 1)))
+        return false;
+
+    if (z->node->u.binary.op == OP_OR)
+        return vector_add(z->ev, &z->alternatives, column_copy(z->ev, c, z->f->n));
+    mark_presence(entry->value, c, z->f->n);
     return true;
 }
 
-/* Keeps the samples whose signature is present at their step if wanted is true, or absent
- * otherwise. Removes columns that become empty. */
-static void filter_by_presence(struct matching *z, struct vector *v, bool wanted)
+/* Emits c if it has samples. They count towards the limit once the operands have been released. */
+static bool emit_member(struct matching *z, struct column *c)
 {
-    size_t kept = 0;
-    for (size_t k = 0; k < v->n; k++) {
-        struct column *c = v->v[k];
-        const struct label_entry *entry =
-            label_filter_lookup(z->ev, &z->signature, &z->by_signature, c->labels, false);
-        const uint8_t *any = entry ? entry->value : NULL;
-        size_t cells = 0;
-        for (size_t i = 0; i < z->f->n; i++) {
-            if ((any && any[i]) != wanted)
-                c->kind[i] = CELL_NONE;
-            cells += c->kind[i] != CELL_NONE;
-        }
-        if (cells)
-            v->v[kept++] = c;
-    }
-    v->n = kept;
+    const size_t before = z->ev->samples, cost = column_cost(c, z->f->n);
+    const bool ok = cost == 0 || z->emit(z->arg, c);
+    z->samples += cost + z->ev->samples - before;
+    eval_uncount(z->ev, before);
+    return ok;
+}
+
+/* Emits the samples of c whose signature is present at their step for `and`, or absent otherwise. */
+static bool emit_filtered(struct matching *z, struct column *c)
+{
+    const bool wanted = z->node->u.binary.op == OP_AND;
+    const uint8_t *present = find_presence(z, c);
+    if (!present)
+        return wanted || emit_member(z, c);
+
+    for (size_t i = 0; i < z->f->n; i++)
+        if ((present[i] != 0) != wanted)
+            c->kind[i] = CELL_NONE;
+    return emit_member(z, c);
+}
+
+/* Emits a column of the left operand of `or`. */
+static bool emit_preferred(struct matching *z, struct column *c)
+{
+    uint8_t *present = find_presence(z, c);
+    if (present)
+        mark_presence(present, c, z->f->n);
+    return emit_member(z, c);
 }
 
 bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                column_emit *emit, void *arg)
 {
-    struct matching z = { .ev = ev, .f = f, .node = n, .m = &n->u.binary.matching };
-    enum promql_op op = n->u.binary.op;
-    struct vector l = { 0 }, r = { 0 };
+    struct matching z = { .ev = ev,
+                          .f = f,
+                          .node = n,
+                          .m = &n->u.binary.matching,
+                          .match = n->u.binary.op == OP_OR ? emit_preferred : emit_filtered,
+                          .emit = emit,
+                          .arg = arg };
     z.signature = (struct label_filter){ .keeps = is_in_signature, .arg = z.m };
-    size_t before = ev->samples;
+    const size_t before = ev->samples;
 
-    bool ok = eval_collect(ev, f, n->u.binary.l, &l) && eval_collect(ev, f, n->u.binary.r, &r) &&
-              index_presence(&z, op == OP_OR ? &l : &r);
-    if (ok && op == OP_OR)
-        filter_by_presence(&z, &r, false);
-    else if (ok)
-        filter_by_presence(&z, &l, op == OP_AND);
+    bool ok = evaluate_operands(&z, index_right_column) && report_postponed_error(&z);
+    for (size_t k = 0; ok && k < z.alternatives.n; k++)
+        ok = eval_next_series(ev) && emit_filtered(&z, z.alternatives.v[k]);
 
     label_index_deinit(&z.by_signature);
-    if (!ok)
-        return false;
-
     eval_uncount(ev, before);
-    return vector_count(ev, f->n, &l) && emit_vector(ev, f->n, &l, emit, arg) &&
-           (op != OP_OR || emit_vector(ev, f->n, &r, emit, arg));
+    return ok && eval_count(ev, z.samples);
 }

@@ -39,7 +39,7 @@ static bool sum_histograms(struct range_call *c, const struct window *w, bool av
     struct histogram_total t = { 0 };
     uint32_t at = range_arg_at(c, 0);
     for (size_t i = 0; i < w->hn && !t.failed; i++)
-        histogram_total_add(c->ev, &t, w->h[i], avg);
+        histogram_total_add(c->ev, eval_scratch(c->ev), &t, w->h[i], avg);
     if (t.failed) {
         annotate_mixed_schemas(c->ev, at, c->metric);
         return true;
@@ -150,7 +150,7 @@ static size_t extreme_column(struct range_call *c, bool want_max)
     }
 
     size_t front = 0, back = 0, seen = 0, cells = 0;
-    for (size_t i = 0; i < c->frame->n; i++) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
         size_t from = sp->from[i], to = sp->to[i];
         for (; seen < to; seen++) {
             double x = v[seen];
@@ -186,7 +186,7 @@ static size_t last_all(struct range_call *c)
 {
     const struct spans *sp = &c->spans;
     size_t cells = 0;
-    for (size_t i = 0; i < c->frame->n; i++) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
         if (sp->from[i] == sp->to[i])
             continue;
         column_set(c->out, i, c->series->v[sp->to[i] - 1]);
@@ -199,7 +199,7 @@ static size_t count_all(struct range_call *c)
 {
     const struct spans *sp = &c->spans;
     size_t cells = 0;
-    for (size_t i = 0; i < c->frame->n; i++) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
         if (sp->from[i] == sp->to[i])
             continue;
         column_set(c->out, i, (double)(sp->to[i] - sp->from[i]));
@@ -210,17 +210,19 @@ static size_t count_all(struct range_call *c)
 
 static bool first_eval(struct range_call *c, const struct window *w, struct point *out)
 {
+    (void)c;
     if (w->n && (!w->hn || w->t[0] < w->ht[0]))
         return set_float(out, w->v[0]);
-    *out = (struct point){ CELL_HISTOGRAM, 0, histogram_clone(c->ev, w->h[0]) };
+    *out = (struct point){ CELL_HISTOGRAM, 0, w->h[0] };
     return true;
 }
 
 static bool last_eval(struct range_call *c, const struct window *w, struct point *out)
 {
+    (void)c;
     if (w->n && (!w->hn || w->t[w->n - 1] > w->ht[w->hn - 1]))
         return set_float(out, w->v[w->n - 1]);
-    *out = (struct point){ CELL_HISTOGRAM, 0, histogram_clone(c->ev, w->h[w->hn - 1]) };
+    *out = (struct point){ CELL_HISTOGRAM, 0, w->h[w->hn - 1] };
     return true;
 }
 
@@ -340,7 +342,7 @@ static bool count_transitions(struct range_call *c, const struct window *whole, 
         } else if (prev == CELL_HISTOGRAM) {
             const struct float_histogram *h = w->h[k], *p = w->h[k - 1];
             if (resets)
-                count += float_histogram_is_reset(c->ev->a, h, p) ||
+                count += histogram_is_reset(c->ev, h, p) ||
                          (use_starts && w->hst &&
                           start_time_reset(w->ht[k - 1], w->hst[k - 1], w->ht[k], w->hst[k]));
             else

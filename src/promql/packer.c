@@ -49,8 +49,8 @@ static struct promql_series *add_piece(struct packer *p, struct labels labels, b
 static bool pack_cells(struct packer *p, const struct column *c, size_t first, size_t n,
                        struct promql_series *s)
 {
-    size_t begin, end;
-    column_extent(c, n, &begin, &end);
+    const struct step_range extent = column_extent(c, n);
+    const size_t begin = extent.begin, end = extent.end;
     s->n = s->hn = 0;
     for (size_t i = begin; i < end; i++) {
         s->n += c->kind[i] == CELL_FLOAT;
@@ -93,7 +93,7 @@ static bool copy_histograms(struct packer *p, struct promql_series *s)
     if (s->hn && !h)
         return false;
     for (size_t i = 0; i < s->hn; i++)
-        h[i] = i > 0 && s->h[i] == s->h[i - 1] ? h[i - 1] : histogram_clone(p->ev, s->h[i]);
+        h[i] = i > 0 && s->h[i] == s->h[i - 1] ? h[i - 1] : histogram_clone(p->ev->a, s->h[i]);
     s->h = h;
     return true;
 }
@@ -161,14 +161,9 @@ bool packer_add_series(struct packer *p, const struct promql_series *from, size_
     return copy_histograms(p, s) && eval_count(p->ev, s->n + s->hn);
 }
 
-/* The steps of a scratch column that have been written so far. */
-struct written_steps {
-    size_t begin, end;
-};
-
 /* Marks the cell of time t in c and stores its index. Fails if the cell already has a sample. */
 static bool claim_cell(struct packer *p, struct column *c, int64_t t, enum cell kind,
-                       struct written_steps *written, size_t *step)
+                       struct step_range *written, size_t *step)
 {
     /* Consecutive samples are the common case, and a division would dominate their cost. */
     *step = *step + 1 < p->frame->n && p->times[*step + 1] == t ? *step + 1 : step_of(p, t);
@@ -185,7 +180,7 @@ static bool claim_cell(struct packer *p, struct column *c, int64_t t, enum cell 
  * with room for histograms, and is left empty. */
 static bool join_pieces(struct packer *p, struct packed_piece *first, struct column *c)
 {
-    struct written_steps written = { .begin = SIZE_MAX };
+    struct step_range written = { .begin = SIZE_MAX };
     size_t step = 0;
     for (const struct packed_piece *piece = first; piece; piece = piece->later) {
         const struct promql_series *s = &piece->series;

@@ -88,6 +88,7 @@ static bool resolve_modifiers(struct eval *ev, struct promql_time_modifiers *p)
     if (p->at == AT_START || p->at == AT_END) {
         p->at_ms = p->at == AT_START ? ev->run->start_ms : ev->run->end_ms;
         p->at = AT_TIME;
+        ev->depends_on_range = true;
     }
     return resolve_duration(ev, &p->offset, false);
 }
@@ -343,14 +344,22 @@ struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
 
 /* ---- Time ranges ---- */
 
+static bool is_invariant_vector(const struct promql_node *n)
+{
+    return n->invariant && n->type == PROMQL_VECTOR;
+}
+
+static bool has_varying_parameter(const struct promql_node *n)
+{
+    const struct promql_node *param = n->kind == NODE_AGGREGATE ? n->u.aggregate.param : NULL;
+    return param && !param->invariant && param->kind != NODE_NUMBER && param->kind != NODE_STRING;
+}
+
 bool plan_steps_are_independent(const struct promql_node *n)
 {
-    /* A step-invariant vector is evaluated at the first step, an aggregation validates its
-     * parameter over all steps together, and info() selects series by the labels of all steps. */
-    if ((n->invariant && n->type != PROMQL_SCALAR) || call_is(n, "info") ||
-        (n->kind == NODE_AGGREGATE && n->u.aggregate.param &&
-         promql_unparen(n->u.aggregate.param)->kind != NODE_NUMBER &&
-         promql_unparen(n->u.aggregate.param)->kind != NODE_STRING))
+    /* An aggregation validates its parameter over all steps together, and info() selects series by
+     * the labels of all steps. */
+    if (has_varying_parameter(n) || call_is(n, "info"))
         return false;
 
     for (size_t i = 0; promql_child(n, i); i++)
@@ -359,8 +368,49 @@ bool plan_steps_are_independent(const struct promql_node *n)
     return true;
 }
 
+/* Returns whether n transforms each series of its only vector or range operand separately, and
+ * changes no label except for dropping the name. */
+static bool transforms_each_series(const struct promql_node *n)
+{
+    if (n->kind == NODE_BINARY)
+        return n->u.binary.l->type == PROMQL_SCALAR || n->u.binary.r->type == PROMQL_SCALAR;
+    if (n->kind != NODE_CALL)
+        return n->kind != NODE_AGGREGATE;
+
+    const struct promql_function *fn = n->u.call.fn;
+    return fn->range || fn->vector == fn_math || fn->vector == fn_round || fn->vector == fn_clamp ||
+           fn->vector == fn_clamp_min || fn->vector == fn_clamp_max || fn->vector == fn_date ||
+           fn->vector == fn_timestamp || fn->vector == fn_histogram_value;
+}
+
+/* Returns whether n applies only such transformations to the series of one metric name. */
+static bool transforms_one_metric(const struct promql_node *n)
+{
+    if (n->kind == NODE_SELECTOR)
+        return !names_may_differ(n);
+    if (!transforms_each_series(n))
+        return false;
+
+    for (size_t i = 0; promql_child(n, i); i++)
+        if (promql_child(n, i)->type != PROMQL_SCALAR)
+            return transforms_one_metric(promql_child(n, i));
+    return false;
+}
+
+bool plan_is_per_series(const struct eval *ev, const struct promql_node *n)
+{
+    if (promql_unparen(n)->kind == NODE_SELECTOR)
+        return true;
+
+    /* Series that differ only in their type or unit become equal when they lose their name. */
+    return !(ev->features & PROMQL_TYPE_AND_UNIT) && transforms_one_metric(n);
+}
+
 int64_t plan_longest_range(const struct promql_node *n)
 {
+    if (is_invariant_vector(n))
+        return 0;
+
     int64_t longest = 0;
     for (size_t i = 0; promql_child(n, i); i++) {
         const int64_t range = plan_longest_range(promql_child(n, i));
@@ -397,6 +447,9 @@ struct bounds {
 static void extend_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f,
                           struct bounds *b)
 {
+    if (ev->is_partial && is_invariant_vector(n))
+        return;
+
     if (n->kind == NODE_SUBQUERY) {
         struct frame sub;
         subquery_frame(ev, f, n, &sub);

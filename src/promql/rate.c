@@ -196,7 +196,7 @@ static bool is_custom(const struct float_histogram *h)
 
 static bool histogram_reset(struct range_call *c, const struct window *w, size_t i)
 {
-    if (float_histogram_is_reset(c->ev->a, w->h[i], w->h[i - 1]))
+    if (histogram_is_reset(c->ev, w->h[i], w->h[i - 1]))
         return true;
     return uses_starts(c) && w->hst &&
            start_time_reset(w->ht[i - 1], w->hst[i - 1], w->ht[i], w->hst[i]);
@@ -214,8 +214,8 @@ static void total_add(struct range_call *c, struct signed_sum *total, int sign,
     struct histogram_notes notes = { 0 };
     if (total->incompatible)
         return;
-    total->incompatible = !(sign > 0 ? float_histogram_add
-                                     : float_histogram_sub)(c->ev->a, total->value, term, &notes);
+    total->incompatible = !(sign > 0 ? float_histogram_add : float_histogram_sub)(
+        eval_scratch(c->ev), total->value, term, &notes);
     reconciled_info(c, &notes, sign > 0 ? "addition" : "subtraction");
 }
 
@@ -223,7 +223,7 @@ static void total_add(struct range_call *c, struct signed_sum *total, int sign,
 static struct signed_sum gauge_change(struct range_call *c, const struct window *w)
 {
     const struct float_histogram *first = w->h[0], *last = w->h[w->hn - 1];
-    struct signed_sum total = { histogram_clone(c->ev, last), false };
+    struct signed_sum total = { histogram_clone(eval_scratch(c->ev), last), false };
 
     total_add(c, &total, -1, first);
     if (!total.incompatible && (first->hint != RESET_GAUGE || last->hint != RESET_GAUGE))
@@ -239,7 +239,7 @@ static struct signed_sum gauge_change(struct range_call *c, const struct window 
 static struct signed_sum counter_increase(struct range_call *c, const struct window *w)
 {
     size_t last = w->hn - 1, from = last > 0 && histogram_reset(c, w, 1) ? 1 : 0;
-    struct signed_sum total = { histogram_clone(c->ev, w->h[last]), false };
+    struct signed_sum total = { histogram_clone(eval_scratch(c->ev), w->h[last]), false };
 
     bool has_gauge = w->h[0]->hint == RESET_GAUGE;
     int32_t schema = total.value->schema;
@@ -253,7 +253,7 @@ static struct signed_sum counter_increase(struct range_call *c, const struct win
     if (total.incompatible)
         return total;
     if (schema < total.value->schema)
-        float_histogram_reduce(c->ev->a, total.value, schema);
+        float_histogram_reduce(eval_scratch(c->ev), total.value, schema);
 
     /* After a reset the counter starts from zero, but with the bounds of its first sample. */
     const struct float_histogram *opening = w->h[from];
@@ -292,7 +292,7 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool is
     if (is_counter && h->count > 0 && w->h[0]->count >= 0)
         x.zero_ratio = w->h[0]->count / h->count;
     h->hint = RESET_GAUGE;
-    float_histogram_compact(c->ev->a, h);
+    float_histogram_compact(eval_scratch(c->ev), h);
     float_histogram_mul(h, extrapolation(c, w, &x, is_rate));
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
     return true;
@@ -314,7 +314,7 @@ static bool find_rate_steps(struct range_call *c, bool is_rate)
         return false;
 
     double range = (double)c->range_ms / 1000;
-    for (size_t i = 0; i < c->frame->n; i++) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
         size_t n = sp->to[i] - sp->from[i];
         if (n < 2)
             continue;
@@ -363,14 +363,15 @@ static inline size_t rate_column(struct range_call *c, bool is_counter, bool is_
     const struct spans *sp = &c->spans;
     const double *v = c->series->v;
     double *out = c->out->v;
-    size_t steps = c->frame->n, cells = 0;
+    const struct step_range steps = c->steps;
+    size_t cells = 0;
 
     if (uses_starts(c) && is_counter && c->series->st)
         return SIZE_MAX;
     if ((sp->fresh || !c->rate_steps) && !find_rate_steps(c, is_rate))
         return SIZE_MAX;
 
-    for (size_t i = 0; i < steps; i++) {
+    for (size_t i = steps.begin; i < steps.end; i++) {
         size_t a = sp->from[i], b = sp->to[i];
         if (b - a < 2)
             continue;
@@ -455,10 +456,10 @@ static bool instant_histograms(struct range_call *c, const struct window *w, siz
     if (!is_rate && !gauges)
         warn_wrong_type(c, "gauge");
 
-    struct float_histogram *h = histogram_clone(ev, b);
+    struct float_histogram *h = histogram_clone(eval_scratch(ev), b);
     if (!is_rate || !histogram_reset(c, w, last)) {
         struct histogram_notes notes = { 0 };
-        if (!float_histogram_sub(ev->a, h, a, &notes))
+        if (!float_histogram_sub(eval_scratch(ev), h, a, &notes))
             return warn_mixed_schemas(c);
         reconciled_info(c, &notes, "subtraction");
     }
@@ -466,7 +467,7 @@ static bool instant_histograms(struct range_call *c, const struct window *w, siz
     h->hint = RESET_GAUGE;
     if (is_rate)
         float_histogram_div(h, seconds);
-    float_histogram_compact(ev->a, h);
+    float_histogram_compact(eval_scratch(ev), h);
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
     return true;
 }
@@ -511,7 +512,7 @@ static inline size_t instant_column(struct range_call *c, bool is_rate)
     size_t cells = 0;
     if (is_rate && uses_starts(c) && c->series->st)
         return SIZE_MAX;
-    for (size_t i = 0; i < c->frame->n; i++) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
         if (sp->to[i] - sp->from[i] < 2)
             continue;
         size_t last = sp->to[i] - 1;

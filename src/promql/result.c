@@ -86,7 +86,7 @@ static bool add_raw_series(void *arg, const struct range_series *s)
         }
         for (size_t i = 0; i < out.hn; i++) {
             t[out.n + i] = s->ht[c + i];
-            h[i] = histogram_clone(ev, s->h[c + i]);
+            h[i] = histogram_clone(ev->a, s->h[c + i]);
         }
         out.t = t;
         out.v = v;

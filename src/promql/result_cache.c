@@ -173,8 +173,10 @@ static size_t series_bytes(const struct promql_series *s)
 static bool copy_result(struct cached_result *e, const struct promql_result *r)
 {
     struct err ignored;
+    struct eval_scratch unused = { 0 };
     struct eval ev = { .run = &(struct promql_run){ 0 },
                        .a = &e->arena,
+                       .scratch = &unused,
                        .err = &ignored,
                        .samples_max = SIZE_MAX,
                        .memory_max = SIZE_MAX };

@@ -2,10 +2,7 @@
  *
  * Each series is read into arrays once, for the range from the first step minus the lookback to the
  * last step. One pass over the steps then tracks the newest sample at or before each. The lookback
- * interval excludes its start.
- *
- * Histograms are valid only as long as the arrays, so those that are emitted are copied to the
- * query's arena, once per sample. */
+ * interval excludes its start. */
 #include "promql/eval_int.h"
 
 void modified_time_bounds(const struct frame *f, const struct promql_time_modifiers *p,
@@ -13,6 +10,29 @@ void modified_time_bounds(const struct frame *f, const struct promql_time_modifi
 {
     *first = modified_time(f, p, 0);
     *last = modified_time(f, p, f->n - 1);
+}
+
+struct step_range steps_near_samples(const struct frame *f, const struct promql_time_modifiers *p,
+                                     const struct range_series *s, int64_t distance_ms)
+{
+    struct step_range steps = { 0, s->n + s->hn > 0 ? f->n : 0 };
+    if (steps.end <= 1 || p->at == AT_TIME)
+        return steps;
+
+    int64_t oldest = s->n ? s->t[0] : INT64_MAX, newest = s->n ? s->t[s->n - 1] : INT64_MIN;
+    if (s->hn && s->ht[0] < oldest)
+        oldest = s->ht[0];
+    if (s->hn && s->ht[s->hn - 1] > newest)
+        newest = s->ht[s->hn - 1];
+
+    int64_t first, last;
+    modified_time_bounds(f, p, &first, &last);
+    const int64_t mint = oldest - distance_ms, maxt = newest + distance_ms;
+    if (mint > first && mint <= last)
+        steps.begin = (size_t)((mint - first) / f->step);
+    if (maxt >= first && maxt < last)
+        steps.end = (size_t)((maxt - first) / f->step) + 1;
+    return steps;
 }
 
 struct reader {
@@ -23,43 +43,23 @@ struct reader {
     struct columns columns;
     struct column *out;
     struct labels labels;
+    struct step_range steps; /* The current series has no sample at any other step. */
 };
 
 /* Replaces the histograms in c with copies that have only a count, a sum and a reset hint. Resets
  * are detected first, while the buckets are still available. */
 void histograms_keep_stats_only(struct arena *a, struct columns *c);
 
-/* Stores h, or its timestamp t, in cell i. *copied_of and *copy cache the previous copy, because
- * consecutive steps often select the same sample. */
-static bool set_histogram_cell(struct reader *r, size_t i, int64_t t,
-                               const struct float_histogram *h,
-                               const struct float_histogram **copied_of,
-                               const struct float_histogram **copy)
-{
-    const struct promql_selector *s = r->sel;
-    if (s->with_times) {
-        column_set(r->out, i, (double)t / 1000);
-        return true;
-    }
-
-    if (*copied_of != h) {
-        *copy = histogram_clone(r->ev, h);
-        *copied_of = h;
-    }
-    return column_set_histogram(r->ev, r->out, r->f->n, i, *copy);
-}
-
 /* Fills the output column in the general case, which includes histograms and timestamps. */
 static bool fill_steps(struct reader *r, size_t *cells)
 {
     const struct columns *c = &r->columns;
     const struct promql_time_modifiers *p = &r->sel->modifiers;
-    const struct float_histogram *copied_of = NULL, *copy = NULL;
     int64_t lookback = r->ev->lookback;
     size_t k = 0, m = 0;
     bool times = r->sel->with_times, starts = r->sel->with_starts;
 
-    for (size_t i = 0; i < r->f->n; i++) {
+    for (size_t i = r->steps.begin; i < r->steps.end; i++) {
         int64_t ref = modified_time(r->f, p, i);
         while (k < c->n && c->t[k] <= ref)
             k++;
@@ -80,7 +80,9 @@ static bool fill_steps(struct reader *r, size_t *cells)
         } else if (m && th > ref - lookback && !is_stale_nan(c->h[m - 1]->sum)) {
             if (starts)
                 column_set(r->out, i, c->hst ? (double)c->hst[m - 1] / 1000 : 0);
-            else if (!set_histogram_cell(r, i, th, c->h[m - 1], &copied_of, &copy))
+            else if (times)
+                column_set(r->out, i, (double)th / 1000);
+            else if (!column_set_histogram(r->ev, r->out, r->f->n, i, c->h[m - 1]))
                 return false;
             ++*cells;
         }
@@ -94,12 +96,13 @@ static size_t fill_floats(struct reader *r)
     const struct columns *c = &r->columns;
     const struct promql_time_modifiers *p = &r->sel->modifiers;
     int64_t lookback = r->ev->lookback, step = p->at == AT_TIME ? 0 : r->f->step;
-    int64_t ref = modified_time(r->f, p, 0);
+    const struct step_range steps = r->steps;
+    int64_t ref = modified_time(r->f, p, steps.begin);
     size_t k = 0, cells = 0;
     uint8_t *kind = r->out->kind;
     double *v = r->out->v;
 
-    for (size_t i = 0; i < r->f->n; i++, ref += step) {
+    for (size_t i = steps.begin; i < steps.end; i++, ref += step) {
         while (k < c->n && c->t[k] <= ref)
             k++;
         if (k == 0 || c->t[k - 1] <= ref - lookback || is_stale_nan(c->v[k - 1]))
@@ -127,7 +130,7 @@ static bool fill_smoothed(struct reader *r, size_t *cells)
             columns_push_histogram(&live, c->ht[i], c->h[i]);
 
     size_t a = 0, b = 0, ha = 0, hb = 0;
-    for (size_t i = 0; i < r->f->n && ok; i++) {
+    for (size_t i = r->steps.begin; i < r->steps.end && ok; i++) {
         int64_t ref = modified_time(r->f, &r->sel->modifiers, i);
         for (; a < live.n && live.t[a] <= ref - ev->lookback; a++)
             continue;
@@ -171,6 +174,10 @@ static bool read_series(struct reader *r, struct series *s, int64_t mint, int64_
 
     column_clear(r->out, r->f->n);
     *cells = 0;
+    const struct columns *c = &r->columns;
+    const struct range_series samples = { .t = c->t, .n = c->n, .ht = c->ht, .hn = c->hn };
+    r->steps = steps_near_samples(r->f, &r->sel->modifiers, &samples, ev->lookback);
+
     const bool times = r->sel->with_times || r->sel->with_starts; /* are not smoothed */
     if (r->sel->modifiers.smoothed && !times)
         /* Timestamps are never smoothed. */
@@ -243,12 +250,12 @@ bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_n
     if (!ok && r.out)
         err_wrap(ev->err, "expanding series");
     if (ok)
-        set->may_reuse = arg == ev->streaming_arg;
+        set->may_reuse = true;
 
     while (ok && (ok = series_set_next(set, &s, ev->err)) && s) {
         size_t cells;
         r.labels = s->labels;
-        ok = eval_poll(ev) && read_series(&r, s, mint, maxt, &cells);
+        ok = eval_next_series(ev) && read_series(&r, s, mint, maxt, &cells);
         if (!ok || cells == 0)
             continue;
 

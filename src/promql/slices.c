@@ -9,7 +9,8 @@
  * the wasted work is bounded.
  *
  * Each slice has its own arena and querier, which are released when its columns have been packed.
- * An attempt at the whole frame uses the query's querier, so an ordinary query reads one snapshot. */
+ * An attempt at the whole frame uses the query's querier, so an ordinary query reads one snapshot.
+ * Step-invariant vectors also use that querier, and are evaluated once for all slices (eval.c). */
 #include "promql/eval_int.h"
 
 #define SLICE_STEPS_MIN 32
@@ -19,6 +20,13 @@
 #define SPARSE_FRACTION 8
 
 /* ---- Deciding to split ---- */
+
+size_t slice_bytes_max(const struct eval *ev)
+{
+    if (ev->run->slice_bytes)
+        return ev->run->slice_bytes;
+    return ev->memory_max / 4 < SLICE_BYTES ? ev->memory_max / 4 : SLICE_BYTES;
+}
 
 static bool request_shorter(struct eval *ev, size_t steps)
 {
@@ -48,9 +56,8 @@ bool slice_count_column(struct eval *ev, const struct frame *f, const struct col
     if (!can_split(s) || f != &s->frame)
         return true;
 
-    size_t begin, end;
-    column_extent(c, f->n, &begin, &end);
-    s->covered_steps += end - begin;
+    const struct step_range extent = column_extent(c, f->n);
+    s->covered_steps += extent.end - extent.begin;
     const size_t cells = ++s->columns * f->n;
     return cells * sizeof(double) <= s->bytes_max / SPARSE_FRACTION ||
            s->covered_steps >= cells / 8 || request_shorter(ev, 2 * s->covered_steps / s->columns);
@@ -101,6 +108,7 @@ static bool eval_slice(struct eval *ev, const struct promql_node *n, struct pack
     inner.parent = ev;
     inner.a = &arena;
     inner.slice = s;
+    inner.is_partial |= !is_whole;
     inner.annotations = (struct query_annotations){ 0 };
     inner.storage_warnings = (struct strs){ 0 };
     if (is_query) {
@@ -109,7 +117,7 @@ static bool eval_slice(struct eval *ev, const struct promql_node *n, struct pack
     }
 
     bool ok = (is_whole || open_querier(&inner, n)) &&
-              eval_streaming(&inner, &s->frame, n, pack_column, &out);
+              eval_vector(&inner, &s->frame, n, pack_column, &out);
     if (!is_whole && inner.querier) {
         eval_add_storage_warnings(&inner, querier_warnings(inner.querier));
         querier_close(inner.querier);
@@ -151,19 +159,16 @@ bool eval_packed(struct eval *ev, const struct promql_node *n, struct packer *p,
 {
     const struct frame *f = p->frame;
     if (f->n == 1 && f == ev->query_frame)
-        return eval_streaming(ev, f, n, pack_column, &(struct slice_output){ p, 0, 1 });
+        return eval_vector(ev, f, n, pack_column, &(struct slice_output){ p, 0, 1 });
 
     const size_t steps_min = shortest_slice(ev, n, f);
-    const size_t bytes_max = ev->run->slice_bytes               ? ev->run->slice_bytes
-                             : ev->memory_max / 4 < SLICE_BYTES ? ev->memory_max / 4
-                                                                : SLICE_BYTES;
 
     for (size_t length = f->n - first; first < f->n;) {
         /* The last slice absorbs a short remainder. */
         const size_t left = f->n - first, steps = left / 2 < length ? left : length;
         struct slice s = { .frame = { frame_time(f, first), f->step, steps },
                            .steps_min = steps_min,
-                           .bytes_max = bytes_max };
+                           .bytes_max = slice_bytes_max(ev) };
         if (eval_slice(ev, n, p, first, &s))
             first += steps;
         else if (s.retry_steps)

@@ -70,8 +70,9 @@ static bool emit_without_name(struct elements *e, struct column *c)
 static bool apply_to_column(void *arg, struct column *c)
 {
     struct elements *e = arg;
-    size_t n = e->f->n, cells = 0;
-    for (size_t i = 0; i < n; i++) {
+    size_t cells = 0;
+    const struct step_range extent = column_extent(c, e->f->n);
+    for (size_t i = extent.begin; i < extent.end; i++) {
         if (c->kind[i] == CELL_FLOAT) {
             c->v[i] = e->fn(e, i, c->v[i]);
             cells++;
@@ -122,7 +123,8 @@ static double element_clamp(const struct elements *e, size_t i, double v)
 static bool clamp_one(void *arg, struct column *c)
 {
     struct elements *e = arg;
-    for (size_t i = 0; i < e->f->n; i++)
+    const struct step_range extent = column_extent(c, e->f->n);
+    for (size_t i = extent.begin; i < extent.end; i++)
         if (e->a && e->b && e->b[i] < e->a[i])
             c->kind[i] = CELL_NONE;
     return apply_to_column(e, c);
@@ -270,7 +272,8 @@ static bool emit_sample_timestamps(void *arg, struct column *c)
 static bool emit_step_timestamps(void *arg, struct column *c)
 {
     struct elements *e = arg;
-    for (size_t i = 0; i < e->f->n; i++)
+    const struct step_range extent = column_extent(c, e->f->n);
+    for (size_t i = extent.begin; i < extent.end; i++)
         if (c->kind[i] != CELL_NONE)
             column_set(c, i, (double)frame_time(e->f, i) / 1000);
     return emit_without_name(e, c);
@@ -473,7 +476,8 @@ static bool apply_statistic(void *arg, struct column *c)
     struct elements *m = arg;
     struct eval *ev = m->ev;
     size_t cells = 0, n = m->f->n;
-    for (size_t i = 0; i < n; i++) {
+    const struct step_range extent = column_extent(c, n);
+    for (size_t i = extent.begin; i < extent.end; i++) {
         bool is_histogram = c->kind[i] == CELL_HISTOGRAM;
         if (is_histogram)
             column_set(c, i, histogram_statistic(m->name, c->h[i]));
@@ -531,7 +535,7 @@ static struct bucket_group *bucket_group(struct bucket_groups *g, const struct c
     struct bucket_group *b = map_get(&g->by_labels, key);
     if (!b) {
         b = ARENA_NEW(g->ev->a, struct bucket_group);
-        b->labels = ls;
+        b->labels = labels_copy_array(g->ev, ls);
         g->v[g->n++] = b;
         map_put(&g->by_labels, key, b);
     }
@@ -585,7 +589,7 @@ static bool group_buckets(struct bucket_groups *g, const struct promql_node *ope
             floats |= c->kind[i] == CELL_FLOAT;
             histograms |= c->kind[i] == CELL_HISTOGRAM;
         }
-        if (floats && !add_bucket(g, c))
+        if (!eval_next_series(ev) || (floats && !add_bucket(g, c)))
             return false;
         if (histograms)
             bucket_group(g, c)->native = c;
@@ -656,7 +660,7 @@ static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *
     struct column *out = column_new(ev, k->g.f->n);
     struct str metric = ev->delayed ? metric_name(b->labels) : STR_EMPTY;
     size_t cells = 0;
-    if (!out)
+    if (!out || !eval_next_series(ev))
         return false;
 
     for (size_t i = 0; i < k->g.f->n; i++) {
@@ -717,7 +721,7 @@ static bool bucket_call_all(struct bucket_call *k, struct str label, struct str 
 {
     bool ok = true;
     for (size_t i = 0; i < k->g.n && ok; i++)
-        ok = eval_poll(k->g.ev) && bucket_group_emit(k, k->g.v[i], label, value);
+        ok = bucket_group_emit(k, k->g.v[i], label, value);
     return ok;
 }
 

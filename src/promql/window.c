@@ -7,8 +7,10 @@
  * arrays, which are reused for consecutive series with the same timestamps.
  *
  * A range selector reads from the first step minus the range to the last step. A subquery evaluates
- * its expression over its own frame, aligned to multiples of its step. It then merges columns with
- * equal labels, because invariant E2 holds only per step and a window spans many steps. */
+ * its expression over its own frame, aligned to multiples of its step. If that expression works on one
+ * series at a time, each column goes directly to the function. Otherwise all columns are collected
+ * and those with equal labels are merged, because invariant E2 holds only per step and a window
+ * spans many steps. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
@@ -85,11 +87,11 @@ static bool visit_selector_series(struct eval *ev, const struct frame *f,
     bool ok = querier_select(ev->querier, &sel->matchers, &hints, &set, ev->err) ||
               (err_wrap(ev->err, "expanding series"), false);
     if (ok)
-        set->may_reuse = arg == ev->streaming_arg;
+        set->may_reuse = true;
 
     while (ok && (ok = series_set_next(set, &s, ev->err)) && s) {
         columns_reset(&c);
-        ok = eval_poll(ev) && series_read(s, mint, maxt, &c, ev->err);
+        ok = eval_next_series(ev) && series_read(s, mint, maxt, &c, ev->err);
         if (!ok || c.n + c.hn == 0)
             continue;
 
@@ -116,26 +118,81 @@ static bool visit_selector_series(struct eval *ev, const struct frame *f,
  * so the original hint does not apply. A gauge stays a gauge. */
 static struct float_histogram *clear_reset_hint(struct eval *ev, const struct float_histogram *h)
 {
-    struct float_histogram *out = ARENA_NEW(ev->a, struct float_histogram);
+    struct float_histogram *out = ARENA_NEW(eval_scratch(ev), struct float_histogram);
     *out = *h;
     if (h->hint == RESET_YES || h->hint == RESET_NO)
         out->hint = RESET_UNKNOWN;
     return out;
 }
 
-static bool visit_subquery_series(struct eval *ev, const struct frame *f,
-                                  const struct promql_node *n, range_visit *visit, void *arg)
-{
-    struct frame sub;
-    subquery_frame(ev, f, n, &sub);
-    if (sub.n > ev->samples_max)
-        return eval_count(ev, sub.n);
+/* Passes the columns of a subquery to a visitor as they are produced. */
+struct subquery_stream {
+    struct eval *ev;
+    const struct frame *frame;
+    int64_t *t;            /* One entry per step. */
+    uint64_t samples_read; /* The value of ev->samples_total without the reads of the subquery. */
+    range_visit *visit;
+    void *arg;
+};
 
+static bool visit_column(void *arg, struct column *c)
+{
+    struct subquery_stream *stream = arg;
+    struct eval *ev = stream->ev;
+    const struct frame frame = *stream->frame;
+    const struct step_range extent = column_extent(c, frame.n);
+    struct range_series s = {
+        .labels = c->labels, .drop_name = c->drop_name, .t = stream->t, .v = c->v
+    };
+
+    for (size_t i = extent.begin; i < extent.end; i++) {
+        if (c->kind[i] == CELL_FLOAT) {
+            stream->t[s.n] = frame_time(&frame, i);
+            c->v[s.n++] = c->v[i];
+        }
+    }
+
+    if (c->h) {
+        struct float_histogram **h = arena_alloc_array(eval_scratch(ev), extent.end - extent.begin,
+                                                       sizeof(struct float_histogram *));
+        for (size_t i = extent.begin; i < extent.end; i++) {
+            if (c->kind[i] == CELL_HISTOGRAM) {
+                stream->t[s.n + s.hn] = frame_time(&frame, i);
+                h[s.hn++] = clear_reset_hint(ev, c->h[i]);
+            }
+        }
+        s.ht = stream->t + s.n;
+        s.h = h;
+    }
+
+    ev->samples_total = stream->samples_read;
+    const bool ok = stream->visit(stream->arg, &s);
+    stream->samples_read = ev->samples_total;
+    return ok;
+}
+
+static bool stream_subquery(struct eval *ev, const struct frame *sub,
+                            const struct promql_node *expr, range_visit *visit, void *arg)
+{
+    struct subquery_stream stream = { .ev = ev,
+                                      .frame = sub,
+                                      .t = eval_alloc(ev, sub->n, sizeof(int64_t)),
+                                      .samples_read = ev->samples_total,
+                                      .visit = visit,
+                                      .arg = arg };
+    const bool ok = stream.t && eval_vector(ev, sub, expr, visit_column, &stream);
+    ev->samples_total = stream.samples_read;
+    return ok;
+}
+
+static bool collect_subquery(struct eval *ev, const struct frame *sub,
+                             const struct promql_node *expr, range_visit *visit, void *arg)
+{
     struct packer packer;
     struct promql_series *series;
     size_t count;
     uint64_t samples_read = ev->samples_total;
-    bool ok = packer_init(&packer, ev, &sub) && eval_packed(ev, n->u.subquery.expr, &packer, 0) &&
+    bool ok = packer_init(&packer, ev, sub) && eval_packed(ev, expr, &packer, 0) &&
               packer_finish(&packer, &series, &count);
     packer_deinit(&packer);
 
@@ -144,8 +201,12 @@ static bool visit_subquery_series(struct eval *ev, const struct frame *f,
 
     for (size_t k = 0; ok && k < count; k++) {
         const struct promql_series *s = &series[k];
+        if (!eval_next_series(ev))
+            return false;
+
         struct float_histogram **h =
-            s->hn ? arena_alloc_array(ev->a, s->hn, sizeof(struct float_histogram *)) : NULL;
+            s->hn ? arena_alloc_array(eval_scratch(ev), s->hn, sizeof(struct float_histogram *))
+                  : NULL;
         for (size_t i = 0; i < s->hn; i++)
             h[i] = clear_reset_hint(ev, s->h[i]);
 
@@ -157,7 +218,7 @@ static bool visit_subquery_series(struct eval *ev, const struct frame *f,
                                          .ht = s->ht,
                                          .h = h,
                                          .hn = s->hn };
-        ok = eval_poll(ev) && visit(arg, &rs);
+        ok = visit(arg, &rs);
     }
     return ok;
 }
@@ -168,8 +229,17 @@ bool range_each(struct eval *ev, const struct frame *f, const struct promql_node
     n = promql_unparen(n);
     if (n->kind == NODE_MATRIX)
         return visit_selector_series(ev, f, n, visit, arg);
+
     ASSERT(n->kind == NODE_SUBQUERY);
-    return visit_subquery_series(ev, f, n, visit, arg);
+    struct frame sub;
+    subquery_frame(ev, f, n, &sub);
+    if (sub.n > ev->samples_max)
+        return eval_count(ev, sub.n);
+
+    const struct promql_node *expr = n->u.subquery.expr;
+    if (!ev->run->unoptimized && plan_is_per_series(ev, expr))
+        return stream_subquery(ev, &sub, expr, visit, arg);
+    return collect_subquery(ev, &sub, expr, visit, arg);
 }
 
 /* ---- Function calls ---- */
@@ -203,21 +273,19 @@ static bool find_spans(struct range_call *c, const struct range_series *s)
     MEM_RESERVE(sp->t, sp->capacity, s->n);
     memcpy(sp->t, s->t, s->n * sizeof *s->t);
     sp->n = s->n;
-    sp->least = UINT32_MAX;
     sp->most = 0;
     sp->total = 0;
 
     uint32_t a = 0, b = 0, n = u32_from_size(s->n);
-    int64_t end = modified_time(f, c->modifiers, 0),
+    int64_t end = modified_time(f, c->modifiers, c->steps.begin),
             step = c->modifiers->at == AT_TIME ? 0 : f->step;
-    for (size_t i = 0; i < f->n; i++, end += step) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++, end += step) {
         while (b < n && s->t[b] <= end)
             b++;
         while (a < b && s->t[a] <= end - c->range_ms)
             a++;
         sp->from[i] = a;
         sp->to[i] = b;
-        sp->least = b - a < sp->least ? b - a : sp->least;
         sp->most = b - a > sp->most ? b - a : sp->most;
         sp->total += b - a;
     }
@@ -235,7 +303,7 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
     int64_t after = c->modifiers->smoothed ? ev->lookback : 0;
     size_t a = 0, b = 0, ha = 0, hb = 0, samples_read = 0;
 
-    for (size_t i = 0; i < f->n; i++) {
+    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
         int64_t end = modified_time(f, c->modifiers, i), start = end - c->range_ms;
         while (b < s->n && s->t[b] <= end + after)
             b++;
@@ -299,6 +367,9 @@ static bool call_series(void *arg, const struct range_series *s)
     struct eval *ev = c->ev;
     size_t n = c->frame->n, held = 0, cells = SIZE_MAX;
     c->series = s;
+    const int64_t x_lookback = c->fn->is_x_function ? X_LOOKBACK_MS : 0;
+    c->steps =
+        steps_near_samples(c->frame, c->modifiers, s, c->range_ms + ev->lookback + x_lookback);
     c->metric = metric_name(s->labels);
     column_clear(c->out, n);
     if (c->fn->range->series)
@@ -314,7 +385,8 @@ static bool call_series(void *arg, const struct range_series *s)
 
     if (cells != SIZE_MAX) {
         ev->samples_total += c->spans.total;
-        for (size_t i = 0; ev->per_step && c->frame == ev->query_frame && i < n; i++)
+        for (size_t i = c->steps.begin;
+             ev->per_step && c->frame == ev->query_frame && i < c->steps.end; i++)
             ev->per_step[i] += c->spans.to[i] - c->spans.from[i];
     } else {
         cells = held = 0;
@@ -361,12 +433,7 @@ bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql
 
     c.unique.armed = !ev->delayed && !c.fn->keeps_name && names_may_differ(c.matrix);
     c.out = column_new(ev, f->n);
-    const void *outer = ev->streaming_arg;
-
-    /* The call retains no labels, so it can stream if its consumer does. */
-    ev->streaming_arg = arg == outer ? &c : outer;
     bool ok = c.out && range_each(ev, f, c.matrix, call_series, &c);
-    ev->streaming_arg = outer;
 
     uniqueness_deinit(&c.unique);
     mem_free(c.resets);

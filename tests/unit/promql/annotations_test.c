@@ -9,11 +9,14 @@
 #include "promql/eval_int.h"
 
 static struct arena arena;
+static struct eval_scratch scratch;
 
 static struct eval begin(void)
 {
     arena_init(&arena, ARENA_NO_LIMIT);
-    return (struct eval){ .a = &arena, .text = STR("ab\ncd") };
+    arena_deinit(&scratch.series);
+    arena_init(&scratch.series, ARENA_NO_LIMIT);
+    return (struct eval){ .scratch = &scratch, .a = &arena, .text = STR("ab\ncd") };
 }
 
 static void end(struct eval *ev)

@@ -9,6 +9,7 @@
 #include "promql/eval_int.h"
 
 static struct arena arena;
+static struct eval_scratch scratch;
 static struct err err;
 
 static struct eval begin(size_t memory_max, struct promql_budget *budget)
@@ -16,7 +17,11 @@ static struct eval begin(size_t memory_max, struct promql_budget *budget)
     static struct promql_run run;
     run.budget = budget;
     arena_init(&arena, ARENA_NO_LIMIT);
-    return (struct eval){ .run = &run, .a = &arena, .err = &err, .memory_max = memory_max };
+    arena_deinit(&scratch.series);
+    arena_init(&scratch.series, ARENA_NO_LIMIT);
+    return (struct eval){
+        .scratch = &scratch, .run = &run, .a = &arena, .err = &err, .memory_max = memory_max
+    };
 }
 
 static void promql_grouping_key_terminates_each_label_name_and_value(void **state)

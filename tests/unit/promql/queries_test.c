@@ -73,8 +73,7 @@ static bool strict_next(struct series_set *base, struct series **out, struct err
 {
     static const struct series_ops ops = { .read = strict_read };
     struct strict_set *set = container_of(base, struct strict_set, base);
-    if (store.reports && base->may_reuse && !set->of)
-        scenario_print("  lends its series");
+    assert_true(base->may_reuse);
     mem_free(set->lent);
     set->lent = NULL;
     if (!storage_call_succeeds(err) || !series_set_next(set->inner, &set->of, err))
@@ -83,8 +82,7 @@ static bool strict_next(struct series_set *base, struct series **out, struct err
     if (!set->of)
         return true;
     const struct labels ls = set->of->labels;
-    struct label *v = base->may_reuse ? set->lent = mem_alloc_array(ls.n, sizeof *v)
-                                      : arena_alloc_array(scenario_arena(), ls.n, sizeof *v);
+    struct label *v = set->lent = mem_alloc_array(ls.n, sizeof *v);
     for (size_t i = 0; i < ls.n; i++)
         v[i] = (struct label){ intern_string(ls.v[i].name), intern_string(ls.v[i].value) };
     set->series = (struct series){ &ops, { v, ls.n } };

@@ -114,8 +114,12 @@ static void compare(const char *text, struct promql_run run, struct promql_stats
 
 static void memory_of_short_lived_series_follows_their_samples(void **state)
 {
-    static const char *const queries[] = { JOIN, "topk(2, sum by (pod) (cpu))",
-                                           "count(max_over_time(sum by (pod) (cpu)[2000m:1m]))" };
+    static const char *const queries[] = { JOIN,
+                                           "topk(2, sum by (pod) (cpu))",
+                                           "count(max_over_time(sum by (pod) (cpu)[2000m:1m]))",
+                                           JOIN " or vector(0)",
+                                           JOIN " / on () group_left () sum(cpu @ 60000)",
+                                           "topk(scalar(count(cpu @ end())), sum by (pod) (cpu))" };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         struct promql_run run = range_from(0);
@@ -183,6 +187,12 @@ static void cache_supplies_the_steps_that_read_no_changed_sample(void **state)
     assert_int_equal(reused_steps(cache, "sum(cpu offset -10m)", 1), 0);
     change_log_record(&store.changes, 50 * STEP_MS);
     assert_int_equal(reused_steps(cache, "sum(cpu offset -10m)", 1), 39);
+
+    static const char invariant[] = "sum(cpu) + sum(cpu @ 3600) or vector(0)";
+    assert_int_equal(reused_steps(cache, invariant, 0), 0);
+    assert_int_equal(reused_steps(cache, invariant, 1), 99);
+    change_log_record(&store.changes, 50 * STEP_MS);
+    assert_int_equal(reused_steps(cache, invariant, 1), 0);
     result_cache_free(cache);
 }
 
