@@ -3,8 +3,6 @@
 #include "tsdb/db_int.h"
 
 #include "base/log.h"
-#include "base/stopwatch.h"
-#include "tsdb/block/compact.h"
 
 #include <stdlib.h>
 
@@ -18,10 +16,24 @@ static bool write_tombstones(struct head *h, const struct buf *record, struct er
     return !h->has_wal || record->n <= 1 || wal_log(&h->wal, &item, 1, err);
 }
 
-/* Adds a tombstone to each matching series in the head, clipped to the series' time range, and
- * writes the tombstones to the WAL. */
+/* Returns the time range in which the series has in-order samples, now or after a replay. No new
+ * in-order sample can fall into it. The caller holds the stripe lock. */
+static struct interval in_order_range(struct head *h, const struct head_series *s)
+{
+    /* floats.t is the newest in-order timestamp (invariant C1 in series.c). */
+    const int64_t first = series_mint(s), last = first == INT64_MAX ? INT64_MIN : s->floats.t;
+    if (!h->has_wbl)
+        return (struct interval){ first, last };
+
+    /* Replay can load a sample that was too old for the head (O3 in head/out_of_order.c). */
+    const int64_t lowest = head_lowest(h);
+    return (struct interval){ INT64_MIN + 1, lowest > last ? lowest - 1 : last };
+}
+
+/* Deletes the in-order samples of the matching series in the head, and writes the tombstones to the
+ * WAL. Sets *has_ooo if such a series may also have out-of-order samples in the range. */
 static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt,
-                        struct err *err)
+                        bool *has_ooo, struct err *err)
 {
     struct arena a;
     struct buf record = { 0 };
@@ -41,10 +53,13 @@ static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint,
         struct mutex *lock = &head_stripe(h, s)->lock;
         mutex_lock(lock);
 
-        /* floats.t is the newest in-order timestamp (invariant C1 in series.c). */
-        const int64_t first = series_mint(s), last = s->floats.t;
-        struct interval gone = { mint > first ? mint : first, maxt < last ? maxt : last };
-        if (first != INT64_MAX && gone.mint <= gone.maxt) {
+        const struct wal_bounds ooo = series_unflushed_ooo(h, s);
+        *has_ooo |= ooo.mint <= ooo.maxt && ooo.mint <= maxt && ooo.maxt >= mint;
+
+        struct interval gone = in_order_range(h, s);
+        gone.mint = mint > gone.mint ? mint : gone.mint;
+        gone.maxt = maxt < gone.maxt ? maxt : gone.maxt;
+        if (gone.mint <= gone.maxt) {
             record_tombstone_item(&record, s->ref, gone);
             intervals_add(&series_extra(s)->deleted, gone);
         }
@@ -62,16 +77,22 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
                           int64_t mint, int64_t maxt, struct err *err)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
-    bool ok = true, changed;
+    bool ok = true, has_ooo = false, changed;
     if (db->o.read_only)
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
 
     mutex_lock(&db->work);
+    for (size_t s = 0; ok && s < sets_count; s++)
+        ok = head_delete(&db->head, &sets[s], mint, maxt, &has_ooo, err);
+
+    /* Out-of-order samples can be deleted only in blocks (head/out_of_order.c). */
+    if (ok && has_ooo)
+        ok = tsdb_flush_out_of_order(db, db->last_ms, err);
+
     struct block_list l = tsdb_blocks(db, mint, maxt);
     for (size_t s = 0; ok && s < sets_count; s++) {
         for (size_t i = 0; ok && i < l.n; i++)
             ok = block_delete(l.v[i], &sets[s], mint, maxt, &changed, err);
-        ok = ok && head_delete(&db->head, &sets[s], mint, maxt, err);
     }
 
     change_log_record(&db->head.changes, mint);
@@ -83,39 +104,6 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
 }
 
 /* ---- cleaning ---- */
-
-/* Returns whether b alone determines where WAL replay starts. After a restart, the head begins
- * where the newest in-order block ends. Without that block, replay would restore its deleted
- * samples from the WAL, which is truncated later. Such a block is kept until another ends at least
- * as late; compaction then finds it empty. */
-static bool sets_replay_start(const struct tsdb *db, const struct block *b)
-{
-    for (size_t i = 0; i < db->blocks_count; i++) {
-        const struct block *other = db->blocks[i];
-        if (other != b && !other->meta.deletable && block_meta_is_in_order(&other->meta) &&
-            other->meta.maxt >= b->meta.maxt)
-            return false;
-    }
-    return block_meta_is_in_order(&b->meta);
-}
-
-/* Rewrites a block without its deleted samples. The next reload removes the original. */
-static bool clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err)
-{
-    struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), b->meta.mint, b->meta.maxt);
-    bool written = false;
-    meta.from_out_of_order = b->meta.from_out_of_order;
-    block_meta_add_parent(&meta, &b->meta);
-
-    struct stopwatch w = stopwatch_start();
-    bool ok = compact_blocks(db->fs, tsdb_dir(db), &b, 1, &meta, NULL, &written, err);
-    if (ok && !written && !sets_replay_start(db, b))
-        b->meta.deletable = true;
-
-    histogram_observe(&db->stats.tombstone_seconds, stopwatch_seconds(w));
-    block_meta_deinit(&meta);
-    return ok;
-}
 
 static bool clean_tombstones(struct storage *st, wall_ms now, struct err *err)
 {
@@ -131,11 +119,10 @@ static bool clean_tombstones(struct storage *st, wall_ms now, struct err *err)
         bool any = t->t.by_ref.count > 0;
         tombstones_release(t);
         if (any)
-            ok = clean_block(db, now, l.v[i], err);
+            ok = tsdb_clean_block(db, now, l.v[i], err);
     }
 
     block_list_release(&l);
-    ok = ok && tsdb_reload(db, err);
     mutex_unlock(&db->work);
     return ok;
 }
@@ -235,8 +222,10 @@ static bool temporary_snapshot(struct storage *st, wall_ms now, struct fs **fs, 
     mutex_lock(&db->work);
     const struct ulid id = tsdb_new_ulid(db, now);
     buf_printf(dir, "%.*s/%s" SUFFIX_CREATION, STR_ARG(tsdb_dir(db)), id.text);
+    struct block_batch copies = { 0 };
     bool ok = snapshot_blocks(db, buf_view(dir), err) &&
-              tsdb_copy_head_to_blocks(db, now, buf_view(dir), err);
+              tsdb_copy_head_to_blocks(db, now, buf_view(dir), &copies, err);
+    mem_free(copies.v);
     mutex_unlock(&db->work);
 
     struct err left = { 0 };

@@ -1,18 +1,21 @@
 /* Opens, closes and queries the TSDB, and maintains its list of blocks.
  *
- * - D1: A block is in the list exactly while its directory has its final name. The list is replaced
+ * - D1: A block is in the list only while its directory has its final name. The list is replaced
  *   as a whole, and queriers hold references to the blocks that they use.
  * - D2: A querier registers with the head before it copies the list of blocks. The list is replaced
  *   before the head is truncated, so any data that has left the head is in one of the querier's
  *   blocks.
  * - D3: Blocks that a loaded block names as its parents are deleted. This makes the replacement of
  *   blocks after a compaction safe against a crash at any point.
- * - D4: A reload that finds a corrupt block fails even if it quarantines the block. Head compaction
- *   therefore never drops samples whose new block turned out to be corrupt.
+ * - D4: Every block that the TSDB writes enters the list through tsdb_publish(). An operation that
+ *   fails leaves no block behind, and no data is dropped before its new block has been opened.
+ * - D5: While the TSDB runs, a block that does not open is skipped and tried again by each reload,
+ *   because an operator may still be copying it. Files are quarantined only at startup.
  *
  * The number of blocks is limited only by the disk. */
 #include "tsdb/db_int.h"
 
+#include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "model/storage/merge.h"
@@ -21,6 +24,13 @@
 #define STALLED_BYTES (256u << 20)
 
 #define SUFFIX_QUARANTINED ".quarantined"
+
+/* Returns whether an error from opening a block or the WAL means that files are corrupt or missing.
+ * Other errors, such as a shortage of file descriptors, say nothing about the data. */
+static bool is_damage(const struct err *err)
+{
+    return err->code == ERR_CORRUPT || err->code == ERR_INVALID || err->code == ERR_NOT_FOUND;
+}
 
 /* ---- blocks ---- */
 
@@ -54,13 +64,15 @@ struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now)
 }
 
 struct scan { /* The blocks that a scan of the data directory found. */
+    bool is_startup;
     struct block **v;
     size_t n;
-    struct corrupt_block {
+    struct unreadable_block {
         struct ulid ulid;
         struct err err;
-    } *corrupt;
-    size_t corrupt_n, quarantined_n;
+        bool has_meta;
+    } *unreadable;
+    size_t unreadable_n, quarantined_n;
 };
 
 static struct block *already_open(struct tsdb *db, const struct ulid *u)
@@ -72,30 +84,52 @@ static struct block *already_open(struct tsdb *db, const struct ulid *u)
     return NULL;
 }
 
-/* Adds a block to the scan. A block with an unreadable meta.json is skipped; one that fails to open
- * for another reason is listed as corrupt. */
+/* Checks that the last chunk of a block is readable. A block whose chunk files are still being copied
+ * can be opened, but would keep its incomplete mappings. */
+static bool check_last_chunk(const struct block *b, struct err *err)
+{
+    const uint8_t *refs;
+    size_t count;
+    if (!index_list(&b->index, b->index.all_at, &refs, &count, err))
+        return false;
+    if (count == 0)
+        return true;
+
+    struct index_series last = { 0 };
+    struct chunk_bytes chunk;
+    bool ok = index_series_read(&b->index, get_be32(refs + 4 * (count - 1)), &last, err);
+    if (ok && last.chunks_count > 0)
+        ok = segments_chunk(&b->chunks, last.chunks[last.chunks_count - 1].ref, &chunk, err);
+    index_series_deinit(&last);
+    return ok;
+}
+
+/* Adds a block to the scan, as either open or unreadable. */
 static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, struct scan *s)
 {
-    struct err err = { 0 };
+    struct unreadable_block failure = { .ulid = *u };
     struct block_meta meta;
     struct str dir = PATH("%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name));
     struct block *b = already_open(db, u);
-    if (!b) {
-        if (!block_meta_read(db->fs, dir, &meta, &err)) {
-            log_error("Failed to read meta.json for a block during reload. Skipping",
-                      LOG_STR("dir", dir), LOG_ERR(&err));
-            return;
-        }
+    if (!b && block_meta_read(db->fs, dir, &meta, &failure.err)) {
+        failure.has_meta = true;
         block_meta_deinit(&meta);
-        b = block_open(db->fs, dir, &err);
+        b = block_open(db->fs, dir, &failure.err);
+
+        /* At startup, a block with a bad chunk is loaded for its other chunks, as in Prometheus. */
+        if (b && !s->is_startup && !check_last_chunk(b, &failure.err)) {
+            block_release(b);
+            b = NULL;
+        }
     }
 
     if (b) {
         s->v = mem_realloc_array(s->v, s->n + 1, sizeof(struct block *));
         s->v[s->n++] = b;
     } else {
-        s->corrupt = mem_realloc_array(s->corrupt, s->corrupt_n + 1, sizeof *s->corrupt);
-        s->corrupt[s->corrupt_n++] = (struct corrupt_block){ *u, err };
+        s->unreadable =
+            mem_realloc_array(s->unreadable, s->unreadable_n + 1, sizeof *s->unreadable);
+        s->unreadable[s->unreadable_n++] = failure;
     }
 }
 
@@ -118,7 +152,7 @@ static bool scan_dir(struct tsdb *db, struct scan *s, struct err *err)
 static void scan_deinit(struct scan *s)
 {
     block_list_release(&(struct block_list){ s->v, s->n });
-    mem_free(s->corrupt);
+    mem_free(s->unreadable);
 }
 
 static uint64_t head_bytes(struct tsdb *db)
@@ -130,10 +164,19 @@ static uint64_t head_bytes(struct tsdb *db)
     return total;
 }
 
+/* Returns whether an open block names this one as a parent. */
+static bool is_replaced(const struct scan *s, const struct ulid *u)
+{
+    for (size_t i = 0; i < s->n; i++)
+        for (size_t p = 0; p < s->v[i]->meta.parents_count; p++)
+            if (ulid_eq(u, &s->v[i]->meta.parents[p].ulid))
+                return true;
+    return false;
+}
+
 /* Flags the blocks to delete: those that exceed the retention, are marked deletable or were
- * replaced by a compaction (D3). Corrupt blocks that were replaced are removed from the scan's
- * error list. */
-static void mark_for_deletion(struct tsdb *db, struct scan *s, bool *to_delete)
+ * replaced by a compaction (D3). */
+static void mark_for_deletion(struct tsdb *db, const struct scan *s, bool *to_delete)
 {
     const struct block_meta **metas = mem_alloc_array(s->n, sizeof(struct block_meta *));
     uint64_t *sizes = mem_alloc_array(s->n, sizeof *sizes);
@@ -159,46 +202,32 @@ static void mark_for_deletion(struct tsdb *db, struct scan *s, bool *to_delete)
     counter_add(&db->stats.retention_time_deletions, by_time);
     counter_add(&db->stats.retention_size_deletions, by_size);
 
-    for (size_t i = 0; i < s->n; i++) {
-        for (size_t p = 0; p < metas[i]->parents_count; p++) {
-            for (size_t k = 0; k < s->n; k++)
-                to_delete[k] |= ulid_eq(&metas[k]->ulid, &metas[i]->parents[p].ulid);
-            for (size_t k = 0; k < s->corrupt_n; k++) {
-                if (ulid_eq(&s->corrupt[k].ulid, &metas[i]->parents[p].ulid))
-                    s->corrupt[k--] = s->corrupt[--s->corrupt_n];
-            }
-        }
-    }
+    for (size_t i = 0; i < s->n; i++)
+        to_delete[i] |= is_replaced(s, &metas[i]->ulid);
 
     mem_free(metas);
     mem_free(sizes);
 }
 
-static void delete_block(struct tsdb *db, const struct block *b)
+/* Removes the directory of a block. Logs a failure and returns false. */
+static bool delete_block(struct tsdb *db, struct str dir)
 {
     ASSERT(!db->o.read_only);
     struct err err = { 0 };
-    struct str dir = buf_view(&b->dir.text);
     struct str to = PATH("%.*s" SUFFIX_DELETION, STR_ARG(dir));
 
     /* Rename first, so that a crash cannot leave an incomplete block under its final name. */
-    if (!db->fs->rename(db->fs, dir, to, &err) || !db->fs->sync_dir(db->fs, tsdb_dir(db), &err) ||
-        !fs_remove_tree(db->fs, to, &err))
+    const bool ok = db->fs->rename(db->fs, dir, to, &err) &&
+                    db->fs->sync_dir(db->fs, tsdb_dir(db), &err) &&
+                    fs_remove_tree(db->fs, to, &err);
+    if (!ok)
         log_warn("Deleting a block failed", LOG_STR("dir", dir), LOG_ERR(&err));
-    else
-        log_info("Deleting TSDB block that is past retention or was replaced by compaction",
-                 LOG_CSTR("block", b->meta.ulid.text));
+    return ok;
 }
 
-/* Renames a corrupt block, so that neither tocsin nor Prometheus loads or deletes it. Returns false
- * if it stays in place. */
-static bool quarantine_block(struct tsdb *db, const struct corrupt_block *b)
+/* Renames a corrupt block, so that neither tocsin nor Prometheus loads or deletes it. */
+static void quarantine_block(struct tsdb *db, const struct unreadable_block *b)
 {
-    /* Other errors, such as a shortage of file descriptors, say nothing about the block. */
-    const enum err_code why = b->err.code;
-    if (why != ERR_CORRUPT && why != ERR_INVALID && why != ERR_NOT_FOUND)
-        return false;
-
     /* An operator may have restored a copy of a block that was quarantined before. */
     struct str from = PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), b->ulid.text);
     struct path to = { 0 };
@@ -208,46 +237,88 @@ static bool quarantine_block(struct tsdb *db, const struct corrupt_block *b)
     while (fs_exists(db->fs, buf_view(&to.text)));
 
     struct err err = { 0 };
-    const bool ok = db->fs->rename(db->fs, from, buf_view(&to.text), &err);
-    if (ok)
+    if (db->fs->rename(db->fs, from, buf_view(&to.text), &err))
         log_error("Moved a corrupt block out of use; its samples cannot be queried",
                   LOG_STR("dir", buf_view(&to.text)), LOG_ERR(&b->err));
     else
         log_error("Failed to move a corrupt block out of use", LOG_STR("dir", from), LOG_ERR(&err));
     path_deinit(&to);
-    return ok;
 }
 
-/* Like tsdb_reload(). Sets *quarantined if a block was moved aside. */
-static bool reload_blocks(struct tsdb *db, bool *quarantined, struct err *err)
+/* Quarantines or skips the unreadable blocks of a scan (D5), and adds their number to *count. Fails
+ * if one of them prevents the startup. */
+static bool handle_unreadable(struct tsdb *db, const struct scan *s, size_t *count, struct err *err)
 {
-    struct scan s = { 0 };
-    bool ok = scan_dir(db, &s, err);
-    bool *to_delete = mem_alloc_array(s.n, sizeof *to_delete);
-    if (ok)
-        mark_for_deletion(db, &s, to_delete);
+    for (size_t i = 0; i < s->unreadable_n; i++) {
+        const struct unreadable_block *b = &s->unreadable[i];
+        if (is_replaced(s, &b->ulid))
+            continue;
 
-    for (size_t i = 0; ok && db->o.quarantine_blocks && i < s.corrupt_n; i++) {
-        if (quarantine_block(db, &s.corrupt[i])) {
-            s.quarantined_n++;
-            *quarantined = true;
+        /* Prometheus starts without a block only if its meta.json is unreadable. */
+        if (s->is_startup && !db->o.quarantine_blocks && b->has_meta) {
+            *err = b->err;
+            return err_wrap(err, "corrupted block %s", b->ulid.text);
         }
-    }
-    if (ok)
-        gauge_set(&db->stats.blocks_quarantined, (double)s.quarantined_n);
 
-    if (ok && s.corrupt_n) { /* D4 */
-        *err = s.corrupt[0].err;
-        ok = err_wrap(err, "corrupted block %s", s.corrupt[0].ulid.text);
+        ++*count;
+        if (s->is_startup && db->o.quarantine_blocks && is_damage(&b->err))
+            quarantine_block(db, b);
+        else
+            log_error("Skipping a block that cannot be opened", LOG_CSTR("block", b->ulid.text),
+                      LOG_ERR(&b->err));
     }
+    return true;
+}
+
+/* Fails unless the scan has opened the block. */
+static bool check_opened(const struct scan *s, const struct ulid *u, struct err *err)
+{
+    for (size_t i = 0; i < s->n; i++)
+        if (ulid_eq(u, &s->v[i]->meta.ulid))
+            return true;
+
+    const char *cause = "its directory is missing";
+    for (size_t i = 0; i < s->unreadable_n; i++)
+        if (ulid_eq(u, &s->unreadable[i].ulid))
+            cause = s->unreadable[i].err.text;
+    return err_set(err, ERR_IO, "load new block %s: %s", u->text, cause);
+}
+
+/* Returns the end of the newest in-order block, which is where the head begins. */
+static int64_t min_valid_time(const struct tsdb *db)
+{
+    int64_t t = INT64_MIN;
+    for (size_t i = 0; i < db->blocks_count; i++) {
+        if (block_meta_is_in_order(&db->blocks[i]->meta) && db->blocks[i]->meta.maxt > t)
+            t = db->blocks[i]->meta.maxt;
+    }
+    return t;
+}
+
+enum reload_phase { AT_STARTUP, WHILE_RUNNING };
+
+/* Like tsdb_reload(), but also fails if a required block does not open. `required` may be NULL. A
+ * failure leaves the list unchanged and deletes nothing. */
+static bool reload_blocks(struct tsdb *db, enum reload_phase phase,
+                          const struct block_batch *required, struct err *err)
+{
+    struct scan s = { .is_startup = phase == AT_STARTUP };
+    size_t unreadable = 0;
+    bool ok = scan_dir(db, &s, err);
+    for (size_t i = 0; ok && required && i < required->n; i++)
+        ok = check_opened(&s, &required->v[i], err);
+    ok = ok && handle_unreadable(db, &s, &unreadable, err);
 
     counter_add(&db->stats.reloads, 1);
+    counter_add(&db->stats.reloads_failed, !ok || unreadable > 0);
     if (!ok) {
-        counter_add(&db->stats.reloads_failed, 1);
         scan_deinit(&s);
-        mem_free(to_delete);
         return false;
     }
+    gauge_set(&db->stats.blocks_quarantined, (double)(s.quarantined_n + unreadable));
+
+    bool *to_delete = mem_alloc_array(s.n, sizeof *to_delete);
+    mark_for_deletion(db, &s, to_delete);
 
     struct block **fresh = mem_alloc_array(s.n, sizeof(struct block *));
     struct block_list old = { db->blocks, db->blocks_count };
@@ -264,14 +335,16 @@ static bool reload_blocks(struct tsdb *db, bool *quarantined, struct err *err)
     db->blocks = fresh;
     db->blocks_count = n;
     mutex_unlock(&db->blocks_lock);
+    db->head.replay_start = min_valid_time(db);
     if (n != old.n || (n > 0 && memcmp(fresh, old.v, n * sizeof(struct block *)) != 0))
         change_log_record(&db->head.changes, INT64_MIN);
     gauge_set(&db->stats.blocks, (double)n);
     gauge_set(&db->stats.blocks_bytes, (double)bytes);
 
     for (size_t i = 0; i < s.n && !db->o.read_only; i++) {
-        if (to_delete[i])
-            delete_block(db, s.v[i]);
+        if (to_delete[i] && delete_block(db, buf_view(&s.v[i]->dir.text)))
+            log_info("Deleting TSDB block that is past retention or was replaced by compaction",
+                     LOG_CSTR("block", s.v[i]->meta.ulid.text));
     }
 
     block_list_release(&old);
@@ -282,20 +355,24 @@ static bool reload_blocks(struct tsdb *db, bool *quarantined, struct err *err)
 
 bool tsdb_reload(struct tsdb *db, struct err *err)
 {
-    bool quarantined;
-    return reload_blocks(db, &quarantined, err);
+    return reload_blocks(db, WHILE_RUNNING, NULL, err);
+}
+
+bool tsdb_publish(struct tsdb *db, struct block_batch *batch, bool is_complete, struct err *err)
+{
+    const bool ok = is_complete && reload_blocks(db, WHILE_RUNNING, batch, err);
+    for (size_t i = 0; !ok && i < batch->n; i++) {
+        const struct str dir = PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), batch->v[i].text);
+        if (fs_exists(db->fs, dir))
+            delete_block(db, dir);
+    }
+
+    mem_free(batch->v);
+    *batch = (struct block_batch){ 0 };
+    return ok;
 }
 
 /* ---- opening ---- */
-
-static bool open_blocks(struct tsdb *db, struct err *err)
-{
-    bool quarantined = false;
-    struct err first = { 0 };
-    if (reload_blocks(db, &quarantined, &first))
-        return true;
-    return quarantined ? tsdb_reload(db, err) : err_copy(err, &first);
-}
 
 /* Returns whether the name is that of a temporary block, checkpoint or chunk snapshot. */
 static bool is_temporary(struct str name)
@@ -371,17 +448,6 @@ static void remove_series_state(struct tsdb *db)
     (void)!fs_remove_tree(db->fs, p, &ignored);
 }
 
-/* Returns the end of the newest in-order block, which is where the head begins. */
-static int64_t min_valid_time(const struct tsdb *db)
-{
-    int64_t t = INT64_MIN;
-    for (size_t i = 0; i < db->blocks_count; i++) {
-        if (block_meta_is_in_order(&db->blocks[i]->meta) && db->blocks[i]->meta.maxt > t)
-            t = db->blocks[i]->meta.maxt;
-    }
-    return t;
-}
-
 int64_t tsdb_block_max_ms(int64_t retention_ms)
 {
     return retention_ms > 0 && retention_ms / 10 < MAX_BLOCK_MS ? retention_ms / 10 : MAX_BLOCK_MS;
@@ -423,6 +489,20 @@ struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena 
 
     mutex_unlock(&db->blocks_lock);
     return v;
+}
+
+int64_t tsdb_end_time(struct tsdb *db)
+{
+    int64_t end = time_load(&db->head.maxt);
+    mutex_lock(&db->blocks_lock);
+    for (size_t i = 0; i < db->blocks_count; i++) {
+        /* The range of an out-of-order block is aligned, and can end long after its samples. */
+        const struct block_meta *m = &db->blocks[i]->meta;
+        if (!m->from_out_of_order && m->maxt > end)
+            end = m->maxt - 1;
+    }
+    mutex_unlock(&db->blocks_lock);
+    return end;
 }
 
 static const struct storage_ops tsdb_storage_ops;
@@ -499,24 +579,25 @@ static bool quarantine_head(struct tsdb *db, const struct err *cause, struct err
              db->fs->rename(db->fs, from, PATH("%.*s/%s", STR_ARG(dir), names[i]), err);
     }
     if (ok)
-        log_error("Moved a WAL with a corrupt checkpoint out of use; its samples cannot be queried",
+        log_error("Moved a WAL that cannot be repaired out of use; its samples cannot be queried",
                   LOG_STR("dir", dir), LOG_ERR(cause));
     path_deinit(&to);
     return ok;
 }
 
-/* Replay repairs a corrupt segment, but not a corrupt checkpoint, on which all segments depend.
+/* Replay repairs a corrupt segment, but not a missing one or a corrupt or missing checkpoint.
  * Scraping and rules are then worth more than the recent samples, if quarantine is permitted. */
 static bool load_or_quarantine_head(struct tsdb *db, wall_ms now, struct err *err)
 {
     struct err cause = { 0 };
     if (tsdb_load_head(db, min_valid_time(db), now, &cause))
         return true;
-    if (!db->o.quarantine_blocks || cause.code != ERR_CORRUPT)
+    if (!db->o.quarantine_blocks || !is_damage(&cause))
         return err_copy(err, &cause);
 
     head_deinit(&db->head);
     head_init(&db->head, &db->o, tsdb_dir(db));
+    head_snapshots_remove(&db->head); /* They refer to positions in the old WAL. */
     return quarantine_head(db, &cause, err) && tsdb_reload(db, err) &&
            tsdb_load_head(db, min_valid_time(db), now, err);
 }
@@ -533,7 +614,7 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
         ok = (db->o.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
              remove_temporary(db, "/" NAME_WAL, err);
 
-    ok = ok && open_blocks(db, err) && load_or_quarantine_head(db, now, err);
+    ok = ok && reload_blocks(db, AT_STARTUP, NULL, err) && load_or_quarantine_head(db, now, err);
     if (!ok) {
         tsdb_free(db);
         return false;

@@ -6,6 +6,7 @@
 #ifndef TOCSIN_TSDB_DB_INT_H
 #define TOCSIN_TSDB_DB_INT_H
 
+#include "base/mem.h"
 #include "base/rng.h"
 #include "tsdb/head/head_int.h"
 #include "tsdb/plan_int.h"
@@ -29,6 +30,18 @@ struct block_list {
     struct block **v;
     size_t n;
 };
+
+/* The blocks that one operation writes. Start with a zeroed struct. */
+struct block_batch {
+    struct ulid *v;
+    size_t n, capacity;
+};
+
+static inline void block_batch_add(struct block_batch *batch, struct ulid ulid)
+{
+    MEM_RESERVE(batch->v, batch->capacity, batch->n + 1);
+    batch->v[batch->n++] = ulid;
+}
 
 struct tail_positions { /* The positions that were passed to tsdb_set_tail_positions(). */
     /* False until the first call. */
@@ -78,20 +91,35 @@ extern const struct storage_admin_ops tsdb_admin_ops;
 void block_list_release(struct block_list *l);
 
 /* Rescans the data directory. Opens new blocks, and deletes blocks that were replaced, are marked
- * deletable or exceed the retention. If a block is corrupt, it fails and keeps the old list. If it
- * has quarantined that block, the next call can succeed. The caller holds the work lock. */
+ * deletable or exceed the retention. A block that does not open is logged and skipped. Fails only
+ * if the directory cannot be listed. The caller holds the work lock. */
 MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
+
+/* Ends an operation that wrote blocks into the data directory, and frees the batch. If the operation
+ * is complete and all its blocks open, they become visible together and their parents are deleted.
+ * Otherwise all of them are removed and the function fails. err must already describe why an
+ * operation is incomplete. The caller holds the work lock, or is opening the store. */
+MUST_CHECK bool tsdb_publish(struct tsdb *db, struct block_batch *batch, bool is_complete,
+                             struct err *err);
+
+/* Moves the out-of-order samples that were committed before the call from the head and the WBL to
+ * blocks. After a failure they are still in the head. The caller holds the work lock. */
+MUST_CHECK bool tsdb_flush_out_of_order(struct tsdb *db, wall_ms now, struct err *err);
+
+/* Rewrites a block without its deleted samples, and removes the original. The caller holds the work
+ * lock. */
+MUST_CHECK bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err);
 
 /* Replays the WAL into the empty head within the memory budget, and opens the WAL for writing.
  * min_valid is the end of the newest in-order block, or INT64_MIN. Called only by tsdb_open(). */
 MUST_CHECK bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err);
 
-/* Writes all samples of the head to blocks in dir, and does not truncate the head or reload the
- * blocks. The blocks do not count as in-order, so a store that opens them still accepts samples in
+/* Writes all samples of the head to blocks in dir and adds them to the batch. The head is not
+ * truncated. The blocks do not count as in-order, so a store that opens them still accepts samples in
  * their time range. Samples that are committed during the call may be missing. The caller holds the
  * work lock, or is opening the store. */
 MUST_CHECK bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
-                                         struct err *err);
+                                         struct block_batch *batch, struct err *err);
 
 /* Returns a block ULID that sorts after all earlier ones of this process. The caller holds the work
  * lock. */

@@ -14,9 +14,9 @@
  *    the WAL.
  *
  * The blocks of step 3 are marked as holding selected series, so they do not move the time at which
- * replay begins, and the WAL is left as it is. A crash at any point therefore loses nothing. The
- * price is that another start before the next WAL truncations writes the same samples again.
- * Queries ignore such duplicates, and compaction removes them. */
+ * replay begins. Once they are published, the series are marked as removed in the WAL. Later starts
+ * would otherwise write them again, including the samples that were deleted in the meantime. A crash
+ * in between causes only duplicates, which queries ignore and compaction removes. */
 #include "tsdb/db_int.h"
 
 #include "base/log.h"
@@ -66,6 +66,7 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
 {
     const size_t n = survey->live.count;
     uint64_t *groups = sorted_groups(survey);
+    struct block_batch batch = { 0 };
     bool ok = true;
 
     for (size_t done = 0, part = (n + 1) / 2; ok && done < n;) {
@@ -79,7 +80,7 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
 
         const struct replay_filter filter = { survey, groups[done], groups[done + part - 1] + 1 };
         if (head_replay(&db->head, min_valid, &filter, err)) {
-            ok = tsdb_copy_head_to_blocks(db, now, tsdb_dir(db), err);
+            ok = tsdb_copy_head_to_blocks(db, now, tsdb_dir(db), &batch, err);
             done += part;
         } else {
             ok = db->head.replay_overflowed;
@@ -88,7 +89,44 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
     }
 
     mem_free(groups);
+    return tsdb_publish(db, &batch, ok, err);
+}
+
+/* Writes a tombstone for all time, which replay treats as a removal, for each surveyed series. */
+static bool log_removals(struct head *h, const struct replay_survey *survey, struct err *err)
+{
+    const struct interval all_time = { INT64_MIN, INT64_MAX };
+    const struct wal_bounds no_samples = WAL_BOUNDS_NONE;
+    struct buf record = { 0 };
+    bool ok = true;
+    void *bits;
+
+    for (size_t i = 0; ok && (bits = map64_next(&survey->live, &i)) != NULL;) {
+        const uint64_t first_ref = map64_key_at(&survey->live, i) * REFS_PER_GROUP;
+        buf_reset(&record);
+        record_begin(&record, RECORD_TOMBSTONES);
+        for (unsigned bit = 0; bit < REFS_PER_GROUP; bit++)
+            if ((uintptr_t)bits >> bit & 1)
+                record_tombstone_item(&record, first_ref + bit, all_time);
+        ok = wal_log(&h->wal, &(struct wal_item){ buf_view(&record), WAL_PLAIN, &no_samples }, 1,
+                     err);
+    }
+
+    buf_deinit(&record);
     return ok;
+}
+
+/* Prevents later starts from loading the surveyed series, which are now in blocks. The head must be
+ * empty. The WAL keeps their samples, because remote write may not have sent them yet. */
+static bool remove_surveyed(struct head *h, const struct replay_survey *survey, struct err *err)
+{
+    head_snapshots_remove(h);
+    mapper_truncate(&h->mapper, UINT32_MAX);
+    if (h->has_wbl && !wal_truncate(&h->wbl, atomic_load(&h->wbl.current_segment), err))
+        return false;
+
+    /* Only a finished segment is synced. */
+    return log_removals(h, survey, err) && wal_cut(&h->wal, err) && wal_maintain(&h->wal, err);
 }
 
 /* Carries out attempts 2 and 3. */
@@ -108,14 +146,19 @@ static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, i
     /* Without scraping and rules no alert would fire, so a full disk must not prevent the start.
      * The samples stay in the WAL, and the next start tries again. */
     struct err cause = { 0 };
-    if (!db->o.agent_mode && !write_in_parts(db, survey, min_valid, now, &cause))
+    const bool in_blocks = !db->o.agent_mode && write_in_parts(db, survey, min_valid, now, &cause);
+    if (!in_blocks && !db->o.agent_mode)
         log_error("Failed to write the WAL to blocks; its samples cannot be queried, and are lost "
                   "unless the server is restarted before the WAL is truncated",
                   LOG_ERR(&cause));
 
     reset_head(db, &db->o);
-    return tsdb_reload(db, err) &&
-           head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, 0 }, err);
+    if (!head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, 0 }, err))
+        return false;
+    if (in_blocks && !remove_surveyed(&db->head, survey, &cause))
+        log_error("Failed to mark the WAL as written to blocks; the next start replays it again",
+                  LOG_ERR(&cause));
+    return true;
 }
 
 bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err)

@@ -62,13 +62,24 @@ bool tsdb_flush_buffered(struct tsdb *db, struct err *err)
 
 /* ---- head ---- */
 
+/* Calls head_write_block() and adds the block to the batch, unless it is empty. A failed block is
+ * added too, because it may already have its final name. */
+static bool write_head_block(struct tsdb *db, struct str dir, struct block_meta *meta,
+                             struct block_batch *batch, struct err *err)
+{
+    bool written = false;
+    const bool ok = head_write_block(&db->head, dir, meta, &written, err);
+    if (written || !ok)
+        block_batch_add(batch, meta->ulid);
+    return ok;
+}
+
 /* Compacts the oldest block range of the head and sets *maxt_out to its end. Returns false if an
  * appender may still write to that range or the compaction fails. */
 static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
 {
     struct head *h = &db->head;
     struct err err = { 0 };
-    bool written = false;
 
     /* An agent writes no blocks and may have replayed a sample of any age, so it drops all old
      * ranges at once. */
@@ -88,8 +99,11 @@ static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     counter_add(&db->stats.compactions_triggered, 1);
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
     struct stopwatch w = stopwatch_start();
-    bool ok = head_write_block(h, tsdb_dir(db), &meta, &written, &err) &&
-              (!written || tsdb_reload(db, &err));
+    struct block_batch batch = { 0 };
+    bool ok = write_head_block(db, tsdb_dir(db), &meta, &batch, &err);
+    const bool written = batch.n > 0;
+    if (written)
+        ok = tsdb_publish(db, &batch, ok, &err);
     if (ok) {
         counter_add(&db->stats.compactions, written);
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
@@ -141,133 +155,55 @@ static int64_t floor_range(int64_t t, int64_t width)
     return (t % width < 0 ? q - 1 : q) * width;
 }
 
-/* Writes all open out-of-order chunks to chunks_head. Returns the resulting number of out-of-order
- * chunks for each slot; the caller frees the array. */
-static uint32_t *map_all_ooo(struct head *h, uint32_t n, bool *any)
+static bool write_ooo_blocks(struct tsdb *db, wall_ms now, struct str dir, struct wal_bounds times,
+                             struct block_batch *batch, struct err *err)
 {
-    uint32_t *counts = mem_alloc_array(n, sizeof *counts);
-    for (uint32_t slot = 0; slot < n; slot++) {
-        struct head_series *s = head_at(h, slot);
-        if (series_ref_load(s) == 0)
-            continue;
-        struct mutex *lock = &head_stripe(h, s)->lock;
-        mutex_lock(lock);
-        if (s->extra) {
-            series_map_ooo(h, s, NULL);
-            counts[slot] = (uint32_t)s->extra->ooo_chunks_count;
-            *any |= counts[slot] > 0;
-        }
-        mutex_unlock(lock);
-    }
-    return counts;
-}
-
-/* Drops the first counts[slot] out-of-order chunks of each series, which are now in blocks, and
- * recomputes the out-of-order time range of the head. */
-static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
-{
-    struct wal_bounds left = WAL_BOUNDS_NONE;
-    for (uint32_t slot = 0, slots = head_slots(h); slot < slots; slot++) {
-        struct head_series *s = head_at(h, slot);
-        if (series_ref_load(s) == 0)
-            continue;
-        struct mutex *lock = &head_stripe(h, s)->lock;
-        mutex_lock(lock);
-
-        struct series_extra *x = s->extra;
-        if (x && slot < n && counts[slot]) {
-            /* No other code drops these chunks, and a series that has any is not removed. */
-            ASSERT(counts[slot] <= x->ooo_chunks_count);
-            memmove(x->ooo_chunks, x->ooo_chunks + counts[slot],
-                    (x->ooo_chunks_count - counts[slot]) * sizeof *x->ooo_chunks);
-            x->ooo_chunks_count -= counts[slot];
-        }
-
-        for (size_t i = 0; x && i < x->ooo_chunks_count; i++)
-            wal_bounds_join(&left,
-                            (struct wal_bounds){ x->ooo_chunks[i].mint, x->ooo_chunks[i].maxt });
-        if (x && x->ooo.n)
-            wal_bounds_join(&left, (struct wal_bounds){ x->ooo.v[0].t, x->ooo.v[x->ooo.n - 1].t });
-        mutex_unlock(lock);
-    }
-
-    atomic_store(&h->ooo_mint, left.mint);
-    atomic_store(&h->ooo_maxt, left.maxt);
-}
-
-static bool write_ooo_blocks(struct tsdb *db, wall_ms now, struct str dir, int64_t mint,
-                             int64_t maxt, struct err *err)
-{
-    struct head *h = &db->head;
+    const int64_t width = db->o.block_ms;
     bool ok = true;
-    for (int64_t t = floor_range(mint, h->o.block_ms); ok && t <= maxt; t += h->o.block_ms) {
-        struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + h->o.block_ms);
-        bool written = false;
+    for (int64_t t = floor_range(times.mint, width); ok && t <= times.maxt; t += width) {
+        struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + width);
         meta.from_out_of_order = true;
-        ok = head_write_block(h, dir, &meta, &written, err);
-        counter_add(&db->stats.compactions, ok && written);
+        ok = write_head_block(db, dir, &meta, batch, err);
         block_meta_deinit(&meta);
     }
     return ok;
 }
 
-/* Writes the out-of-order data as blocks and truncates the WBL. finish_ooo() drops the chunks from
- * the head later. */
-static void compact_ooo(struct tsdb *db, wall_ms now)
+bool tsdb_flush_out_of_order(struct tsdb *db, wall_ms now, struct err *err)
 {
     struct head *h = &db->head;
-    struct err err = { 0 };
-    bool any = false;
-    int64_t mint = time_load(&h->ooo_mint), maxt = time_load(&h->ooo_maxt);
-    uint32_t segment = 0;
-    uint64_t offset;
+    const bool has_wbl = h->has_wbl;
+    if (time_load(&h->ooo_maxt) == TIME_NONE_MAX)
+        return true;
 
-    if (maxt == TIME_NONE_MAX || h->ooo_drop_counts)
-        return;
+    /* Every sample in an earlier segment is already in memory, and will be in the blocks. */
+    if (has_wbl && !wal_cut(&h->wbl, err))
+        return false;
+    const uint32_t segment = has_wbl ? atomic_load(&h->wbl.current_segment) : 0;
+    const struct ooo_extent extent = head_map_ooo(h);
 
-    if (h->has_wbl) {
-        if (!wal_cut(&h->wbl, &err)) {
-            log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
-            return;
-        }
-        wal_position(&h->wbl, &segment, &offset);
+    if (!db->o.agent_mode) {
+        struct block_batch batch = { 0 };
+        const bool complete = write_ooo_blocks(db, now, tsdb_dir(db), extent.times, &batch, err);
+        const size_t blocks = batch.n;
+        if (!tsdb_publish(db, &batch, complete, err))
+            return false;
+        counter_add(&db->stats.compactions, blocks);
     }
 
-    uint32_t n = head_slots(h);
-    uint32_t *counts = map_all_ooo(h, n, &any);
-    bool ok = !any || db->o.agent_mode ||
-              (write_ooo_blocks(db, now, tsdb_dir(db), mint, maxt, &err) && tsdb_reload(db, &err));
-    if (!ok || !any) {
-        if (!ok)
-            log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
-        mem_free(counts);
-        return;
-    }
-
-    if (h->has_wbl && !wal_truncate(&h->wbl, segment, &err))
-        log_warn("Failed to truncate the WAL for out-of-order samples (WBL)", LOG_ERR(&err));
-
-    h->ooo_drop_counts = counts;
-    h->ooo_drop_n = n;
-    h->ooo_drop_epoch = isolation_next_epoch(&h->isolation);
+    if (has_wbl &&
+        (!head_log_ooo_watermark(h, extent.watermark, err) || !wal_truncate(&h->wbl, segment, err)))
+        return err_wrap(err, "truncate WBL");
+    head_set_ooo_watermark(h, extent.watermark);
+    return true;
 }
 
-/* Drops the compacted out-of-order chunks once all readers that predate their blocks have closed.
- */
-static void finish_ooo(struct head *h)
-{
-    if (!h->ooo_drop_counts || !isolation_readers_gone(&h->isolation, h->ooo_drop_epoch))
-        return;
-    drop_ooo(h, h->ooo_drop_counts, h->ooo_drop_n);
-    mem_free(h->ooo_drop_counts);
-    h->ooo_drop_counts = NULL;
-}
-
-bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir, struct err *err)
+bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
+                              struct block_batch *batch, struct err *err)
 {
     struct head *h = &db->head;
     const int64_t maxt = time_load(&h->maxt);
-    bool ok = true, written, any_ooo = false;
+    bool ok = true;
 
     for (int64_t t = time_load(&h->mint), end; ok && t <= maxt && t < INT64_MAX; t = end) {
         if (__builtin_add_overflow(floor_range(t, h->o.block_ms), h->o.block_ms, &end))
@@ -275,13 +211,11 @@ bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir, stru
         struct block_meta meta =
             block_meta_first(tsdb_new_ulid(db, now), t, end <= maxt ? end : maxt + 1);
         meta.from_selected_series = true;
-        ok = head_write_block(h, dir, &meta, &written, err);
+        ok = write_head_block(db, dir, &meta, batch, err);
         block_meta_deinit(&meta);
     }
 
-    mem_free(map_all_ooo(h, head_slots(h), &any_ooo));
-    return ok && (!any_ooo || write_ooo_blocks(db, now, dir, time_load(&h->ooo_mint),
-                                               time_load(&h->ooo_maxt), err));
+    return ok && write_ooo_blocks(db, now, dir, head_map_ooo(h).times, batch, err);
 }
 
 /* ---- blocks ---- */
@@ -313,43 +247,94 @@ static bool any_overlap(struct block *const *v, size_t n)
     return false;
 }
 
-/* Compacts the n blocks into one and reloads the block list. Returns false on failure or
- * cancellation. */
+/* Returns whether b alone determines where WAL replay starts. After a restart, the head begins
+ * where the newest in-order block ends. Without that block, replay would restore its deleted
+ * samples from the WAL, which is truncated later. Such a block is kept until another ends at least
+ * as late; compaction then finds it empty. */
+static bool sets_replay_start(const struct tsdb *db, const struct block *b)
+{
+    for (size_t i = 0; i < db->blocks_count; i++) {
+        const struct block *other = db->blocks[i];
+        if (other != b && !other->meta.deletable && block_meta_is_in_order(&other->meta) &&
+            other->meta.maxt >= b->meta.maxt)
+            return false;
+    }
+    return block_meta_is_in_order(&b->meta);
+}
+
+enum rewrite_kind { REWRITE_MERGE, REWRITE_CLEAN };
+
+/* Replaces n blocks by one that has their samples except for the deleted ones, or by none if no
+ * sample remains. Sets *meta to the metadata of the new block, which the caller frees in any case. */
+static bool rewrite_blocks(struct tsdb *db, wall_ms now, struct block **v, size_t n,
+                           enum rewrite_kind kind, const _Atomic bool *stop,
+                           struct block_meta *meta, struct err *err)
+{
+    const struct ulid ulid = tsdb_new_ulid(db, now);
+    compact_meta(v, n, &ulid, meta);
+
+    /* As in Prometheus, a cleaned block has level 1 and is its own source. The shipper would not
+     * upload it otherwise. */
+    if (kind == REWRITE_CLEAN) {
+        meta->level = 1;
+        meta->sources_count = 0;
+        block_meta_add_source(meta, &ulid);
+    }
+
+    struct block_batch batch = { 0 };
+    bool written = false;
+    const bool ok = compact_blocks(db->fs, tsdb_dir(db), v, n, meta, stop, &written, err);
+    if (written || !ok) {
+        block_batch_add(&batch, ulid);
+        return tsdb_publish(db, &batch, ok, err);
+    }
+
+    for (size_t i = 0; i < n; i++)
+        if (!sets_replay_start(db, v[i]))
+            mark(db, &v[i], 1, DELETABLE);
+    return tsdb_reload(db, err);
+}
+
+bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err)
+{
+    struct block_meta meta;
+    const struct stopwatch w = stopwatch_start();
+    const bool ok = rewrite_blocks(db, now, &b, 1, REWRITE_CLEAN, NULL, &meta, err);
+    histogram_observe(&db->stats.tombstone_seconds, stopwatch_seconds(w));
+    block_meta_deinit(&meta);
+    return ok;
+}
+
+/* Compacts the n blocks into one. Returns false on failure or cancellation, and if all of them had
+ * to be kept. */
 static bool merge_blocks(struct tsdb *db, wall_ms now, struct block **v, size_t n,
                          const _Atomic bool *stop)
 {
     ASSERT(n > 0);
-    struct ulid ulid = tsdb_new_ulid(db, now);
     struct block_meta meta;
     struct err err = { 0 };
-    bool written = false;
     struct stopwatch w = stopwatch_start();
-    compact_meta(v, n, &ulid, &meta);
 
     counter_add(&db->stats.compactions_triggered, 1);
-    bool ok = compact_blocks(db->fs, tsdb_dir(db), v, n, &meta, stop, &written, &err);
+    const bool ok = rewrite_blocks(db, now, v, n, REWRITE_MERGE, stop, &meta, &err);
     if (ok) {
         counter_add(&db->stats.compactions, 1);
         counter_add(&db->stats.vertical_compactions, any_overlap(v, n));
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
         log_info("Compacted TSDB blocks into a new block", LOG_INT("count", n),
                  LOG_INT("mint", meta.mint), LOG_INT("maxt", meta.maxt),
-                 LOG_CSTR("ulid", ulid.text), LOG_F64("duration_seconds", stopwatch_seconds(w)));
-        if (!written)
-            mark(db, v, n, DELETABLE);
+                 LOG_CSTR("ulid", meta.ulid.text),
+                 LOG_F64("duration_seconds", stopwatch_seconds(w)));
     } else if (err.code != ERR_CANCELLED) {
         counter_add(&db->stats.compactions_failed, 1);
         log_error("Failed to compact TSDB blocks", LOG_ERR(&err));
         if (err.code == ERR_CORRUPT || err.code == ERR_INVALID)
             mark(db, v, n, FAILED);
     }
-    block_meta_deinit(&meta);
 
-    if (ok && !tsdb_reload(db, &err)) {
-        log_error("Failed to reload the list of TSDB blocks", LOG_ERR(&err));
-        ok = false;
-    }
-    return ok;
+    const bool replaced_any = n > 1 || meta.stats.samples > 0 || v[0]->meta.deletable;
+    block_meta_deinit(&meta);
+    return ok && replaced_any;
 }
 
 /* Returns whether m is an out-of-order block that extends past the start of the head. It must not
@@ -412,7 +397,7 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     flush_buffered(db);
     tsdb_watch_files(db, WAL_CHECK_PERIODIC);
     wal_retention_sweep(db);
-    finish_ooo(h);
+    head_collect_ooo(h);
     head_collect(h);
 
     rwlock_write_lock(&h->index_lock);
@@ -423,8 +408,9 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
         ;
     if (truncated_to != INT64_MIN && !stopped(stop)) {
         truncate_wal(db, truncated_to);
-        compact_ooo(db, now);
-        finish_ooo(h);
+        struct err err = { 0 };
+        if (!tsdb_flush_out_of_order(db, now, &err))
+            log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
     }
 
     while (!stopped(stop) && !head_is_compactable(h) && merge_next(db, now, stop))

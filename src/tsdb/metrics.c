@@ -157,7 +157,7 @@ static const struct metric_desc db_metric_descs[] = {
     METRIC(GAUGE, struct tsdb_stats, exemplars_max, "prometheus_tsdb_exemplar_max_exemplars",
            "Capacity of the exemplar buffer. When it is full, new exemplars replace the oldest."),
     METRIC(GAUGE, struct tsdb_stats, blocks_quarantined, "tocsin_tsdb_blocks_quarantined",
-           "Corrupt blocks that were moved aside and are still in the TSDB directory."),
+           "Blocks in the TSDB directory that were moved aside or cannot be opened."),
     METRIC(GAUGE, struct tsdb_stats, stalled, "tocsin_tsdb_stalled",
            "1 while disk writes fail and samples are buffered in memory."),
     METRIC(GAUGE, struct tsdb_stats, ooo_window, "tocsin_tsdb_out_of_order_window_seconds",

@@ -66,8 +66,8 @@ struct tsdb_options {
      * tsdb_open() writes them to blocks instead of loading them (head_load.c). */
     uint64_t series_max_bytes;
 
-    /* Rename a corrupt block to <ULID>.<n>.quarantined and continue without it. A WAL with a
-     * corrupt checkpoint moves into head.<n>.quarantined. */
+    /* At startup, rename a damaged block to <ULID>.<n>.quarantined and continue without it. A WAL
+     * that cannot be repaired moves into head.<n>.quarantined. */
     bool quarantine_blocks;
     unsigned replay_threads;        /* Worker threads for WAL replay; may be 0. */
     struct storage_opening *replay; /* Receives the progress of WAL replay; may be NULL. */
@@ -105,10 +105,14 @@ struct tsdb_gap {
  * least least_ms that follows a block. May be called on any thread. */
 struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n);
 
+/* Returns the time up to which the head or a block has in-order data, or INT64_MIN if there is none.
+ * May be called on any thread. */
+int64_t tsdb_end_time(struct tsdb *db);
+
 struct tsdb_health {
     uint64_t series_bytes;       /* The estimated memory of the series in the head. */
     uint64_t series_rejected;    /* Samples that were rejected because of series_max_bytes. */
-    uint64_t blocks_quarantined; /* Quarantined blocks that are still in the directory. */
+    uint64_t blocks_quarantined; /* Blocks in the directory that are quarantined or unreadable. */
 };
 
 /* Returns the current values. May be called on any thread. */

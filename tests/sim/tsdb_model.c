@@ -1,6 +1,7 @@
 /* Compares the TSDB with a simple reference model, on an in-memory file system. A run mixes random
  * in-order and out-of-order batches of floats and histograms, queries, deletions, maintenance, file
- * corruption, full disks, clean shutdowns, kills and power failures.
+ * corruption, full disks, clean shutdowns, kills, power failures, restores from a backup, backfill,
+ * tombstone cleaning and starts with a lower memory limit.
  *
  *      tsdb_model [--seeds N] [--seed S] [--ops N] [--cuts] [--trace]
  *
@@ -10,14 +11,15 @@
  *
  * - kept: After a kill, every committed sample is present. After a power failure, every sample that
  *   is present was written.
+ * - deleted: A deleted sample stays absent, except after a power failure.
  * - bits: Every value was appended for that series and timestamp.
  * - cut: An open querier sees what was committed when it was opened, regardless of later changes.
  * - starts: The TSDB opens after any fault, and a clean shutdown does not change its data.
  * - memory: There are no leaks or invalid accesses in a build with AddressSanitizer.
  *
- * The model allows what Prometheus leaves unspecified. If an in-order and an out-of-order sample
- * have the same timestamp, either may be returned. If a series has no open chunk, a sample at or
- * before its newest timestamp may be dropped.
+ * The model is a map from series and timestamp to the acknowledged values. It knows nothing about
+ * the head or blocks. If a timestamp was written twice, either value may be returned. expect() lists
+ * the writes that Prometheus also acknowledges and may not store.
  *
  * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/log.h"
@@ -25,6 +27,7 @@
 #include "base/num.h"
 #include "lib/memfs.h"
 #include "tsdb/block/file.h"
+#include "tsdb/tools.h"
 #include "tsdb/tsdb.h"
 
 #include <fcntl.h>
@@ -33,6 +36,8 @@
 
 enum {
     SERIES = 14,
+    RARE_SERIES =
+        3, /* These get few samples and most of them late, so they often leave the head. */
     HISTOGRAMS_FROM = 11,
     BATCH_MAX = 40,
     VALUES_MAX = 8,
@@ -62,9 +67,6 @@ struct model_series {
     size_t n, capacity;
     bool has_last;
     int64_t last; /* The newest in-order timestamp. */
-    bool
-        surely_open; /* it has an open chunk: nothing that could take it away happened since the last append */
-    int64_t deleted_to; /* out-of-order samples at or before it may vanish under a tombstone */
 };
 struct view { /* An open querier and a copy of the model from when it was opened. */
     struct querier *q;
@@ -84,6 +86,8 @@ struct sim {
     int64_t
         settled; /* the head may begin as late as this: it did so when it was last opened or maintained */
     bool ooo;
+    uint64_t memory_bytes; /* The memory budget of the next start, or 0 for none. */
+    int64_t torn_until;    /* No sample that a power failure affected is newer than this. */
     struct view views[VIEWS_MAX];
     uint64_t power_cuts, kills, checks;
     uint64_t stop_at; /* The file system stops at this operation; 0 means never. */
@@ -183,6 +187,7 @@ static void open_db(struct sim *s)
         .out_of_order_chunk = 6,
         .wal_segment_bytes = 65536,
         .stalled_max_bytes = 1u << 20,
+        .series_max_bytes = s->memory_bytes,
         .snapshot_on_shutdown = s->seed & 1,
         .seed = rng_u64(&s->rng),
     };
@@ -193,10 +198,8 @@ static void open_db(struct sim *s)
         return;
     }
     s->settled = s->now + MINUTE_MS;
-    for (size_t i = 0; i < SERIES; i++) {
+    for (size_t i = 0; i < SERIES; i++)
         s->refs[i] = 0;
-        s->series[i].surely_open = false;
-    }
 }
 
 static void close_views(struct sim *s)
@@ -347,6 +350,7 @@ static void rebase(struct sim *s)
         }
         m->has_last = m->n > 0;
     }
+    s->torn_until = s->now + MINUTE_MS;
     arena_init(&a, ARENA_NO_LIMIT);
     if (!storage_querier(tsdb_storage(s->db), &a, INT64_MIN, INT64_MAX, &q, &err) ||
         !querier_select(q, &none, NULL, &set, &err))
@@ -401,44 +405,33 @@ static enum append_status give(struct sim *s, struct appender *a, const struct g
     return append_histogram(a, &s->refs[g->k], &ls, g->t, &h, NULL);
 }
 
-/* Updates the model for a committed sample whose append succeeded. */
-static void expect(struct sim *s, const struct given *g)
+/* Adds sample i of an acknowledged batch to the model. */
+static void expect(struct sim *s, const struct given *batch, size_t i)
 {
+    const struct given *g = &batch[i];
     struct model_series *m = &s->series[g->k];
     struct point *p = point_at(m, g->t, true);
-    bool newer = !m->has_last || g->t > m->last;
-    if (newer) {
-        if (p->gone || p->values_n == 0) {
-            p->values_n = 0;
-            p->more = p->gone = false;
-        }
-        give_value(p, g->v);
-        p->must = true;
+    bool repeats = false, follows_newer = false;
+    for (size_t earlier = 0; earlier < i; earlier++) {
+        repeats |= batch[earlier].k == g->k && batch[earlier].t == g->t;
+        follows_newer |= batch[earlier].k == g->k && batch[earlier].t > g->t;
+    }
+    if (repeats && g->t == m->last && p->must)
+        return;
 
-        /* A sample below the head's minimum time is stored out of order. */
-        p->late = g->t < s->now + MINUTE_MS - BLOCK / 2 || g->t < s->settled;
-        m->has_last = true;
-        m->last = g->t;
-        m->surely_open = true;
-        return;
-    }
-    if (g->t == m->last) {
-        if (!p->must) { /* The existing sample is out of order or uncertain. */
-            give_value(p, g->v);
-            p->may = true;
-        }
-        return;
-    }
-    bool fresh = !p->must && !p->may;
-    p->late = true;
+    const bool is_newest = !m->has_last || g->t > m->last;
+    p->late = !is_newest || g->t < s->now + MINUTE_MS - BLOCK / 2 || g->t < s->settled;
+    m->last = is_newest ? g->t : m->last;
+    m->has_last = true;
     give_value(p, g->v);
 
-    /* The window counts from the head's newest time, which may be slightly ahead of now. */
-    bool taken = s->ooo && g->t >= s->now + MINUTE_MS - WINDOW;
-    if (fresh && taken && m->surely_open && g->t > m->deleted_to && !p->gone)
-        p->must = true;
-    else
+    /* A commit silently drops a sample that is out of order within its batch and outside the window,
+     * that repeats a deleted one, or that precedes a chunk whose WAL records were lost. */
+    const bool in_window = s->ooo && g->t >= s->now + MINUTE_MS - WINDOW;
+    if ((follows_newer && !in_window) || p->gone || (!is_newest && g->t <= s->torn_until))
         p->may = true;
+    else
+        p->must = true;
 }
 
 static void unsure(struct point *p)
@@ -468,7 +461,9 @@ static void op_append(struct sim *s, bool may_fail)
         fail(s, "appender: %s", err.text);
     for (size_t i = 0; i < tries; i++) {
         struct given g = { .k = rng_below(&s->rng, SERIES), .t = s->now };
-        uint64_t kind = rng_below(&s->rng, 20);
+        if (g.k < RARE_SERIES && rng_below(&s->rng, 40) != 0)
+            continue;
+        uint64_t kind = rng_below(&s->rng, g.k < RARE_SERIES ? 5 : 20);
         if (kind == 0)
             g.t -= (int64_t)rng_below(&s->rng, 3 * BLOCK);
         else if (kind < 4)
@@ -490,7 +485,7 @@ static void op_append(struct sim *s, bool may_fail)
     for (size_t i = 0; (ok || stopped(s)) && i < n; i++) {
         const struct point *p = point_at(&s->series[given[i].k], given[i].t, false);
         bool had = p && p->must;
-        expect(s, &given[i]);
+        expect(s, given, i);
         if (stopped(s) && !had) /* The sample may have been accepted, written, or neither. */
             unsure(point_at(&s->series[given[i].k], given[i].t, true));
     }
@@ -591,6 +586,8 @@ static void op_delete(struct sim *s)
     size_t k = rng_below(&s->rng, SERIES);
     int64_t mint = s->now - (int64_t)rng_below(&s->rng, 5 * BLOCK),
             maxt = mint + (int64_t)rng_below(&s->rng, BLOCK);
+    if (rng_below(&s->rng, 3) == 0)
+        maxt = INT64_MAX;
     if (!matcher_init(&v, MATCH_EQ, STR("i"), s->labels[k][1].value, &err) ||
         (!storage_delete(tsdb_storage(s->db), &ms, 1, mint, maxt, &err) && !stopped(s)))
         fail(s, "delete: %s", err.text);
@@ -602,16 +599,10 @@ static void op_delete(struct sim *s)
         for (size_t x = place(m, mint); x < m->n && m->v[x].t <= maxt; x++) {
             struct point *p = &m->v[x];
             p->gone = true;
-            p->must = false;
-
-            /* Deletion does not affect out-of-order data in the head. Any sample outside the
-             * series' in-order history may be such data. */
-            p->may = s->ooo;
+            p->must = p->may = false;
             if (stopped(s))
                 unsure(p);
         }
-        if (maxt > m->deleted_to)
-            m->deleted_to = maxt;
     }
 }
 
@@ -630,10 +621,8 @@ static void op_maintain(struct sim *s)
         memfs_write_back(s->m);
     tsdb_maintain(s->db, s->now, NULL);
     s->settled = s->now + MINUTE_MS;
-    for (size_t k = 0; k < SERIES; k++) {
-        s->series[k].surely_open = false;
+    for (size_t k = 0; k < SERIES; k++)
         forget_old(s, &s->series[k]);
-    }
 }
 
 static void op_clean(struct sim *s)
@@ -744,6 +733,63 @@ static void op_damage(struct sim *s)
         op_kill(s);
 }
 
+/* Replaces the data directory by a backup of it. */
+static void op_restore(struct sim *s)
+{
+    struct err err = { 0 };
+    struct buf backup = { 0 };
+    struct fs *fs;
+    close_views(s);
+    if (!storage_temporary_snapshot(tsdb_storage(s->db), s->now, &fs, &backup, &err))
+        fail(s, "backup: %s", err.text);
+
+    tsdb_close(s->db);
+    if (!fs->rename(fs, buf_view(&backup), STR("backup"), &err) ||
+        !fs_remove_tree(fs, STR("data"), &err) || !fs->rename(fs, STR("backup"), STR("data"), &err))
+        fail(s, "restore: %s", err.text);
+    buf_deinit(&backup);
+    memfs_write_back(s->m);
+
+    open_db(s);
+    check_range(s, INT64_MIN, INT64_MAX, false);
+}
+
+/* Adds a block with one sample. As Prometheus requires, it is older than the head. */
+static void op_backfill(struct sim *s)
+{
+    struct err err = { 0 };
+    struct arena a;
+    struct storage_status head;
+    arena_init(&a, ARENA_NO_LIMIT);
+    storage_status(tsdb_storage(s->db), 0, &a, &head);
+
+    struct given g = { .k = rng_below(&s->rng, HISTOGRAMS_FROM), .v = 1 };
+    g.t = head.mint < s->now - 4 * BLOCK ? head.mint : s->now - 4 * BLOCK;
+    g.t -= 1 + (int64_t)rng_below(&s->rng, 2 * BLOCK);
+    const struct labels labels = { s->labels[g.k], 3 };
+
+    struct appender *appender;
+    struct tsdb_block_info info;
+    struct tsdb_builder *builder =
+        tsdb_builder_new(memfs_fs(s->m), STR("data"), BLOCK, s->now, &s->rng, &err);
+    if (!builder || !tsdb_builder_appender(builder, &appender, &err) ||
+        append_sample(appender, &(series_ref){ 0 }, &labels, g.t, g.v) != APPEND_OK ||
+        !append_commit(appender, &err) || !tsdb_builder_finish(builder, &a, &info, &err))
+        fail(s, "backfill: %s", err.text);
+    arena_deinit(&a);
+
+    expect(s, &g, 0);
+    op_maintain(s);
+}
+
+/* Restarts with a memory budget that the WAL usually exceeds. The next start has no limit again. */
+static void op_lower_limit(struct sim *s)
+{
+    s->memory_bytes = 2000 + rng_below(&s->rng, 20000);
+    op_restart(s);
+    s->memory_bytes = 0;
+}
+
 static void op_gap(struct sim *s)
 {
     s->now += (int64_t)rng_below(&s->rng, 4 * BLOCK);
@@ -767,7 +813,7 @@ static const struct operation operations[] = {
     { 10, "open view", op_open_view },
     { 10, "check view", op_check_view },
     { 14, "maintain", op_maintain },
-    { 4, "delete", op_delete },
+    { 8, "delete", op_delete },
     { 2, "clean", op_clean },
     { 2, "restart", op_restart },
     { 3, "kill", op_kill },
@@ -775,11 +821,15 @@ static const struct operation operations[] = {
     { 2, "full disk", op_full_disk },
     { 1, "gap", op_gap },
     { 3, "damage", op_damage },
+    { 1, "restore", op_restore },
+    { 1, "backfill", op_backfill },
+    { 1, "lower limit", op_lower_limit },
 };
 static const struct operation cut_operations[] = {
-    { 60, "append", op_append_well }, { 12, "gap", op_gap },    { 20, "maintain", op_maintain },
-    { 5, "delete", op_delete },       { 3, "clean", op_clean }, { 4, "restart", op_restart },
-    { 5, "open view", op_open_view },
+    { 60, "append", op_append_well }, { 12, "gap", op_gap },
+    { 20, "maintain", op_maintain },  { 5, "delete", op_delete },
+    { 3, "clean", op_clean },         { 4, "restart", op_restart },
+    { 5, "open view", op_open_view }, { 2, "lower limit", op_lower_limit },
 };
 
 static void step(struct sim *s, const struct operation *of, size_t n)
@@ -814,7 +864,6 @@ static void begin(struct sim *s, uint64_t seed, uint64_t stop_at)
         s->labels[k][0] = (struct label){ STR("__name__"), str_c(names[k]) };
         s->labels[k][1] = (struct label){ STR("i"), str_c(numbers[k]) };
         s->labels[k][2] = (struct label){ STR("job"), STR("sim") };
-        s->series[k].deleted_to = INT64_MIN;
     }
     if (stop_at)
         memfs_set_faults(s->m, &(struct memfs_faults){ .stop_after_ops = stop_at });

@@ -254,7 +254,7 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *p, struct
     if (health.blocks_quarantined)
         c.text[BUILTIN_BLOCK_QUARANTINED] =
             arena_printf(a,
-                         "Corrupt blocks with the suffix .quarantined in --storage.tsdb.path: "
+                         "Unreadable or quarantined blocks in --storage.tsdb.path: "
                          "%llu. Queries do not return their samples.",
                          (unsigned long long)health.blocks_quarantined);
 
@@ -413,16 +413,10 @@ unsigned prometheus_promql_features(const struct features *f)
 
 static bool start_replica_storage(struct prometheus *p, struct err *err)
 {
-    struct storage_status head;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    storage_status(tsdb_storage(p->db), 0, &a, &head);
-    arena_deinit(&a);
-
     const struct replica_storage_options o = {
         .process = p->process,
         .inner = p->api.storage,
-        .last = head.maxt,
+        .last = tsdb_end_time(p->db),
         .now = clock_wall_ms(),
         .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
         .retention_ms = atomic_load(&p->api.retention_ms)

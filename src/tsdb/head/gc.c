@@ -90,6 +90,13 @@ static bool has_data(const struct head_series *s)
            (s->extra && (s->extra->ooo.n || s->extra->ooo_chunks_count));
 }
 
+/* Returns whether replay could load a flushed sample from the WAL (O3 in out_of_order.c). */
+static bool replay_may_restore(const struct head *h, const struct head_series *s)
+{
+    return !h->o.agent_mode && s->extra && s->extra->flushed_maxt != INT64_MIN &&
+           s->extra->flushed_maxt >= h->replay_start;
+}
+
 static void track_remaining(const struct head_series *s, struct remaining_data *l)
 {
     int64_t mint = series_mint(s);
@@ -138,7 +145,7 @@ static void truncate_all_series(struct head *h, int64_t mint, struct remaining_d
         recent_drop(h, slot);
         if (has_data(s))
             track_remaining(s, l);
-        else if (marking)
+        else if (marking && !replay_may_restore(h, s))
             mark_for_deletion(h, s, slot);
         mutex_unlock(lock);
     }

@@ -128,7 +128,6 @@ void head_deinit(struct head *h)
 
     mem_free(h->free_slots);
     mem_free(h->pending_deletion);
-    mem_free(h->ooo_drop_counts);
     map64_deinit(&h->kept_refs);
     series_budget_deinit(&h->budget);
     select_cache_deinit(&h->select_cache);
@@ -202,6 +201,7 @@ struct series_extra *series_extra(struct head_series *s)
 {
     if (!s->extra) {
         s->extra = MEM_NEW(struct series_extra);
+        s->extra->flushed_maxt = INT64_MIN;
         arena_init(&s->extra->ooo_memory, ARENA_NO_LIMIT);
     }
     return s->extra;

@@ -86,12 +86,13 @@ enum open_kind { OPEN_NONE, OPEN_FLOAT, OPEN_HISTOGRAM };
 /* The parts of a series that few series need. They are allocated on first use. */
 struct series_extra {
     struct histogram_chunk histogram; /* The open chunk of an OPEN_HISTOGRAM series. */
-    bool predicted;         /* Whether the end time of that chunk has been planned from its size. */
-    struct raw_samples ooo; /* The open out-of-order chunk, sorted by time. */
+    bool predicted; /* Whether the end time of that chunk has been planned from its size. */
+    uint32_t ooo_chunks_count;
+    struct raw_samples ooo;  /* The open out-of-order chunk, sorted by time. */
     struct arena ooo_memory; /* Holds the histograms in `ooo`. */
     struct ooo_chunk *ooo_chunks;
-    size_t ooo_chunks_count;
-    struct intervals deleted;         /* The deleted time ranges (tombstones). */
+    int64_t flushed_maxt;             /* The newest flushed out-of-order sample, or INT64_MIN. */
+    struct intervals deleted;         /* The tombstones of the in-order samples. */
     struct series_metadata *metadata; /* One heap allocation that includes the strings. */
 };
 
@@ -232,10 +233,12 @@ struct head {
     bool opening;
     bool replay_overflowed; /* Replay failed because it exceeded the memory budget. */
 
-    /* For each slot, the number of out-of-order chunks that have been written to blocks and are
-     * waiting to be dropped. NULL if none are waiting. */
-    uint32_t *ooo_drop_counts;
-    uint32_t ooo_drop_n;
+    /* The next startup skips the WAL samples before this time, because blocks cover them. */
+    int64_t replay_start;
+
+    /* Out-of-order chunks up to this reference are in blocks (out_of_order.c). */
+    _Atomic uint64_t ooo_watermark;
+    bool ooo_drop_pending;
     uint64_t ooo_drop_epoch;
 
     /* Maps the ref of a removed series to the time until which checkpoints must keep its series
@@ -634,6 +637,33 @@ MUST_CHECK bool head_plan_wal_truncation(struct head *h, struct wal_truncation *
  * checkpoints. Nothing is removed if the checkpoint fails. */
 MUST_CHECK bool head_truncate_wal(struct head *h, const struct wal_truncation *cut, int64_t mint,
                                   struct err *err);
+
+/* ---- out_of_order.c. The caller holds the work lock of the TSDB, or is opening it. ---- */
+
+/* A WBL marker with this series ref, which no series has, records the watermark. */
+#define WATERMARK_SERIES_REF 0
+
+struct ooo_extent {
+    uint64_t watermark;      /* The highest reference of an out-of-order chunk. */
+    struct wal_bounds times; /* Covers all unflushed chunks up to that one. It may be empty. */
+};
+
+/* Writes the open out-of-order chunks to chunks_head, where head_write_block() reads them. */
+struct ooo_extent head_map_ooo(struct head *h);
+
+/* Returns the time range of the out-of-order samples of s that are not in a block. The caller also
+ * holds the stripe lock. */
+struct wal_bounds series_unflushed_ooo(const struct head *h, const struct head_series *s);
+
+/* Writes the watermark to the open WBL, unless it is 0. Fails if it does not reach the file. */
+MUST_CHECK bool head_log_ooo_watermark(struct head *h, uint64_t watermark, struct err *err);
+
+/* Hides the out-of-order chunks up to the watermark from new queriers, and calls head_collect_ooo().
+ * Their blocks must have been published. */
+void head_set_ooo_watermark(struct head *h, uint64_t watermark);
+
+/* Drops the hidden chunks if no querier that can read them remains. */
+void head_collect_ooo(struct head *h);
 
 /* ---- wal_watch.c ---- */
 

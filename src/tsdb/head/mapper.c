@@ -292,16 +292,11 @@ static bool flush(struct mapper *m, struct err *err)
     return true;
 }
 
-/* Returns the next file number. The number of a dropped file is not reused, because readers may
- * still hold references to it. */
+/* Returns the next file number. The number of a dropped file is not reused, so chunk references only
+ * increase while the mapper is open. */
 static uint32_t next_number(const struct mapper *m)
 {
-    uint32_t last = 0;
-    if (m->files_count)
-        last = m->files[m->files_count - 1]->number;
-    for (size_t i = 0; i < m->dropped_count; i++)
-        last = m->dropped[i]->number > last ? m->dropped[i]->number : last;
-    return last + 1;
+    return (m->files_count ? m->files[m->files_count - 1]->number : m->last_dropped) + 1;
 }
 
 /* Creates a file with its header and makes it durable under its final name (M2). On failure, the
@@ -586,6 +581,7 @@ void mapper_truncate(struct mapper *m, uint32_t lowest)
              */
             (void)!m->fs->remove(m->fs, FILE_PATH(m, m->files[i]->number), &ignored);
             m->dropped[m->dropped_count++] = m->files[i];
+            m->last_dropped = m->files[i]->number;
         }
         memmove(m->files, m->files + n, (m->files_count - n) * sizeof(struct mapper_file *));
         m->files_count -= n;

@@ -36,8 +36,9 @@ struct mapper {
     size_t files_count;
     struct mapper_file **dropped;
     size_t dropped_count;
-    struct buf pending; /* Unwritten bytes of the open file, starting at offset `size`. */
-    bool cut_next;      /* The next chunk starts a new file. */
+    uint32_t last_dropped; /* The number of the newest file that was dropped, or 0. */
+    struct buf pending;    /* Unwritten bytes of the open file, starting at offset `size`. */
+    bool cut_next;         /* The next chunk starts a new file. */
     bool stalled;
     bool read_only; /* No file is changed; written chunks stay in memory. */
 

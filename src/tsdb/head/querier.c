@@ -18,6 +18,7 @@ struct head_querier {
     struct querier base;
     struct head *h;
     struct isolation_user user;
+    uint64_t ooo_watermark; /* Out-of-order chunks up to this one are read from blocks. */
     struct arena scratch;
     struct buf bytes;
 };
@@ -120,6 +121,8 @@ static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t
     uint8_t encoding;
     struct str bytes;
     for (size_t i = 0; i < v->ooo_count; i++) {
+        if (v->ooo[i].ref <= q->ooo_watermark)
+            continue;
         size_t n1 = out->n, hn1 = out->hn;
         if (!mapper_read(&q->h->mapper, v->ooo[i].ref, &q->bytes, &encoding, &bytes, err) ||
             !chunk_decode(encoding, bytes, mint, maxt, out, err))
@@ -186,11 +189,10 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
         return true;
 
     const struct series_view view = load_view(v, mint, maxt);
-    if (!read_in_order(v->q, &view, mint, maxt, out, err) ||
-        !read_ooo(v->q, &view, n0, hn0, mint, maxt, out, err))
+    if (!read_in_order(v->q, &view, mint, maxt, out, err))
         return err_wrap(err, "head");
     columns_drop_intervals(out, n0, hn0, &view.deleted);
-    return true;
+    return read_ooo(v->q, &view, n0, hn0, mint, maxt, out, err) || err_wrap(err, "head");
 }
 
 bool head_visit_chunk(const struct encoded_chunk *c, const struct intervals *deleted,
@@ -257,8 +259,9 @@ static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_v
     }
 
     for (size_t i = 0; ok && i < view.ooo_count; i++)
-        ok = visit_mapped(v->q, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt, &view.deleted,
-                          visit, arg, err);
+        if (view.ooo[i].ref > v->q->ooo_watermark)
+            ok = visit_mapped(v->q, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt, NULL,
+                              visit, arg, err);
     struct raw_samples open = { .v = view.ooo_open, .n = view.ooo_open_count };
     return ok && raw_encode(&open, (struct raw_limits){ 0 }, visit, arg, err);
 }
@@ -646,5 +649,6 @@ struct querier *head_querier(struct head *h, struct arena *a, int64_t mint, int6
     q->h = h;
     arena_init(&q->scratch, ARENA_NO_LIMIT);
     isolation_reader_open(&h->isolation, &q->user, mint);
+    q->ooo_watermark = atomic_load(&h->ooo_watermark);
     return &q->base;
 }

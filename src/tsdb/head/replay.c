@@ -53,7 +53,8 @@ struct replay {
     struct map64 found;                 /* ref -> struct found_chunks */
     uint64_t found_bytes;               /* The estimated memory of `found` at its largest. */
     bool out_of_sequence;
-    uint32_t *by_ref; /* Maps a ref below dense_n to slot + 1. */
+    uint64_t last_chunk_ref; /* The reference of the newest chunk in chunks_head. */
+    uint32_t *by_ref;        /* Maps a ref below dense_n to slot + 1. */
     uint64_t dense_n, series_n;
     struct map64 sparse; /* Maps the other refs to slot + 1. */
     struct record record;
@@ -155,6 +156,22 @@ static void survey_mark(struct replay_survey *survey, uint64_t ref)
         map64_put(&survey->live, ref / REFS_PER_GROUP, (void *)(bits | bit_of(ref)));
 }
 
+static void survey_unmark(struct replay_survey *survey, uint64_t ref)
+{
+    const uintptr_t bits = (uintptr_t)map64_get(&survey->live, ref / REFS_PER_GROUP) & ~bit_of(ref);
+    if (bits)
+        map64_put(&survey->live, ref / REFS_PER_GROUP, (void *)bits);
+    else
+        map64_remove(&survey->live, ref / REFS_PER_GROUP);
+}
+
+/* A tombstone for all time means that the series was removed from the head. Later samples with its
+ * labels start a new history. */
+static bool removes_series(const struct record_tombstone *tombstone)
+{
+    return tombstone->interval.mint == INT64_MIN && tombstone->interval.maxt == INT64_MAX;
+}
+
 static void survey_sample(struct replay *r, uint64_t ref, int64_t t)
 {
     if (!r->wbl && t < r->min_valid)
@@ -173,6 +190,10 @@ static void survey_record(struct replay *r)
     } else if (rec->type == RECORD_HISTOGRAMS || rec->type == RECORD_FLOAT_HISTOGRAMS) {
         for (size_t i = 0; i < rec->n; i++)
             survey_sample(r, rec->histograms[i].ref, rec->histograms[i].t);
+    } else if (rec->type == RECORD_TOMBSTONES) {
+        for (size_t i = 0; i < rec->n; i++)
+            if (removes_series(&rec->tombstones[i]))
+                survey_unmark(r->survey, rec->tombstones[i].ref);
     }
 }
 
@@ -187,6 +208,7 @@ static void found_free(struct replay *r)
     }
     map64_deinit(&r->found);
     r->found_bytes = 0;
+    r->last_chunk_ref = 0;
 }
 
 /* Remembers a chunk from chunks_head, unless it is invalid or already in a block, and checks that
@@ -195,6 +217,7 @@ static void remember_chunk(void *arg, const struct mapped_chunk *c)
 {
     struct replay *r = arg;
     track_ref(r, c->series_ref);
+    r->last_chunk_ref = c->ref;
     if (!chunk_encoding_known(c->encoding) || c->maxt < c->mint)
         return;
     if (!c->out_of_order &&
@@ -436,9 +459,7 @@ static void replay_tombstones(struct replay *r)
             continue;
         }
         stage_flush_series(r->stage, slot);
-        if (v->interval.mint == INT64_MIN && v->interval.maxt == INT64_MAX) {
-            /* A tombstone for all time means that the series was deleted. Later samples with these
-             * labels start a new history. */
+        if (removes_series(v)) {
             series_drop_chunks(r->h, s);
             if (s->extra)
                 intervals_cut(&s->extra->deleted, INT64_MAX);
@@ -517,12 +538,31 @@ static void drop_mapped(struct replay *r, struct raw_samples *ooo, uint64_t chun
         raw_samples_deinit(ooo);
 }
 
+/* Drops the out-of-order chunks that are in blocks (O2 in out_of_order.c). */
+static void replay_watermark(struct replay *r, uint64_t watermark)
+{
+    /* If the newest chunks are gone, new ones reuse their references and must not be covered. */
+    if (watermark > r->last_chunk_ref) {
+        watermark = r->last_chunk_ref;
+        r->lost_chunks = true;
+    }
+
+    /* This also stores the time range of the remaining samples in the head. */
+    head_set_ooo_watermark(r->h, watermark);
+    r->seen_ooo = WAL_BOUNDS_NONE;
+}
+
 /* Replays WBL markers. A marker names the chunk to which the preceding samples of a series were
  * written. */
 static void replay_markers(struct replay *r)
 {
     for (size_t i = 0; i < r->record.n; i++) {
         const struct record_marker *m = &r->record.markers[i];
+        if (m->ref == WATERMARK_SERIES_REF) {
+            replay_watermark(r, m->chunk_ref);
+            continue;
+        }
+
         uint32_t slot;
         struct head_series *s = series_of(r, m->ref, &slot);
         if (!s) {
@@ -869,6 +909,7 @@ static bool replay_files(struct head *h, int64_t min_valid, const struct replay_
     if (!ok)
         h->mapper.fs = NULL;
     h->opening = true;
+    h->replay_start = min_valid;
 
     ok = ok && load_chunks(&r, err) && check_budget(h, err);
 

@@ -114,6 +114,8 @@ static void write_ooo(struct rewriter *r, struct head_series *s, uint32_t slot)
     const struct series_extra *x = s->extra;
 
     for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
+        if (x->ooo_chunks[i].ref <= atomic_load(&r->h->ooo_watermark))
+            continue;
         write_mapped_chunk(r, s->ref, x->ooo_chunks[i].ref);
         record_begin(&r->record, RECORD_MMAP_MARKERS);
         record_marker_item(&r->record, s->ref, x->ooo_chunks[i].ref);
@@ -175,6 +177,7 @@ bool head_rewrite_wbl(struct head *h, struct err *err)
     ASSERT(h->has_wbl);
     struct rewriter r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
     const uint32_t segment = atomic_load(&h->wbl.current_segment);
+    r.ok = head_log_ooo_watermark(h, atomic_load(&h->ooo_watermark), err);
     for_each_series(&r, write_ooo);
     return finish(&r) && wal_cut(&h->wbl, err) && wal_maintain(&h->wbl, err) &&
            wal_truncate(&h->wbl, segment, err);

@@ -3,7 +3,7 @@
  * - B1: For in-order data, maintenance first makes sure that no appender can write before the end
  *   of the block, so no isolation is needed. Chunks are copied unchanged, and only those that a
  *   tombstone or a boundary of the range cuts are encoded again.
- * - B2: For out-of-order data, the chunks in chunks_head are used, and merged where they overlap.
+ * - B2: For out-of-order data, the unflushed full chunks are used, and merged where they overlap.
  * - B3: Series are written in label order. The symbol table has only the symbols of series with
  *   data, in byte order.
  *
@@ -142,7 +142,8 @@ static bool gather_chunks(struct block_out *b, uint32_t slot, struct err *err)
 
     if (b->ooo) {
         for (size_t i = 0; ok && i < v.ooo_count; i++)
-            ok = add_mapped_chunk(b, v.ooo[i].ref, v.ooo[i].mint, v.ooo[i].maxt, NULL, err);
+            if (v.ooo[i].ref > atomic_load(&b->h->ooo_watermark))
+                ok = add_mapped_chunk(b, v.ooo[i].ref, v.ooo[i].mint, v.ooo[i].maxt, NULL, err);
         return ok;
     }
 
