@@ -366,11 +366,14 @@ static void refresh_addresses(struct endpoints *e)
 static void run(void *arg)
 {
     struct endpoints *e = arg;
-    while (!atomic_load(&e->stop)) {
+    for (uint64_t round = 0; !atomic_load(&e->stop); round++) {
         refresh_addresses(e);
 
-        /* A discovered address may not be a store, so its failure does not shorten the interval. */
-        int64_t pause = probe_all(e) || e->o.find ? INFO_MS : RETRY_MS;
+        /* A discovered address may not be a store, so its failure does not shorten the interval.
+         * The first rounds are short instead, because the addresses arrive just after the start. */
+        const bool all_respond = probe_all(e);
+        const bool is_waiting = e->o.find ? round < INFO_MS / RETRY_MS : !all_respond;
+        const int64_t pause = is_waiting ? RETRY_MS : INFO_MS;
         const struct wire_time t = wire_time_add_ms(clock_wall(), pause);
         mutex_lock(&e->lock);
         while (!atomic_load(&e->stop) &&
