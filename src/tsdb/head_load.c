@@ -125,6 +125,8 @@ static bool remove_surveyed(struct head *h, const struct replay_survey *survey, 
     if (h->has_wbl && !wal_truncate(&h->wbl, atomic_load(&h->wbl.current_segment), err))
         return false;
 
+    h->wal_has_removals = true;
+
     /* Only a finished segment is synced. */
     return log_removals(h, survey, err) && wal_cut(&h->wal, err) && wal_maintain(&h->wal, err);
 }

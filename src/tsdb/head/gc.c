@@ -362,6 +362,8 @@ static bool keep_series(void *arg, uint64_t ref)
         return !k->rewrite;
     if (map64_get(k->unsent, ref))
         return true;
+    if (k->rewrite && k->h->wal_has_removals)
+        return false;
     void *until = map64_get(&k->h->kept_refs, ref);
     return until && pointer_as_time(until) >= k->mint;
 }

@@ -233,6 +233,11 @@ struct head {
     bool opening;
     bool replay_overflowed; /* Replay failed because it exceeded the memory budget. */
 
+    /* The WAL, up to the first segment of this process, may have tombstones that remove a series.
+     * They are valid only in their order with the series records, so a rewrite of the WAL must
+     * replace all of those segments and must not keep the records of removed series. */
+    bool wal_has_removals;
+
     /* The next startup skips the WAL samples before this time, because blocks cover them. */
     int64_t replay_start;
 

@@ -392,7 +392,10 @@ static void replay_series(struct replay *r)
 
         if (!created)
             stage_flush_series(r->stage, slot);
-        if (!created && !again)
+
+        /* After a rewrite from memory, the checkpoint has the newest ref and the segments repeat
+         * the older ones and then the newest. The last record therefore decides. */
+        if (!created && s->ref != rec->ref)
             switch_ref(r, s, rec->ref, f);
         if (f)
             attach_chunks(r, s, rec->ref, f);
@@ -452,6 +455,7 @@ static void replay_tombstones(struct replay *r)
 {
     for (size_t i = 0; i < r->record.n; i++) {
         const struct record_tombstone *v = &r->record.tombstones[i];
+        r->h->wal_has_removals |= removes_series(v);
         uint32_t slot;
         struct head_series *s = series_of(r, v->ref, &slot);
         if (!s) {
@@ -917,6 +921,7 @@ static bool replay_files(struct head *h, int64_t min_valid, const struct replay_
      * snapshot cannot be used. A snapshot also cannot be loaded in part. */
     if (ok && !r.removed_chunks && !filter && !survey)
         ok = head_snapshot_load(h, &r, &loaded, &from, err);
+    h->wal_has_removals = loaded; /* The part before the snapshot is not read. */
     ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) &&
          open_logs(&r, err);
     struct err rewrite_err = { 0 };

@@ -144,11 +144,19 @@ static bool write_tombstones(struct writer *w, struct err *err)
 {
     struct tombstones t = { 0 };
     struct buf body = { 0 };
+    const uint64_t last_ref = w->h->next_ref - 1;
+    bool has_last_ref = last_ref == 0;
     for (uint32_t slot = 0, n = head_slots(w->h); slot < n; slot++) {
         const struct head_series *s = head_at(w->h, slot);
+        has_last_ref |= s->ref == last_ref && atomic_load(&s->state) != SERIES_DEAD;
         for (size_t i = 0; s->ref && s->extra && i < s->extra->deleted.n; i++)
             tombstones_add(&t, s->ref, s->extra->deleted.v[i]);
     }
+
+    /* The WAL may still have records of removed series, so their refs must not be assigned again
+     * (R2 in replay.c). A tombstone that covers no sample records the highest one. */
+    if (!has_last_ref)
+        tombstones_add(&t, last_ref, (struct interval){ INT64_MIN, INT64_MIN });
 
     tombstones_encode_body(&t, &body);
     buf_reset(&w->bytes);

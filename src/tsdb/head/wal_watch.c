@@ -60,6 +60,8 @@ static bool check_wal(struct head *h, enum wal_check how, struct wal_truncation 
     /* The new checkpoint must have a higher number than any existing one. */
     if (upto < now.next_segment && now.next_segment <= current)
         upto = now.next_segment;
+    if (h->wal_has_removals && upto < h->wal.left_end)
+        upto = h->wal.left_end;
 
     if (!begin_rewrite(h, &h->wal, upto, &h->stats.wal_corruptions))
         return false;
