@@ -98,18 +98,28 @@ static bool log_removals(struct head *h, const struct replay_survey *survey, str
     const struct interval all_time = { INT64_MIN, INT64_MAX };
     const struct wal_bounds no_samples = WAL_BOUNDS_NONE;
     struct buf record = { 0 };
+    size_t groups_left = survey->live.count;
     bool ok = true;
     void *bits;
 
+    /* Prometheus needs time in proportion to its whole head for each such record, so the records are
+     * large. This size still fits the smallest segment that the flags allow. */
+    enum { RECORD_BYTES = 4 << 20 };
+
     for (size_t i = 0; ok && (bits = map64_next(&survey->live, &i)) != NULL;) {
         const uint64_t first_ref = map64_key_at(&survey->live, i) * REFS_PER_GROUP;
-        buf_reset(&record);
-        record_begin(&record, RECORD_TOMBSTONES);
+        if (record.n == 0)
+            record_begin(&record, RECORD_TOMBSTONES);
         for (unsigned bit = 0; bit < REFS_PER_GROUP; bit++)
             if ((uintptr_t)bits >> bit & 1)
                 record_tombstone_item(&record, first_ref + bit, all_time);
-        ok = wal_log(&h->wal, &(struct wal_item){ buf_view(&record), WAL_PLAIN, &no_samples }, 1,
-                     err);
+
+        groups_left--;
+        if (groups_left == 0 || record.n >= RECORD_BYTES) {
+            const struct wal_item item = { buf_view(&record), WAL_PLAIN, &no_samples };
+            ok = wal_log(&h->wal, &item, 1, err);
+            buf_reset(&record);
+        }
     }
 
     buf_deinit(&record);
