@@ -24,8 +24,10 @@ static bool to_float(const struct tval *a, double *v, struct err *err)
 {
     if (a->class == &tval_duration_class)
         *v = (double)(a->v.i / 1000000000) + (double)(a->v.i % 1000000000) / 1e9;
-    else if (!a->class && (a->kind == TVAL_FLOAT || a->kind == TVAL_INT))
-        *v = a->kind == TVAL_FLOAT ? a->v.f : (double)a->v.i;
+    else if (a->class == &tval_int64_class || (!a->class && a->kind == TVAL_INT))
+        *v = (double)a->v.i;
+    else if (!a->class && a->kind == TVAL_FLOAT)
+        *v = a->v.f;
     else if (!a->class && a->kind == TVAL_STR)
         return parse_text(a->v.s, v, err);
     else

@@ -125,6 +125,7 @@ static void template_humanize_functions_format_numbers(void **state)
         { "{{ humanize 1234567 }}|{{ humanize 0.0012 }}|{{ humanize1024 1536 }}|{{ "
           "humanizePercentage 0.12345 }}",
           "1.235M|1.2m|1.5ki|12.35%", NULL },
+        { "{{ (toTime 5400).Unix | humanizeDuration }}", "1h 30m 0s", NULL },
         { "{{ humanizeTimestamp 1435065584.128 }}", "2015-06-23 13:19:44.128 +0000 UTC", NULL },
         { "{{ toDuration 1.5 }} {{ now }} {{ parseDuration \"1m30s\" }}",
           "1.5s 1.7000000005e+09 90", NULL },
