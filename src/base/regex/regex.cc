@@ -44,6 +44,7 @@ struct regex {
     struct arena arena;  /* Holds the strings of `simple`. */
     struct simple_regex simple;
     bool matches_empty = false;
+    bool may_split_rune = false; /* The pattern may contain \B. */
     size_t effort = 0;
     std::once_flag once;
     std::unique_ptr<RE2> automaton;
@@ -161,6 +162,7 @@ bool prepare(struct regex *re, struct str text, struct err *err)
     if (!ok)
         return false;
     re->program = alone ? wrap(view(translated), re->flags) : translated;
+    re->may_split_rune = str_contains(view(translated), str_c("\\B"));
 
     if ((re->flags & REGEX_ANCHORED) != 0 && (re->flags & REGEX_FOLD) == 0)
         regex_simple_parse(&re->arena, view(re->text), &re->simple);
@@ -256,9 +258,19 @@ bool find_valid(const struct regex *re, struct str s, size_t at, struct str *gro
         found = many.data();
     }
 
-    const RE2 &automaton = *re->automaton;
-    if (!automaton.Match(piece(s), at, s.n, RE2::UNANCHORED, found, static_cast<int>(count)))
-        return false;
+    /* RE2 tests \B between the bytes of a character too. Such a match is empty, and is skipped. */
+    const int wanted = static_cast<int>(count == 0 && re->may_split_rune ? 1 : count);
+    for (;;) {
+        if (!re->automaton->Match(piece(s), at, s.n, RE2::UNANCHORED, found, wanted))
+            return false;
+        if (!re->may_split_rune || s.n == 0)
+            break;
+        const auto begin = static_cast<size_t>(found[0].data() - s.p);
+        if (begin == s.n || (s.p[begin] & 0xC0) != 0x80)
+            break;
+        at = begin + 1;
+    }
+
     for (size_t i = 0; i < count; i++)
         groups[i] = str_of(found[i].data(), found[i].size());
     return true;

@@ -183,6 +183,8 @@ static void regex_replacement_expands_as_in_go(void **state)
     replace_is("a", "a", "$1a${0}$$${x}$-${", "a$$-${");
     replace_is("(?P<n>b)", "abc", "<$n|${n}x|$nx>", "a<b|bx|>c");
     replace_is("é", "aéb", "e", "aeb");
+    replace_is("\\B", "aé€bc", "-", "aé-€b-c");
+    assert_false(matches("\\B", 0, "a€b"));
     replace_is("(a)", "a", "$01", "");
     replace_is("(?P<n>a)|(?P<n>b)", "ab", "<$n>", "<a><b>");
 }
