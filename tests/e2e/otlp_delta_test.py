@@ -8,7 +8,7 @@ import os
 import sys
 import time
 
-from harness import ROOT, TOCSIN, run, scratch, skip_missing
+from harness import ROOT, TOCSIN, call, run, scratch, skip_missing
 from tsdb_lib import Store
 
 SDK = os.path.join(ROOT, "build", "opentelemetry")
@@ -85,6 +85,34 @@ def test_sdk_deltas_add_up_to_its_cumulative_values():
     assert expected[("__name__", "latency_count"), ("job", "shop")] == "8"
     assert expected[("__name__", "size"), ("job", "shop")]["count"] == "8"
     assert current_values(converting) == expected
+
+
+def test_deltas_of_two_processes_are_each_added_once():
+    flags = ["--web.enable-otlp-receiver", "--enable-feature=otlp-deltatocumulative"]
+    store, base = Store(TOCSIN, scratch(), extra=flags), int(time.time()) - 60
+
+    def export(pid, start, end, count):
+        """Sends one delta and returns the total."""
+        resource = {"service.name": "shop", "process.pid": pid}
+        attributes = [{"key": k, "value": {"stringValue": v}} for k, v in resource.items()]
+        point = {
+            "startTimeUnixNano": str((base + start) * 10**9),
+            "timeUnixNano": str((base + end) * 10**9),
+            "asDouble": count,
+        }
+        metric = {"name": "sold", "sum": {"aggregationTemporality": 1, "dataPoints": [point]}}
+        group = {"resource": {"attributes": attributes}, "scopeMetrics": [{"metrics": [metric]}]}
+        assert (
+            call(store.port, "POST", "/api/v1/otlp/v1/metrics", {"resourceMetrics": [group]})[0]
+            == 200
+        )
+        return current_values(store)[("__name__", "sold"), ("job", "shop")]
+
+    assert export("1", 10, 20, 1) == "1"
+    assert export("2", 5, 15, 10) == "11"
+    assert export("2", 5, 15, 10) == "11"
+    assert export("2", 15, 30, 100) == "111"
+    assert export("1", 20, 30, 1000) == "1111"
 
 
 def test_both_delta_features_together_are_rejected():

@@ -159,6 +159,9 @@ struct ingest {
     struct label_set scope;    /* the otel_scope_* labels */
     int64_t first_ms, last_ms; /* the time range of the resource's data points */
 
+    /* Hashes for the identity of an OTLP stream. Each includes the one before it. */
+    uint64_t resource_hash, scope_hash, metric_hash;
+
     /* The current metric. */
     struct str name;
     struct series_metadata metadata;
@@ -349,6 +352,15 @@ static bool read_attributes(struct ingest *in, struct arena *a, struct str encod
     return !reader.failed || reject_encoding(in);
 }
 
+/* Returns a hash that does not depend on the order of the attributes. */
+static uint64_t hash_attributes(const struct attributes *list, uint64_t seed)
+{
+    uint64_t hash = seed;
+    for (size_t i = 0; i < list->n; i++)
+        hash += str_hash(list->v[i].value, str_hash(list->v[i].name, seed));
+    return hash;
+}
+
 static bool label_name(struct ingest *in, struct arena *a, struct str key, struct str *name)
 {
     struct err err;
@@ -467,15 +479,15 @@ static bool finish_append(struct ingest *in, enum append_status status)
 }
 
 /* Appends a number, or a histogram if h is not NULL, to the current series. */
-static enum append_status append_to_series(struct ingest *in, int64_t start_ms, double number,
-                                           const struct int_histogram *h)
+static enum append_status append_to_series(struct ingest *in, int64_t start_ms, int64_t time_ms,
+                                           double number, const struct int_histogram *h)
 {
     const struct labels labels = current_labels(in);
     in->has_samples = true;
     if (!h)
-        return in_batch_sample(&in->batch, &in->ref, &labels, start_ms, in->time_ms, number);
+        return in_batch_sample(&in->batch, &in->ref, &labels, start_ms, time_ms, number);
 
-    struct histogram_message sample = { .t = in->time_ms, .start = start_ms, .h = *h };
+    struct histogram_message sample = { .t = time_ms, .start = start_ms, .h = *h };
     return in_batch_histogram(&in->batch, &in->ref, &labels, &sample);
 }
 
@@ -492,8 +504,8 @@ static bool append_total(struct ingest *in, double number, const struct int_hist
     const enum totals_result result =
         totals_add(&in->totals, &in->batch.scratch, current_labels(in), &value);
     if (result == TOTALS_ADDED) {
-        const enum append_status status =
-            append_to_series(in, value.start_ns / 1000000, value.number, value.histogram);
+        const enum append_status status = append_to_series(
+            in, value.start_ns / 1000000, value.end_ns / 1000000, value.number, value.histogram);
         if (status == APPEND_OK)
             totals_accept(&in->totals);
         return finish_append(in, status);
@@ -516,8 +528,8 @@ static bool append_value(struct ingest *in, double number, const struct int_hist
 {
     if (in->summed && !in->stale)
         return append_total(in, number, h);
-    return finish_append(in,
-                         append_to_series(in, in->start_ms, in->stale ? stale_nan() : number, h));
+    return finish_append(
+        in, append_to_series(in, in->start_ms, in->time_ms, in->stale ? stale_nan() : number, h));
 }
 
 static bool store_float(struct ingest *in, struct str suffix, double value)
@@ -772,6 +784,8 @@ static bool ingest_point(struct ingest *in, const struct metric_format *format, 
     in->stale = pb_u64(&point.slots[SLOT_FLAGS]) & FLAG_NO_RECORDED_VALUE;
     in->interval = (struct interval_value){ .start_ns = pb_i64(&point.slots[SLOT_START]),
                                             .end_ns = pb_i64(&point.slots[SLOT_TIME]) };
+    if (in->summed)
+        in->interval.stream = hash_attributes(&attributes, in->metric_hash);
     in->has_samples = false;
     if (!format->store(in, &point))
         return false;
@@ -833,6 +847,8 @@ static bool ingest_metric(struct ingest *in, struct str encoded)
         return reject(in, "invalid temporality and type combination for metric %s",
                       go_quoted(name).text);
 
+    in->metric_hash = str_hash(name, in->scope_hash);
+
     /* Prometheus has no type for deltas. */
     bool counter = format->kind == OTLP_SUM && pb_bool(&data.slots[SLOT_MONOTONIC]);
     enum series_type type = in->delta ? SERIES_UNKNOWN : counter ? SERIES_COUNTER : format->type;
@@ -878,8 +894,11 @@ static bool ingest_scope(struct ingest *in, struct str encoded)
 {
     struct message group;
     in->scope.n = 0;
-    return decode(in, encoded, &group_schema, &group) &&
-           (!in->config->promote_scope_metadata || read_scope_labels(in, &group)) &&
+    if (!decode(in, encoded, &group_schema, &group))
+        return false;
+
+    in->scope_hash = str_hash(group.slots[SLOT_BODY].bytes, in->resource_hash);
+    return (!in->config->promote_scope_metadata || read_scope_labels(in, &group)) &&
            visit_each(in, encoded, SCOPE_METRICS, ingest_metric);
 }
 
@@ -898,6 +917,7 @@ static bool read_resource_labels(struct ingest *in, const struct attributes *att
     struct arena *a = &in->resource_arena;
     const struct str *service[SERVICE_KEYS] = { 0 };
     in->promoted.n = in->identity.n = 0;
+    in->resource_hash = hash_attributes(attributes, 0);
 
     for (size_t i = 0; i < attributes->n; i++) {
         const struct label *attribute = &attributes->v[i];

@@ -3,7 +3,8 @@
  * intervals in which nothing was recorded.
  *
  * A total is immutable and occupies one allocation. A transaction collects the replacements in a map
- * of its own, which it consults before the shared one. */
+ * of its own, which it consults before the shared one. The same maps hold the interval that each
+ * stream of a series has covered, as a total without a value. */
 #include "longterm/remote/receive/otlp_totals_int.h"
 
 #include "base/mem.h"
@@ -94,6 +95,14 @@ static struct str series_key(struct arena *a, struct labels series)
         place(&cursor, "\xff", 1);
     }
     return str_of(key, bytes);
+}
+
+/* Returns the key for one stream of a series. Its first byte does not occur in UTF-8. */
+static struct str stream_key(struct arena *a, struct str series, uint64_t stream)
+{
+    const uint64_t hash = str_hash(series, stream);
+    const struct str parts[] = { STR("\xfe"), str_of((const char *)&hash, sizeof hash) };
+    return arena_concat(a, parts, ARRAY_LEN(parts));
 }
 
 static void free_all(struct map *m)
@@ -221,6 +230,27 @@ static const struct total *find_total(const struct totals_transaction *x, struct
     return t ? t : map_get(&x->totals->series, key);
 }
 
+static void discard_pending(struct totals_transaction *x)
+{
+    mem_free(x->pending);
+    mem_free(x->pending_stream);
+}
+
+/* Sets the end of the new total, and returns whether it is in a later millisecond than the last
+ * sample. A delta that another stream has overtaken gets the next one, unless that is in the future. */
+static bool choose_end(const struct interval_value *total, struct interval_value *value,
+                       wall_ms now)
+{
+    const int64_t last_ms = total->end_ns / NS_PER_MS;
+    if (value->end_ns / NS_PER_MS > last_ms)
+        return true;
+
+    const bool is_overtaken = value->stream != total->stream || value->end_ns <= total->end_ns;
+    const bool advances = is_overtaken && last_ms < now;
+    value->end_ns = advances ? (last_ms + 1) * NS_PER_MS : total->end_ns;
+    return advances;
+}
+
 enum totals_result totals_add(struct totals_transaction *x, struct arena *scratch,
                               struct labels series, struct interval_value *value)
 {
@@ -232,31 +262,47 @@ enum totals_result totals_add(struct totals_transaction *x, struct arena *scratc
     }
 
     const struct str key = series_key(scratch, series);
-    const struct total *old = find_total(x, key);
-    if (old && (value->end_ns <= old->value.end_ns || value->start_ns < old->value.start_ns)) {
+    const struct str key_of_stream = stream_key(scratch, key, value->stream);
+    const struct total *old = find_total(x, key), *stream = find_total(x, key_of_stream);
+    if (stream &&
+        (value->end_ns <= stream->value.end_ns || value->start_ns < stream->value.start_ns)) {
         counter_add_shared(&dropped, 1);
         return TOTALS_DROPPED;
     }
+
+    const struct interval_value covered = { .start_ns =
+                                                stream ? stream->value.start_ns : value->start_ns,
+                                            .end_ns = value->end_ns };
+    const bool has_timestamp = !old || choose_end(&old->value, value, x->now);
     if (old)
         accumulate(scratch, &old->value, value);
 
-    mem_free(x->pending);
+    discard_pending(x);
     x->pending = total_new(key, value, x->now);
-    if (x->bytes - (old ? old->bytes : 0) + x->pending->bytes > x->totals->bytes_max)
+    x->pending_stream = total_new(key_of_stream, &covered, x->now);
+    const size_t replaced_bytes = (old ? old->bytes : 0) + (stream ? stream->bytes : 0);
+    if (x->bytes - replaced_bytes + x->pending->bytes + x->pending_stream->bytes >
+        x->totals->bytes_max)
         return TOTALS_FULL;
 
-    if (!old || value->end_ns / NS_PER_MS != old->value.end_ns / NS_PER_MS)
+    if (has_timestamp)
         return TOTALS_ADDED;
     totals_accept(x);
     return TOTALS_DEFERRED;
 }
 
+static void replace_total(struct totals_transaction *x, struct total *t)
+{
+    const struct total *old = find_total(x, t->key);
+    x->bytes = x->bytes - (old ? old->bytes : 0) + t->bytes;
+    mem_free(map_put(&x->changed, t->key, t));
+}
+
 void totals_accept(struct totals_transaction *x)
 {
-    const struct total *old = find_total(x, x->pending->key);
-    x->bytes = x->bytes - (old ? old->bytes : 0) + x->pending->bytes;
-    mem_free(map_put(&x->changed, x->pending->key, x->pending));
-    x->pending = NULL;
+    replace_total(x, x->pending);
+    replace_total(x, x->pending_stream);
+    x->pending = x->pending_stream = NULL;
 }
 
 void totals_commit(struct totals_transaction *x)
@@ -271,7 +317,7 @@ void totals_commit(struct totals_transaction *x)
     mutex_unlock(&x->totals->lock);
 
     map_deinit(&x->changed);
-    mem_free(x->pending);
+    discard_pending(x);
 }
 
 void totals_rollback(struct totals_transaction *x)
@@ -279,5 +325,5 @@ void totals_rollback(struct totals_transaction *x)
     if (x->is_locked)
         mutex_unlock(&x->totals->lock);
     free_all(&x->changed);
-    mem_free(x->pending);
+    discard_pending(x);
 }

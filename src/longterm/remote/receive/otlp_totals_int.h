@@ -4,6 +4,9 @@
  * request changes the totals through a transaction, which takes effect only if the storage commits
  * the samples. A client can therefore retry any request without losing or repeating a delta.
  *
+ * Several OTLP streams can have the same labels, for example those of two processes. They share a
+ * total, and the order of the deltas is checked for each stream.
+ *
  * The first delta of a request locks the totals until the transaction ends. Requests without deltas
  * do not take the lock. Totals are kept only in memory. */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_OTLP_TOTALS_INT_H
@@ -36,6 +39,7 @@ void otlp_totals_deinit(struct otlp_totals *t);
 struct interval_value {
     int64_t start_ns, end_ns; /* Unix time. */
     uint64_t layout;          /* Identifies explicit bucket bounds. A change restarts the total. */
+    uint64_t stream;          /* Identifies the OTLP stream of the latest delta. */
     double number;
     const struct int_histogram *histogram; /* NULL for a number. */
 };
@@ -48,20 +52,23 @@ struct totals_transaction {
 
     bool is_locked;
     struct map changed;
-    size_t bytes;          /* The size of the totals if the transaction is committed. */
-    struct total *pending; /* The result of the last totals_add(), until it is accepted. */
+    size_t bytes; /* The size of the totals if the transaction is committed. */
+
+    /* The results of the last totals_add(), until they are accepted. */
+    struct total *pending, *pending_stream;
 };
 
 enum totals_result {
     TOTALS_ADDED,    /* The caller stores the total and, if that succeeds, calls totals_accept(). */
-    TOTALS_DEFERRED, /* The series has a sample in this millisecond. Its next one has the delta. */
-    TOTALS_DROPPED,  /* The delta is repeated, out of order, or starts before the total. */
+    TOTALS_DEFERRED, /* No timestamp is free. The next sample of the series has the delta. */
+    TOTALS_DROPPED,  /* The delta is repeated, out of order, or starts before its stream. */
     TOTALS_FULL,     /* The total would exceed the memory limit. */
 };
 
 /* Adds the delta in *value to the total of a series. With TOTALS_ADDED, *value is then the new total,
- * and its histogram is valid until the next call or the reset of scratch. The labels must be UTF-8,
- * and a histogram must have passed int_histogram_check(). */
+ * and its histogram is valid until the next call or the reset of scratch. The sample belongs at its
+ * end_ns, which may be later than that of the delta. The labels must be UTF-8, and a histogram must
+ * have passed int_histogram_check(). */
 enum totals_result totals_add(struct totals_transaction *x, struct arena *scratch,
                               struct labels series, struct interval_value *value);
 
