@@ -282,8 +282,37 @@ static bool origin_is_allowed(const struct access_policy *policy, struct str ori
     return false;
 }
 
+/* Returns the first element of a comma-separated header, which the outermost proxy has written. */
+static struct str first_element(const struct http_request *req, struct str name)
+{
+    const struct str list = http_request_header(req, name);
+    return str_trim(str_sub(list, 0, str_find_byte(list, ',')));
+}
+
+/* Returns whether the browser addressed the request to this host and port. A page of another origin
+ * cannot forge the headers of a proxy, because no CORS response allows them. */
+static bool is_addressed_to(const struct http_request *req, struct str authority)
+{
+    const struct str host = http_request_header(req, STR("Host"));
+    const struct str forwarded_host = first_element(req, STR("X-Forwarded-Host"));
+    if (str_eq_nocase(authority, host) || str_eq_nocase(authority, forwarded_host))
+        return true;
+
+    const size_t colon = str_rfind_byte(authority, ':');
+    const struct str port = first_element(req, STR("X-Forwarded-Port"));
+    if (colon != STR_NPOS && str_eq(str_from(authority, colon + 1), port) &&
+        str_eq_nocase(str_sub(authority, 0, colon), forwarded_host.n ? forwarded_host : host))
+        return true;
+
+    struct str pairs = first_element(req, STR("Forwarded")), pair, name; /* RFC 7239 */
+    while (str_split(&pairs, ';', &pair))
+        if (str_split(&pair, '=', &name) && str_eq_nocase(str_trim(name), STR("host")))
+            return str_eq_nocase(authority, str_trim_set(pair, STR("\" ")));
+    return false;
+}
+
 /* Browsers send Sec-Fetch-Site only to HTTPS and loopback addresses. Elsewhere, Origin is compared
- * with Host. A request with neither header does not come from a browser. Sources: "Fetch Metadata
+ * with the host. A request with neither header does not come from a browser. Sources: "Fetch Metadata
  * Request Headers" (W3C) and RFC 6454. */
 bool access_is_cross_site(const struct access *access, const struct http_request *req,
                           struct str own_origin)
@@ -299,6 +328,8 @@ bool access_is_cross_site(const struct access *access, const struct http_request
         return false;
 
     const size_t separator = str_find(origin, STR("://"));
-    return separator == STR_NPOS || !str_eq_nocase(str_from(origin, separator + strlen("://")),
-                                                   http_request_header(req, STR("Host")));
+    if (separator == STR_NPOS)
+        return true;
+    const struct str authority = str_from(origin, separator + strlen("://"));
+    return authority.n == 0 || !is_addressed_to(req, authority);
 }

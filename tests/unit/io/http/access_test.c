@@ -56,10 +56,38 @@ static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
     }
 }
 
+static void origin_is_compared_with_the_host_before_a_proxy(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *origin, *name, *value;
+        bool is_cross_site;
+    } cases[] = {
+        { "http://front", "X-Forwarded-Host", "front, middle", false },
+        { "http://middle", "X-Forwarded-Host", "front, middle", true },
+        { "http://front:81", "X-Forwarded-Host", "front", true },
+        { "http://here:81", "X-Forwarded-Port", "81", false },
+        { "http://other:81", "X-Forwarded-Port", "81", true },
+        { "http://front:81", "Forwarded", "for=a;Host=\"front:81\";proto=http, host=b", false },
+        { "http://other", "Forwarded", "for=other;host=front", true },
+        { "http://", "Forwarded", "host", true },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct http_header headers[] = { { STR("Host"), STR("here") },
+                                               { str_c(cases[i].name), str_c(cases[i].value) },
+                                               { STR("Origin"), str_c(cases[i].origin) } };
+        const struct http_request req = { .headers = headers, .headers_count = 3 };
+        if (access_is_cross_site(&(struct access){ 0 }, &req, STR_EMPTY) != cases[i].is_cross_site)
+            fail_msg("case %zu", i);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(route_without_a_role_is_closed_to_everyone),
+        cmocka_unit_test(origin_is_compared_with_the_host_before_a_proxy),
         cmocka_unit_test(cross_site_is_detected_by_fetch_metadata_or_by_origin),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
