@@ -729,7 +729,11 @@ static bool read_headers(struct exchange *x, const char *method, const char *ver
     const size_t header_bytes =
         MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size;
     if (header_bytes > x->server->config.limits.header_bytes_max) {
-        reject_request(x, 431, STR("431 Request Header Fields Too Large"));
+        reject_request(x, 431,
+                       arena_printf(&x->arena,
+                                    "431 Request Header Fields Too Large: the limit is %zu bytes "
+                                    "(--web.max-header-size)",
+                                    x->server->config.limits.header_bytes_max));
         return false;
     }
 

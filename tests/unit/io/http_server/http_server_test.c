@@ -378,7 +378,7 @@ static void reused_http_connection_responds_to_long_headers(void **state)
         { "Cookie", 17000, "HTTP/1.1 200 ", "hello\n" },
         { "Cookie", LIMIT / 4 * 3, "HTTP/1.1 200 ", "hello\n" },
         { "X-Long", LIMIT, "HTTP/1.1 200 ", "hello\n" },
-        { "X-Long", LIMIT + 1, "HTTP/1.1 431 ", "\r\n\r\n" },
+        { "X-Long", LIMIT + 1, "HTTP/1.1 431 ", "the limit is 131072 bytes" },
     };
     struct fixture f;
     start(&f);
