@@ -7,7 +7,7 @@ target_compile_options(tocsin_flags INTERFACE
   $<$<COMPILE_LANGUAGE:C>:-Wall;-Wextra;-Wconversion;-Wsign-conversion;-Wshadow;-Wstrict-prototypes;-Wmissing-prototypes;-Wcast-qual;-Wpointer-arith;-Wformat=2;-Wvla;-Wundef;-Wdouble-promotion;-Wswitch-enum>
   # Releases are built with gcc. clang builds only the fuzz targets and warns differently.
   $<$<COMPILE_LANG_AND_ID:C,GNU>:-Werror>
-  # Newer versions of c-ares and expat deprecate functions whose replacements Debian 12 lacks.
+  # Newer versions of expat deprecate functions whose replacements Debian 12 lacks.
   -Wno-error=deprecated-declarations
   $<$<COMPILE_LANG_AND_ID:C,Clang>:-Wno-double-promotion;-Wno-string-conversion;-Wno-enum-float-conversion;-Wno-format-nonliteral>
   $<$<COMPILE_LANGUAGE:CXX>:-Wall;-Wextra;-Werror>

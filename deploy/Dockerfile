@@ -3,7 +3,7 @@ FROM debian:12-slim AS build
 WORKDIR /src
 RUN sed -i 's/^Types: deb$/Types: deb deb-src/' /etc/apt/sources.list.d/debian.sources
 COPY dev deploy/build-curl ./
-RUN apt-get update -qq && ./dev setup build && apt-get install -y -qq --no-install-recommends dpkg-dev libidn2-dev busybox \
+RUN apt-get update -qq && ./dev setup build && apt-get install -y -qq --no-install-recommends dpkg-dev busybox \
     && ./build-curl /opt/curl
 COPY . .
 ARG REVISION=unknown

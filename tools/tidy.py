@@ -43,7 +43,7 @@ ALLOWED = {("src/base/num.c", "strtod"): "the wrapper itself"}
 # The directory that wraps each library. No other code includes its header.
 LIBRARY_HEADERS = {
     "uv.h": "io/",
-    "ares.h": "io/net/",
+    "idn2.h": "io/net/",
     "curl/curl.h": "io/",
     "openssl/ssl.h": "io/",
     "openssl/x509.h": "io/",

@@ -134,7 +134,6 @@ static void start_http(struct transfer *f)
         .config = a->http,
         .timeout_ms = a->timeout_ms,
         .response_bytes_max = SD_RESPONSE_BYTES_MAX,
-        .endless = a->streamed,
         .accept_gzip = a->accept_gzip,
         .fail_if_truncated = true,
         .body_into = a->streamed ? NULL : &a->response.body,
@@ -399,7 +398,7 @@ struct discovery *discovery_new(const struct discovery_options *options)
     struct http_client_options http = { .connections_max = CONNECTIONS_MAX,
                                         .user_agent = options->user_agent };
     d->http = http_client_new(options->loop, &http);
-    d->dns = dns_new(options->loop);
+    d->dns = dns_new(options->loop, DNS_POOL_GENERAL);
 
     struct mechanism_env env = { .fs = options->fs,
                                  .environ = (const char *const *)environ,

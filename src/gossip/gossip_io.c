@@ -508,7 +508,7 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
     if (!create_node(io, o, err))
         goto bad;
 
-    io->dns = dns_new(o->loop);
+    io->dns = dns_new(o->loop, DNS_POOL_ALERTING);
     io->mailbox = mailbox_new(o->loop, "gossip", COMMANDS_MAX, on_command, io);
     return io;
 bad:

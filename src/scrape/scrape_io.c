@@ -908,6 +908,7 @@ static struct http_client *client_for(struct shard *sh, const struct target *t)
 {
     struct http_client **c = &sh->clients[t->hash / THREADS_MAX % CLIENTS];
     const struct http_client_options options = { .user_agent = sh->scraper->o.user_agent,
+                                                 .dns_pool = DNS_POOL_SCRAPING,
                                                  .many_hosts = true };
     if (!*c)
         *c = http_client_new(sh->loop, &options);

@@ -87,7 +87,7 @@ def test_dns_lookups_follow_hosts_search_list_and_changed_resolv_conf():
     need_own_mounts()
     sink, directory = Sink(), scratch()
     old, new = (f"127.{n}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}" for n in (56, 57))
-    resolv = write(f"{directory}/resolv.conf", f"nameserver {old}\noptions timeout:30\n")
+    resolv = write(f"{directory}/resolv.conf", f"nameserver {old}\noptions timeout:1\n")
     hosts = write(f"{directory}/hosts", "127.0.0.1 listed\n")
     listed, searched = (sink.url.replace("127.0.0.1", name) for name in ("listed", "hook"))
 
@@ -111,10 +111,12 @@ def test_dns_lookups_follow_hosts_search_list_and_changed_resolv_conf():
         silent.recv(512)
         expect_page(server, sink)
 
-        # The lookup that is in progress moves to the new server.
-        with contextlib.closing(Resolver(new, find)):
+        # The next lookup uses the new server, and passes search domains that fail.
+        with contextlib.closing(Resolver(new, find)) as resolver:
+            resolver.ignores = lambda name, _: name.endswith(".silent.test")
             with open(resolv, "w", encoding="ascii") as f:
-                f.write(f"nameserver {new}\nsearch empty.test broken.test last.test\n")
+                f.write(f"nameserver {new}\noptions timeout:1 attempts:1\n")
+                f.write("search empty.test broken.test silent.test last.test\n")
             wait_for("the ticket", lambda: len(sink.calls) == 2, 30)
 
 

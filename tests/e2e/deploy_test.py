@@ -360,7 +360,7 @@ def test_debian_package_contains_the_expected_files():
     assert field("Package") == "tocsin" and field("Maintainer") and field("Description")
     for library in (
         "libuv1",
-        "libc-ares2",
+        "libidn2-0",
         "libmicrohttpd12",
         "libcurl4",
         "libssl3",

@@ -1,4 +1,4 @@
-"""Tests email notifications against Debian's aiosmtpd and a small built-in SMTP server, which
+"""Tests email notifications against Debian's aiosmtpd and Exim, and a built-in SMTP server that
 supports plain text, STARTTLS, implicit TLS and three authentication mechanisms.
 """
 
@@ -12,6 +12,7 @@ import re
 
 from harness import *
 from local_servers import Authority, server_tls, text_of, write
+from net_lib import bind, need_own_mounts, own_mounts
 
 USER, PASSWORD, SECRET = "am", "pa ss", "cram secret"
 
@@ -212,8 +213,8 @@ def test_email_has_expected_parts_and_headers():
     wait_for("three mails", lambda: post.mails and html_only.mails and text_only.mails, 15)
     state, message = post.mails[0], read(post.mails[0])
     assert state["hello"] == "me.example" and state["verbs"][-1] in ("QUIT", "DATA"), state["verbs"]
-    assert state["from"] == "FROM:<am@example.org>", state["from"]
-    assert state["message"].isascii(), "without BODY=8BITMIME, the message must have 7 bits"
+    assert state["from"] == "FROM:<am@example.org> BODY=8BITMIME", state["from"]
+    assert state["message"].isascii(), "the message must also suit a server without 8BITMIME"
     assert state["to"] == ["TO:<ops@example.org>", "TO:<two@example.org>"], state["to"]
     assert message["Subject"] == "[firing] žluť" and message["X-Custom"] == "v Mail", (
         message.items()
@@ -374,7 +375,7 @@ def test_each_smtp_auth_mechanism_works():
         "plain": "PLAIN",
         "login": "LOGIN",
         "cram": "CRAM-MD5",
-        "order": "PLAIN",  # libcurl prefers it to LOGIN.
+        "order": "LOGIN",
         "both, cram first": "CRAM-MD5",
         "file": "PLAIN",
         "secret file": "CRAM-MD5",
@@ -528,3 +529,95 @@ def test_aiosmtpd_accepts_the_email():
             message.get_body(("plain",)).get_content(),
         )
     server.stop()
+
+
+# Each port offers one mechanism. PLAIN has no prompt, so it needs the credentials on the AUTH line.
+EXIM_CONFIG = """
+primary_hostname = exim.test
+keep_environment =
+spool_directory = DIRECTORY/spool
+log_file_path = DIRECTORY/%slog
+log_selector = +8bitmime
+local_interfaces = 127.0.0.1
+daemon_smtp_ports = PORT_plain : PORT_login : PORT_cram
+tls_on_connect_ports = PORT_cram
+tls_certificate = DIRECTORY/pair.pem
+queue_only
+acl_smtp_rcpt = accept authenticated = *
+
+begin authenticators
+plain:
+  driver = plaintext
+  server_advertise_condition = ${if eq{$received_port}{PORT_plain}}
+  server_condition = ${if eq{$auth2/$auth3}{USER/PASSWORD}}
+login:
+  driver = plaintext
+  server_advertise_condition = ${if eq{$received_port}{PORT_login}}
+  server_prompts = Username:: : Password::
+  server_condition = ${if eq{$auth1/$auth2}{USER/PASSWORD}}
+cram:
+  driver = cram_md5
+  public_name = CRAM-MD5
+  server_advertise_condition = ${if eq{$received_port}{PORT_cram}}
+  server_secret = SECRET
+"""
+
+
+def test_exim_accepts_each_mechanism_with_8bitmime():
+    program = os.path.join(PEERS, "root/usr/sbin/exim4")
+    if not os.path.exists(program):
+        skip_missing("exim4")
+    need_own_mounts()
+
+    # Exim switches to its own user, who may be unable to reach the scratch directory by its path.
+    directory, ca, nobody = scratch(), Authority("mail"), 65534
+    ports = {name: free_port() for name in ("plain", "login", "cram")}
+    macros = {"DIRECTORY": "/var", "USER": USER, "PASSWORD": PASSWORD, "SECRET": SECRET}
+    macros.update({f"PORT_{name}": port for name, port in ports.items()})
+    files = {
+        "exim.conf": "".join(f"{k} = {v}\n" for k, v in macros.items()) + EXIM_CONFIG,
+        "pair.pem": "".join(map(text_of, ca.issue("exim"))),
+        "passwd": f"root:x:0:0::/:\nDebian-exim:x:{nobody}:{nobody}::/:\n",
+        "group": f"Debian-exim:x:{nobody}:\n",
+        "services": f"alert-mail {ports['login']}/tcp\n",
+    }
+    for name, text in files.items():
+        os.chmod(write(f"{directory}/{name}", text), 0o644)
+    shutil.copyfile(program, f"{directory}/exim")
+    os.chmod(f"{directory}/exim", 0o755)
+    os.chown(directory, nobody, nobody)
+    Process(
+        ["/var/exim", "-C", "/var/exim.conf", "-bdf", "-oP", "/var/pid"],
+        name="exim",
+        preexec=lambda: (
+            own_mounts(),
+            bind(f"{directory}/passwd", "/etc/passwd"),
+            bind(f"{directory}/group", "/etc/group"),
+            bind(directory, "/var"),
+        ),
+    )
+    wait_for("Exim", lambda: "daemon started" in text_of(f"{directory}/mainlog"), 30)
+
+    common = {
+        "to": "ops@example.org",
+        "from": "am@example.org",
+        "auth_username": USER,
+        "auth_password": PASSWORD,
+        "auth_secret": SECRET,
+        "tls_config": {"ca_file": ca.crt},
+    }
+    receivers = {name: {"smarthost": f"127.0.0.1:{port}", **common} for name, port in ports.items()}
+    receivers["login"]["smarthost"] = "127.0.0.1:alert-mail"
+    receivers["cram"]["force_implicit_tls"] = True
+    server = Server(
+        configuration(receivers),
+        preexec=lambda: (own_mounts(), bind(f"{directory}/services", "/etc/services")),
+    )
+    post_alerts(server.port, alert("Mail"))
+
+    def all_accepted():
+        log = text_of(f"{directory}/mainlog")
+        assert set(re.findall(r" <= .* P=esmtpsa .* A=(\w+) .*M8S=8", log)) == set(ports), log
+        return True
+
+    wait_for("three mails", all_accepted, 30)

@@ -168,12 +168,14 @@ class Tmpfs:
 class Resolver:
     """A DNS server. find(name) returns the addresses for an A query, the (name, port) pairs for an
     SRV query, None for NXDOMAIN, or FAILURE for SERVFAIL. AAAA queries get an empty response.
+    A query gets no response if ignores(name, source port) is true.
     """
 
     FAILURE = False
 
     def __init__(self, host, find):
         self.find, self.closed = find, False
+        self.ignores = lambda name, port: False
         self.s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.s.bind((host, 53))
         self.s.settimeout(0.1)
@@ -201,6 +203,8 @@ class Resolver:
             except TimeoutError:
                 continue
             name, end = self.name_of(q)
+            if self.ignores(name, peer[1]):
+                continue
             kind = struct.unpack(">H", q[end - 4 : end - 2])[0]
             known = self.find(name)
             found = known if known and kind == (33 if isinstance(known[0], tuple) else 1) else []

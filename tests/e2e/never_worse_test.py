@@ -205,7 +205,7 @@ def test_alert_resolved_during_a_restart_is_not_notified_again():
 
 
 @pytest.mark.long
-def test_dns_outage_for_many_targets_starts_no_threads():
+def test_dns_outage_for_many_targets_starts_a_bounded_pool():
     sink, address = Sink(), f"127.58.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     resolv = Path(scratch(), "resolv.conf")
     resolv.write_text(f"nameserver {address}\nsearch a.test b.test c.test\noptions ndots:5\n")
@@ -222,4 +222,4 @@ def test_dns_outage_for_many_targets_starts_no_threads():
 
         # Some pools have one thread for each processor.
         threads = sum(status_field(pid, "Threads") for pid in process_tree(server.pid))
-        assert threads < 100 + 5 * os.cpu_count()
+        assert threads < 140 + 5 * os.cpu_count()

@@ -375,7 +375,7 @@ def test_hanging_targets_leave_descriptors_for_notifications():
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
 
 
-def test_stalled_dns_lookups_use_no_threads_or_descriptors():
+def test_stalled_dns_lookups_use_few_threads_and_descriptors():
     need_own_mounts()
     exporter, address = (
         Exporter({"metrics": good}),

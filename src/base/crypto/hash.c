@@ -94,6 +94,13 @@ static void hmac(gnutls_mac_algorithm_t algorithm, struct str key, struct str in
     ASSERT(rc == 0);
 }
 
+void hmac_md5(struct str key, struct str in, uint8_t out[MD5_BYTES])
+{
+    GNUTLS_FIPS140_SET_LAX_MODE();
+    hmac(GNUTLS_MAC_MD5, key, in, out);
+    GNUTLS_FIPS140_SET_STRICT_MODE();
+}
+
 void hmac_sha256(struct str key, struct str in, uint8_t out[SHA256_BYTES])
 {
     hmac(GNUTLS_MAC_SHA256, key, in, out);

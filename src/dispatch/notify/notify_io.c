@@ -14,7 +14,7 @@
  * template set, so that templates are compiled once; the least recently used renderer is evicted.
  *
  * An attempt makes at most STEPS_MAX requests. Its memory is bounded by the size of the
- * notification, SEND_TEXT_BYTES_MAX of rendered text, and SEND_RESPONSE_BYTES_MAX per response. */
+ * notification, SEND_TEXT_BYTES_MAX of rendered text, and the limit for each response. */
 #include "dispatch/notify/notify_io.h"
 
 #include "base/log.h"
@@ -269,6 +269,9 @@ static void http_done(void *arg, const struct http_result *res)
                                    .timed_out = res->timed_out && r->work->own_timeout };
     if (res->head_status / 100 == 2 && !r->work->at.type->reads_success)
         *out = (struct send_response){ .arrived = true, .status = res->head_status };
+    if (res->body_truncated && res->status / 100 == 2 && r->work->at.type->reads_success)
+        out->arrived = err_set(&out->err, ERR_LIMIT, "the response exceeds the limit of %d bytes",
+                               SEND_PARSED_RESPONSE_BYTES_MAX);
 
     for (size_t i = 0; i < res->credentials_count; i++)
         test_report_secret(r->report, res->credentials[i]);
@@ -346,7 +349,9 @@ static void start_request(struct active_attempt *r)
                                   .owner = owner_of(r),
                                   .timeout_ms = w->own_timeout ? q->timeout_ms : left,
                                   .response_grace_ms = w->own_timeout ? 0 : RESPONSE_GRACE_MS,
-                                  .response_bytes_max = SEND_RESPONSE_BYTES_MAX,
+                                  .response_bytes_max = w->at.type->reads_success
+                                                            ? SEND_PARSED_RESPONSE_BYTES_MAX
+                                                            : SEND_RESPONSE_BYTES_MAX,
                                   .secret_url = q->secret_url,
                                   .lists_credentials = r->report != NULL,
                                   .secrets = { q->secrets[0], q->secrets[1] },
@@ -593,9 +598,9 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
     struct notify_io *io = MEM_NEW(struct notify_io);
     io->loop = l;
     io->o = *options;
-    io->http =
-        http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent });
-    io->dns = dns_new(l);
+    io->http = http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent,
+                                                                 .dns_pool = DNS_POOL_ALERTING });
+    io->dns = dns_new(l, DNS_POOL_ALERTING);
     io->smtp = smtp_client_new(l, io->dns);
     io->smtp_slots_free = fd_limit_get() / 8; /* HTTP may use half of the descriptors. */
     io->cache = send_cache_new();

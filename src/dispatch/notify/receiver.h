@@ -60,7 +60,7 @@ struct send_response {
     int status;
     const struct http_header *headers;
     size_t headers_count;
-    struct str body; /* Truncated to SEND_RESPONSE_BYTES_MAX. */
+    struct str body; /* May be truncated, except with status 2xx and reads_success. */
     struct err err;  /* Transport error, in Go's wording. */
     bool timed_out;  /* The request's timeout_ms expired. */
     bool smtp_retry; /* An email delivery failed temporarily. */
@@ -172,6 +172,9 @@ MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct aren
                                      struct err *err);
 
 #define SEND_RESPONSE_BYTES_MAX (64 * 1024)
+
+/* The limit for integrations with reads_success, whose services repeat the message in the response. */
+#define SEND_PARSED_RESPONSE_BYTES_MAX (4 * 1024 * 1024)
 
 #define RECEIVER_DECLARE(kind, row, ...) extern const struct receiver_type row;
 RECEIVERS(RECEIVER_DECLARE)

@@ -45,9 +45,8 @@ struct connection {
     struct connection *next;
     struct buf target, authority;
     struct tls_client *tls;
-    struct tcp *tcp; /* NULL while the name is looked up */
+    struct tcp *tcp; /* NULL if the target is invalid. */
     nghttp2_session *session;
-    struct dns_lookup *lookup;
     mono_ms used;
     struct loop_timer keepalive; /* Runs only during a batch. */
     bool is_probed;              /* No data has arrived since the last keepalive probe. */
@@ -359,6 +358,7 @@ static void on_keepalive(void *arg)
 
     struct err why;
     err_set(&why, ERR_UNAVAILABLE, "the server did not respond to a keepalive probe");
+    dial_report_failure(tcp_remote(c->tcp));
     for (struct client_call *a = c->worker->calls; a; a = a->next)
         if (a->connection == c)
             fail(a, &why);
@@ -449,7 +449,7 @@ static void on_closed(void *arg, const struct err *why)
     fail_connection(c, &text);
 }
 
-static void connect_to(struct connection *c, const struct addr *to)
+static void connect_to(struct connection *c, const struct dial_target *to)
 {
     struct str host, port;
     const char *why;
@@ -461,21 +461,7 @@ static void connect_to(struct connection *c, const struct addr *to)
                                    .http2 = true,
                                    .deadline = mono_add(clock_mono(), CONNECT_MS),
                                    .server_name = host };
-    c->tcp = tcp_connect(c->worker->loop, to, &o);
-}
-
-static void on_resolved(void *arg, const struct addr *addrs, size_t n, const struct err *err)
-{
-    struct connection *c = arg;
-    struct err why = { 0 };
-    c->lookup = NULL;
-    if (n) {
-        connect_to(c, &addrs[0]);
-        return;
-    }
-    why = *err;
-    why.code = ERR_UNAVAILABLE;
-    fail_connection(c, &why);
+    c->tcp = tcp_dial(c->worker->loop, to, &o);
 }
 
 static struct connection *new_connection(struct worker *l, const struct grpc_request *q)
@@ -501,15 +487,13 @@ static struct connection *new_connection(struct worker *l, const struct grpc_req
         c->over = !err_set(&c->why, ERR_INVALID, "\"%.*s\" is no address with a port",
                            STR_ARG(q->target));
     else
-        c->lookup = dns_resolve(l->dns, host, (uint16_t)number, mono_add(clock_mono(), CONNECT_MS),
-                                on_resolved, c);
+        connect_to(c, &(struct dial_target){
+                          .dns = l->dns, .host = host, .address.port = (uint16_t)number });
     return c;
 }
 
 static void free_connection(struct connection *c)
 {
-    if (c->lookup)
-        dns_cancel(c->lookup);
     tcp_free(c->tcp);
     if (c->session)
         nghttp2_session_del(c->session);
@@ -566,6 +550,8 @@ static void timed_out(void *arg)
     struct err why;
     if (c)
         nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, a->id, NGHTTP2_CANCEL);
+    if (a->connection && !a->received)
+        dial_report_failure(tcp_remote(a->connection->tcp));
     err_set(&why, ERR_TIMEOUT, "context deadline exceeded");
 
     /* Fail the call first, because closing the stream would report a different error. */
@@ -592,7 +578,7 @@ static struct worker *acquire_worker(struct grpc_client *c)
     if (!l) {
         l = MEM_NEW(struct worker);
         l->loop = loop_new("grpc-client");
-        l->dns = dns_new(l->loop);
+        l->dns = dns_new(l->loop, DNS_POOL_GENERAL);
         l->observer = &c->observer;
     }
 

@@ -2,7 +2,7 @@
  * deadlines.
  *
  *   FILES --(files read)--> TOKEN --(token ready)--> QUEUED --(slot)--> RUNNING --> done
- *   RUNNING includes DNS lookups and redirects, during which the call keeps its slot.
+ *   RUNNING includes dials and redirects, during which the call keeps its slot.
  *   any --> FAILED --(next loop iteration)--> done
  *   RUNNING --(cancelled inside libcurl)--> ZOMBIE --> freed
  *
@@ -50,7 +50,7 @@ enum {
     /* The number of spares kept after a burst. */
     SPARES_IDLE = 8
 };
-enum { WINDOW_START = 64, WINDOW_CHECK_MS = 50, LOOKUP_TIMEOUT_MS = 30000 };
+enum { WINDOW_START = 64, WINDOW_CHECK_MS = 50 };
 
 const struct metric_desc http_client_metric_descs[] = {
     METRIC(GAUGE, struct http_client_stats, waiting, "tocsin_http_client_requests_queued",
@@ -135,7 +135,7 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     TAILQ_INIT(&c->idle_pools);
     c->start_timer = (struct loop_timer){ .fire = start_queued_calls, .arg = c };
     c->window_timer = (struct loop_timer){ .fire = adjust_windows, .arg = c };
-    c->dns = dns_new(l);
+    c->dns = dns_new(l, options->dns_pool);
 
     /* Opening the pool's descriptors now keeps them out of the reserve that short-lived connections
      * need once kept connections have used their share of the limit. */
@@ -217,7 +217,7 @@ static void enqueue(struct http_call_state *s)
         TAILQ_INIT(&h->queue);
         h->owner = s->call->owner;
         h->window = WINDOW_START;
-        h->hash = host_health_hash(buf_view(key));
+        h->hash = host_set_hash(buf_view(key));
         map_put(&c->hosts, str_c(h->key), h);
     }
 
@@ -327,30 +327,40 @@ static void add_to_curl(struct http_call_state *s)
     ASSERT(rc == CURLM_OK);
 }
 
-static void on_resolved(void *arg, const struct addr *addrs, size_t count, const struct err *err)
+static void on_dialed(void *arg, int fd, const struct addr *remote, const struct err *err)
 {
     struct http_call_state *s = arg;
-    s->lookup = NULL;
-    if (count > 0) {
-        call_set_addresses(s, addrs, count);
+    s->dial = NULL;
+    pool_count_dial(s->pool, -1);
+    if (fd >= 0) {
+        call_set_socket(s, fd, remote);
         add_to_curl(s);
         return;
     }
 
-    host_health_set(&s->client->host_health, s->host->hash, false);
-    err_set(&s->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, "%sdial tcp: %s",
-            s->proxied ? "proxyconnect tcp: " : "", err->text);
+    host_set_put(&s->client->healthy_hosts, s->host->hash, false);
+    s->err = *err;
+    if (err->code == ERR_UNAVAILABLE)
+        s->err.code = ERR_IO;
+    if (s->proxied && err->code != ERR_LIMIT)
+        err_wrap(&s->err, "proxyconnect tcp");
     fail_later(s);
 }
 
-/* Takes the transfer from libcurl until the addresses of its host are known. */
-static void start_lookup(struct http_call_state *s)
+/* Takes the transfer from libcurl until there is a new connection for it. */
+static void start_dial(struct http_call_state *s)
 {
-    struct http_client *c = s->client;
+    const struct dial_target target = { .dns = s->client->dns,
+                                        .host = s->dial_host,
+                                        .address.port = s->dial_port,
+                                        .any_address = s->call->any_address,
+                                        .files_share = s->call->files_share };
     curl_multi_remove_handle(s->pool->multi, s->easy);
-    s->lookup_requested = false;
-    s->lookup = dns_resolve(c->dns, s->dial_host, s->dial_port,
-                            mono_add(clock_mono(), LOOKUP_TIMEOUT_MS), on_resolved, s);
+    s->needs_dial = s->connection_lost = false;
+    s->remote = (struct addr){ 0 };
+    s->dials++;
+    pool_count_dial(s->pool, 1);
+    s->dial = dial_start(s->client->loop, &target, on_dialed, s);
 }
 
 static void start_transfer(struct http_call_state *s);
@@ -410,7 +420,7 @@ static bool may_take_slot(const struct http_client *c, const struct host_queue *
         return false;
     if (held > 0 && free_slots <= c->connections_max / 8)
         return false;
-    return free_slots > c->connections_max / 4 || host_health_is_healthy(&c->host_health, h->hash);
+    return free_slots > c->connections_max / 4 || host_set_contains(&c->healthy_hosts, h->hash);
 }
 
 /* Returns the next host in the ring that may take a slot, or NULL. */
@@ -592,19 +602,6 @@ static struct str add_request_context(struct http_call_state *s)
     return cause;
 }
 
-static struct addr address_reached(struct http_call_state *s)
-{
-    const char *ip = "";
-    long port = 0;
-    struct addr a;
-    curl_easy_getinfo(s->easy, CURLINFO_PRIMARY_IP, &ip);
-    curl_easy_getinfo(s->easy, CURLINFO_PRIMARY_PORT, &port);
-    return addr_parse(&a,
-                      arena_printf(&s->arena, strchr(ip, ':') ? "[%s]:%ld" : "%s:%ld", ip, port))
-               ? a
-               : (struct addr){ 0 };
-}
-
 /* Overwrites a secret in a response body. Error responses often quote the request, as in "Cannot
  * POST /T0KEN", and end up in logs and events. Very short strings are not treated as secrets. */
 static void mask_secret(struct buf *body, struct str secret)
@@ -667,7 +664,7 @@ static void deliver_result(struct http_call_state *s)
         r.credentials[r.credentials_count++] = str_c(c->data);
     }
     if (call->reached)
-        *call->reached = r.arrived && s->redirects == 0 ? address_reached(s) : (struct addr){ 0 };
+        *call->reached = r.arrived && s->redirects == 0 ? s->remote : (struct addr){ 0 };
 
     if (s->stage == CALL_RUNNING) {
         release_slot(s);
@@ -696,7 +693,7 @@ static void on_deadline(void *arg)
     if (s->stage == CALL_TOKEN)
         token_remove_waiter(s);
     if (s->stage == CALL_RUNNING && s->head_status == 0)
-        host_health_set(&s->client->host_health, s->host->hash, false);
+        host_set_put(&s->client->healthy_hosts, s->host->hash, false);
     if (s->stage != CALL_FAILED)
         fail_later(s);
 }
@@ -907,17 +904,16 @@ static void complete_transfer(struct http_call_state *s, CURLcode code)
     if (s->stage == CALL_ZOMBIE)
         return; /* free_zombies() frees it. */
     ASSERT(s->stage == CALL_RUNNING);
-    if (s->lookup_requested) {
-        start_lookup(s);
+    if (s->needs_dial) {
+        start_dial(s);
         return;
     }
 
     curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
-    host_health_set(&s->client->host_health, s->host->hash, status != 0);
+    host_set_put(&s->client->healthy_hosts, s->host->hash, status != 0);
 
-    /* libcurl reports a 100 KB header in this way. Go accepts such a header, so the status is kept.
-     */
-    if (code == CURLE_OUT_OF_MEMORY && status >= 200)
+    /* Go accepts larger headers than libcurl does, so the status is kept. */
+    if (call_has_oversized_headers(s, code) && status >= 200)
         s->head_status = status;
 
     /* The body callback aborted the transfer at the size limit. */

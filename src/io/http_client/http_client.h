@@ -24,6 +24,7 @@
 #include "io/http/client_config.h"
 #include "io/http/message.h"
 #include "io/net/addr.h"
+#include "io/net/dns.h"
 #include "io/os/loop.h"
 
 #include <stdbool.h>
@@ -48,6 +49,7 @@ struct http_client_options {
 
     /* Tunes the client for repeated calls to thousands of hosts by keeping a connection to each. */
     bool many_hosts;
+    enum dns_pool dns_pool;
     struct str user_agent; /* Sent unless a call has its own User-Agent header. It is copied. */
 
     /* The environment for proxy_from_environment. NULL means that of the process. */
@@ -128,8 +130,6 @@ struct http_call {
     /* Errors show the URL as <redacted>, and its path and query are masked in the response body. */
     bool secret_url;
 
-    /* Marks a long-lived stream. It may be idle, but a dead peer is detected within a minute. */
-    bool endless;
     bool accept_gzip; /* Permits a compressed body, which the client decompresses as it arrives. */
     bool any_address; /* New connections use a random one of the host's addresses. */
 

@@ -2,7 +2,7 @@
  * recognize and search for. */
 #include "io/http_client/http_client_int.h"
 
-#include "base/log.h"
+#include "io/http/response_parser.h"
 
 #include <errno.h>
 #include <string.h>
@@ -10,8 +10,8 @@
 static struct str dialed(struct http_call_state *s)
 {
     struct buf b = { 0 };
-    if (s->has_dialed)
-        addr_write(&b, &s->dialed);
+    if (s->remote.port != 0)
+        addr_write(&b, &s->remote);
     return arena_str_take(&s->arena, &b);
 }
 
@@ -30,21 +30,26 @@ static bool error_contains(struct http_call_state *s, const char *text)
 static void explain_connect(struct http_call_state *s, struct err *err)
 {
     int e = os_errno(s);
-    if (s->has_dialed && e)
+    if (e != 0)
         err_errno(err, e, "dial tcp %.*s: connect", STR_ARG(dialed(s)));
     else
         err_set(err, ERR_IO, "dial tcp %.*s: connect: connection refused", STR_ARG(dialed(s)));
     err->code = ERR_IO;
 }
 
-static void explain_timeout(struct http_call_state *s, struct err *err)
+bool call_has_oversized_headers(struct http_call_state *s, CURLcode code)
 {
-    curl_off_t connected = 0;
-    curl_easy_getinfo(s->easy, CURLINFO_CONNECT_TIME_T, &connected);
-    if (connected > 0)
-        err_set(err, ERR_TIMEOUT, "net/http: TLS handshake timeout");
-    else
-        err_set(err, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(dialed(s)));
+    /* libcurl reports a header that does not fit into its buffer as a lack of memory. */
+    return (code == CURLE_OUT_OF_MEMORY && s->response_headers_bytes > 0) ||
+           (code == CURLE_RECV_ERROR && error_contains(s, "Too large response headers")) ||
+           s->response_headers_bytes > HTTP_HEADERS_BYTES_MAX;
+}
+
+/* With HTTP/2, libcurl reports oversized response headers like a closed connection. */
+static bool ended_before_http2_headers(struct http_call_state *s, CURLcode code)
+{
+    const bool ended = code == CURLE_GOT_NOTHING || (code == CURLE_RECV_ERROR && os_errno(s) == 0);
+    return ended && s->uses_http2 && s->head_status == 0;
 }
 
 /* Explains a failed handshake in which no certificate was rejected and no alert arrived. */
@@ -104,15 +109,10 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
     if (s->proxied && explain_proxy_rejection(s, err))
         return;
 
-    if (s->out_of_descriptors) {
-        static atomic_bool logged;
-        err_set(err, ERR_LIMIT,
-                "too many open files: the rest of the limit (ulimit -n) is kept for alerts and "
-                "notifications");
-        if (!atomic_exchange(&logged, true))
-            log_warn(
-                "File descriptors are running out, limiting scrapes, discovery and remote write",
-                LOG_ERR(err));
+    if (s->connection_lost) {
+        err_set(err, ERR_IO,
+                "read tcp %.*s: connection lost: the server did not respond to keepalive probes",
+                STR_ARG(dialed(s)));
     } else if (tls_handshake_failure(s->handshake)) {
         *err = *tls_handshake_failure(s->handshake);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY) {
@@ -122,13 +122,21 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
         explain_connect(s, err);
         connect = true;
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
-        explain_timeout(s, err);
+        err_set(err, ERR_TIMEOUT, "net/http: TLS handshake timeout");
     } else if (code == CURLE_SSL_CONNECT_ERROR) {
         explain_handshake(s, err);
+    } else if (ended_before_http2_headers(s, code)) {
+        err_set(err, ERR_IO,
+                "http2: the server closed the connection, or its response headers exceeded the "
+                "limit of 64 KiB for one header or 128 KiB in total");
     } else if (code == CURLE_GOT_NOTHING) {
         err_set(err, ERR_IO, "EOF");
-    } else if (code == CURLE_RECV_ERROR && error_contains(s, "Too large response headers")) {
-        err_set(err, ERR_LIMIT, "net/http: server response headers exceeded the limit; aborted");
+    } else if (call_has_oversized_headers(s, code)) {
+        err_set(err, ERR_LIMIT,
+                "net/http: server response headers exceeded the limit of 100 KiB for one header or "
+                "300 KiB in total; aborted");
+    } else if (code == CURLE_OUT_OF_MEMORY) {
+        err_set(err, ERR_LIMIT, "the URL and headers of the request exceed the limit of 1 MiB");
     } else if (code == CURLE_RECV_ERROR) {
         explain_stream(s, "read", ECONNRESET, err);
     } else if (code == CURLE_SEND_ERROR) {

@@ -8,11 +8,11 @@
 #include "base/url/url.h"
 #include "io/http/proxy.h"
 #include "io/http_client/credential_fetcher.h"
-#include "io/http_client/host_health_int.h"
+#include "io/http_client/host_set_int.h"
 #include "io/http_client/http_client.h"
 #include "io/http_client/libcurl.h"
 #include "io/net/addr.h"
-#include "io/net/dns.h"
+#include "io/net/dial.h"
 #include "io/net/tls_client.h"
 #include "io/os/file_set.h"
 
@@ -36,6 +36,7 @@ struct connection_pool {
     struct tls_session_cache *sessions; /* NULL for plain connections. */
     size_t users;                       /* The transfers, and any running libcurl call. */
     size_t sockets;
+    size_t dials; /* The users that are connecting, which libcurl does not know about. */
     struct loop_timer curl_timer, idle_timer;
     TAILQ_ENTRY(connection_pool) idle_link; /* Links the pools without users. */
 };
@@ -45,6 +46,9 @@ struct connection_pool {
 struct connection_pool *pool_get(struct http_client *c, const struct pool_settings *settings,
                                  struct err *err);
 void pool_retain(struct connection_pool *p);
+
+/* Adds change, which is 1 or -1, to the dials of a retained pool. libcurl must not be running. */
+void pool_count_dial(struct connection_pool *p, int change);
 
 /* Drops a user. The pool is never freed by this call. */
 void pool_release(struct connection_pool *p);
@@ -60,7 +64,7 @@ struct host_queue { /* The calls of one owner to one host. It exists only while 
     char *key;
     TAILQ_HEAD(, http_call_state) queue;
     size_t active, waiting;
-    uint64_t hash;  /* The key in the host health table. */
+    uint64_t hash;  /* The key in the sets of hosts. */
     uint64_t owner; /* 0 if the calls have none. */
     size_t window;  /* The maximum number of concurrent calls. */
 
@@ -113,17 +117,22 @@ struct http_call_state {
     struct str dial_host;
     uint16_t dial_port;
 
-    /* libcurl cannot find the address by itself, because it does not have an IP literal for it. */
-    bool needs_lookup;
-    bool lookup_requested;     /* libcurl has found no connection to reuse. */
-    struct dns_lookup *lookup; /* The lookup of dial_host while it is in progress. */
-    struct curl_slist *resolve;
+    bool needs_dial;   /* libcurl has found no connection to reuse. */
+    unsigned dials;    /* The number of dials for the current request. */
+    struct dial *dial; /* The dial in progress, or NULL. */
 
-    /* A private DNS cache, so that the addresses do not affect other calls. */
+    /* The state of the socket from the last dial. The call owns it only in SOCKET_DIALED. */
+    enum { SOCKET_NONE, SOCKET_DIALED, SOCKET_HANDED_OVER } socket_state;
+    int socket;
+
+    /* A private DNS cache with the dialed address, which lets libcurl proceed to ask for the socket. */
     CURLSH *share;
 
-    struct addr dialed; /* the first address that was tried */
-    bool has_dialed;
+    /* The connection of the transfer. The ports are 0 until they are known. */
+    struct addr remote;
+    int local_port;
+    bool uses_http2;
+    bool connection_lost; /* The connection was reset because it had fallen silent. */
     char error_text[CURL_ERROR_SIZE];
 
     /* The response. */
@@ -135,7 +144,7 @@ struct http_call_state {
     long head_status;        /* The status once all response headers have arrived, otherwise 0. */
     bool truncated, stopped; /* stopped means that the body callback returned false. */
     struct err err;
-    bool timed_out, out_of_descriptors;
+    bool timed_out;
 };
 
 #define SPARES_MAX 64 /* The number of handles and call states that are kept for reuse. */
@@ -156,7 +165,7 @@ struct http_client {
     /* A transfer is being removed from libcurl, so a connection that closes now was aborted. */
     bool removing_transfer;
     struct map64 watches; /* libcurl's sockets, by descriptor. */
-    size_t sockets;       /* The number of watches. */
+    size_t sockets;       /* The number of watches and dials. */
     size_t held_back;     /* Requests that the owner has not submitted yet. */
     struct http_client_stats stats;
     unsigned connections_max;
@@ -171,8 +180,9 @@ struct http_client {
     LIST_HEAD(, http_call_state) calls, zombies;
     struct map hosts;
     struct map64 owners; /* The number of slots that each owner holds, stored as a pointer. */
-    struct host_health host_health; /* The hosts that responded to their last request. */
-    struct host_queue *ring;        /* The host that is served next. */
+    struct host_set healthy_hosts; /* The hosts that responded to their last request. */
+    struct host_set broken_hosts;  /* The hosts whose last connection gave no response. */
+    struct host_queue *ring;       /* The host that is served next. */
     size_t active, waiting, open, open_peak;
     struct spares spare; /* Objects from finished calls, kept for reuse. */
 
@@ -194,6 +204,13 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *pool, void *
 /* Registers a socket that was just opened for a connection. */
 void http_watch_open(struct connection_pool *p, curl_socket_t fd);
 
+/* Returns the TLS connection of a running transfer if it carries HTTP/2 and is not nested in that of
+ * a proxy. Otherwise returns NULL. libcurl owns the result. */
+SSL *call_http2_connection(const struct http_call_state *s);
+
+/* Starts monitoring the new connection of a call, once it is ready for its first request. */
+void http_watch_monitor(const struct http_call_state *s);
+
 /* libcurl's CURLOPT_CLOSESOCKETFUNCTION. It closes fd. */
 int http_watch_close(void *client, curl_socket_t fd);
 
@@ -210,8 +227,9 @@ struct file_set *call_read_files(struct http_call_state *s, void (*done)(void *a
 /* Returns whether call_setup() may need the system's CAs for the current request. */
 bool call_needs_system_authorities(const struct http_call_state *s);
 
-/* Gives libcurl the addresses of dial_host. The handle must not be in the multi handle. */
-void call_set_addresses(struct http_call_state *s, const struct addr *addrs, size_t count);
+/* Passes a connected socket to the call, for its next transfer. The handle must not be in the multi
+ * handle. */
+void call_set_socket(struct http_call_state *s, int fd, const struct addr *remote);
 
 /* Returns whether the transfer used a reused connection and has not been retried yet. */
 bool call_may_be_stale(struct http_call_state *s);
@@ -226,6 +244,9 @@ MUST_CHECK bool read_credential(const struct http_call_state *s, struct str inli
 
 /* Returns the first response header with this name. p is NULL if there is none. */
 struct str call_response_header(const struct http_call_state *s, struct str name);
+
+/* Returns whether libcurl ended the transfer because of the size of the response headers. */
+bool call_has_oversized_headers(struct http_call_state *s, CURLcode code);
 
 /* Sets err to Go's error text for a failed transfer. */
 void call_explain(struct http_call_state *s, CURLcode code, struct err *err);

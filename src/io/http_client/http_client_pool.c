@@ -77,28 +77,41 @@ static struct connection_pool *pool_new(struct http_client *c, struct str key,
     return p;
 }
 
-/* Returns the number of descriptors that all pools except p hold. */
+/* Returns the number of descriptors that all dials, and all pools except p, hold. */
 static size_t descriptors_of_others(const struct connection_pool *p)
 {
     const struct http_client *c = p->client;
     return c->sockets - p->sockets + (c->pools.count - 1) * MULTI_DESCRIPTORS;
 }
 
-/* Makes room for one more connection in p, and limits p to the descriptors that other pools leave.
- * Every transfer that has a slot may connect, even if busy pools hold idle connections. */
+/* Limits libcurl's connections in p to the descriptors that dials and other pools leave. Every
+ * transfer that has a slot may connect, even if busy pools hold idle connections. */
+static void limit_connections(struct connection_pool *p)
+{
+    const struct http_client *c = p->client;
+    size_t others = descriptors_of_others(p), transfers = p->users - p->dials;
+    size_t left = others < c->connections_max ? c->connections_max - others : 1;
+    curl_multi_setopt(p->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS,
+                      (long)(left > transfers ? left : transfers));
+    curl_multi_setopt(p->multi, CURLMOPT_MAXCONNECTS,
+                      (long)(left < c->idle_connections_max ? left : c->idle_connections_max));
+}
+
+/* Makes room for one more connection in p. */
 static void share_descriptors(struct connection_pool *p)
 {
     struct http_client *c = p->client;
     while (descriptors_of_others(p) + p->sockets >= c->connections_max &&
            !TAILQ_EMPTY(&c->idle_pools))
         pool_free(TAILQ_FIRST(&c->idle_pools));
+    limit_connections(p);
+}
 
-    size_t others = descriptors_of_others(p);
-    size_t left = others < c->connections_max ? c->connections_max - others : 1;
-    curl_multi_setopt(p->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS,
-                      (long)(left > p->users ? left : p->users));
-    curl_multi_setopt(p->multi, CURLMOPT_MAXCONNECTS,
-                      (long)(left < c->idle_connections_max ? left : c->idle_connections_max));
+void pool_count_dial(struct connection_pool *p, int change)
+{
+    p->dials += (size_t)change;
+    p->client->sockets += (size_t)change;
+    limit_connections(p);
 }
 
 static void write_key_field(struct buf *key, struct str field)

@@ -3,7 +3,7 @@
  *
  * libcurl's implicit behaviour is disabled. It adds no Accept, Expect or default Content-Type
  * header, reads no proxy variables, follows no redirects and uses no signals. It also resolves
- * no names and opens no files. */
+ * no names, opens no files, and gets its TCP connections from io/net/dial.h. */
 #include "base/mem.h"
 #include "base/num.h"
 #include "io/auth/auth.h"
@@ -12,8 +12,6 @@
 #include "io/http_client/http_client_int.h"
 #include "io/os/systemd.h"
 
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -21,16 +19,13 @@
 
 enum {
     CREDENTIAL_BYTES_MAX = 64 * 1024,
-    HEADERS_BYTES_MAX = 1024 * 1024, /* The limit for response headers. */
-    DISCARD_BYTES_MAX = 64 * 1024,   /* The limit for the discarded body of a redirect. */
-    CONNECT_TIMEOUT_S = 30,
+    DISCARD_BYTES_MAX = 64 * 1024, /* The limit for the discarded body of a redirect. */
+    HANDSHAKE_TIMEOUT_MS = 10000,
+    DIALS_MAX = 5, /* libcurl asks for another connection if the server refuses an HTTP/2 stream. */
     SMALL_BYTES_MAX = 64 * 1024,
     /* Short responses do not need libcurl's default of 16 KiB per call. */
     SMALL_BUFFER_BYTES = 4096,
     LARGE_BUFFER_BYTES = 64 * 1024, /* Streamed responses are read in larger chunks. */
-    ENDLESS_PROBE_S = 10,           /* Idle time before and between TCP keepalive probes. */
-    /* Time without an acknowledgement after which the peer counts as dead. */
-    ENDLESS_DEAD_PEER_MS = 30000,
 };
 
 /* ---- Files ---- */
@@ -276,11 +271,11 @@ static bool add_headers(struct http_call_state *s, const struct http_client_conf
 
 /* ---- TLS ---- */
 
-/* Returns the host to connect to. A bare port such as ":9100" means localhost. */
-static struct str host_to_dial(const struct http_call_state *s)
+/* Returns the host to connect to, in ASCII. A bare port such as ":9100" means localhost. */
+static struct str host_to_dial(struct http_call_state *s)
 {
     struct str host = http_url_hostname(&s->url);
-    return host.n ? host : STR("localhost");
+    return host.n ? dns_ascii_name(&s->arena, host) : STR("localhost");
 }
 
 /* Applies tls_config.server_name. libcurl takes the SNI name from the URL, so the URL gets the
@@ -296,19 +291,29 @@ static bool rename_host(struct http_call_state *s, struct str name, struct http_
         arena_printf(&s->arena, "%.*s:%.*s:%s%.*s%s:%.*s", STR_ARG(name), STR_ARG(port),
                      v6 ? "[" : "", STR_ARG(host), v6 ? "]" : "", STR_ARG(port));
     list_append(s, &s->connect_to, where.p);
+    const struct str original = u->host;
     u->host = arena_printf(&s->arena, "%.*s:%.*s", STR_ARG(name), STR_ARG(port));
     return call_has_header(s->call, STR("Host")) ||
-           add_header(s, &s->headers, STR("Host"), s->url.host, err);
+           add_header(s, &s->headers, STR("Host"), original, err);
 }
 
-/* Called after connecting and before sending. Extends the deadline to the response grace period if
- * necessary. */
+/* Called after connecting and before sending. Records the connection, and extends the deadline to
+ * the response grace period if necessary. */
 static int before_request(void *arg, char *remote, char *local, int remote_port, int local_port)
 {
     struct http_call_state *s = arg;
-    (void)remote, (void)local, (void)remote_port, (void)local_port;
+    (void)local, (void)remote_port;
     if (!s->call)
         return CURL_PREREQFUNC_ABORT;
+
+    s->local_port = local_port;
+    s->uses_http2 = call_http2_connection(s) != NULL;
+    if (s->socket_state == SOCKET_HANDED_OVER) {
+        s->socket_state = SOCKET_NONE;
+        http_watch_monitor(s);
+    } else if (ip_parse(str_c(remote), &s->remote.ip)) {
+        s->remote.port = s->dial_port;
+    }
 
     s->request_sent = true;
     mono_ms response_deadline = mono_add(loop_now(s->client->loop), s->call->response_grace_ms);
@@ -336,25 +341,6 @@ bool call_needs_system_authorities(const struct http_call_state *s)
 
 /* ---- Addresses ---- */
 
-/* Returns an internationalized host name in its ASCII form, as libcurl converts it. */
-static struct str ascii_host(struct http_call_state *s, struct str host)
-{
-    size_t i = 0;
-    while (i < host.n && (uint8_t)host.p[i] < 0x80)
-        i++;
-    if (i == host.n)
-        return host;
-
-    char *ascii = NULL;
-    CURLU *url = curl_url();
-    if (curl_url_set(url, CURLUPART_HOST, arena_cstr(&s->arena, host), 0) == CURLUE_OK &&
-        curl_url_get(url, CURLUPART_HOST, &ascii, CURLU_PUNYCODE) == CURLUE_OK)
-        host = arena_str(&s->arena, str_c(ascii));
-    curl_free(ascii);
-    curl_url_cleanup(url);
-    return host;
-}
-
 /* Called by libcurl before each TLS handshake. An HTTPS proxy gets the same settings as the server,
  * as in Go. Its handshake is the one before the response to CONNECT. */
 static CURLcode configure_handshake(CURL *easy, void *context, void *arg)
@@ -370,7 +356,7 @@ static CURLcode configure_handshake(CURL *easy, void *context, void *arg)
         to.host = s->dial_host;
         to.port = arena_printf(&s->arena, "%u", (unsigned)s->dial_port);
     } else {
-        to.host = ascii_host(s, host_to_dial(s));
+        to.host = host_to_dial(s);
         to.port = http_url_port(&s->url);
     }
 
@@ -388,35 +374,40 @@ static bool set_dial_address(struct http_call_state *s, const struct http_url *u
                                                         : 1080; /* SOCKS */
     if (port.n > 0 && (!num_parse_u64(port, 10, &number) || number > UINT16_MAX))
         return err_set(err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(port));
-    s->dial_host = host.n ? ascii_host(s, host) : STR("localhost");
+    s->dial_host = host.n ? dns_ascii_name(&s->arena, host) : STR("localhost");
     s->dial_port = (uint16_t)number;
-
-    /* Only an IPv6 literal has a colon. ip_parse() would reject one with a zone. */
-    struct ip literal;
-    s->needs_lookup = str_find_byte(host, ':') == STR_NPOS && !ip_parse(host, &literal);
     return true;
 }
 
-void call_set_addresses(struct http_call_state *s, const struct addr *addrs, size_t count)
+void call_set_socket(struct http_call_state *s, int fd, const struct addr *remote)
 {
-    /* The wildcard matches whichever name libcurl has for the host. */
-    struct buf b = { 0 };
-    buf_printf(&b, "*:%u:", (unsigned)s->dial_port);
-    for (size_t i = 0; i < count; i++) {
-        bool six = addrs[i].ip.n == 16;
-        buf_c(&b, i > 0 ? "," : "");
-        buf_c(&b, six ? "[" : "");
-        ip_write(&b, &addrs[i].ip);
-        buf_c(&b, six ? "]" : "");
-    }
-    list_append(s, &s->resolve, arena_cstr(&s->arena, buf_view(&b)));
-    buf_deinit(&b);
+    s->socket = fd;
+    s->socket_state = SOCKET_DIALED;
+    s->remote = *remote;
 
-    s->share = curl_share_init();
-    ASSERT(s->share != NULL);
-    curl_share_setopt(s->share, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
-    curl_easy_setopt(s->easy, CURLOPT_SHARE, s->share);
-    curl_easy_setopt(s->easy, CURLOPT_RESOLVE, s->resolve);
+    /* A proxy needs additional time to connect to the server. */
+    const long timeout_ms = s->proxied ? DIAL_TIMEOUT_MS : HANDSHAKE_TIMEOUT_MS;
+    curl_easy_setopt(s->easy, CURLOPT_CONNECTTIMEOUT_MS, timeout_ms);
+    curl_easy_setopt(s->easy, CURLOPT_FRESH_CONNECT, 1L);
+    if (s->call->files_share && !fd_limit_has_room(1, FILES_SHARE_KEPT))
+        curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
+
+    /* The wildcard matches whichever name libcurl has for the host. */
+    struct buf entry = { 0 };
+    struct curl_slist *resolve = NULL;
+    buf_printf(&entry, "*:%u:%s", (unsigned)s->dial_port, remote->ip.n == 16 ? "[" : "");
+    ip_write(&entry, &remote->ip);
+    buf_c(&entry, remote->ip.n == 16 ? "]" : "");
+    list_append(s, &resolve, arena_cstr(&s->arena, buf_view(&entry)));
+    buf_deinit(&entry);
+
+    if (!s->share) {
+        s->share = curl_share_init();
+        ASSERT(s->share != NULL);
+        curl_share_setopt(s->share, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
+        curl_easy_setopt(s->easy, CURLOPT_SHARE, s->share);
+    }
+    curl_easy_setopt(s->easy, CURLOPT_RESOLVE, resolve);
 }
 
 /* ---- Proxy ---- */
@@ -439,12 +430,10 @@ static bool dial_proxy(struct http_call_state *s, struct str server_name, struct
     }
 
     /* tls_config.server_name also applies to an HTTPS proxy, for SNI and verification, as in Go.
-     * libcurl takes that name from the URL, and then needs the real addresses even for a literal. */
+     * libcurl takes that name from the URL. */
     struct str name = s->dial_host;
-    if (str_eq(u.scheme, STR("https")) && server_name.n) {
+    if (str_eq(u.scheme, STR("https")) && server_name.n)
         name = server_name;
-        s->needs_lookup = true;
-    }
     if (str_eq(u.scheme, STR("socks5"))) /* The proxy resolves host names, as in Go. */
         u.scheme = STR("socks5h");
 
@@ -507,40 +496,41 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
 
 /* ---- Callbacks ---- */
 
-/* Called when libcurl needs an address for a new connection. For a name, this fails the transfer,
- * which complete_transfer() repeats with the addresses from dns_resolve(). A call that reuses a
- * connection therefore does not depend on DNS. */
+/* Called when libcurl needs an address for a new connection. This fails the transfer, which
+ * complete_transfer() repeats after a dial. A call that reuses a connection therefore does not
+ * depend on DNS. */
 static int before_lookup(void *resolver, void *reserved, void *arg)
 {
     struct http_call_state *s = arg;
-    (void)resolver;
-    (void)reserved;
-    s->lookup_requested = s->needs_lookup && !s->resolve;
-    return s->needs_lookup;
+    (void)resolver, (void)reserved;
+    s->needs_dial = s->dials == 0;
+    return 1;
 }
 
 static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
 {
     struct http_call_state *s = arg;
+    int fd = CURL_SOCKET_BAD;
     (void)purpose;
-    if (!s->has_dialed)
-        s->has_dialed = addr_from_sockaddr(&s->dialed, &a->addr);
-
-    s->out_of_descriptors =
-        s->call && s->call->files_share && !fd_limit_has_room(1, s->call->files_share);
-    if (!s->call || s->out_of_descriptors)
-        return CURL_SOCKET_BAD;
-    if (s->call->files_share && !fd_limit_has_room(1, FILES_SHARE_KEPT))
-        curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
-
-    int fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
-    if (fd >= 0 && s->call->endless) {
-        const unsigned gone_ms = ENDLESS_DEAD_PEER_MS;
-        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &gone_ms, sizeof gone_ms);
+    if (a->family == AF_UNIX) {
+        fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
+    } else if (s->socket_state == SOCKET_DIALED) {
+        fd = s->socket;
+        s->socket_state = SOCKET_HANDED_OVER;
+    } else {
+        s->needs_dial = s->dials < DIALS_MAX;
     }
+
     if (fd >= 0)
         http_watch_open(s->pool, fd);
     return fd;
+}
+
+static int prepare_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
+{
+    const struct http_call_state *s = arg;
+    (void)fd, (void)purpose;
+    return s->socket_state == SOCKET_HANDED_OVER ? CURL_SOCKOPT_ALREADY_CONNECTED : CURL_SOCKOPT_OK;
 }
 
 /* Returns the status text of a status line. HTTP/2 has no reason phrase, so it gets the standard
@@ -561,7 +551,7 @@ static size_t on_header(char *p, size_t size, size_t count, void *arg)
     struct str line = str_of(p, size * count);
     size_t all = line.n;
     s->response_headers_bytes += all;
-    if (s->response_headers_bytes > HEADERS_BYTES_MAX)
+    if (s->response_headers_bytes > HTTP_HEADERS_BYTES_MAX)
         return 0;
 
     /* A status line starts either the final response or a 1xx response. */
@@ -684,6 +674,20 @@ static void set_method(struct http_call_state *s)
     curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method);
 }
 
+/* Offers HTTP/2 unless it is disabled, or the headers are too large for libcurl to send with it. */
+static void set_http_version(struct http_call_state *s, size_t url_bytes)
+{
+    enum { HTTP2_HEADERS_BYTES_MAX = 62 * 1024, FIELD_OVERHEAD_BYTES = 12 };
+    size_t bytes = url_bytes;
+    for (const struct curl_slist *h = s->headers; h; h = h->next)
+        bytes += strlen(h->data) + FIELD_OVERHEAD_BYTES;
+
+    const struct http_client_config *c = s->call->config;
+    const bool offers_http2 = (!c || c->enable_http2) && bytes <= HTTP2_HEADERS_BYTES_MAX;
+    curl_easy_setopt(s->easy, CURLOPT_HTTP_VERSION,
+                     (long)(offers_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
+}
+
 bool call_setup(struct http_call_state *s, struct err *err)
 {
     const struct http_client_config *c = s->call->config;
@@ -691,7 +695,8 @@ bool call_setup(struct http_call_state *s, struct err *err)
     CURL *e = s->easy;
     struct http_url u = s->url;
 
-    s->has_dialed = s->lookup_requested = false;
+    s->needs_dial = s->connection_lost = s->uses_http2 = false;
+    s->dials = 0;
     s->error_text[0] = 0;
     s->response_headers_count = s->response_headers_bytes = 0;
     s->body_bytes = 0;
@@ -702,10 +707,6 @@ bool call_setup(struct http_call_state *s, struct err *err)
         curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)LARGE_BUFFER_BYTES);
     else if (s->call->response_bytes_max <= SMALL_BYTES_MAX)
         curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)SMALL_BUFFER_BYTES);
-    if (s->call->endless) {
-        curl_easy_setopt(e, CURLOPT_TCP_KEEPIDLE, (long)ENDLESS_PROBE_S);
-        curl_easy_setopt(e, CURLOPT_TCP_KEEPINTVL, (long)ENDLESS_PROBE_S);
-    }
 
     const bool gzip =
         s->call->accept_gzip && (curl_version_info(CURLVERSION_NOW)->features & CURL_VERSION_LIBZ);
@@ -715,19 +716,16 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
-    curl_easy_setopt(e, CURLOPT_TCP_KEEPALIVE, 1L);
-    curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_TIMEOUT_S);
     curl_easy_setopt(e, CURLOPT_FOLLOWLOCATION, 0L);
     curl_easy_setopt(e, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
     curl_easy_setopt(e, CURLOPT_HEADEROPT, (long)CURLHEADER_SEPARATE);
-    curl_easy_setopt(
-        e, CURLOPT_HTTP_VERSION,
-        (long)(!c || c->enable_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
 
     curl_easy_setopt(e, CURLOPT_RESOLVER_START_FUNCTION, before_lookup);
     curl_easy_setopt(e, CURLOPT_RESOLVER_START_DATA, s);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, s);
+    curl_easy_setopt(e, CURLOPT_SOCKOPTFUNCTION, prepare_socket);
+    curl_easy_setopt(e, CURLOPT_SOCKOPTDATA, s);
     curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, http_watch_close);
 
     /* The connection can outlive the call. */
@@ -737,17 +735,16 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(e, CURLOPT_WRITEDATA, s);
 
-    /* Only IP literals enter the shared cache, which libcurl scans after every call. */
-    curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
-    if (s->call->any_address)
-        curl_easy_setopt(e, CURLOPT_DNS_SHUFFLE_ADDRESSES, 1L);
-    if (s->retried || s->call->new_connection)
+    if (s->retried || s->call->new_connection ||
+        host_set_contains(&s->client->broken_hosts, s->host->hash))
         curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
     curl_easy_setopt(e, CURLOPT_FORBID_REUSE, (long)s->call->last_on_connection);
 
     set_method(s);
-    if (http_url_hostname(&u).n == 0)
-        u.host = arena_printf(&s->arena, "%.*s%.*s", STR_ARG(host_to_dial(s)), STR_ARG(u.host));
+    const struct str written_host = http_url_hostname(&u), host = host_to_dial(s);
+    if (!str_eq(host, written_host))
+        u.host =
+            arena_concat(&s->arena, (struct str[]){ host, str_from(u.host, written_host.n) }, 2);
     const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
     struct pool_settings settings = { 0 };
     if (!add_headers(s, c, err) || !set_dial_address(s, &s->url, err) ||
@@ -783,6 +780,7 @@ bool call_setup(struct http_call_state *s, struct err *err)
     u.has_user = u.has_password = false;
     u.fragment = u.raw_fragment = STR_EMPTY;
     http_url_write(&text, &u);
+    set_http_version(s, text.n);
     CURLcode rc = curl_easy_setopt(e, CURLOPT_URL, text.p);
     buf_deinit(&text);
     return rc == CURLE_OK || err_set(err, ERR_IO, "%s", curl_easy_strerror(rc));
@@ -792,11 +790,26 @@ bool call_may_be_stale(struct http_call_state *s)
 {
     long connects = 1;
     curl_easy_getinfo(s->easy, CURLINFO_NUM_CONNECTS, &connects);
-    return connects == 0 && !s->retried;
+    return connects == 0 && s->dials == 0 && !s->retried;
+}
+
+/* If the connection of an ending transfer gave no response, makes the next request to the host avoid
+ * it and its address. libcurl closes it unless other HTTP/2 streams still use it. After a failed
+ * dial, the next request may use the existing connections again. */
+static void record_path_result(struct http_call_state *s)
+{
+    const bool is_broken = s->remote.port != 0 && (s->head_status == 0 || s->timed_out);
+    host_set_put(&s->client->broken_hosts, s->host->hash, is_broken);
+    if (is_broken) {
+        dial_report_failure(&s->remote);
+        curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
+    }
+    s->remote = (struct addr){ 0 };
 }
 
 void call_teardown(struct http_call_state *s)
 {
+    record_path_result(s);
     s->client->removing_transfer = true;
     if (s->pool)
         curl_multi_remove_handle(s->pool->multi, s->easy);
@@ -805,10 +818,15 @@ void call_teardown(struct http_call_state *s)
         curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
     curl_easy_reset(s->easy);
 
-    s->headers = s->proxy_headers = s->connect_to = s->resolve = NULL;
-    if (s->lookup)
-        dns_cancel(s->lookup);
-    s->lookup = NULL;
+    s->headers = s->proxy_headers = s->connect_to = NULL;
+    if (s->dial)
+        pool_count_dial(s->pool, -1);
+    dial_cancel(s->dial);
+    s->dial = NULL;
+    if (s->socket_state == SOCKET_DIALED)
+        close(s->socket);
+    s->socket_state = SOCKET_NONE;
+
     file_set_free(s->system_authorities);
     s->system_authorities = NULL;
     if (s->share)

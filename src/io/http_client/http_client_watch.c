@@ -1,4 +1,4 @@
-/* Polls libcurl's sockets on the event loop.
+/* Polls libcurl's sockets on the event loop, and monitors the liveness of its connections.
  *
  * libcurl stops watching a socket after each response and watches it again for the next request.
  * Removing it from epoll and adding it back would cost six system calls per request, so a
@@ -11,14 +11,16 @@
  *   any --closed--> (removed)
  *
  * W1: A watch must be removed before its descriptor is closed, or libuv would poll whatever reuses
- * the number. libcurl closes some descriptors itself, such as the loser of a connection race.
+ * the number. libcurl closes some descriptors itself, such as one whose handshake fails.
  * A descriptor therefore becomes IDLE only if its SO_COOKIE shows that it is still
  * the socket that was opened. From then on it belongs to a connection, which libcurl closes through
  * http_watch_close(). */
 #include "io/http_client/http_client_int.h"
 
 #include "base/mem.h"
+#include "io/net/liveness.h"
 
+#include <openssl/err.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -35,6 +37,12 @@ struct watch {
     struct loop_poll *poll; /* NULL in the OPENED state. */
     unsigned events;        /* The events being polled for. */
     bool idle;
+
+    /* These are set once the connection is established. */
+    struct liveness liveness;
+    struct addr remote;
+    int local_port;
+    SSL *http2; /* libcurl's TLS connection, if it can be pinged. */
 };
 
 static uint64_t key_of(curl_socket_t fd)
@@ -73,6 +81,7 @@ static void remove_watch(struct http_client *c, curl_socket_t fd)
     if (!w)
         return;
     stop_polling(w);
+    liveness_stop(&w->liveness);
     w->pool->sockets--;
     c->sockets--;
     mem_free(w);
@@ -82,6 +91,74 @@ void http_watch_open(struct connection_pool *p, curl_socket_t fd)
 {
     remove_watch(p->client, fd); /* Remove the watch of an earlier descriptor with this number. */
     watch_new(p, fd)->cookie = cookie_of(fd);
+}
+
+/* Sends an HTTP/2 PING (RFC 9113, section 6.7), whose acknowledgement libcurl reads and ignores.
+ *
+ * curl_easy_upkeep() does not reach the connections of a multi handle in libcurl 7.88, so the frame
+ * goes directly to the TLS connection. libcurl stops within a frame only if the socket is full. The
+ * stream is therefore between two frames if nothing waits to be written. */
+static bool send_ping(void *arg)
+{
+    static const uint8_t frame[9 + 8] = { 0, 0, 8, 6 }; /* Length 8, type 6, stream 0. */
+    const struct watch *w = arg;
+    int unacknowledged = 0;
+    if ((w->events & LOOP_WRITE) || ioctl(w->fd, TIOCOUTQ, &unacknowledged) != 0 ||
+        unacknowledged > 0)
+        return false;
+
+    /* libcurl's BIO works only during a call of libcurl, so the record is collected in memory. */
+    BIO *original = SSL_get_wbio(w->http2), *memory = BIO_new(BIO_s_mem());
+    ASSERT(memory != NULL);
+    BIO_up_ref(original);
+    SSL_set0_wbio(w->http2, memory);
+    const bool is_encrypted = SSL_write(w->http2, frame, sizeof frame) > 0;
+
+    char *record;
+    const long size = BIO_get_mem_data(memory, &record);
+    if (!is_encrypted || send(w->fd, record, (size_t)size, MSG_NOSIGNAL) != size)
+        shutdown(w->fd, SHUT_RDWR);
+    SSL_set0_wbio(w->http2, original);
+    ERR_clear_error();
+    return true;
+}
+
+/* Records the cause for the calls on the connection, which libcurl is about to fail or repeat. */
+static void on_lost(void *arg)
+{
+    const struct watch *w = arg;
+    dial_report_failure(&w->remote);
+    for (struct http_call_state *s = LIST_FIRST(&w->pool->client->calls); s; s = LIST_NEXT(s, link))
+        if (s->local_port == w->local_port && addr_eq(&s->remote, &w->remote))
+            s->connection_lost = true;
+}
+
+SSL *call_http2_connection(const struct http_call_state *s)
+{
+    struct curl_tlssessioninfo *info = NULL;
+    if (s->proxy_uses_tls || curl_easy_getinfo(s->easy, CURLINFO_TLS_SSL_PTR, &info) != CURLE_OK ||
+        info->backend != CURLSSLBACKEND_OPENSSL || !info->internals)
+        return NULL;
+
+    const unsigned char *protocol;
+    unsigned size;
+    SSL_get0_alpn_selected(info->internals, &protocol, &size);
+    return str_eq(str_of((const char *)protocol, size), STR("h2")) ? info->internals : NULL;
+}
+
+void http_watch_monitor(const struct http_call_state *s)
+{
+    struct watch *w = map64_get(&s->client->watches, key_of(s->socket));
+    if (!w)
+        w = watch_new(s->pool, s->socket);
+
+    w->connected = true;
+    w->remote = s->remote;
+    w->local_port = s->local_port;
+    w->http2 = call_http2_connection(s);
+    w->liveness =
+        (struct liveness){ .ping = w->http2 ? send_ping : NULL, .lost = on_lost, .arg = w };
+    liveness_start(&w->liveness, s->client->loop, w->fd);
 }
 
 /* Makes close() reset the connection if data is unacknowledged. Otherwise the kernel would

@@ -1,4 +1,4 @@
-/* Setup that all users of libcurl share: the HTTP client and the SMTP client. */
+/* The initialization of libcurl, and its TLS options. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_LIBCURL_H
 #define TOCSIN_IO_HTTP_CLIENT_LIBCURL_H
 

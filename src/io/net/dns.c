@@ -1,40 +1,81 @@
-/* Resolves names without blocking an event loop. Passes lookups to the dns thread, and their
- * results back to the loops that started them.
+/* Resolves names without blocking an event loop. Worker threads run the searches of dns_search.c,
+ * and post the results to the loops that started the lookups.
  *
- * c-ares uses non-blocking sockets, but it reads /etc/hosts and /etc/resolv.conf synchronously. It
- * therefore runs on one thread of its own (see dns_search.c), which starts with the first lookup of
- * a name and runs until the process exits.
+ * A struct question stands for one name and type in one pool. All its lookups share one search,
+ * which runs to its end even if they are cancelled. The question then stays for KEEP_MS.
  *
- * A struct question is one search. All lookups of the same name and type wait for the same question.
- * A question that no lookup waits for any more ends before its next query. */
+ *   idle --lookup--> queued in its pool --worker--> searching --> idle
+ *     \                   ^ not found                              ^ found
+ *      '--no free worker--> searching /etc/hosts in the local pool-'
+ *
+ * A search cannot be interrupted, so names whose servers are silent can occupy every worker. Three
+ * rules keep the other names of the pool working: the detour through the local pool, a lower limit
+ * for questions that were slow last time, and the use of the previous answer while no worker is
+ * free. A worker starts on demand and exits when it finds no work. */
 #include "io/net/dns.h"
 
 #include "base/lock.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "io/net/dns_search_int.h"
-#include "io/os/loop_thread.h"
+#include "io/os/clock_io.h"
+#include "io/os/systemd.h"
+#include "io/os/thread.h"
 
+#include <idn2.h>
 #include <string.h>
 #include <sys/queue.h>
 
-enum { NAME_BYTES_MAX = 254 }; /* Including the optional final dot. */
+enum {
+    NAME_BYTES_MAX = 254, /* Including the optional final dot. */
+    KEEP_MS = 5 * 60 * 1000,
+    WORKERS_MIN = 4,
+    DESCRIPTORS_PER_WORKER = 16, /* Keeps the sockets of a pool to a small share of the limit. */
+};
+
+/* The types of questions other than those of enum dns_type. */
+enum { TYPE_HOST = 0, TYPE_SERVICE = -1 };
+
+/* An immutable answer that a question and its lookups share. */
+struct result {
+    size_t refs;
+    struct dns_answer answer;
+};
+
+TAILQ_HEAD(question_list, question);
+
+struct pool {
+    struct map questions;                   /* By key. */
+    struct question_list queue, slow_queue; /* The questions that wait for a worker. */
+    struct question_list idle;              /* In the order in which their searches ended. */
+    size_t workers, workers_max;
+};
 
 struct question {
-    struct dns_search search; /* Belongs to the dns thread until it ends, and is then immutable. */
-    struct str key;
-    struct loop_call start;
-    size_t refs; /* One for each lookup, and one until the search has ended. */
+    struct pool *pool;
+    struct buf key;
+    const char *name; /* The end of the key. */
+    int type;
+    TAILQ_ENTRY(question) link;
     LIST_HEAD(, dns_lookup) waiters;
+    bool is_idle;
+    struct pool *searcher; /* Unless the question is idle, its own pool or the local one. */
+
+    /* The last search. */
+    mono_ms ended_at;
+    bool was_slow;
+    struct result *addresses; /* NULL unless it found a host. */
+    bool is_unclaimed;        /* No lookup has received these addresses. */
 };
 
 struct dns_lookup {
     struct dns *dns;
     LIST_ENTRY(dns_lookup) in_resolver, in_question;
-    struct question *question;
+    char name[NAME_BYTES_MAX + 1];
+    int type;
 
-    /* A lookup is waiting until its completion is posted. */
-    enum { LOOKUP_WAITING, LOOKUP_POSTED, LOOKUP_COMPLETING } state;
+    struct result *result; /* NULL while the lookup waits. Set when the completion is posted. */
+    bool is_completing;
     struct loop_call completion;
     struct loop_timer deadline;
 
@@ -47,115 +88,223 @@ struct dns_lookup {
 
 struct dns {
     struct loop *loop;
+    struct pool *pool;
     LIST_HEAD(, dns_lookup) lookups;
 };
 
 static struct {
-    /* Protects this struct, the references and waiters of questions, and the state of lookups. A
-     * completion is posted only under this lock, so the loop of a cancelled lookup is never used.
-     * Only the log is used under it. */
+    /* Protects the pools, their questions, the references of results and the result of each lookup.
+     * A completion is posted only under this lock, so the loop of a cancelled lookup is never used. */
     struct mutex lock;
-    struct loop *loop;
-    struct loop_thread thread;
-    struct map pending; /* The questions that have not ended, by key. */
+    struct pool pools[DNS_POOLS];
+    struct pool local; /* Has one worker, and no questions of its own. */
 } service = { .lock = MUTEX_INIT };
 
-/* ---- Questions ---- */
-
-static void question_release(struct question *q)
+static struct result *result_new(enum err_code error)
 {
-    if (--q->refs > 0)
-        return;
-    arena_deinit(&q->search.arena);
-    mem_free(q);
+    struct result *r = MEM_NEW(struct result);
+    r->refs = 1;
+    r->answer.error = error;
+    arena_init(&r->answer.arena, ARENA_NO_LIMIT);
+    return r;
 }
 
-static void post_completion(struct dns_lookup *l)
+/* ---- Questions. Except for the functions of a worker thread, the caller holds the lock. ---- */
+
+static struct result *result_retain(struct result *r)
 {
-    l->state = LOOKUP_POSTED;
+    r->refs++;
+    return r;
+}
+
+static void result_release(struct result *r)
+{
+    if (!r || --r->refs > 0)
+        return;
+    arena_deinit(&r->answer.arena);
+    mem_free(r->answer.addrs);
+    mem_free(r);
+}
+
+/* Passes a reference to the result to the lookup. */
+static void post_completion(struct dns_lookup *l, struct result *r)
+{
+    l->result = r;
     loop_post(l->dns->loop, &l->completion);
 }
 
-/* Ends a question and posts the completions of its lookups. The caller holds the lock. */
-static void end_question(struct question *q)
+/* Completes the lookups of a question, makes it idle and releases the result. */
+static void end_search(struct question *q, struct result *r)
 {
-    map_remove(&service.pending, q->key);
+    result_release(q->addresses);
+    q->addresses = q->type == TYPE_HOST && r->answer.count > 0 ? result_retain(r) : NULL;
+    q->is_unclaimed = q->addresses && LIST_EMPTY(&q->waiters);
+    q->ended_at = clock_mono();
+    q->is_idle = true;
+    TAILQ_INSERT_TAIL(&q->pool->idle, q, link);
+
     for (struct dns_lookup *l; (l = LIST_FIRST(&q->waiters)) != NULL;) {
         LIST_REMOVE(l, in_question);
-        post_completion(l);
+        post_completion(l, result_retain(r));
     }
-    question_release(q);
+    result_release(r);
 }
 
-static void on_search_done(struct dns_search *s)
+static bool has_worker_for(const struct pool *p, const struct question *q)
 {
-    mutex_lock(&service.lock);
-    end_question(container_of(s, struct question, search));
-    mutex_unlock(&service.lock);
+    const size_t reserved = q->was_slow ? p->workers_max / 4 : 0;
+    return p->workers + reserved < p->workers_max;
 }
 
-static bool is_search_wanted(struct dns_search *s)
+static void worker_main(void *arg);
+
+/* Starts a worker of the pool for the question, or queues the question there. */
+static void submit(struct pool *p, struct question *q)
 {
-    struct question *q = container_of(s, struct question, search);
-    mutex_lock(&service.lock);
-    bool wanted = !LIST_EMPTY(&q->waiters);
-    if (!wanted)
-        end_question(q);
-    mutex_unlock(&service.lock);
-    return wanted;
+    struct question_list *queue = q->was_slow ? &p->slow_queue : &p->queue;
+    struct thread worker;
+    struct err ignored;
+    q->searcher = p;
+    if (has_worker_for(p, q) && thread_start(&worker, "dns", worker_main, q, &ignored)) {
+        pthread_detach(worker.id);
+        p->workers++;
+    } else if (p->workers > 0) {
+        TAILQ_INSERT_TAIL(queue, q, link);
+    } else {
+        end_search(q, result_new(ERR_LIMIT));
+    }
 }
 
-static void start_search(void *search)
+/* Returns the next question for a worker that has finished one, or NULL if the worker must exit. */
+static struct question *next_question(struct pool *p)
 {
-    dns_search_start(search);
-}
+    struct question_list *queue = TAILQ_EMPTY(&p->queue) ? &p->slow_queue : &p->queue;
+    struct question *q = TAILQ_FIRST(queue);
+    p->workers--;
+    if (!q || !has_worker_for(p, q))
+        return NULL;
 
-static struct question *question_new(struct str name, int type)
-{
-    struct question *q = MEM_NEW(struct question);
-    struct dns_search *s = &q->search;
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    s->loop = service.loop;
-    s->name = arena_str(&s->arena, str_sub(name, 0, NAME_BYTES_MAX));
-    s->type = type;
-    s->is_wanted = is_search_wanted;
-    s->done = on_search_done;
-
-    q->key = arena_printf(&s->arena, "%d %s", type, s->name.p);
-    q->start = (struct loop_call){ .run = start_search, .arg = s };
+    p->workers++;
+    TAILQ_REMOVE(queue, q, link);
     return q;
 }
 
-/* Stores the result of an IP literal or an invalid name. Returns false if a search is needed. */
-static bool answer_directly(struct dns_search *s, struct str name)
+/* Lets a failing search give up its worker to questions that are more likely to succeed. */
+static bool has_empty_queue(void *pool)
 {
-    struct ip literal;
-    if (s->type == DNS_HOST_ADDRESSES && ip_parse(name, &literal)) {
-        s->records = ARENA_NEW(&s->arena, struct dns_record);
-        s->records[s->count++].ip = ip_unmap(&literal);
-        return true;
-    }
-
-    if (name.n > 0 && name.n == strlen(s->name.p))
-        return false;
-    err_set(&s->err, ERR_NOT_FOUND, "lookup %s: no such host", s->name.p);
-    return true;
+    const struct pool *p = pool;
+    mutex_lock(&service.lock);
+    const bool is_empty = TAILQ_EMPTY(&p->queue);
+    mutex_unlock(&service.lock);
+    return is_empty;
 }
 
-/* Sends a new question to the dns thread. On failure, sets its error. The caller holds the lock. */
-static bool submit_question(struct question *q)
+static void worker_main(void *arg)
 {
-    struct dns_search *s = &q->search;
-    if (service.pending.count >= DNS_PENDING_MAX)
-        return err_set(&s->err, ERR_LIMIT, "lookup %s: too many pending lookups", s->name.p);
-    if (!service.thread.thread.started &&
-        !loop_thread_start(&service.thread, "dns", service.loop, &s->err))
-        return err_wrap(&s->err, "lookup %s", s->name.p);
+    struct question *q = arg;
+    struct pool *p = q->searcher;
+    while (q) {
+        const mono_ms start = clock_mono();
+        struct result *r = result_new(ERR_NONE);
+        if (p == &service.local)
+            dns_search_local(q->name, &r->answer);
+        else if (q->type == TYPE_HOST)
+            dns_search_host(q->name, has_empty_queue, p, &r->answer);
+        else if (q->type == TYPE_SERVICE)
+            dns_search_service(q->name, &r->answer);
+        else
+            dns_search_records(q->name, (enum dns_type)q->type, &r->answer);
 
-    q->refs++;
-    map_put(&service.pending, q->key, q);
-    loop_post(service.loop, &q->start);
-    return true;
+        mutex_lock(&service.lock);
+        if (p == &service.local && r->answer.count == 0) {
+            result_release(r);
+            submit(q->pool, q);
+        } else {
+            q->was_slow = clock_mono().ms - start.ms >= DNS_SLOW_MS;
+            end_search(q, r);
+        }
+        q = next_question(p);
+        mutex_unlock(&service.lock);
+    }
+}
+
+static bool is_recent(const struct question *q)
+{
+    return clock_mono().ms - q->ended_at.ms < KEEP_MS;
+}
+
+/* Frees the idle questions that are too old, and makes room for a new one if possible. */
+static void prune_questions(struct pool *p)
+{
+    for (struct question *q; (q = TAILQ_FIRST(&p->idle)) != NULL;) {
+        if (is_recent(q) && p->questions.count < DNS_NAMES_MAX)
+            return;
+        TAILQ_REMOVE(&p->idle, q, link);
+        map_remove(&p->questions, buf_view(&q->key));
+        result_release(q->addresses);
+        buf_deinit(&q->key);
+        mem_free(q);
+    }
+}
+
+/* Finds or creates the question of a lookup. Returns NULL if the pool is full. */
+static struct question *question_get(struct pool *p, const struct dns_lookup *l)
+{
+    struct buf key = { 0 };
+    buf_printf(&key, "%d %s", l->type, l->name);
+    prune_questions(p);
+    struct question *q = map_get(&p->questions, buf_view(&key));
+    if (q || p->questions.count >= DNS_NAMES_MAX) {
+        buf_deinit(&key);
+        return q;
+    }
+
+    q = MEM_NEW(struct question);
+    q->pool = p;
+    q->key = key;
+    q->name = key.p + key.n - strlen(l->name);
+    q->type = l->type;
+    q->is_idle = true;
+    TAILQ_INSERT_TAIL(&p->idle, q, link);
+    map_put(&p->questions, buf_view(&key), q);
+    return q;
+}
+
+/* Completes the lookup from an earlier search, or makes it wait for the next result. */
+static void join_question(struct pool *p, struct dns_lookup *l)
+{
+    struct question *q = question_get(p, l);
+    if (!q) {
+        post_completion(l, result_new(ERR_LIMIT));
+        return;
+    }
+    if (q->is_unclaimed) {
+        q->is_unclaimed = false;
+        post_completion(l, result_retain(q->addresses));
+        return;
+    }
+
+    const bool is_busy = !has_worker_for(p, q);
+    if (is_busy && q->addresses && is_recent(q))
+        post_completion(l, result_retain(q->addresses));
+    else
+        LIST_INSERT_HEAD(&q->waiters, l, in_question);
+
+    if (q->is_idle) {
+        q->is_idle = false;
+        TAILQ_REMOVE(&p->idle, q, link);
+        submit(is_busy && q->type == TYPE_HOST ? &service.local : p, q);
+    }
+}
+
+static void pool_init_once(struct pool *p, size_t workers_max)
+{
+    if (p->workers_max > 0)
+        return;
+    p->workers_max = workers_max;
+    TAILQ_INIT(&p->queue);
+    TAILQ_INIT(&p->slow_queue);
+    TAILQ_INIT(&p->idle);
 }
 
 /* ---- Lookups ---- */
@@ -164,11 +313,11 @@ static bool submit_question(struct question *q)
 static void detach_lookup(struct dns_lookup *l)
 {
     mutex_lock(&service.lock);
-    if (l->state == LOOKUP_WAITING)
+    if (!l->result)
         LIST_REMOVE(l, in_question);
     mutex_unlock(&service.lock);
 
-    if (l->state == LOOKUP_POSTED)
+    if (l->result && !l->is_completing)
         loop_post_cancel(l->dns->loop, &l->completion);
     loop_timer_stop(l->dns->loop, &l->deadline);
     LIST_REMOVE(l, in_resolver);
@@ -177,23 +326,36 @@ static void detach_lookup(struct dns_lookup *l)
 static void free_lookup(struct dns_lookup *l)
 {
     mutex_lock(&service.lock);
-    question_release(l->question);
+    result_release(l->result);
     mutex_unlock(&service.lock);
     mem_free(l);
 }
 
 /* Calls the callback and frees the lookup. The callback may free the resolver. */
-static void complete_lookup(struct dns_lookup *l, const struct dns_record *records, size_t count,
-                            const struct err *err)
+static void complete_lookup(struct dns_lookup *l, const struct dns_answer *answer)
 {
+    static const char *const reasons[] = { [ERR_INVALID] = "invalid domain name",
+                                           [ERR_NOT_FOUND] = "no such host",
+                                           [ERR_LIMIT] = "too many pending lookups",
+                                           [ERR_IO] = "server misbehaving",
+                                           [ERR_TIMEOUT] = "i/o timeout" };
+    struct err err = { 0 };
+    if (l->type == TYPE_SERVICE && answer->error == ERR_NOT_FOUND)
+        err_set(&err, ERR_NOT_FOUND, "lookup tcp/%s: unknown port", l->name);
+    else if (answer->error != ERR_NONE)
+        err_set(&err, answer->error, "lookup %s: %s", l->name, reasons[answer->error]);
+
     detach_lookup(l);
     if (l->queried) {
-        l->queried(l->arg, records, count, err);
+        l->queried(l->arg, answer->records, answer->count, &err);
     } else {
         struct addr addrs[DNS_ADDRESSES_MAX];
-        for (size_t i = 0; i < count; i++)
-            addrs[i] = (struct addr){ .ip = records[i].ip, .port = l->port };
-        l->resolved(l->arg, addrs, count, err);
+        for (size_t i = 0; i < answer->count; i++) {
+            addrs[i] = answer->addrs[i];
+            if (l->type == TYPE_HOST)
+                addrs[i].port = l->port;
+        }
+        l->resolved(l->arg, addrs, answer->count, &err);
     }
     free_lookup(l);
 }
@@ -201,17 +363,13 @@ static void complete_lookup(struct dns_lookup *l, const struct dns_record *recor
 static void on_completion(void *arg)
 {
     struct dns_lookup *l = arg;
-    const struct dns_search *s = &l->question->search;
-    l->state = LOOKUP_COMPLETING;
-    complete_lookup(l, s->records, s->count, &s->err);
+    l->is_completing = true;
+    complete_lookup(l, &l->result->answer);
 }
 
 static void on_deadline(void *arg)
 {
-    struct dns_lookup *l = arg;
-    struct err err = { 0 };
-    err_set(&err, ERR_TIMEOUT, "lookup %s: i/o timeout", l->question->search.name.p);
-    complete_lookup(l, NULL, 0, &err);
+    complete_lookup(arg, &(const struct dns_answer){ .error = ERR_TIMEOUT });
 }
 
 static struct dns_lookup *start_lookup(struct dns *d, struct str name, int type, mono_ms deadline,
@@ -219,29 +377,28 @@ static struct dns_lookup *start_lookup(struct dns *d, struct str name, int type,
 {
     struct dns_lookup *l = MEM_NEW(struct dns_lookup);
     l->dns = d;
+    l->type = type;
     l->arg = arg;
     l->completion = (struct loop_call){ .run = on_completion, .arg = l };
     l->deadline = (struct loop_timer){ .fire = on_deadline, .arg = l };
+    if (name.n > 0)
+        memcpy(l->name, name.p, name.n < NAME_BYTES_MAX ? name.n : NAME_BYTES_MAX);
     LIST_INSERT_HEAD(&d->lookups, l, in_resolver);
 
-    struct question *q = question_new(name, type);
-    bool answered = answer_directly(&q->search, name);
-
+    struct ip literal;
     mutex_lock(&service.lock);
-    struct question *running = answered ? NULL : map_get(&service.pending, q->key);
-    l->question = running ? running : q;
-    l->question->refs++;
-    bool waits = running || (!answered && submit_question(q));
-    if (waits)
-        LIST_INSERT_HEAD(&l->question->waiters, l, in_question);
-    else
-        post_completion(l);
+    if (type == TYPE_HOST && ip_parse(name, &literal)) {
+        struct result *r = result_new(ERR_NONE);
+        dns_answer_add(&r->answer, (struct addr){ .ip = ip_unmap(&literal) });
+        post_completion(l, r);
+    } else if (name.n == 0 || name.n != strlen(l->name)) {
+        post_completion(l, result_new(ERR_NOT_FOUND));
+    } else {
+        join_question(d->pool, l);
+    }
+    const bool waits = l->result == NULL;
     mutex_unlock(&service.lock);
 
-    if (running) {
-        arena_deinit(&q->search.arena);
-        mem_free(q);
-    }
     if (waits && deadline.ms != MONO_NEVER.ms)
         loop_timer_at(d->loop, &l->deadline, deadline);
     return l;
@@ -252,8 +409,18 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
                                             const struct err *err),
                                void *arg)
 {
-    struct dns_lookup *l = start_lookup(d, host, DNS_HOST_ADDRESSES, deadline, arg);
+    struct dns_lookup *l = start_lookup(d, host, TYPE_HOST, deadline, arg);
     l->port = port;
+    l->resolved = done;
+    return l;
+}
+
+struct dns_lookup *dns_resolve_service(struct dns *d, struct str name,
+                                       void (*done)(void *arg, const struct addr *addrs,
+                                                    size_t count, const struct err *err),
+                                       void *arg)
+{
+    struct dns_lookup *l = start_lookup(d, name, TYPE_SERVICE, MONO_NEVER, arg);
     l->resolved = done;
     return l;
 }
@@ -274,16 +441,22 @@ void dns_cancel(struct dns_lookup *l)
     free_lookup(l);
 }
 
-struct dns *dns_new(struct loop *l)
+struct dns *dns_new(struct loop *l, enum dns_pool pool)
 {
-    /* Create the loop now, because file descriptors may be exhausted at the first lookup. */
-    mutex_lock(&service.lock);
-    if (!service.loop)
-        service.loop = loop_new("dns");
-    mutex_unlock(&service.lock);
-
     struct dns *d = MEM_NEW(struct dns);
     d->loop = l;
+    d->pool = &service.pools[pool];
+
+    uint64_t workers = fd_limit_get() / DESCRIPTORS_PER_WORKER;
+    if (workers < WORKERS_MIN)
+        workers = WORKERS_MIN;
+    if (workers > DNS_WORKERS_MAX)
+        workers = DNS_WORKERS_MAX;
+
+    mutex_lock(&service.lock);
+    pool_init_once(d->pool, workers);
+    pool_init_once(&service.local, 1);
+    mutex_unlock(&service.lock);
     return d;
 }
 
@@ -294,4 +467,19 @@ void dns_free(struct dns *d)
     while (!LIST_EMPTY(&d->lookups))
         dns_cancel(LIST_FIRST(&d->lookups));
     mem_free(d);
+}
+
+struct str dns_ascii_name(struct arena *arena, struct str host)
+{
+    size_t ascii_bytes = 0;
+    while (ascii_bytes < host.n && (uint8_t)host.p[ascii_bytes] < 0x80)
+        ascii_bytes++;
+
+    char *converted;
+    if (ascii_bytes == host.n || idn2_to_ascii_8z(arena_cstr(arena, host), &converted,
+                                                  IDN2_NFC_INPUT | IDN2_NONTRANSITIONAL) != IDN2_OK)
+        return host;
+    host = arena_str(arena, str_c(converted));
+    idn2_free(converted);
+    return host;
 }

@@ -1,349 +1,319 @@
-/* Searches for names with c-ares, on the dns thread.
+/* Searches for names with the C library's resolver. Every function blocks, and uses the resolver
+ * state of the calling thread.
  *
- * c-ares reads resolv.conf, sends the queries, repeats them, moves on to the next server and
- * switches to TCP. This file walks the search list, because c-ares 1.18 ends a search at the first
- * name that fails. Go continues with the next name, and a broken search domain must not hide a
- * receiver that Alertmanager would find.
+ * getaddrinfo() decides what a host name means. It gives up in some cases in which Alertmanager and
+ * Prometheus find an address: at a search domain whose servers fail, at a malformed answer for one
+ * address family, and at a final dot in /etc/hosts. A failure is therefore followed by the search
+ * that also serves record queries, which asks for each name and type separately.
  *
- * c-ares reads its configuration only when a channel is created, so the channel is replaced when
- * resolv.conf changes. The searches that were using it start again. A c-ares callback only stores
- * the result, and the search continues after c-ares has returned. */
-#include "base/map.h"
+ * The library would repeat a query from the same source port, which a stale connection tracking
+ * entry can keep dead. It is therefore limited to one attempt, and this file repeats the queries. */
+#include "base/lock.h"
 #include "base/mem.h"
 #include "io/net/dns_search_int.h"
+#include "io/net/resolv_conf.h"
+#include "io/os/clock_io.h"
 
-#include <ares.h>
 #include <arpa/nameser.h>
+#include <netdb.h>
 #include <resolv.h>
 #include <string.h>
-#include <sys/stat.h>
 
-enum {
-    TICK_MS = 100,        /* How often timeouts are checked while there are queries. */
-    UDP_BYTES_MAX = 1232, /* The EDNS size that avoids fragmentation (RFC 9715). */
-    RECEIVE_BUFFER_BYTES = 1024 * 1024,
+enum { HOSTS_ENTRY_BYTES_MAX = 64 * 1024 };
 
-    /* c-ares silently uses defaults if it cannot open resolv.conf, for example for lack of file
-     * descriptors. An idle channel is therefore replaced at this age, even without a change. */
-    CHANNEL_AGE_MS_MAX = 10000,
+struct search {
+    const char *name;
+    int attempts;                    /* The option of resolv.conf. */
+    bool (*may_continue)(void *arg); /* NULL if the search always continues. */
+    void *arg;
+    struct dns_answer *answer;
+    bool wants_host;    /* Collect addresses of either family instead of records. */
+    enum dns_type type; /* The type to query first. */
 };
 
-static struct {
-    struct loop *loop;
-    ares_channel servers, hosts; /* The first uses only DNS, and the second only /etc/hosts. */
-    struct ares_options options; /* The configuration that c-ares has read. */
-    struct stat resolv_conf;     /* The state of the file at that time. */
-    mono_ms expires;
-    size_t queries;     /* The number of queries in progress. */
-    struct map64 polls; /* The struct loop_poll of each socket, by its descriptor plus one. */
-    struct loop_timer tick;
-} ares;
-
-/* ---- Channels ---- */
-
-static void on_socket_ready(void *arg, unsigned events)
+void dns_answer_add(struct dns_answer *answer, struct addr address)
 {
-    ares_socket_t fd = (ares_socket_t)(intptr_t)arg;
-    ares_process_fd(ares.servers, events & (LOOP_READ | LOOP_HANGUP) ? fd : ARES_SOCKET_BAD,
-                    events & LOOP_WRITE ? fd : ARES_SOCKET_BAD);
-}
-
-static void on_socket_change(void *arg, ares_socket_t fd, int readable, int writable)
-{
-    (void)arg;
-    uint64_t key = (uint64_t)fd + 1;
-    if (!readable && !writable) {
-        loop_poll_free(map64_remove(&ares.polls, key));
-        return;
-    }
-
-    struct loop_poll *poll = map64_get(&ares.polls, key);
-    if (!poll) {
-        poll = loop_poll_new(ares.loop, fd, on_socket_ready, (void *)(intptr_t)fd);
-        map64_put(&ares.polls, key, poll);
-    }
-    loop_poll_set(poll, (readable ? LOOP_READ : 0u) | (writable ? LOOP_WRITE : 0u));
-}
-
-static ares_channel open_channel(char *lookups)
-{
-    struct ares_options o = { .flags = ARES_FLAG_EDNS,
-                              .ednspsz = UDP_BYTES_MAX,
-                              .socket_receive_buffer_size = RECEIVE_BUFFER_BYTES,
-                              .lookups = lookups,
-                              .sock_state_cb = on_socket_change,
-                              .timeout = RES_TIMEOUT * 1000,
-                              .tries = RES_DFLRETRY };
-
-    /* c-ares 1.18 ignores the options timeout and attempts, so the C library reads them. */
-    struct __res_state libc = { 0 };
-    if (res_ninit(&libc) == 0) {
-        o.timeout = libc.retrans > 0 ? libc.retrans * 1000 : 1000;
-        o.tries = libc.retry > 0 ? libc.retry : 1;
-        res_nclose(&libc);
-    }
-
-    ares_channel channel;
-    int rc = ares_init_options(&channel, &o,
-                               ARES_OPT_FLAGS | ARES_OPT_EDNSPSZ | ARES_OPT_SOCK_RCVBUF |
-                                   ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS |
-                                   ARES_OPT_TRIES);
-    return rc == ARES_SUCCESS ? channel : NULL;
-}
-
-static void close_channels(void)
-{
-    if (ares.servers)
-        ares_destroy(ares.servers);
-    if (ares.hosts)
-        ares_destroy(ares.hosts);
-    ares_destroy_options(&ares.options);
-    ares.servers = ares.hosts = NULL;
-    ares.options = (struct ares_options){ 0 };
-}
-
-static bool is_same_file(const struct stat *a, const struct stat *b)
-{
-    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size &&
-           a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
-}
-
-/* Opens or replaces the channels if necessary. Returns false if there are none. */
-static bool refresh_channels(void)
-{
-    struct stat now = { 0 };
-    (void)stat(_PATH_RESCONF, &now);
-    if (ares.servers && is_same_file(&now, &ares.resolv_conf) &&
-        (ares.queries > 0 || mono_before(loop_now(ares.loop), ares.expires)))
-        return true;
-
-    close_channels();
-    ares.resolv_conf = now;
-    ares.expires = mono_add(loop_now(ares.loop), CHANNEL_AGE_MS_MAX);
-    ares.servers = open_channel((char[]){ "b" });
-    ares.hosts = open_channel((char[]){ "f" });
-
-    int mask;
-    if (!ares.servers || !ares.hosts ||
-        ares_save_options(ares.servers, &ares.options, &mask) != ARES_SUCCESS)
-        close_channels();
-    return ares.servers != NULL;
-}
-
-static void on_tick(void *arg)
-{
-    (void)arg;
-    if (ares.queries == 0)
-        loop_timer_stop(ares.loop, &ares.tick);
-    else if (refresh_channels())
-        ares_process_fd(ares.servers, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
-}
-
-/* ---- Responses ---- */
-
-static void add_record(struct dns_search *s, struct dns_record record)
-{
-    ARENA_RESERVE(&s->arena, s->records, s->capacity, s->count + 1);
-    s->records[s->count++] = record;
-}
-
-static void add_address(struct dns_search *s, const struct ip *ip)
-{
-    for (size_t i = 0; i < s->count; i++)
-        if (ip_eq(&s->records[i].ip, ip))
+    for (size_t i = 0; i < answer->count; i++)
+        if (addr_eq(&answer->addrs[i], &address))
             return;
-    if (s->count < DNS_ADDRESSES_MAX)
-        add_record(s, (struct dns_record){ .ip = *ip });
-}
-
-/* Adds the addresses of a host to the search, and frees info. */
-static void add_addresses(void *search, int status, int timeouts, struct ares_addrinfo *info)
-{
-    (void)status, (void)timeouts;
-    if (!info)
+    if (answer->count == DNS_ADDRESSES_MAX)
         return;
 
-    struct addr a;
-    for (const struct ares_addrinfo_node *node = info->nodes; node; node = node->ai_next)
-        if (addr_from_sockaddr(&a, node->ai_addr))
-            add_address(search, &a.ip);
-    ares_freeaddrinfo(info);
+    MEM_RESERVE(answer->addrs, answer->capacity, answer->count + 1);
+    answer->addrs[answer->count++] = address;
 }
 
-/* Adds one record of the search's type. Returns false if it is malformed. */
-static bool add_answer(struct dns_search *s, const ns_msg *message, const ns_rr *rr)
+/* Loads the current resolv.conf into this thread's state. On failure, sets the answer's error. */
+static bool load_configuration(struct search *s)
 {
-    struct dns_record record = { 0 };
-    if (s->type == DNS_A || s->type == DNS_AAAA) {
-        record.ip.n = s->type == DNS_A ? 4 : 16;
-        if (rr->rdlength != record.ip.n)
+    if (!resolv_conf_load()) {
+        s->answer->error = ERR_IO;
+        return false;
+    }
+    s->attempts = _res.retry > 0 ? _res.retry : 1;
+    _res.retry = 1;
+    return true;
+}
+
+/* The library reports a timeout and a server failure alike, so the duration distinguishes them. */
+static enum err_code failure_since(mono_ms start)
+{
+    return clock_mono().ms - start.ms >= DNS_SLOW_MS ? ERR_TIMEOUT : ERR_IO;
+}
+
+/* ---- Queries ---- */
+
+/* Decodes a record whose type is an enum dns_type. Returns false if it is malformed. */
+static bool decode_record(struct arena *arena, const ns_msg *message, const ns_rr *rr,
+                          struct dns_record *record)
+{
+    if (rr->type == DNS_A || rr->type == DNS_AAAA) {
+        record->ip.n = rr->type == DNS_A ? 4 : 16;
+        if (rr->rdlength != record->ip.n)
             return false;
-        memcpy(record.ip.b, rr->rdata, record.ip.n);
-        add_record(s, record);
+        memcpy(record->ip.b, rr->rdata, record->ip.n);
         return true;
     }
 
     /* The target follows the preference in MX, and the priority, weight and port in SRV. */
-    size_t offset = s->type == DNS_SRV ? 6 : s->type == DNS_MX ? 2 : 0;
+    size_t offset = 0;
+    if (rr->type == DNS_SRV)
+        offset = 6;
+    else if (rr->type == DNS_MX)
+        offset = 2;
+
     char name[NS_MAXDNAME];
     if (rr->rdlength <= offset || dn_expand(ns_msg_base(*message), ns_msg_end(*message),
                                             rr->rdata + offset, name, sizeof name) < 0)
         return false;
-    record.name = arena_str(&s->arena, str_c(name));
-    record.port = s->type == DNS_SRV ? (uint16_t)ns_get16(rr->rdata + 4) : 0;
-    add_record(s, record);
+    record->name = arena_str(arena, str_c(name));
+    record->port = rr->type == DNS_SRV ? (uint16_t)ns_get16(rr->rdata + 4) : 0;
     return true;
 }
 
-/* Adds the answers of the search's type, whichever alias they belong to, as Prometheus does. */
-static bool add_answers(struct dns_search *s, const unsigned char *bytes, int n)
+/* Adds the records of one type, whichever alias they belong to, as Prometheus does. Adds nothing and
+ * returns false if the response is malformed. */
+static bool add_records(struct search *s, enum dns_type type, const unsigned char *bytes, int n)
 {
+    struct dns_answer *a = s->answer;
+    const size_t count_before = a->count;
     ns_msg message;
-    ns_rr rr;
     bool ok = ns_initparse(bytes, n, &message) == 0;
-    for (int i = 0; ok && i < ns_msg_count(message, ns_s_an); i++)
-        ok = ns_parserr(&message, ns_s_an, i, &rr) == 0 &&
-             (rr.type != s->type || add_answer(s, &message, &rr));
+    for (int i = 0; ok && i < ns_msg_count(message, ns_s_an); i++) {
+        struct dns_record record = { 0 };
+        ns_rr rr;
+        ok = ns_parserr(&message, ns_s_an, i, &rr) == 0;
+        if (!ok || rr.type != type)
+            continue;
+
+        ok = decode_record(&a->arena, &message, &rr, &record);
+        if (s->wants_host) {
+            dns_answer_add(a, (struct addr){ .ip = ip_unmap(&record.ip) });
+        } else {
+            ARENA_RESERVE(&a->arena, a->records, a->capacity, a->count + 1);
+            a->records[a->count++] = record;
+        }
+    }
+
     if (!ok)
-        s->count = 0;
+        a->count = count_before;
     return ok;
 }
 
-static void end_query(struct dns_search *s, int status)
+/* Queries a name, which the library completes from the search list unless it has a final dot.
+ * Returns ERR_NONE if the name exists, even without records of the type. */
+static enum err_code query(struct search *s, const char *name, enum dns_type type)
 {
-    ares.queries--;
-    s->status = status;
-    loop_defer(s->loop, &s->step);
+    unsigned char response[NS_MAXMSG];
+    if (ns_name_pton(name, response, NS_MAXCDNAME) < 0)
+        return s->wants_host ? ERR_NOT_FOUND : ERR_INVALID;
+
+    enum err_code error = ERR_IO;
+    for (int attempt = 0; attempt < s->attempts; attempt++) {
+        const mono_ms start = clock_mono();
+        const int n = res_search(name, ns_c_in, (int)type, response, sizeof response);
+        if (n > 0)
+            return add_records(s, type, response, n) ? ERR_NONE : ERR_IO;
+        if (h_errno == NO_DATA)
+            return ERR_NONE;
+        if (h_errno == HOST_NOT_FOUND)
+            return ERR_NOT_FOUND;
+        error = failure_since(start);
+    }
+    return error;
 }
 
-static void on_addresses(void *arg, int status, int timeouts, struct ares_addrinfo *info)
+/* Queries one name of a search, and returns true if that ends the search. Otherwise the answer keeps
+ * the first error that is not a denial. */
+static bool try_name(struct search *s, const char *name)
 {
-    struct dns_search *s = arg;
-    add_addresses(s, status, timeouts, info);
+    struct dns_answer *a = s->answer;
+    if (s->may_continue && !s->may_continue(s->arg))
+        return true;
 
-    /* A name without addresses does not end the search for a host. */
-    bool empty = s->count == 0 && (status == ARES_SUCCESS || status == ARES_ENODATA);
-    end_query(s, empty ? ARES_ENOTFOUND : status);
+    enum err_code error = query(s, name, s->type);
+    if (s->wants_host && (error == ERR_NONE || error == ERR_IO)) {
+        (void)query(s, name, DNS_AAAA);
+        if (a->count > 0)
+            error = ERR_NONE;
+        else if (error == ERR_NONE)
+            error = ERR_NOT_FOUND;
+    }
+
+    if (error == ERR_NONE || a->error == ERR_NOT_FOUND)
+        a->error = error;
+    return error == ERR_NONE;
 }
 
-static void on_records(void *arg, int status, int timeouts, unsigned char *bytes, int n)
+static bool try_domain(struct search *s, const char *domain)
 {
-    (void)timeouts;
-    if (status == ARES_SUCCESS && !add_answers(arg, bytes, n))
-        status = ARES_EBADRESP;
-    end_query(arg, status == ARES_ENODATA ? ARES_SUCCESS : status);
+    const struct str suffix = str_trim_set(str_c(domain), STR("."));
+    struct buf name = { 0 };
+    buf_printf(&name, "%s.%.*s%s", s->name, STR_ARG(suffix), suffix.n > 0 ? "." : "");
+    const bool ended = try_name(s, name.p);
+    buf_deinit(&name);
+    return ended;
 }
 
-/* ---- Searching ---- */
-
-static const struct ares_addrinfo_hints any_family = { .ai_family = AF_UNSPEC,
-                                                       .ai_socktype = SOCK_STREAM };
-
-/* Looks for a host in /etc/hosts, which c-ares does synchronously. Returns true if it is found. */
-static bool find_locally(struct dns_search *s)
+/* Tries the names of the search list in the order of resolv.conf(5). */
+static void walk_search_list(struct search *s)
 {
-    ares_getaddrinfo(ares.hosts, s->name.p, NULL, &any_family, add_addresses, s);
+    _res.options |= RES_USE_EDNS0;
+    if (str_ends(str_c(s->name), STR("."))) {
+        (void)try_name(s, s->name);
+        return;
+    }
+
+    unsigned dots = 0;
+    for (const char *c = s->name; *c; c++)
+        dots += *c == '.';
+    const bool plain_first = dots >= _res.ndots;
+    if (plain_first && try_domain(s, ""))
+        return;
+
+    size_t domains = 0;
+    for (; domains < MAXDNSRCH && _res.dnsrch[domains]; domains++)
+        if (try_domain(s, _res.dnsrch[domains]))
+            return;
+
+    /* The state shows only the first domains. The library's own search knows the others. */
+    if (domains == MAXDNSRCH && try_name(s, s->name))
+        return;
+    if (!plain_first)
+        (void)try_domain(s, "");
+}
+
+void dns_search_records(const char *name, enum dns_type type, struct dns_answer *answer)
+{
+    struct search s = { .name = name, .type = type, .answer = answer };
+    answer->error = ERR_NOT_FOUND;
+    if (load_configuration(&s))
+        walk_search_list(&s);
+}
+
+/* ---- Hosts and services ---- */
+
+static struct str without_final_dot(const char *name)
+{
+    const struct str text = str_c(name);
+    return str_ends(text, STR(".")) ? str_sub(text, 0, text.n - 1) : text;
+}
+
+static bool entry_has_name(const struct hostent *entry, struct str name)
+{
+    for (char **alias = entry->h_aliases; *alias; alias++)
+        if (str_eq_nocase(without_final_dot(*alias), name))
+            return true;
+    return str_eq_nocase(without_final_dot(entry->h_name), name);
+}
+
+void dns_search_local(const char *name, struct dns_answer *answer)
+{
+    static struct mutex lock =
+        MUTEX_INIT; /* Protects storage and the position of gethostent_r(). */
+    static char storage[HOSTS_ENTRY_BYTES_MAX];
+    const struct str host = without_final_dot(name);
+    struct hostent entry, *found;
+    int ignored;
+
+    mutex_lock(&lock);
+    sethostent(0);
+    while (gethostent_r(&entry, storage, sizeof storage, &found, &ignored) == 0 && found) {
+        if (entry.h_addrtype != AF_INET || !entry_has_name(&entry, host))
+            continue;
+        struct addr address = { .ip.n = 4 };
+        memcpy(address.ip.b, entry.h_addr_list[0], address.ip.n);
+        dns_answer_add(answer, address);
+    }
+    endhostent();
+    mutex_unlock(&lock);
 
     /* RFC 6761 reserves these names for the loopback interface. */
-    if (s->count == 0 &&
-        (str_eq_nocase(s->name, STR("localhost")) || str_ends(s->name, STR(".localhost")))) {
-        add_address(s, &(struct ip){ .b = { 127, 0, 0, 1 }, .n = 4 });
-        add_address(s, &(struct ip){ .b = { [15] = 1 }, .n = 16 });
+    const bool is_loopback = str_eq_nocase(host, STR("localhost")) ||
+                             (answer->count == 0 && str_ends(host, STR(".localhost")));
+    if (is_loopback) {
+        dns_answer_add(answer, (struct addr){ .ip = { .b = { 127, 0, 0, 1 }, .n = 4 } });
+        dns_answer_add(answer, (struct addr){ .ip = { .b = { [15] = 1 }, .n = 16 } });
     }
-    return s->count > 0;
+    answer->error = answer->count > 0 ? ERR_NONE : ERR_NOT_FOUND;
 }
 
-/* Returns the absolute name to try next, or NULL if all have been tried. The order is that of
- * resolv.conf(5). */
-static const char *next_name(struct dns_search *s)
+/* Adds the addresses from getaddrinfo(), and returns its status. */
+static int ask_system(const char *host, const char *service, struct dns_answer *answer)
 {
-    size_t i = s->tried++, domains = (size_t)ares.options.ndomains;
-    if (str_ends(s->name, STR(".")))
-        return i == 0 ? s->name.p : NULL;
-    if (i > domains)
-        return NULL;
+    const struct addrinfo hints = { .ai_family = host ? AF_UNSPEC : AF_INET,
+                                    .ai_socktype = SOCK_STREAM };
+    struct addrinfo *list;
+    const int status = getaddrinfo(host, service, &hints, &list);
+    if (status != 0)
+        return status;
 
-    int dots = 0;
-    for (size_t at = 0; at < s->name.n; at++)
-        dots += s->name.p[at] == '.';
-    bool plain_first = dots >= ares.options.ndots;
-
-    struct str domain = STR_EMPTY;
-    if (i != (plain_first ? 0 : domains))
-        domain = str_trim_set(str_c(ares.options.domains[plain_first ? i - 1 : i]), STR("."));
-    return arena_printf(&s->arena, "%s.%.*s%s", s->name.p, STR_ARG(domain), domain.n ? "." : "").p;
+    struct addr address;
+    for (const struct addrinfo *info = list; info; info = info->ai_next)
+        if (addr_from_sockaddr(&address, info->ai_addr))
+            dns_answer_add(answer, address);
+    freeaddrinfo(list);
+    return 0;
 }
 
-static void fail_search(struct dns_search *s)
+void dns_search_host(const char *name, bool (*may_continue)(void *arg), void *arg,
+                     struct dns_answer *answer)
 {
-    if (s->failure == ARES_SUCCESS)
-        err_set(&s->err, ERR_NOT_FOUND, "lookup %s: no such host", s->name.p);
-    else if (s->failure == ARES_EBADNAME)
-        err_set(&s->err, ERR_INVALID, "lookup %s: invalid domain name", s->name.p);
-    else if (s->failure == ARES_ETIMEOUT)
-        err_set(&s->err, ERR_TIMEOUT, "lookup %s: i/o timeout", s->name.p);
-    else
-        err_set(&s->err, ERR_IO, "lookup %s: server misbehaving", s->name.p);
-    s->done(s);
-}
-
-static void send_next_query(struct dns_search *s)
-{
-    const char *name = next_name(s);
-    if (!name) {
-        fail_search(s);
-        return;
-    }
-    if (!s->is_wanted(s))
+    struct search s = { .name = name,
+                        .may_continue = may_continue,
+                        .arg = arg,
+                        .answer = answer,
+                        .wants_host = true,
+                        .type = DNS_A };
+    if (!load_configuration(&s))
         return;
 
-    if (!timer_is_armed(&ares.tick.entry))
-        loop_timer_every(ares.loop, &ares.tick, TICK_MS);
-    ares.queries++;
-    if (s->type == DNS_HOST_ADDRESSES)
-        ares_getaddrinfo(ares.servers, name, NULL, &any_family, on_addresses, s);
-    else
-        ares_query(ares.servers, name, ns_c_in, s->type, on_records, s);
+    const mono_ms start = clock_mono();
+    const int status = ask_system(name, NULL, answer);
+    if (answer->count == 0)
+        dns_search_local(name, answer);
+    if (answer->count > 0)
+        return;
+
+    if (status != EAI_NONAME && status != EAI_NODATA)
+        answer->error = failure_since(start);
+    walk_search_list(&s);
 }
 
-/* Continues a search after a query has ended. */
-static void continue_search(void *arg)
+void dns_search_service(const char *name, struct dns_answer *answer)
 {
-    struct dns_search *s = arg;
-    if (s->status == ARES_SUCCESS) {
-        s->done(s);
-        return;
-    }
-    if (s->status == ARES_EDESTRUCTION || !ares.servers) {
-        dns_search_start(s);
-        return;
-    }
+    /* The mail ports of the IANA registry, for containers without /etc/services. */
+    static const struct {
+        const char *name;
+        uint16_t port;
+    } mail_ports[] = {
+        { "smtp", 25 }, { "submissions", 465 }, { "smtps", 465 }, { "submission", 587 }
+    };
 
-    bool denied = s->status == ARES_ENOTFOUND ||
-                  (s->status == ARES_EBADNAME && s->type == DNS_HOST_ADDRESSES);
-    if (!denied && s->failure == ARES_SUCCESS)
-        s->failure = s->status;
-    send_next_query(s);
-}
-
-void dns_search_start(struct dns_search *s)
-{
-    if (!ares.loop) {
-        int rc = ares_library_init(ARES_LIB_INIT_ALL);
-        ASSERT(rc == ARES_SUCCESS);
-        ares.loop = s->loop;
-        ares.tick.fire = on_tick;
-    }
-    s->step = (struct loop_call){ .run = continue_search, .arg = s };
-    s->failure = ARES_SUCCESS;
-    s->tried = 0;
-
-    if (!refresh_channels()) {
-        err_set(&s->err, ERR_IO, "lookup %s: cannot load " _PATH_RESCONF, s->name.p);
-        s->done(s);
-    } else if (s->type == DNS_HOST_ADDRESSES && find_locally(s)) {
-        s->done(s);
-    } else {
-        send_next_query(s);
-    }
+    if (ascii_is_alpha(name[0]))
+        (void)ask_system(NULL, name, answer);
+    for (size_t i = 0; answer->count == 0 && i < ARRAY_LEN(mail_ports); i++)
+        if (str_eq_nocase(str_c(name), str_c(mail_ports[i].name)))
+            dns_answer_add(answer, (struct addr){ .port = mail_ports[i].port });
+    answer->error = answer->count > 0 ? ERR_NONE : ERR_NOT_FOUND;
 }

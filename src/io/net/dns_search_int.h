@@ -1,39 +1,37 @@
-/* The interface between the lookups in dns.c and the c-ares wrapper in dns_search.c. Everything
- * here runs on the dns thread. */
+/* The blocking searches that the worker threads of dns.c run. */
 #ifndef TOCSIN_IO_NET_DNS_SEARCH_INT_H
 #define TOCSIN_IO_NET_DNS_SEARCH_INT_H
 
 #include "base/arena.h"
 #include "io/net/dns.h"
 
-/* As the type of a search, selects the addresses of a host instead of one kind of record. */
-#define DNS_HOST_ADDRESSES 0
+/* The shortest timeout in resolv.conf is one second, so a search of this length has met one. */
+#define DNS_SLOW_MS 900
 
-/* The search for one name through the search list. */
-struct dns_search {
-    /* Set by the caller. */
-    struct loop *loop;
-    struct arena arena; /* Receives the records. */
-    struct str name;    /* NUL-terminated. */
-    int type;           /* An enum dns_type or DNS_HOST_ADDRESSES. */
-
-    /* Called before each query. Returning false ends the search without a call of done. */
-    bool (*is_wanted)(struct dns_search *s);
-    void (*done)(struct dns_search *s);
-
-    /* The result. err is set unless the search succeeded. */
-    struct dns_record *records;
+/* The result of a search. Zero it and initialize the arena before the search. */
+struct dns_answer {
+    enum err_code error; /* ERR_NONE, ERR_NOT_FOUND, ERR_INVALID, ERR_TIMEOUT or ERR_IO. */
     size_t count, capacity;
-    struct err err;
-
-    /* Private to dns_search.c. */
-    struct loop_call step;
-    int status;  /* The c-ares status of the last query. */
-    int failure; /* The first status that was neither a result nor a denial. */
-    size_t tried;
+    struct addr *addrs;         /* The result for a host or service. Free it with mem_free(). */
+    struct dns_record *records; /* The result of dns_search_records(), in the arena. */
+    struct arena arena;
 };
 
-/* Runs a search. All searches of the process must use the same loop. */
-void dns_search_start(struct dns_search *s);
+/* Appends an address, unless the answer has it already or is full. */
+void dns_answer_add(struct dns_answer *answer, struct addr address);
+
+/* Finds the addresses of a host. If the system's resolver fails, further queries are sent while
+ * may_continue(arg) returns true. */
+void dns_search_host(const char *name, bool (*may_continue)(void *arg), void *arg,
+                     struct dns_answer *answer);
+
+/* Finds a host among the IPv4 entries of /etc/hosts and the loopback names, without using DNS. */
+void dns_search_local(const char *name, struct dns_answer *answer);
+
+/* Finds the records of the first name of the search list that exists. */
+void dns_search_records(const char *name, enum dns_type type, struct dns_answer *answer);
+
+/* Finds the port of a TCP service. The answer has one address, of which only the port is set. */
+void dns_search_service(const char *name, struct dns_answer *answer);
 
 #endif

@@ -12,6 +12,7 @@
 
 #include "base/mem.h"
 #include "io/net/listen_backend.h"
+#include "io/net/liveness.h"
 #include "io/os/clock_io.h"
 
 #include <errno.h>
@@ -45,6 +46,10 @@ struct tcp {
     struct tcp_events events;
     void *arg;
     struct addr local, remote;
+    struct dial *dial; /* Set while connecting. */
+    bool is_dialed;    /* The connection is outgoing and has been established. */
+    struct liveness liveness;
+    unsigned unacknowledged_ms_max;
     struct loop_timer timer; /* the deadline */
 
     /* Fires in the next iteration to report a failure or to read buffered TLS data. */
@@ -95,6 +100,9 @@ static void release(struct tcp *c)
 
 static void close_socket(struct tcp *c)
 {
+    dial_cancel(c->dial);
+    c->dial = NULL;
+    liveness_stop(&c->liveness);
     loop_poll_free(c->poll);
     c->poll = NULL;
     tls_session_free(c->tls);
@@ -119,6 +127,8 @@ static void close_with(struct tcp *c, const struct err *why)
     if (c->state == TCP_CLOSED)
         return;
     struct err reason = *why;
+    if (c->is_dialed && why->code != ERR_NONE)
+        dial_report_failure(&c->remote);
     close_socket(c);
     if (c->events.closed)
         c->events.closed(c->arg, &reason);
@@ -170,8 +180,7 @@ static void on_deadline(void *arg)
     struct err why;
     struct buf b = { 0 };
     if (c->state == TCP_CONNECTING) {
-        addr_write(&b, &c->remote);
-        err_set(&why, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(buf_view(&b)));
+        dial_explain_timeout(c->dial, &why);
     } else {
         write_endpoints(c, &b);
         err_set(&why, ERR_TIMEOUT, "read tcp %.*s: i/o timeout", STR_ARG(buf_view(&b)));
@@ -189,9 +198,6 @@ static void update_poll(struct tcp *c)
 {
     unsigned events = 0;
     switch (c->state) {
-    case TCP_CONNECTING:
-        events = LOOP_WRITE;
-        break;
     case TCP_HANDSHAKE:
         events = c->tls_wants_write ? LOOP_WRITE : LOOP_READ;
         break;
@@ -201,6 +207,7 @@ static void update_poll(struct tcp *c)
         if (c->head || c->tls_wants_write)
             events |= LOOP_WRITE;
         break;
+    case TCP_CONNECTING:
     case TCP_CLOSED:
         return;
     }
@@ -448,44 +455,22 @@ static void read_local_address(struct tcp *c)
         addr_from_sockaddr(&c->local, (struct sockaddr *)&sa);
 }
 
-static void start_session(struct tcp *c)
+/* The handshake begins when the loop reports that the socket is writable. */
+static void begin_handshake(struct tcp *c)
 {
-    if (c->tls_client && !c->tls) {
-        c->tls = tls_session_client(c->tls_client, c->fd, c->server_name);
-        if (c->http2)
-            tls_session_http2(c->tls);
-    }
-    if (c->tls) {
-        c->state = TCP_HANDSHAKE;
-        continue_handshake(c);
-    } else {
-        opened(c);
-    }
+    c->tls = tls_session_client(c->tls_client, c->fd, c->server_name);
+    if (c->http2)
+        tls_session_http2(c->tls);
+    c->state = TCP_HANDSHAKE;
+    c->tls_wants_write = true;
 }
 
-static void dial_error(struct tcp *c, int errnum, struct err *err)
+void tcp_start_tls(struct tcp *c, struct tls_client *tls)
 {
-    struct buf b = { 0 };
-    addr_write(&b, &c->remote);
-    err_errno(err, errnum, "dial tcp %.*s: connect", STR_ARG(buf_view(&b)));
-    if (errnum == ECONNREFUSED)
-        err->code = ERR_UNAVAILABLE; /* The host is reachable, but the port is closed. */
-    buf_deinit(&b);
-}
-
-static void connected(struct tcp *c)
-{
-    int e = 0;
-    socklen_t n = sizeof e;
-    struct err why;
-    getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &e, &n);
-    if (e != 0) {
-        dial_error(c, e, &why);
-        close_with(c, &why);
-        return;
-    }
-    read_local_address(c);
-    start_session(c);
+    ASSERT(c->state == TCP_OPEN && !c->tls);
+    c->tls_client = tls_client_retain(tls);
+    begin_handshake(c);
+    update_poll(c);
 }
 
 static void on_ready(void *arg, unsigned events)
@@ -495,9 +480,6 @@ static void on_ready(void *arg, unsigned events)
     enter(c);
 
     switch (c->state) {
-    case TCP_CONNECTING:
-        connected(c);
-        break;
     case TCP_HANDSHAKE:
         continue_handshake(c);
         break;
@@ -517,6 +499,7 @@ static void on_ready(void *arg, unsigned events)
             close_with(c, &why);
         }
         break;
+    case TCP_CONNECTING:
     case TCP_CLOSED:
         break;
     }
@@ -552,41 +535,72 @@ static struct str copy_str(struct str s)
     return str_of(s.n ? mem_dup(s.p, s.n) : NULL, s.n);
 }
 
-struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_options *o)
+static void on_lost(void *arg)
 {
-    struct sockaddr_storage sa;
-    socklen_t n = addr_to_sockaddr(to, &sa);
-    struct tcp *c = tcp_new(l, socket(sa.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    struct tcp *c = arg;
+    struct err why;
+    stream_error(c, "read", ETIMEDOUT, &why);
+    why.code = ERR_IO; /* ERR_TIMEOUT would mean that the owner's deadline has passed. */
+    enter(c);
+    close_with(c, &why);
+    leave(c);
+}
+
+static void adopt_socket(struct tcp *c, int fd, const struct addr *remote)
+{
+    c->fd = fd;
+    c->remote = *remote;
+    c->is_dialed = true;
+    read_local_address(c);
+    c->poll = loop_poll_new(c->loop, fd, on_ready, c);
+
+    c->liveness = (struct liveness){ .lost = on_lost, .arg = c };
+    liveness_start(&c->liveness, c->loop, fd);
+    if (c->unacknowledged_ms_max)
+        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &c->unacknowledged_ms_max,
+                   sizeof c->unacknowledged_ms_max);
+
+    if (c->tls_client)
+        begin_handshake(c);
+    else
+        opened(c);
+    update_poll(c);
+}
+
+static void on_dialed(void *arg, int fd, const struct addr *remote, const struct err *err)
+{
+    struct tcp *c = arg;
+    c->dial = NULL;
+    enter(c);
+    if (fd < 0)
+        close_with(c, err);
+    else
+        adopt_socket(c, fd, remote);
+    leave(c);
+}
+
+struct tcp *tcp_dial(struct loop *l, const struct dial_target *to, const struct tcp_options *o)
+{
+    struct tcp *c = tcp_new(l, -1);
     c->events = o->events;
     c->arg = o->arg;
-    c->remote = *to;
+    c->remote = to->address;
     c->server_name = copy_str(o->server_name);
     c->http2 = o->http2;
+    c->unacknowledged_ms_max = o->unacknowledged_ms_max;
     if (o->write_bytes_max)
         c->queued_max = o->write_bytes_max;
     if (o->tls)
         c->tls_client = tls_client_retain(o->tls);
 
-    if (c->fd < 0) {
-        dial_error(c, errno, &c->why);
-        fail_later(c);
-        return c;
-    }
-
-    set_socket_options(c->fd);
-    if (o->unacknowledged_ms_max)
-        setsockopt(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &o->unacknowledged_ms_max,
-                   sizeof o->unacknowledged_ms_max);
+    c->dial = dial_start(l, to, on_dialed, c);
     tcp_set_deadline(c, o->deadline);
-    if (connect(c->fd, (struct sockaddr *)&sa, n) != 0 && errno != EINPROGRESS) {
-        dial_error(c, errno, &c->why);
-        fail_later(c);
-        return c;
-    }
-
-    c->poll = loop_poll_new(l, c->fd, on_ready, c);
-    update_poll(c);
     return c;
+}
+
+struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_options *o)
+{
+    return tcp_dial(l, &(const struct dial_target){ .address = *to }, o);
 }
 
 void tcp_set_deadline(struct tcp *c, mono_ms deadline)
@@ -611,15 +625,6 @@ void tcp_free(struct tcp *c)
     c->freed = true;
     if (c->depth == 0)
         release(c);
-}
-
-int tcp_detach(struct tcp *c)
-{
-    ASSERT(c->state == TCP_OPEN && !c->tls && !c->head);
-    int fd = c->fd;
-    c->fd = -1;
-    tcp_free(c);
-    return fd;
 }
 
 struct str_list tcp_client_names(const struct tcp *c, struct arena *arena)

@@ -20,6 +20,7 @@
 #include "base/err.h"
 #include "base/str.h"
 #include "io/net/addr.h"
+#include "io/net/dial.h"
 #include "io/net/tls.h"
 #include "io/os/loop.h"
 
@@ -41,8 +42,8 @@ struct tcp_options {
     mono_ms deadline;       /* MONO_NEVER: none */
     size_t write_bytes_max; /* 0: 64 MiB */
 
-    /* The connection fails if the peer has not acknowledged written data for this long. With 0, the
-     * kernel retransmits for about 15 minutes. */
+    /* The connection fails if the peer has not acknowledged written data for this long. With 0, only
+     * the limit of liveness.h applies. */
     unsigned unacknowledged_ms_max;
     struct tls_client *tls; /* retained; NULL: plain */
     struct str
@@ -51,6 +52,10 @@ struct tcp_options {
 };
 
 /* Starts connecting. opened or closed is called later, never synchronously. */
+struct tcp *tcp_dial(struct loop *l, const struct dial_target *to,
+                     const struct tcp_options *options);
+
+/* Works like tcp_dial() for a single address. */
 struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_options *options);
 
 /* Copies bytes to the write queue. Returns false if write_bytes_max would be exceeded or the
@@ -69,9 +74,11 @@ void tcp_end(struct tcp *c);
 /* Closes the connection immediately and discards queued data. c may be NULL. */
 void tcp_free(struct tcp *c);
 
-/* Frees an open plain connection with an empty write queue, and returns its non-blocking socket,
- * which the caller must close. */
-int tcp_detach(struct tcp *c);
+/* Starts a TLS handshake on an open, plain, outgoing connection, for the server_name of its options.
+ * The connection retains tls. opened is called again after the handshake, never synchronously. */
+void tcp_start_tls(struct tcp *c, struct tls_client *tls);
+
+/* Returns the address of the peer, which is zero while a host name is being dialed. */
 const struct addr *tcp_remote(const struct tcp *c);
 
 /* Returns the subject alternative names of the verified client certificate of an accepted connection

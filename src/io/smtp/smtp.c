@@ -1,15 +1,7 @@
-/* Selects the authentication mechanism as Alertmanager does, and prepares a job for libcurl. */
+/* Selects the authentication mechanism as Alertmanager does, and prepares a job for sending. */
 #include "io/smtp/smtp.h"
 
-bool smtp_parse_auth_line(struct str line, struct str *mechanisms)
-{
-    if (!str_starts(line, STR("250-AUTH ")) && !str_starts(line, STR("250 AUTH ")))
-        return false;
-    *mechanisms = str_trim(str_from(line, sizeof "250-AUTH"));
-    return true;
-}
-
-bool smtp_allows_plain(const struct smtp_job *job)
+static bool allows_plain(const struct smtp_job *job)
 {
     static const char *const local_hosts[] = { "localhost", "127.0.0.1", "::1", NULL };
     return job->implicit_tls || job->require_tls || str_is_one_of(job->host, local_hosts);
@@ -47,7 +39,7 @@ enum smtp_auth smtp_choose_auth(const struct smtp_job *job, struct str mechanism
 
     if (chosen == SMTP_AUTH_NONE) {
         err_set(err, ERR_IO, "find auth mechanism: %.*s", STR_ARG(buf_view(&why)));
-    } else if (chosen == SMTP_AUTH_PLAIN && !smtp_allows_plain(job)) {
+    } else if (chosen == SMTP_AUTH_PLAIN && !allows_plain(job)) {
         err_set(err, ERR_IO, "PLAIN auth: unencrypted connection");
         chosen = SMTP_AUTH_NONE;
     }
@@ -80,6 +72,7 @@ void smtp_write_message(struct buf *out, struct str message)
     struct str line;
     buf_reserve(out, message.n + 2);
     while (message.n > 0 && str_split(&message, '\n', &line)) {
+        buf_c(out, str_starts(line, STR(".")) ? "." : "");
         buf_str(out, line);
         buf_c(out, str_ends(line, STR("\r")) ? "\n" : "\r\n");
     }

@@ -1,5 +1,5 @@
 /* Describes an email delivery, and makes the decisions about it that need no I/O.
- * io/smtp_client/smtp_client.h performs the delivery with libcurl. */
+ * io/smtp_client/smtp_client.h performs the delivery. */
 #ifndef TOCSIN_IO_SMTP_SMTP_H
 #define TOCSIN_IO_SMTP_SMTP_H
 
@@ -43,24 +43,17 @@ struct smtp_result {
 
 enum smtp_auth { SMTP_AUTH_NONE, SMTP_AUTH_CRAM_MD5, SMTP_AUTH_PLAIN, SMTP_AUTH_LOGIN };
 
-/* Returns whether a line of an EHLO reply lists authentication mechanisms (RFC 4954), and sets
- * *mechanisms to the part of line that names them. */
-bool smtp_parse_auth_line(struct str line, struct str *mechanisms);
-
 /* Returns the first of the space-separated mechanisms for which the job has credentials. If there
- * is none, or if it is PLAIN and smtp_allows_plain() is false, returns SMTP_AUTH_NONE and sets err
+ * is none, or if it is PLAIN without TLS to a remote host, returns SMTP_AUTH_NONE and sets err
  * to ERR_IO with the reasons. */
 enum smtp_auth smtp_choose_auth(const struct smtp_job *job, struct str mechanisms, struct err *err);
-
-/* Returns whether the job may use PLAIN, which requires TLS unless the smarthost is local. */
-bool smtp_allows_plain(const struct smtp_job *job);
 
 /* Fails with ERR_INVALID if there is no recipient, or if a command argument contains CR, LF or NUL.
  */
 MUST_CHECK bool smtp_check_envelope(const struct smtp_job *job, struct err *err);
 
-/* Appends the message with CRLF at the end of every line. libcurl's dot-stuffing recognizes no other
- * line ending, whereas some servers do. */
+/* Appends the message with CRLF at the end of every line, and doubles a dot at the start of a line
+ * (RFC 5321, section 4.5.2). */
 void smtp_write_message(struct buf *out, struct str message);
 
 #endif

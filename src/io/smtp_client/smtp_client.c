@@ -1,13 +1,6 @@
-/* Queues email deliveries, connects to their smarthosts and runs each session on a thread.
+/* Queues email deliveries, connects to their smarthosts and runs the sessions of io/smtp/session.h.
  *
- *   queued --> TLS files --> lookup --> connect --> session --> done
- *                                          ^           | the server wants the other credential
- *                                          +-----------+
- *
- * libcurl blocks while it waits for the replies to the message and to QUIT, even in its multi
- * interface, so a session cannot run on the event loop. All earlier steps do, and an unreachable
- * server therefore costs no thread. The loop keeps the socket, and ends a session by shutting the
- * socket down, after which the thread returns without further waiting.
+ *   queued --> TLS files --> [port lookup] --> dial --> session --> done
  *
  * Each smarthost has its own queue and limit, so a server that hangs delays only its own email. */
 #include "io/smtp_client/smtp_client.h"
@@ -15,22 +8,18 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "io/http_client/libcurl.h"
 #include "io/net/tcp.h"
 #include "io/net/tls_client.h"
 #include "io/os/clock_io.h"
 #include "io/os/file_set.h"
 #include "io/os/systemd.h"
-#include "io/os/thread.h"
-#include "io/smtp_client/smtp_transfer_int.h"
+#include "io/smtp/session.h"
 
 #include <sys/queue.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 enum {
-    SESSION_DESCRIPTORS = 3, /* The socket, and a socket pair that libcurl opens. */
-    DESCRIPTOR_SHARE = 8,    /* Sessions use at most an eighth of the descriptor limit. */
+    QUIT_TIMEOUT_MS = 500, /* The result does not depend on the reply to QUIT. */
+    DESCRIPTOR_SHARE = 8,  /* Sessions use at most an eighth of the descriptor limit. */
 };
 
 /* The deliveries to one host and port. It exists only while there are any. */
@@ -48,23 +37,15 @@ struct smtp_call_state {
     TAILQ_ENTRY(smtp_call_state) in_queue;
     bool queued; /* If false, the delivery counts as one of its host's sessions. */
     struct loop_timer deadline, later;
-    mono_ms ends;
 
     struct smtp_job job; /* The call's job after rendering. */
-    struct buf message;
     struct file_set *tls_files;
+    struct tls_client *tls; /* NULL if the job does not use TLS. */
     struct dns_lookup *lookup;
-    uint16_t port;
-    struct addr addrs[8];
-    size_t addrs_count, addr_at;
     struct tcp *tcp;
-
-    /* While the thread runs, the loop only reads the descriptor of the transfer. */
-    struct smtp_transfer transfer;
-    struct thread thread;
-    struct loop_call session_ended;
-    bool awaits_session_end; /* The thread has started, and session_ended has not run. */
-    bool switched_credential;
+    bool is_connected;
+    struct smtp_session session;
+    struct smtp_result result;
 };
 
 struct smtp_client {
@@ -79,20 +60,6 @@ struct smtp_client {
 
 /* ---- Ending a delivery ---- */
 
-/* Ends the session, if there is one, and waits for its thread. */
-static void stop_session(struct smtp_call_state *s)
-{
-    if (s->transfer.fd < 0)
-        return;
-    shutdown(s->transfer.fd, SHUT_RDWR);
-    thread_join(&s->thread);
-    if (s->awaits_session_end)
-        loop_post_cancel(s->client->loop, &s->session_ended);
-    s->awaits_session_end = false;
-    close(s->transfer.fd);
-    s->transfer.fd = -1;
-}
-
 /* Ends all activity of a delivery, and gives up its place in the queue or its session. */
 static void stop_delivery(struct smtp_call_state *s)
 {
@@ -106,7 +73,6 @@ static void stop_delivery(struct smtp_call_state *s)
     if (s->lookup)
         dns_cancel(s->lookup);
     tcp_free(s->tcp);
-    stop_session(s);
 
     s->host = NULL;
     if (s->queued) {
@@ -128,8 +94,8 @@ static void state_free(struct smtp_call_state *s)
 {
     stop_delivery(s);
     loop_timer_stop(s->client->loop, &s->later);
-    tls_client_release(s->transfer.tls);
-    buf_deinit(&s->message);
+    tls_client_release(s->tls);
+    smtp_session_deinit(&s->session);
     LIST_REMOVE(s, link);
     s->call->state = NULL;
     mem_free(s);
@@ -139,7 +105,7 @@ static void report_result(void *arg)
 {
     struct smtp_call_state *s = arg;
     struct smtp_call *call = s->call;
-    struct smtp_result r = s->transfer.result;
+    struct smtp_result r = s->result;
     state_free(s);
     call->done(call->arg, &r);
 }
@@ -148,8 +114,10 @@ static void report_result(void *arg)
  */
 static void finish_delivery(struct smtp_call_state *s, const struct smtp_result *result)
 {
+    if (s->tcp && !result->delivered)
+        dial_report_failure(tcp_remote(s->tcp));
     stop_delivery(s);
-    s->transfer.result = *result;
+    s->result = *result;
     loop_timer_in(s->client->loop, &s->later, 0);
 }
 
@@ -164,11 +132,8 @@ static void fail_to_connect(struct smtp_call_state *s, const struct err *why)
 static void on_deadline(void *arg)
 {
     struct smtp_call_state *s = arg;
-    stop_session(s);
-
-    /* The server may have accepted the message and then ignored QUIT. */
-    struct smtp_result r = { .delivered = s->transfer.result.delivered };
-    if (!r.delivered) {
+    struct smtp_result r = s->session.result;
+    if (s->session.state != SMTP_QUIT) {
         r.retry = true;
         err_set(&r.err, ERR_IO, "send email: context deadline exceeded");
     }
@@ -177,78 +142,82 @@ static void on_deadline(void *arg)
 
 /* ---- The steps of a delivery, from last to first ---- */
 
-static void connect_next(struct smtp_call_state *s);
+/* Sends and frees the output of the session, and does what its state requires. */
+static void continue_session(struct smtp_call_state *s, struct buf *output)
+{
+    const bool has_output = output->n > 0;
+    if (has_output && !tcp_write(s->tcp, buf_view(output)))
+        smtp_session_abort(&s->session, STR("the connection is closed"));
+    tls_wipe(output);
 
-static void on_session_ended(void *arg)
+    if (s->session.state == SMTP_HANDSHAKE)
+        tcp_start_tls(s->tcp, s->tls);
+    else if (s->session.state == SMTP_QUIT && has_output)
+        loop_timer_in(s->client->loop, &s->deadline, QUIT_TIMEOUT_MS);
+    else if (s->session.state == SMTP_DONE)
+        finish_delivery(s, &s->session.result);
+}
+
+static void on_data(void *arg, struct str bytes)
 {
     struct smtp_call_state *s = arg;
-    s->awaits_session_end = false;
-    stop_session(s);
-    if (!s->transfer.needs_other_credential || s->switched_credential) {
-        finish_delivery(s, &s->transfer.result);
+    struct buf output = { 0 };
+    smtp_session_receive(&s->session, bytes, &output);
+    continue_session(s, &output);
+}
+
+/* Called after connecting, and again after the handshake of STARTTLS. */
+static void on_opened(void *arg)
+{
+    struct smtp_call_state *s = arg;
+    struct buf output = { 0 };
+    s->is_connected = true;
+    if (s->session.state == SMTP_HANDSHAKE) {
+        smtp_session_secured(&s->session, &output);
+        continue_session(s, &output);
+    }
+}
+
+static void on_closed(void *arg, const struct err *why)
+{
+    struct smtp_call_state *s = arg;
+    if (!s->is_connected) {
+        fail_to_connect(s, why);
         return;
     }
-
-    s->switched_credential = true;
-    s->transfer.use_secret = !s->transfer.use_secret;
-    s->addr_at--;
-    connect_next(s);
+    smtp_session_abort(&s->session, why->code == ERR_NONE ? STR("EOF") : err_text(why));
+    finish_delivery(s, &s->session.result);
 }
 
-static void run_session(void *arg)
+static void connect_to_port(struct smtp_call_state *s, uint16_t port)
 {
-    struct smtp_call_state *s = arg;
-    smtp_transfer_run(&s->transfer);
-    loop_post(s->client->loop, &s->session_ended);
-}
-
-static void on_connected(void *arg)
-{
-    struct smtp_call_state *s = arg;
-    struct err err;
-    s->transfer.fd = tcp_detach(s->tcp);
-    s->tcp = NULL;
-    s->awaits_session_end = thread_start(&s->thread, "smtp", run_session, s, &err);
-    if (!s->awaits_session_end)
-        fail_to_connect(s, &err);
-}
-
-static void on_connect_failed(void *arg, const struct err *why)
-{
-    struct smtp_call_state *s = arg;
-    if (s->addr_at < s->addrs_count)
-        connect_next(s);
-    else
-        fail_to_connect(s, why);
-}
-
-/* Tries the addresses in the resolver's order. The last failure is reported. */
-static void connect_next(struct smtp_call_state *s)
-{
-    const struct tcp_options o = {
-        .events = { .opened = on_connected, .closed = on_connect_failed },
+    const struct dial_target target = { .dns = s->client->dns,
+                                        .host = s->job.host,
+                                        .address.port = port };
+    const struct tcp_options options = {
+        .events = { .opened = on_opened, .data = on_data, .closed = on_closed },
         .arg = s,
-        .deadline = MONO_NEVER, /* The delivery has its own deadline. */
+        .deadline = MONO_NEVER,      /* The delivery has its own deadline. */
+        .write_bytes_max = SIZE_MAX, /* The limits of templates bound the message. */
+        .tls = s->job.implicit_tls ? s->tls : NULL,
+        .server_name = s->job.host,
     };
-    tcp_free(s->tcp);
-    s->tcp = tcp_connect(s->client->loop, &s->addrs[s->addr_at++], &o);
+    s->tcp = tcp_dial(s->client->loop, &target, &options);
 }
 
-static void on_resolved(void *arg, const struct addr *addrs, size_t count, const struct err *err)
+static void on_port_resolved(void *arg, const struct addr *addrs, size_t count,
+                             const struct err *err)
 {
     struct smtp_call_state *s = arg;
     s->lookup = NULL;
-    if (count == 0) {
-        struct err why = *err;
-        err_wrap(&why, "dial tcp");
-        fail_to_connect(s, &why);
+    if (count > 0) {
+        connect_to_port(s, addrs[0].port);
         return;
     }
 
-    s->addrs_count = count < ARRAY_LEN(s->addrs) ? count : ARRAY_LEN(s->addrs);
-    for (size_t i = 0; i < s->addrs_count; i++)
-        s->addrs[i] = addrs[i];
-    connect_next(s);
+    struct err why = *err;
+    err_wrap(&why, "dial tcp");
+    fail_to_connect(s, &why);
 }
 
 /* Returns the job's TLS settings, or NULL if it does not use TLS. */
@@ -279,11 +248,11 @@ static bool load_tls(struct smtp_call_state *s, const struct http_tls_config *co
     }
 
     if (tls_client_texts_get(config, s->tls_files, &texts, err))
-        s->transfer.tls = tls_client_new(config, &texts, c->system_authorities, err);
-    return s->transfer.tls != NULL;
+        s->tls = tls_client_new(config, &texts, c->system_authorities, err);
+    return s->tls != NULL;
 }
 
-static void start_lookup(void *arg)
+static void start_connection(void *arg)
 {
     struct smtp_call_state *s = arg;
     const struct http_tls_config *config = tls_config_of(&s->job);
@@ -297,7 +266,16 @@ static void start_lookup(void *arg)
 
     file_set_free(s->tls_files);
     s->tls_files = NULL;
-    s->lookup = dns_resolve(s->client->dns, s->job.host, s->port, s->ends, on_resolved, s);
+
+    uint64_t port;
+    if (!num_parse_u64(s->job.port, 10, &port)) {
+        s->lookup = dns_resolve_service(s->client->dns, s->job.port, on_port_resolved, s);
+    } else if (port <= UINT16_MAX) {
+        connect_to_port(s, (uint16_t)port);
+    } else {
+        err_set(&r.err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(s->job.port));
+        fail_to_connect(s, &r.err);
+    }
 }
 
 /* Renders the message, and reads the certificate files, which may have changed. */
@@ -305,22 +283,11 @@ static void start_delivery(struct smtp_call_state *s)
 {
     struct smtp_job *job = &s->job;
     struct smtp_result r = { 0 };
-    uint64_t port;
-    if (!num_parse_u64(job->port, 10, &port) || port > UINT16_MAX) {
-        err_set(&r.err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(job->port));
-        fail_to_connect(s, &r.err);
-        return;
-    }
     if ((job->render && !job->render(job->render_arg, job, &r.err)) ||
         !smtp_check_envelope(job, &r.err)) {
         finish_delivery(s, &r);
         return;
     }
-
-    s->port = (uint16_t)port;
-    smtp_write_message(&s->message, job->message);
-    job->message = buf_view(&s->message);
-    s->transfer.use_secret = job->auth_password.n == 0;
 
     const struct http_tls_config *config = tls_config_of(job);
     struct file_source sources[TLS_CLIENT_SOURCES + 1] = { 0 };
@@ -329,9 +296,9 @@ static void start_delivery(struct smtp_call_state *s)
     if (config && lacks_system_authorities(s->client, config))
         sources[TLS_CLIENT_SOURCES] = tls_system_authorities;
 
-    s->tls_files = file_set_read(s->client->loop, sources, ARRAY_LEN(sources), start_lookup, s);
+    s->tls_files = file_set_read(s->client->loop, sources, ARRAY_LEN(sources), start_connection, s);
     if (!s->tls_files)
-        start_lookup(s);
+        start_connection(s);
 }
 
 /* ---- Queues ---- */
@@ -393,8 +360,7 @@ static void enqueue(struct smtp_call_state *s)
 struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns)
 {
     struct smtp_client *c = MEM_NEW(struct smtp_client);
-    uint64_t affordable = fd_limit_get() / DESCRIPTOR_SHARE / SESSION_DESCRIPTORS;
-    libcurl_start();
+    uint64_t affordable = fd_limit_get() / DESCRIPTOR_SHARE;
     c->loop = l;
     c->dns = dns;
     c->sessions_max = affordable < SMTP_SESSIONS_MAX ? (size_t)affordable : SMTP_SESSIONS_MAX;
@@ -412,16 +378,12 @@ void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
     LIST_INSERT_HEAD(&c->calls, s, link);
 
     s->job = *call->job;
-    s->transfer = (struct smtp_transfer){ .job = &s->job, .fd = -1 };
+    s->session.job = &s->job;
     s->deadline = (struct loop_timer){ .fire = on_deadline, .arg = s };
     s->later = (struct loop_timer){ .fire = report_result, .arg = s };
-    s->session_ended = (struct loop_call){ .run = on_session_ended, .arg = s };
 
-    s->ends = MONO_NEVER;
-    if (call->timeout_ms > 0) {
-        s->ends = mono_add(clock_mono(), call->timeout_ms);
-        loop_timer_at(c->loop, &s->deadline, s->ends);
-    }
+    if (call->timeout_ms > 0)
+        loop_timer_at(c->loop, &s->deadline, mono_add(clock_mono(), call->timeout_ms));
     enqueue(s);
 }
 

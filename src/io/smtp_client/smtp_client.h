@@ -1,4 +1,4 @@
-/* Sends email with libcurl. Call these functions on the loop's thread, which also runs the
+/* Sends email over SMTP. Call these functions on the loop's thread, which also runs the
  * callbacks of a call and of its job. */
 #ifndef TOCSIN_IO_SMTP_CLIENT_SMTP_CLIENT_H
 #define TOCSIN_IO_SMTP_CLIENT_SMTP_CLIENT_H

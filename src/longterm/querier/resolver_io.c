@@ -66,7 +66,7 @@ static struct dns *resolver_of(struct names *names)
 {
     if (!names->loop) {
         names->loop = loop_new("resolver");
-        names->dns = dns_new(names->loop);
+        names->dns = dns_new(names->loop, DNS_POOL_GENERAL);
     }
     return names->dns;
 }

@@ -458,7 +458,8 @@ struct notifier_io *notifier_io_new(const struct notifier_io_options *options)
     arena_init(&f->names, ARENA_NO_LIMIT);
 
     f->client = http_client_new(options->loop,
-                                &(struct http_client_options){ .user_agent = options->user_agent });
+                                &(struct http_client_options){ .user_agent = options->user_agent,
+                                                               .dns_pool = DNS_POOL_ALERTING });
     f->discovery = discovery_new(&(struct discovery_options){ .loop = options->loop,
                                                               .fs = options->fs,
                                                               .user_agent = options->user_agent,

@@ -40,7 +40,7 @@ static void dns_lookup_completes_asynchronously_with_port(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
-    struct dns *d = dns_new(l);
+    struct dns *d = dns_new(l, DNS_POOL_GENERAL);
     struct answer a = { 0 }, b = { 0 };
     dns_resolve(d, STR("::ffff:1.2.3.4"), 7, MONO_NEVER, on_done, &a);
     assert_false(a.done);
@@ -61,7 +61,7 @@ static void unknown_dns_name_error_matches_go(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
-    struct dns *d = dns_new(l);
+    struct dns *d = dns_new(l, DNS_POOL_GENERAL);
     struct answer a = { 0 }, b = { 0 };
     dns_resolve(d, STR("nope.invalid"), 7, MONO_NEVER, on_done, &a);
     wait_done(l, &a);
@@ -78,7 +78,7 @@ static void cancelled_dns_lookup_gets_no_callback(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
-    struct dns *d = dns_new(l);
+    struct dns *d = dns_new(l, DNS_POOL_GENERAL);
     struct answer a[5] = { { 0 } };
     for (size_t i = 0; i < 5; i++) {
         struct dns_lookup *lookup = dns_resolve(d, STR("localhost"), 1, MONO_NEVER, on_done, &a[i]);
@@ -98,7 +98,7 @@ static void dns_lookup_ends_by_deadline(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
-    struct dns *d = dns_new(l);
+    struct dns *d = dns_new(l, DNS_POOL_GENERAL);
     struct answer a = { 0 };
     dns_resolve(d, STR("localhost"), 1, mono_add(clock_mono(), -1), on_done, &a);
     wait_done(l, &a);
@@ -112,7 +112,7 @@ static void concurrent_dns_lookups_of_one_name_all_complete(void **state)
     (void)state;
     static struct answer a[100];
     struct loop *l = loop_new("dns");
-    struct dns *d = dns_new(l);
+    struct dns *d = dns_new(l, DNS_POOL_GENERAL);
     for (uint16_t i = 0; i < ARRAY_LEN(a); i++)
         dns_resolve(d, STR("app.localhost"), i, MONO_NEVER, on_done, &a[i]);
     for (uint16_t i = 0; i < ARRAY_LEN(a); i++) {
@@ -135,7 +135,7 @@ static void dns_query_of_malformed_name_is_invalid(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
-    struct dns *d = dns_new(l);
+    struct dns *d = dns_new(l, DNS_POOL_GENERAL);
     struct answer a = { 0 };
     dns_query(d, STR("a..b"), DNS_SRV, MONO_NEVER, on_records, &a);
     wait_done(l, &a);

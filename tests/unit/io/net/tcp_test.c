@@ -450,21 +450,6 @@ static void disjoint_tls_versions_fail_handshake(void **state)
     certs_free(&c);
 }
 
-static void detached_socket_stays_connected(void **state)
-{
-    (void)state;
-    struct fixture f;
-    start(&f);
-    connect_fixture(&f, MONO_NEVER, "");
-    wait_for(&f, f.a.opened && f.b.tcp);
-    int fd = tcp_detach(f.a.tcp);
-    f.a.tcp = NULL;
-    assert_int_equal(write(fd, "hello", 5), 5);
-    wait_for(&f, f.b.got.n == 5);
-    close(fd);
-    stop(&f);
-}
-
 static void tls_file_with_invalid_content_is_rejected(void **state)
 {
     (void)state;
@@ -541,7 +526,6 @@ int main(void)
         cmocka_unit_test(expired_certificate_is_rejected_unless_insecure),
         cmocka_unit_test(tls_client_certificates_are_requested_and_verified),
         cmocka_unit_test(disjoint_tls_versions_fail_handshake),
-        cmocka_unit_test(detached_socket_stays_connected),
         cmocka_unit_test(tls_file_with_invalid_content_is_rejected),
         cmocka_unit_test(tls_handshake_succeeds_with_chosen_ciphers_and_curves),
     };

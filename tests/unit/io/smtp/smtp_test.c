@@ -8,18 +8,6 @@
 
 #include "io/smtp/smtp.h"
 
-static void auth_line_is_found_anywhere_in_the_reply(void **state)
-{
-    (void)state;
-    struct str list;
-    assert_true(smtp_parse_auth_line(STR("250-AUTH PLAIN LOGIN\r\n"), &list));
-    assert_true(str_eq(list, STR("PLAIN LOGIN")));
-    assert_true(smtp_parse_auth_line(STR("250 AUTH LOGIN\n"), &list));
-    assert_true(str_eq(list, STR("LOGIN")));
-    assert_false(smtp_parse_auth_line(STR("250-AUTH=PLAIN\r\n"), &list));
-    assert_false(smtp_parse_auth_line(STR("530 AUTH required\r\n"), &list));
-}
-
 static void first_mechanism_with_credentials_is_chosen(void **state)
 {
     (void)state;
@@ -100,7 +88,7 @@ static void every_message_line_ends_with_crlf(void **state)
     (void)state;
     struct buf b = { 0 };
     smtp_write_message(&b, STR("a\r\n\n.\nb"));
-    assert_string_equal(b.p, "a\r\n\r\n.\r\nb\r\n");
+    assert_string_equal(b.p, "a\r\n\r\n..\r\nb\r\n");
     buf_reset(&b);
     smtp_write_message(&b, STR("a\r\n"));
     assert_string_equal(b.p, "a\r\n");
@@ -110,7 +98,6 @@ static void every_message_line_ends_with_crlf(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(auth_line_is_found_anywhere_in_the_reply),
         cmocka_unit_test(first_mechanism_with_credentials_is_chosen),
         cmocka_unit_test(unreadable_credential_matters_only_if_needed),
         cmocka_unit_test(plain_needs_tls_or_a_local_server),

@@ -94,9 +94,7 @@ static bool answer_line(struct mail_server *s, struct str line, bool *data)
     } else if (str_starts(line, STR("STARTTLS"))) {
         say(s, "220 go\r\n");
         return server_handshake(s);
-    } else if (str_starts(line, STR("AUTH"))) {
-        say(s, "334 \r\n");
-    } else if (str_eq(line, STR("AHUAcA=="))) {
+    } else if (str_eq(line, STR("AUTH PLAIN AHUAcA=="))) {
         say(s, "235 ok\r\n");
     } else if (str_starts(line, STR("DATA"))) {
         *data = true;
@@ -176,7 +174,7 @@ static void deliver(struct delivery *d, uint16_t port, int64_t timeout_ms)
 {
     static const struct str to[] = { STR_INIT("b@y") };
     struct loop *l = loop_new("send");
-    struct dns *dns = dns_new(l);
+    struct dns *dns = dns_new(l, DNS_POOL_GENERAL);
     struct smtp_client *c = smtp_client_new(l, dns);
     snprintf(d->port, sizeof d->port, "%u", (unsigned)port);
     if (!d->job.host.n)
@@ -212,7 +210,7 @@ static void email_is_delivered_in_clear_text(void **state)
     thread_join(&s.thread);
     assert_non_null(strstr(
         s.got.p,
-        "AUTH PLAIN\r\nAHUAcA==\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@y>\r\nDATA\r\nSubject: hi\r\n"));
+        "AUTH PLAIN AHUAcA==\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@y>\r\nDATA\r\nSubject: hi\r\n"));
     server_stop(&s);
 }
 
@@ -304,7 +302,7 @@ static void smtp_reply_to_final_dot_determines_result(void **state)
     server_start(&s);
     struct delivery d = { 0 };
     deliver(&d, s.port, 0);
-    assert_non_null(strstr(d.result.err.text, "the server replied: 452 full"));
+    assert_non_null(strstr(d.result.err.text, "delivery failure: 452 full"));
     assert_true(d.result.retry);
     assert_false(d.result.delivered);
     server_stop(&s);
@@ -321,8 +319,7 @@ static void accepted_email_is_delivered_although_quit_hangs(void **state)
     server_stop(&s);
 }
 
-/* The server receives the message and never replies. libcurl blocks in that state, so this also
- * shows that it does not run on the loop. */
+/* The server receives the message and never replies. */
 static void missing_reply_to_final_dot_times_out(void **state)
 {
     (void)state;
@@ -347,7 +344,7 @@ static void hanging_smarthost_delays_only_its_own_email(void **state)
     server_start(&working);
 
     struct loop *l = loop_new("send");
-    struct dns *dns = dns_new(l);
+    struct dns *dns = dns_new(l, DNS_POOL_GENERAL);
     struct smtp_client *c = smtp_client_new(l, dns);
     for (struct delivery *d = all; d <= last; d++) {
         snprintf(d->port, sizeof d->port, "%u",

@@ -1,0 +1,19 @@
+/* Loads /etc/resolv.conf into the C library's resolver state. May be called on any thread. */
+#ifndef TOCSIN_IO_NET_RESOLV_CONF_H
+#define TOCSIN_IO_NET_RESOLV_CONF_H
+
+#include "base/str.h"
+
+#include <resolv.h>
+
+/* Works like res_init(), and blocks, but also returns for a file that would make res_init() hang.
+ * Returns false if the configuration cannot be loaded. */
+MUST_CHECK bool resolv_conf_load(void);
+
+/* Returns whether glibc could hang on this content of resolv.conf. */
+bool resolv_conf_is_unsafe(struct str text);
+
+/* Overwrites state with the defaults, and the IPv4 servers, search list and ndots option of text. */
+void resolv_conf_read_basics(struct str text, struct __res_state *state);
+
+#endif

@@ -1,0 +1,315 @@
+/* Conducts an SMTP session with one command at a time.
+ *
+ *   GREETING --> EHLO (or HELO) --> [AUTH] --> MAIL --> RCPT... --> DATA --> MESSAGE --> QUIT --> DONE
+ *                 ^        |
+ *         HANDSHAKE <-- STARTTLS                              any unexpected reply --> QUIT
+ *
+ * The extensions are STARTTLS (RFC 3207), AUTH (RFC 4954) with PLAIN (RFC 4616), CRAM-MD5 (RFC 2195)
+ * and LOGIN, 8BITMIME (RFC 6152) and SMTPUTF8 (RFC 6531). libcurl's SMTP client is not used, because
+ * it cannot declare 8BITMIME or follow the server's order of mechanisms, and it blocks. */
+#include "io/smtp/session.h"
+
+#include "base/base64.h"
+#include "base/crypto/hash.h"
+
+#include <string.h>
+
+enum { CHALLENGES_MAX = 4, CODE_BYTES = 3 };
+
+static const char *const mechanism_names[] = {
+    [SMTP_AUTH_CRAM_MD5] = "CRAM-MD5", [SMTP_AUTH_PLAIN] = "PLAIN", [SMTP_AUTH_LOGIN] = "LOGIN"
+};
+
+/* ---- Ending ---- */
+
+/* Sets the error. Its prefix names the step as Alertmanager does, because users search for it. */
+static void set_failure(struct smtp_session *s, struct str reason)
+{
+    static const char *const steps[] = {
+        [SMTP_GREETING] = "create SMTP client",     [SMTP_EHLO] = "send EHLO command",
+        [SMTP_HELO] = "send EHLO command",          [SMTP_STARTTLS] = "send STARTTLS command",
+        [SMTP_HANDSHAKE] = "send STARTTLS command", [SMTP_MAIL] = "send MAIL command",
+        [SMTP_RCPT] = "send RCPT command",          [SMTP_DATA] = "send DATA command",
+        [SMTP_MESSAGE] = "delivery failure",
+    };
+    if (s->state == SMTP_AUTH)
+        err_set(&s->result.err, ERR_IO, "%s auth: %.*s", mechanism_names[s->auth], STR_ARG(reason));
+    else
+        err_set(&s->result.err, ERR_IO, "%s: %.*s", steps[s->state], STR_ARG(reason));
+}
+
+static void send_quit(struct smtp_session *s, struct buf *out)
+{
+    s->result.retry = !s->result.delivered;
+    s->state = SMTP_QUIT;
+    buf_c(out, "QUIT\r\n");
+}
+
+void smtp_session_abort(struct smtp_session *s, struct str reason)
+{
+    if (s->state < SMTP_QUIT) {
+        set_failure(s, reason);
+        s->result.retry = true;
+    }
+    s->state = SMTP_DONE;
+}
+
+void smtp_session_deinit(struct smtp_session *s)
+{
+    buf_deinit(&s->line);
+    buf_deinit(&s->reply);
+}
+
+/* ---- Commands ---- */
+
+/* Sends the command of the state, which is SMTP_EHLO or SMTP_HELO. */
+static void send_hello(struct smtp_session *s, enum smtp_state state, struct buf *out)
+{
+    const struct str name = s->job->hello.n > 0 ? s->job->hello : STR("localhost");
+    s->state = state;
+    buf_printf(out, "%s %.*s\r\n", state == SMTP_EHLO ? "EHLO" : "HELO", STR_ARG(name));
+}
+
+static bool is_ascii(struct str text)
+{
+    for (size_t i = 0; i < text.n; i++)
+        if ((uint8_t)text.p[i] >= 0x80)
+            return false;
+    return true;
+}
+
+static void send_mail(struct smtp_session *s, struct buf *out)
+{
+    /* A relay may bounce mail with SMTPUTF8 if the next server lacks the extension. */
+    const struct smtp_job *job = s->job;
+    bool needs_utf8 = !is_ascii(job->from) || !is_ascii(job->message);
+    for (size_t i = 0; i < job->to_count; i++)
+        needs_utf8 |= !is_ascii(job->to[i]);
+
+    s->state = SMTP_MAIL;
+    buf_printf(out, "MAIL FROM:<%.*s>%s%s\r\n", STR_ARG(job->from),
+               s->offers_8bitmime ? " BODY=8BITMIME" : "",
+               s->offers_smtputf8 && needs_utf8 ? " SMTPUTF8" : "");
+}
+
+static void send_recipient_or_data(struct smtp_session *s, struct buf *out)
+{
+    if (s->recipients == s->job->to_count) {
+        s->state = SMTP_DATA;
+        buf_c(out, "DATA\r\n");
+        return;
+    }
+    const struct str recipient = s->job->to[s->recipients++];
+    s->state = SMTP_RCPT;
+    buf_printf(out, "RCPT TO:<%.*s>\r\n", STR_ARG(recipient));
+}
+
+/* Appends the encoded response to a decoded challenge, and ends the line. */
+static void send_credentials(const struct smtp_session *s, struct str challenge, struct buf *out)
+{
+    const struct smtp_job *job = s->job;
+    struct buf response = { 0 };
+    if (s->auth == SMTP_AUTH_PLAIN) {
+        buf_str(&response, job->auth_identity);
+        buf_byte(&response, '\0');
+        buf_str(&response, job->auth_username);
+        buf_byte(&response, '\0');
+        buf_str(&response, job->auth_password);
+    } else if (s->auth == SMTP_AUTH_LOGIN) {
+        /* The prompts are not standardized. Unknown ones are answered in the usual order. */
+        const struct str prompt = str_sub(challenge, 0, 4);
+        const bool wants_user = str_eq_nocase(prompt, STR("user")) ||
+                                (s->challenges == 0 && !str_eq_nocase(prompt, STR("pass")));
+        buf_str(&response, wants_user ? job->auth_username : job->auth_password);
+    } else {
+        uint8_t digest[MD5_BYTES];
+        hmac_md5(job->auth_secret, challenge, digest);
+        buf_printf(&response, "%.*s ", STR_ARG(job->auth_username));
+        for (size_t i = 0; i < sizeof digest; i++)
+            buf_printf(&response, "%02x", digest[i]);
+    }
+
+    base64_encode(buf_view(&response), BASE64_STD, out);
+    buf_c(out, "\r\n");
+    explicit_bzero(response.p, response.n);
+    buf_deinit(&response);
+}
+
+static void send_auth(struct smtp_session *s, struct buf *out)
+{
+    s->state = SMTP_AUTH;
+    buf_printf(out, "AUTH %s", mechanism_names[s->auth]);
+    if (s->auth == SMTP_AUTH_PLAIN) {
+        buf_byte(out, ' ');
+        send_credentials(s, STR_EMPTY, out);
+    } else {
+        buf_c(out, "\r\n");
+    }
+}
+
+/* ---- Replies ---- */
+
+static void answer_challenge(struct smtp_session *s, struct buf *out)
+{
+    struct buf challenge = { 0 };
+    if (!base64_decode(buf_view(&s->reply), BASE64_STD, &challenge))
+        buf_reset(&challenge);
+    send_credentials(s, buf_view(&challenge), out);
+    s->challenges++;
+    buf_deinit(&challenge);
+}
+
+/* Reads the extensions from the reply to EHLO or HELO, and sends the next command. */
+static void continue_after_hello(struct smtp_session *s, struct buf *out)
+{
+    const struct smtp_job *job = s->job;
+    struct str rest = s->state == SMTP_EHLO ? buf_view(&s->reply) : STR_EMPTY, line;
+    struct err auth_error = { 0 };
+    bool offers_starttls = false;
+    s->offers_8bitmime = s->offers_smtputf8 = false;
+    s->auth = SMTP_AUTH_NONE;
+
+    (void)str_split(&rest, '\n', &line); /* The first line names the server. */
+    while (str_split(&rest, '\n', &line)) {
+        const struct str keyword = str_sub(line, 0, str_find_byte(line, ' '));
+        offers_starttls |= str_eq_nocase(keyword, STR("STARTTLS"));
+        s->offers_8bitmime |= str_eq_nocase(keyword, STR("8BITMIME"));
+        s->offers_smtputf8 |= str_eq_nocase(keyword, STR("SMTPUTF8"));
+
+        /* Of several AUTH lines, the last usable one counts. */
+        if (str_eq(keyword, STR("AUTH")) && job->auth_username.n > 0) {
+            const struct str mechanisms = str_trim(str_from(line, keyword.n));
+            const enum smtp_auth auth = smtp_choose_auth(job, mechanisms, &auth_error);
+            if (auth != SMTP_AUTH_NONE)
+                s->auth = auth;
+        }
+    }
+
+    const bool needs_starttls = job->require_tls && !job->implicit_tls && !s->has_started_tls;
+    if (needs_starttls && offers_starttls) {
+        s->state = SMTP_STARTTLS;
+        buf_c(out, "STARTTLS\r\n");
+    } else if (needs_starttls) {
+        err_set(&s->result.err, ERR_IO,
+                "'require_tls' is true (default) but \"%.*s:%.*s\" does not advertise the STARTTLS "
+                "extension",
+                STR_ARG(job->host), STR_ARG(job->port));
+        send_quit(s, out);
+    } else if (s->auth != SMTP_AUTH_NONE) {
+        send_auth(s, out);
+    } else if (auth_error.code != ERR_NONE) {
+        s->result.err = auth_error;
+        send_quit(s, out);
+    } else {
+        send_mail(s, out);
+    }
+}
+
+static void fail_with_reply(struct smtp_session *s, struct buf *out)
+{
+    struct buf reason = { 0 };
+    buf_printf(&reason, "%d %.*s", s->code, STR_ARG(buf_view(&s->reply)));
+    set_failure(s, buf_view(&reason));
+    buf_deinit(&reason);
+    send_quit(s, out);
+}
+
+/* Makes the transition for a complete reply. */
+static void handle_reply(struct smtp_session *s, struct buf *out)
+{
+    const enum smtp_state state = s->state;
+    const bool is_accepted = s->code / 10 == 25;
+    if (state == SMTP_GREETING && s->code == 220) {
+        send_hello(s, SMTP_EHLO, out);
+    } else if ((state == SMTP_EHLO || state == SMTP_HELO) && is_accepted) {
+        continue_after_hello(s, out);
+    } else if (state == SMTP_EHLO) {
+        send_hello(s, SMTP_HELO, out);
+    } else if (state == SMTP_STARTTLS && s->code == 220) {
+        s->state = SMTP_HANDSHAKE;
+    } else if (state == SMTP_AUTH && s->code == 334 && s->challenges < CHALLENGES_MAX) {
+        answer_challenge(s, out);
+    } else if (state == SMTP_AUTH && s->code == 235) {
+        send_mail(s, out);
+    } else if ((state == SMTP_MAIL || state == SMTP_RCPT) && is_accepted) {
+        send_recipient_or_data(s, out);
+    } else if (state == SMTP_DATA && s->code == 354) {
+        s->state = SMTP_MESSAGE;
+        smtp_write_message(out, s->job->message);
+        buf_c(out, ".\r\n");
+    } else if (state == SMTP_MESSAGE && is_accepted) {
+        s->result.delivered = true;
+        send_quit(s, out);
+    } else if (state == SMTP_QUIT) {
+        s->state = SMTP_DONE;
+    } else {
+        fail_with_reply(s, out);
+    }
+}
+
+/* Returns the reply code at the start of a line, or 0 if there is none. */
+static int code_of(struct str line)
+{
+    int code = 0;
+    for (size_t i = 0; i < CODE_BYTES; i++) {
+        if (i == line.n || !ascii_is_digit(line.p[i]))
+            return 0;
+        code = code * 10 + (line.p[i] - '0');
+    }
+    const bool is_delimited =
+        line.n == CODE_BYTES || line.p[CODE_BYTES] == ' ' || line.p[CODE_BYTES] == '-';
+    return is_delimited ? code : 0;
+}
+
+static void handle_line(struct smtp_session *s, struct str line, struct buf *out)
+{
+    const int code = code_of(line);
+    if (s->code == 0 && code == 0) {
+        smtp_session_abort(s, STR("the server's reply does not start with an SMTP status code"));
+        return;
+    }
+    if (s->code == 0)
+        s->code = code;
+    else
+        buf_byte(&s->reply, '\n');
+
+    /* Some servers omit the code on the inner lines of a reply. */
+    if (code != s->code) {
+        buf_str(&s->reply, line);
+        return;
+    }
+    const struct str after_code = str_from(line, CODE_BYTES);
+    buf_str(&s->reply, str_from(after_code, 1));
+    if (str_starts(after_code, STR("-")))
+        return;
+
+    handle_reply(s, out);
+    buf_reset(&s->reply);
+    s->code = 0;
+}
+
+void smtp_session_receive(struct smtp_session *s, struct str bytes, struct buf *out)
+{
+    s->received_bytes += bytes.n;
+    if (s->received_bytes > SMTP_RECEIVED_BYTES_MAX)
+        smtp_session_abort(s, STR("the server's replies exceed the limit of 1 MiB"));
+
+    /* Bytes after the reply to STARTTLS are discarded, because an attacker could have added them. */
+    while (bytes.n > 0 && s->state != SMTP_HANDSHAKE && s->state != SMTP_DONE) {
+        const size_t end = str_find_byte(bytes, '\n');
+        buf_str(&s->line, str_sub(bytes, 0, end));
+        if (end == STR_NPOS)
+            return;
+
+        handle_line(s, str_trim_set(buf_view(&s->line), STR("\r")), out);
+        buf_reset(&s->line);
+        bytes = str_from(bytes, end + 1);
+    }
+}
+
+void smtp_session_secured(struct smtp_session *s, struct buf *out)
+{
+    ASSERT(s->state == SMTP_HANDSHAKE);
+    s->has_started_tls = true;
+    send_hello(s, SMTP_EHLO, out);
+}

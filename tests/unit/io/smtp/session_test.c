@@ -1,0 +1,109 @@
+/* Tests SMTP dialogues. The expected commands follow the RFCs that src/io/smtp/session.c names. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "io/smtp/session.h"
+
+static const struct str recipient = STR_INIT("t@x");
+static const struct smtp_job base_job = { .host = STR_INIT("localhost"),
+                                          .hello = STR_INIT("me"),
+                                          .auth_username = STR_INIT("u"),
+                                          .auth_password = STR_INIT("p"),
+                                          .from = STR_INIT("f@x"),
+                                          .to = &recipient,
+                                          .to_count = 1,
+                                          .message = STR_INIT(".hi") };
+
+/* Passes a reply one byte at a time, and checks what the client sends. */
+static void exchange(struct smtp_session *s, const char *reply, const char *command)
+{
+    struct buf out = { 0 };
+    for (const char *c = reply; *c; c++)
+        smtp_session_receive(s, str_of(c, 1), &out);
+    assert_string_equal(buf_view(&out).p, command);
+    buf_deinit(&out);
+}
+
+static void extensions_determine_the_command_after_ehlo(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *reply, *from, *command;
+    } rows[] = {
+        { "250 AUTH PLAIN\r\n", "f@x", "MAIL FROM:<f@x>\r\n" },
+        { "250-m\r\n250-SMTPUTF8\r\n250 8bitmime\r\n", "f@x", "MAIL FROM:<f@x> BODY=8BITMIME\r\n" },
+        { "250-m\r\n250 SMTPUTF8\r\n", "é@x", "MAIL FROM:<é@x> SMTPUTF8\r\n" },
+        { "250-m\n250-AUTH PLAIN LOGIN\n250\n", "f@x", "AUTH PLAIN AHUAcA==\r\n" },
+        { "250-m\r\nno code\r\n250 AUTH LOGIN PLAIN\r\n", "f@x", "AUTH LOGIN\r\n" },
+        { "250-m\r\n250-AUTH NTLM\r\n250 AUTH LOGIN\r\n", "f@x", "AUTH LOGIN\r\n" },
+        { "250-m\r\n250-AUTH LOGIN\r\n250 AUTH NTLM\r\n", "f@x", "AUTH LOGIN\r\n" },
+        { "250-m\r\n250 AUTH NTLM\r\n", "f@x", "QUIT\r\n" },
+        { "500 no\r\n", "f@x", "HELO me\r\n" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct smtp_job job = base_job;
+        struct smtp_session s = { .job = &job };
+        job.from = str_c(rows[i].from);
+        exchange(&s, "220-a\r\n220 b\r\n", "EHLO me\r\n");
+        exchange(&s, rows[i].reply, rows[i].command);
+        smtp_session_deinit(&s);
+    }
+}
+
+static void accepted_message_stays_delivered_after_a_disconnect(void **state)
+{
+    (void)state;
+    struct smtp_session s = { .job = &base_job };
+    exchange(&s, "220 m\r\n250-m\r\n250 AUTH LOGIN\r\n", "EHLO me\r\nAUTH LOGIN\r\n");
+    exchange(&s, "334 who?\r\n", "dQ==\r\n");
+    exchange(&s, "334 \r\n", "cA==\r\n");
+    exchange(&s, "235 ok\r\n250 ok\r\n", "MAIL FROM:<f@x>\r\nRCPT TO:<t@x>\r\n");
+    exchange(&s, "251 forwarded\r\n354 go\r\n", "DATA\r\n..hi\r\n.\r\n");
+    assert_false(s.result.delivered);
+    exchange(&s, "250 ok\r\n", "QUIT\r\n");
+    smtp_session_abort(&s, STR("EOF"));
+    assert_true(s.result.delivered && !s.result.retry);
+    smtp_session_deinit(&s);
+}
+
+static void replies_before_the_handshake_are_forgotten(void **state)
+{
+    (void)state;
+    struct smtp_job job = base_job;
+    struct smtp_session s = { .job = &job };
+    struct buf out = { 0 };
+    job.require_tls = true;
+    exchange(&s, "220 m\r\n", "EHLO me\r\n");
+    exchange(&s, "250-m\r\n250-AUTH PLAIN\r\n250-8BITMIME\r\n250 STARTTLS\r\n", "STARTTLS\r\n");
+    exchange(&s, "220 go\r\n250-m\r\n250-AUTH LOGIN\r\n", "");
+    smtp_session_secured(&s, &out);
+    assert_string_equal(out.p, "EHLO me\r\n");
+    exchange(&s, "250 m\r\n", "MAIL FROM:<f@x>\r\n");
+    buf_deinit(&out);
+    smtp_session_deinit(&s);
+}
+
+static void endless_reply_fails_at_the_limit(void **state)
+{
+    (void)state;
+    struct smtp_session s = { .job = &base_job };
+    for (size_t i = 0; i <= SMTP_RECEIVED_BYTES_MAX / 8; i++)
+        exchange(&s, "220-hi\r\n", "");
+    assert_int_equal(s.state, SMTP_DONE);
+    assert_true(s.result.retry && str_contains(err_text(&s.result.err), STR("1 MiB")));
+    smtp_session_deinit(&s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(extensions_determine_the_command_after_ehlo),
+        cmocka_unit_test(accepted_message_stays_delivered_after_a_disconnect),
+        cmocka_unit_test(replies_before_the_handshake_are_forgotten),
+        cmocka_unit_test(endless_reply_fails_at_the_limit),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
