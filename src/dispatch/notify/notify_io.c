@@ -22,10 +22,12 @@
 #include "base/mem.h"
 #include "base/metric_global.h"
 #include "base/stopwatch.h"
+#include "base/url/url.h"
 #include "dispatch/notify/render_data.h"
 #include "dispatch/notify/send.h"
 #include "dispatch/notify/test_report.h"
 #include "io/http/retry_after.h"
+#include "io/http/secret_fragments.h"
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
@@ -356,6 +358,23 @@ static void start_request(struct active_attempt *r)
     http_client_send(r->io->http, &w->http);
 }
 
+/* Masks the parts of a request's secrets in an error that quotes the response. The HTTP client cannot
+ * do that for every status, because the integration must still be able to parse the body. */
+static void mask_request_secrets(struct arena *arena, const struct send_request *request,
+                                 struct err *err)
+{
+    struct map64 fragments = { 0 };
+    struct http_url url;
+    if (request->secret_url && http_url_parse(arena, request->url, &url, &(struct err){ 0 })) {
+        secret_fragments_add(&fragments, url.path);
+        secret_fragments_add(&fragments, url.raw_query);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(request->secrets); i++)
+        secret_fragments_add(&fragments, request->secrets[i]);
+    secret_fragments_mask(&fragments, err->text, err_text(err).n);
+    map64_deinit(&fragments);
+}
+
 /* Calls step() with the last response, if any, then starts the next request or finishes the
  * attempt. */
 static void step_attempt(struct active_attempt *r, const struct send_response *res)
@@ -363,10 +382,13 @@ static void step_attempt(struct active_attempt *r, const struct send_response *r
     struct send_error why = { .reason = SEND_REASON_OTHER };
     struct attempt_state *w = r->work;
     w->at.now = clock_wall();
+    const struct send_request answered = w->request;
     w->request = (struct send_request){ 0 };
     if (r->report && res)
         test_report_response(r->report, res);
     enum send_outcome outcome = w->at.type->step(&w->at, res, &w->request, &why);
+    if (res && res->status && why.err.code != ERR_NONE && !r->report)
+        mask_request_secrets(&r->arena, &answered, &why.err);
 
     if (r->report && outcome == SEND_REQUEST) {
         if (!test_report_request(r->report, &w->request, &why.err))

@@ -5,8 +5,7 @@
  * in every text, also in the URL-encoded and JSON-encoded forms that a request can contain.
  *
  * A remote server can quote any part of a secret, with any escaping. Responses and errors are
- * therefore also searched for fragments of secrets. A fragment is eight consecutive letters and
- * digits, ignoring the punctuation and escapes between them.
+ * therefore also searched for fragments of secrets (io/http/secret_fragments.h).
  *
  * Some integrations first fetch a token, which no list of secrets can contain. The body of a response
  * is therefore kept only if it is the last one, and either reports an error status or completes the
@@ -17,12 +16,10 @@
 #include "base/url/url.h"
 #include "dispatch/notify/send.h"
 #include "io/http/config_types.h"
+#include "io/http/secret_fragments.h"
 #include "io/smtp/smtp.h"
 
 #include <string.h>
-
-/* A fragment fills a uint64_t. */
-#define FRAGMENT_LENGTH 8
 
 static void add_secret_form(struct test_report *report, struct str text)
 {
@@ -165,62 +162,6 @@ void test_report_response(struct test_report *report, const struct send_response
 
 /* ---- Redaction ---- */
 
-/* A position in a text, and the fragment that ends there. */
-struct fragment_reader {
-    struct str text;
-    size_t at;
-    uint64_t fragment; /* The last FRAGMENT_LENGTH letters and digits, one per byte. */
-    size_t count;      /* The number of letters and digits that were read. */
-    size_t offsets[FRAGMENT_LENGTH]; /* A ring with the offsets of the fragment's characters. */
-};
-
-/* Returns the length of the URL, JSON or HTML escape that text starts with, or 0. */
-static size_t escape_length(struct str text)
-{
-    enum { ENTITY_BYTES_MAX = 8 };
-    size_t n = 1;
-    if (text.p[0] == '&') {
-        while (n < text.n && n < ENTITY_BYTES_MAX &&
-               (ascii_is_alnum(text.p[n]) || text.p[n] == '#'))
-            n++;
-        return n < text.n && text.p[n] == ';' ? n + 1 : 0;
-    }
-
-    size_t digits = 2;
-    if (str_starts(text, STR("\\u"))) {
-        n = 2;
-        digits = 4;
-    } else if (text.p[0] != '%') {
-        return 0;
-    }
-    for (; digits > 0; digits--, n++)
-        if (n == text.n || !ascii_is_xdigit(text.p[n]))
-            return 0;
-    return n;
-}
-
-/* Advances to the end of the next fragment. Returns false at the end of the text. */
-static bool next_fragment(struct fragment_reader *r)
-{
-    while (r->at < r->text.n) {
-        const size_t at = r->at, escape = escape_length(str_from(r->text, at));
-        r->at += escape ? escape : 1;
-        if (!ascii_is_alnum(r->text.p[at]))
-            continue;
-        r->fragment = r->fragment << 8 | (uint8_t)r->text.p[at];
-        r->offsets[r->count++ % FRAGMENT_LENGTH] = at;
-        if (r->count >= FRAGMENT_LENGTH)
-            return true;
-    }
-    return false;
-}
-
-static void add_fragments(struct test_report *report, struct str text)
-{
-    for (struct fragment_reader r = { .text = text }; next_fragment(&r);)
-        (void)map64_put(&report->fragments, r.fragment, report);
-}
-
 void test_report_secret(struct test_report *report, struct str secret)
 {
     secret = str_trim(secret);
@@ -239,12 +180,12 @@ void test_report_secret(struct test_report *report, struct str secret)
     /* The host of a secret URL stays readable, because connection errors name it. */
     struct http_url url;
     if (http_url_parse(report->arena, secret, &url, &(struct err){ 0 }) && url.host.n) {
-        add_fragments(report, url.user);
-        add_fragments(report, url.password);
-        add_fragments(report, url.path);
-        add_fragments(report, url.raw_query);
+        secret_fragments_add(&report->fragments, url.user);
+        secret_fragments_add(&report->fragments, url.password);
+        secret_fragments_add(&report->fragments, url.path);
+        secret_fragments_add(&report->fragments, url.raw_query);
     } else {
-        add_fragments(report, secret);
+        secret_fragments_add(&report->fragments, secret);
     }
 }
 
@@ -262,12 +203,8 @@ static void redact(const struct test_report *report, struct str *text, enum text
             if (str_starts(str_from(*text, at), report->secrets[i]))
                 memset(hidden + at, true, report->secrets[i].n);
 
-    for (struct fragment_reader r = { .text = *text };
-         origin == REMOTE_TEXT && next_fragment(&r);) {
-        const size_t start = r.offsets[r.count % FRAGMENT_LENGTH];
-        if (map64_get(&report->fragments, r.fragment))
-            memset(hidden + start, true, r.at - start);
-    }
+    if (origin == REMOTE_TEXT)
+        secret_fragments_find(&report->fragments, *text, hidden);
 
     struct buf out = { 0 };
     size_t at = 0;

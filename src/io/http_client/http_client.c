@@ -29,6 +29,7 @@
 
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "io/http/secret_fragments.h"
 #include "io/http_client/http_client_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/systemd.h"
@@ -635,14 +636,20 @@ static void deliver_result(struct http_call_state *s)
 
     /* Other responses are data, which may contain the password by coincidence. */
     if (status >= 400) {
+        struct map64 fragments = { 0 };
         for (size_t i = 0; i < ARRAY_LEN(call->secrets); i++) {
             struct buf in_form = { 0 };
             http_query_escape(&in_form, call->secrets[i]);
             mask_secret(&s->body_own, arena_str_take(&s->arena, &in_form));
             mask_secret(&s->body_own, call->secrets[i]);
+            secret_fragments_add(&fragments, call->secrets[i]);
         }
-        for (const struct curl_slist *secret = s->secrets; secret; secret = secret->next)
+        for (const struct curl_slist *secret = s->secrets; secret; secret = secret->next) {
             mask_secret(&s->body_own, str_c(secret->data));
+            secret_fragments_add(&fragments, str_c(secret->data));
+        }
+        secret_fragments_mask(&fragments, s->body_own.p, s->body_own.n);
+        map64_deinit(&fragments);
     }
 
     bool failed = s->err.code != ERR_NONE;

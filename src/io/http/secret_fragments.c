@@ -1,0 +1,86 @@
+/* Slides a window over the letters and digits of a text. */
+#include "io/http/secret_fragments.h"
+
+#include "base/mem.h"
+
+#include <string.h>
+
+/* A fragment fills a uint64_t. */
+#define FRAGMENT_LENGTH 8
+
+/* A position in a text, and the fragment that ends there. */
+struct fragment_reader {
+    struct str text;
+    size_t at;
+    uint64_t fragment; /* The last FRAGMENT_LENGTH letters and digits, one per byte. */
+    size_t count;      /* The number of letters and digits that were read. */
+    size_t offsets[FRAGMENT_LENGTH]; /* A ring with the offsets of the fragment's characters. */
+};
+
+/* Returns the length of the URL, JSON or HTML escape that text starts with, or 0. */
+static size_t escape_length(struct str text)
+{
+    enum { ENTITY_BYTES_MAX = 8 };
+    size_t n = 1;
+    if (text.p[0] == '&') {
+        while (n < text.n && n < ENTITY_BYTES_MAX &&
+               (ascii_is_alnum(text.p[n]) || text.p[n] == '#'))
+            n++;
+        return n < text.n && text.p[n] == ';' ? n + 1 : 0;
+    }
+
+    size_t digits = 2;
+    if (str_starts(text, STR("\\u"))) {
+        n = 2;
+        digits = 4;
+    } else if (text.p[0] != '%') {
+        return 0;
+    }
+    for (; digits > 0; digits--, n++)
+        if (n == text.n || !ascii_is_xdigit(text.p[n]))
+            return 0;
+    return n;
+}
+
+/* Advances to the end of the next fragment. Returns false at the end of the text. */
+static bool next_fragment(struct fragment_reader *r)
+{
+    while (r->at < r->text.n) {
+        const size_t at = r->at, escape = escape_length(str_from(r->text, at));
+        r->at += escape ? escape : 1;
+        if (!ascii_is_alnum(r->text.p[at]))
+            continue;
+        r->fragment = r->fragment << 8 | (uint8_t)r->text.p[at];
+        r->offsets[r->count++ % FRAGMENT_LENGTH] = at;
+        if (r->count >= FRAGMENT_LENGTH)
+            return true;
+    }
+    return false;
+}
+
+void secret_fragments_add(struct map64 *fragments, struct str secret)
+{
+    for (struct fragment_reader r = { .text = secret }; next_fragment(&r);)
+        (void)map64_put(fragments, r.fragment, fragments);
+}
+
+void secret_fragments_find(const struct map64 *fragments, struct str text, bool *hidden)
+{
+    for (struct fragment_reader r = { .text = text }; next_fragment(&r);) {
+        const size_t start = r.offsets[r.count % FRAGMENT_LENGTH];
+        if (map64_get(fragments, r.fragment))
+            memset(hidden + start, true, r.at - start);
+    }
+}
+
+void secret_fragments_mask(const struct map64 *fragments, char *text, size_t n)
+{
+    if (fragments->count == 0 || n == 0)
+        return;
+    bool *hidden = mem_alloc_array(n, sizeof *hidden);
+    secret_fragments_find(fragments, str_of(text, n), hidden);
+    for (size_t i = 0; i < n; i++)
+        if (hidden[i])
+            text[i] = 'x';
+    mem_free(hidden);
+}
