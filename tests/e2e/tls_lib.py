@@ -223,6 +223,12 @@ def hierarchies(factory, purpose):
     carved = issue("middle", root, CA, "nameConstraints=excluded;DNS:secret.example.com")
     wide = leaf(carved, names="subjectAltName=IP:127.0.0.1,DNS:*.example.com")
     case("wildcard covers excluded host", False, [root], [wide, carved], since_go=26)
+    for empty in "3000", "3004a000a100":
+        with_intermediate(f"empty constraints {empty}", False, CA, f"nameConstraints=DER:{empty}")
+    with_leaf("malformed authority information", False, "authorityInfoAccess=DER:0500")
+    for invalid in "DNS:a..example.org", "email:a@b@example.org":
+        named = leaf(narrow, names=f"subjectAltName=IP:127.0.0.1,{invalid}")
+        case(f"{invalid} under constraints", False, [root], [named, narrow], since_go=26)
     policy = "certificatePolicies=1.2.3.4"
     strict = issue("middle", root, CA, policy, "policyConstraints=requireExplicitPolicy:0")
     case("required policy", True, [root], [leaf(strict, policy), strict])

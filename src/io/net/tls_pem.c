@@ -89,6 +89,24 @@ bool tls_key_is_supported(const EVP_PKEY *key)
     }
 }
 
+/* Checks what OpenSSL does not: name constraints must not be empty (RFC 5280, section 4.2.1.10), and
+ * the authority information must be decodable. */
+static bool extension_value_is_well_formed(X509_EXTENSION *extension, int nid)
+{
+    bool ok = true;
+    if (nid == NID_name_constraints) {
+        NAME_CONSTRAINTS *c = X509V3_EXT_d2i(extension);
+        ok = c && (sk_GENERAL_SUBTREE_num(c->permittedSubtrees) > 0 ||
+                   sk_GENERAL_SUBTREE_num(c->excludedSubtrees) > 0);
+        NAME_CONSTRAINTS_free(c);
+    } else if (nid == NID_info_access) {
+        AUTHORITY_INFO_ACCESS *access = X509V3_EXT_d2i(extension);
+        ok = access != NULL;
+        AUTHORITY_INFO_ACCESS_free(access);
+    }
+    return ok;
+}
+
 /* RFC 5280, section 4.2, allows each extension once, and forbids that these three are critical. */
 static bool extensions_are_well_formed(X509 *cert)
 {
@@ -100,7 +118,8 @@ static bool extensions_are_well_formed(X509 *cert)
         X509_EXTENSION *extension = X509_get_ext(cert, i);
         const ASN1_OBJECT *type = X509_EXTENSION_get_object(extension);
         int nid = OBJ_obj2nid(type);
-        if (X509_get_ext_by_OBJ(cert, type, i) >= 0)
+        if (X509_get_ext_by_OBJ(cert, type, i) >= 0 ||
+            !extension_value_is_well_formed(extension, nid))
             return false;
         if (X509_EXTENSION_get_critical(extension) &&
             (nid == NID_subject_key_identifier || nid == NID_authority_key_identifier ||

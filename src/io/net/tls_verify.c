@@ -297,9 +297,10 @@ static const char *certificate_fault(struct search *s, X509 *cert)
                                   OBJ_obj2nid(X509_EXTENSION_get_object(X509_get_ext(cert, at)))))
             return "unhandled critical extension";
 
-    /* X509_cmp_time() returns 0 for a malformed time. */
+    /* X509_cmp_time() returns 0 for a malformed time, and -1 for an equal one. The validity period
+     * includes its last second (RFC 5280, section 4.1.2.5). */
     if (X509_cmp_time(X509_get0_notBefore(cert), &s->now) >= 0 ||
-        X509_cmp_time(X509_get0_notAfter(cert), &s->now) <= 0)
+        X509_cmp_time(X509_get0_notAfter(cert), &(time_t){ s->now - 1 }) <= 0)
         return "certificate has expired or is not yet valid";
 
     /* All bits are set if the extension is absent. */
@@ -362,8 +363,39 @@ static bool wildcard_covers_excluded_host(const X509 *leaf, const X509 *ca)
     return covered;
 }
 
-/* Runs X509_verify_cert() on exactly this chain. Returns X509_V_OK or OpenSSL's error code. */
-static int verify_with_openssl(STACK_OF(X509) * chain, time_t now)
+/* Returns whether a host name has no empty label and only visible characters. */
+static bool is_valid_host(struct str host)
+{
+    for (size_t i = 0; i < host.n; i++)
+        if (host.p[i] <= ' ' || host.p[i] > '~' || host.p[i] == '@')
+            return false;
+    return !str_starts(host, STR(".")) && !str_ends(host, STR(".")) &&
+           !str_contains(host, STR(".."));
+}
+
+/* Returns whether constraints can be applied to all host names and mailboxes of a certificate.
+ * OpenSSL compares only their ends, so it would permit an invalid name with the right suffix. */
+static bool has_valid_names(const X509 *cert)
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    bool ok = true;
+    for (int i = 0; ok && i < sk_GENERAL_NAME_num(names); i++) {
+        int type;
+        const ASN1_STRING *value = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names, i), &type);
+        if (type == GEN_DNS) {
+            ok = is_valid_host(bytes_of(value));
+        } else if (type == GEN_EMAIL) {
+            struct str host = bytes_of(value), user;
+            ok = str_split(&host, '@', &user) && user.n && host.n && is_valid_host(host);
+        }
+    }
+    GENERAL_NAMES_free(names);
+    return ok;
+}
+
+/* Runs X509_verify_cert() on exactly this chain, whose times have been checked.
+ * Returns X509_V_OK or OpenSSL's error code. */
+static int verify_with_openssl(STACK_OF(X509) * chain)
 {
     X509_STORE_CTX *context = X509_STORE_CTX_new();
     STACK_OF(X509) *trusted = sk_X509_new_null();
@@ -374,9 +406,9 @@ static int verify_with_openssl(STACK_OF(X509) * chain, time_t now)
     if (X509_STORE_CTX_init(context, NULL, sk_X509_value(chain, 0), chain)) {
         X509_VERIFY_PARAM *parameters = X509_STORE_CTX_get0_param(context);
         X509_STORE_CTX_set0_trusted_stack(context, trusted);
-        X509_VERIFY_PARAM_set_time(parameters, now);
-        X509_VERIFY_PARAM_set_flags(parameters,
-                                    X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_POLICY_CHECK);
+        X509_VERIFY_PARAM_set_flags(parameters, X509_V_FLAG_PARTIAL_CHAIN |
+                                                    X509_V_FLAG_POLICY_CHECK |
+                                                    X509_V_FLAG_NO_CHECK_TIME);
         X509_VERIFY_PARAM_set_hostflags(parameters, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
         X509_VERIFY_PARAM_add0_policy(parameters, OBJ_nid2obj(NID_any_policy));
 
@@ -400,12 +432,14 @@ static const char *constraints_fault(struct search *s)
         const X509 *cert = sk_X509_value(s->chain, i);
         if (i > 0 && wildcard_covers_excluded_host(leaf, cert))
             return X509_verify_cert_error_string(X509_V_ERR_EXCLUDED_VIOLATION);
+        if (i > 0 && extension_value(cert, NID_name_constraints).n && !has_valid_names(leaf))
+            return X509_verify_cert_error_string(X509_V_ERR_UNSUPPORTED_NAME_SYNTAX);
         constrained |= extension_value(cert, NID_name_constraints).n > 0 ||
                        extension_value(cert, NID_policy_constraints).n > 0 ||
                        extension_value(cert, NID_policy_mappings).n > 0;
     }
 
-    int code = constrained ? verify_with_openssl(s->chain, s->now) : X509_V_OK;
+    int code = constrained ? verify_with_openssl(s->chain) : X509_V_OK;
     return code == X509_V_OK ? NULL : X509_verify_cert_error_string(code);
 }
 
@@ -552,18 +586,25 @@ bool tls_verify(struct tls_trust *trust, const struct tls_peer *peer,
     return ok;
 }
 
+STACK_OF(X509) * tls_chain_parse(const struct str *certificates, size_t n)
+{
+    STACK_OF(X509) *decoded = sk_X509_new_null();
+    for (size_t i = 0; i < n && i < TLS_PEER_CERTIFICATES_MAX; i++) {
+        X509 *cert = tls_certificate_parse(certificates[i]);
+        if (!cert || sk_X509_push(decoded, cert) <= 0) {
+            sk_X509_pop_free(decoded, X509_free);
+            return NULL;
+        }
+    }
+    return decoded;
+}
+
 bool tls_verify_der(struct tls_trust *trust, const struct tls_peer *peer,
                     const struct str *certificates, size_t n, struct err *err)
 {
-    STACK_OF(X509) *decoded = sk_X509_new_null();
-    bool ok = true;
-    for (size_t i = 0; ok && i < n && i < TLS_PEER_CERTIFICATES_MAX; i++) {
-        X509 *cert = tls_certificate_parse(certificates[i]);
-        ok = cert && sk_X509_push(decoded, cert) > 0;
-    }
-
-    ok = ok ? tls_verify(trust, peer, decoded, err)
-            : err_set(err, ERR_IO, NOT_VERIFIED "malformed certificate");
+    STACK_OF(X509) *decoded = tls_chain_parse(certificates, n);
+    const bool ok = decoded ? tls_verify(trust, peer, decoded, err)
+                            : err_set(err, ERR_IO, NOT_VERIFIED "malformed certificate");
     sk_X509_pop_free(decoded, X509_free);
     return ok;
 }
