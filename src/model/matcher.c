@@ -259,6 +259,32 @@ bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t 
     return matchers_match_counted(ms, ls, shares, &(uint64_t){ 0 });
 }
 
+struct regex_cost matchers_cost(const struct matchers *sets, size_t sets_count)
+{
+    struct regex_cost sum = { 0 };
+    for (size_t i = 0; i < sets_count; i++) {
+        for (size_t k = 0; k < sets[i].n; k++) {
+            const struct matcher *m = &sets[i].v[k];
+            if (m->op != MATCH_RE && m->op != MATCH_NRE)
+                continue;
+            const struct regex_cost cost = regex_cost(m->value);
+            sum.match_steps += cost.match_steps;
+            sum.compile_steps += cost.compile_steps;
+            sum.instructions += cost.instructions;
+        }
+    }
+    return sum;
+}
+
+size_t matchers_regex_bytes(const struct matchers *sets, size_t sets_count)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < sets_count; i++)
+        for (size_t k = 0; k < sets[i].n; k++)
+            bytes += regex_bytes(sets[i].v[k].re);
+    return bytes;
+}
+
 struct matcher_keys matcher_keys_of(const struct matcher *m)
 {
     const size_t literals_max = 256;

@@ -5,6 +5,7 @@
 #ifndef TOCSIN_MODEL_MATCHER_EFFORT_H
 #define TOCSIN_MODEL_MATCHER_EFFORT_H
 
+#include "base/regex/effort.h"
 #include "model/matcher.h"
 
 #include <stdint.h>
@@ -21,6 +22,12 @@ bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t 
  * are trusted and have no limit. */
 bool matchers_match_counted(const struct matchers *ms, struct labels ls, size_t shares,
                             uint64_t *steps);
+
+/* Returns the sum of regex_cost() over the patterns of all sets, which need not be compiled. */
+struct regex_cost matchers_cost(const struct matchers *sets, size_t sets_count);
+
+/* Returns the sum of regex_bytes() over the matchers of all sets. */
+size_t matchers_regex_bytes(const struct matchers *sets, size_t sets_count);
 
 /* Index keys are truncated to this length if they are prefixes. */
 #define MATCHER_PREFIX_BYTES_MAX 63

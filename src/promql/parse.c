@@ -858,6 +858,14 @@ struct promql_expr *promql_parse_within(struct str text, unsigned features, size
     return NULL;
 }
 
+size_t promql_expr_bytes(const struct promql_expr *e)
+{
+    size_t bytes = e->arena.used_bytes;
+    for (size_t i = 0; i < e->regexes_count; i++)
+        bytes += regex_bytes(e->regexes[i]);
+    return bytes;
+}
+
 void promql_expr_free(struct promql_expr *e)
 {
     if (!e)

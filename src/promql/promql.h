@@ -75,6 +75,9 @@ MUST_CHECK struct promql_expr *promql_parse(struct str text, unsigned features, 
 MUST_CHECK struct promql_expr *promql_parse_within(struct str text, unsigned features,
                                                    size_t *effort, struct err *err);
 void promql_expr_free(struct promql_expr *e);
+
+/* Returns an estimate of the memory of e, including its regular expressions. */
+size_t promql_expr_bytes(const struct promql_expr *e);
 const struct promql_node *promql_root(const struct promql_expr *e);
 
 /* Returns the text that was parsed, which belongs to e. */

@@ -1,6 +1,6 @@
 /* Fuzzes regular expressions and their subjects. The fast paths must agree with the automaton. */
 #include "base/buf.h"
-#include "base/regex/regex.h"
+#include "base/regex/effort.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -12,6 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t cut = (size_t)data[1] % (size - 1);
     struct str text = str_of((const char *)data + 2, cut > size - 2 ? size - 2 : cut);
     struct str subject = str_of(text.p + text.n, size - 2 - text.n);
+    (void)regex_cost(text);
     struct err err;
     struct regex *re = regex_compile(text, flags, &err);
     if (re == NULL)

@@ -35,4 +35,24 @@ MUST_CHECK bool regex_spend_attempt(size_t *spent, const struct regex *re, struc
 /* Returns an upper bound on the steps of one search through `bytes` bytes, or 0 if re is NULL. */
 uint64_t regex_steps(const struct regex *re, size_t bytes);
 
+#define REGEX_COST_VALUE_BYTES 64
+
+/* The cost of an anchored pattern. A step takes at most about 25 ns, and usually far less. */
+struct regex_cost {
+    uint64_t match_steps;   /* To match one label value of REGEX_COST_VALUE_BYTES. */
+    uint64_t compile_steps; /* To compile the repetitions and classes. */
+    uint64_t instructions;  /* The approximate size of the program. */
+};
+
+/* Computes the cost in linear time without compiling the pattern. The result depends only on the
+ * text. Replicas rely on that, so a change to the formula changes which silences they agree on. */
+struct regex_cost regex_cost(struct str pattern);
+
+/* Like regex_compile(), but limits the DFA cache in proportion to the program. Use it for a client's
+ * pattern that is kept for a long time. */
+MUST_CHECK struct regex *regex_compile_compact(struct str text, unsigned flags, struct err *err);
+
+/* Returns an estimate of the memory of re including its DFA cache, or 0 if re is NULL. */
+size_t regex_bytes(const struct regex *re);
+
 #endif

@@ -45,6 +45,7 @@ struct regex {
     struct simple_regex simple;
     bool matches_empty = false;
     size_t effort = 0;
+    int64_t memory_bytes_max = INT64_MAX; /* Lowers the result of memory_limit(). */
     std::once_flag once;
     std::unique_ptr<RE2> automaton;
 
@@ -77,11 +78,12 @@ int64_t memory_limit(size_t text_bytes, unsigned flags)
     return std::max(least, 24 * static_cast<int64_t>(text_bytes));
 }
 
-std::unique_ptr<RE2> compile_with_re2(StringPiece program, unsigned flags)
+std::unique_ptr<RE2> compile_with_re2(const struct regex *re, StringPiece program)
 {
+    const unsigned flags = re->flags;
     RE2::Options options;
     options.set_log_errors(false);
-    options.set_max_mem(memory_limit(program.size(), flags));
+    options.set_max_mem(std::min(re->memory_bytes_max, memory_limit(program.size(), flags)));
     options.set_case_sensitive((flags & REGEX_FOLD) == 0);
     options.set_dot_nl((flags & REGEX_DOTALL) != 0);
     return std::make_unique<RE2>(program, options);
@@ -89,7 +91,7 @@ std::unique_ptr<RE2> compile_with_re2(StringPiece program, unsigned flags)
 
 void build(struct regex *re)
 {
-    re->automaton = compile_with_re2(re->program, re->flags);
+    re->automaton = compile_with_re2(re, re->program);
     if (!re->automaton->ok())
         return;
     re->names.resize(static_cast<size_t>(re->automaton->NumberOfCapturingGroups()) + 1);
@@ -169,7 +171,7 @@ bool prepare(struct regex *re, struct str text, struct err *err)
         if (!re->automaton->ok()) {
             /* With REGEX_ALONE a syntax error must describe the pattern without the anchors around it. */
             if (alone && re->automaton->error_code() != RE2::ErrorPatternTooLarge)
-                re->automaton = compile_with_re2(translated, re->flags);
+                re->automaton = compile_with_re2(re, translated);
             return report_failure(*re->automaton, view(source), err);
         }
         const auto size = static_cast<size_t>(re->automaton->ProgramSize());
@@ -364,7 +366,8 @@ size_t regex_text_limit(void)
     return text_limit_bytes;
 }
 
-struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
+static struct regex *compile(struct str text, unsigned flags, int64_t memory_bytes_max,
+                             struct err *err)
 {
     if (text.n > text_limit_bytes) {
         err_set(err, ERR_LIMIT, "regular expression of %zu bytes is longer than %zu", text.n,
@@ -374,6 +377,7 @@ struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
 
     auto *re = new struct regex;
     re->flags = flags;
+    re->memory_bytes_max = memory_bytes_max;
     arena_init(&re->arena, ARENA_NO_LIMIT);
     re->simple = {};
     re->simple.prefix = STR_EMPTY;
@@ -383,6 +387,34 @@ struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
         return nullptr;
     }
     return re;
+}
+
+struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
+{
+    return compile(text, flags, INT64_MAX, err);
+}
+
+struct regex *regex_compile_compact(struct str text, unsigned flags, struct err *err)
+{
+    /* RE2 builds a DFA only if the cache can hold some states with all instructions. */
+    const int64_t base_bytes = 32 * 1024, bytes_per_instruction = 512;
+    const auto instructions = static_cast<int64_t>(regex_cost(text).instructions);
+    return compile(text, flags, base_bytes + instructions * bytes_per_instruction, err);
+}
+
+size_t regex_bytes(const struct regex *re)
+{
+    const size_t automaton_bytes = 2048, bytes_per_instruction = 16, cache_bytes_per_step = 16;
+    if (re == nullptr)
+        return 0;
+    const size_t bytes = sizeof *re + re->text.size() + re->program.size() + re->arena.used_bytes;
+    if (re->simple.kind != SIMPLE_NONE)
+        return bytes;
+
+    const auto instructions = static_cast<size_t>(re->automaton->ProgramSize());
+    const size_t cache_bytes = std::min<size_t>(
+        regex_cost(view(re->text)).match_steps * cache_bytes_per_step, REGEX_MEMORY_MAX / 4);
+    return bytes + automaton_bytes + instructions * bytes_per_instruction + cache_bytes;
 }
 
 struct regex *regex_retain(struct regex *re)
