@@ -629,10 +629,13 @@ bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *c
     uint64_t steps_end = silencer_steps(d->silencer) + SLICE_STEPS;
     struct alert_slot *s;
     while (silencer_steps(d->silencer) < steps_end) {
+        const uint32_t before = *cursor;
         if ((s = alert_store_next(d->alerts, cursor)) == NULL)
             return false;
-        if (!silencer_has_cached(s))
-            silencer_query(d->silencer, now, s, NULL, 0);
+        if (silencer_has_cached(s) && !silencer_pending(d->silencer))
+            continue;
+        if (silencer_query(d->silencer, now, s, NULL, 0) == SILENCER_UNFINISHED)
+            *cursor = before;
     }
     return true;
 }

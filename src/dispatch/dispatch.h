@@ -246,7 +246,7 @@ struct dispatch_view {
     uint64_t version;
 };
 
-/* Does one slice of the matching that the next dispatch_view() would do all at once. *cursor starts
+/* Does one slice of the matching of silences, of which dispatch_view() does little. *cursor starts
  * at 0. Returns true if more remains. */
 bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *cursor);
 

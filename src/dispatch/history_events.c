@@ -24,7 +24,7 @@ static struct str describe_mute(struct dispatch *d, const struct group *g, struc
     *since = s->value->starts_at;
     buf_reset(&d->text);
 
-    if (silencer_query(d->silencer, d->wall, s, &id, 1)) {
+    if (silencer_query_cached(d->wall, s, &id, 1)) {
         const struct silence *silence = silencer_get(d->silencer, id);
         *since = silence->starts_at;
         buf_printf(&d->text, "by silence %.*s of %.*s", STR_ARG(id), STR_ARG(silence->created_by));

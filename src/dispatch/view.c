@@ -14,6 +14,7 @@
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
+#include "model/matcher_effort.h"
 
 /* The data that slots point to is scattered in memory, so it is prefetched this many slots ahead.
  */
@@ -40,7 +41,11 @@ struct view_cache {            /* A view together with its private state. */
     uint64_t alerts_version, silences_version, groups_version;
     struct wire_time valid_until;
 };
+/* The matching of silences that building a view may do. dispatch_prepare_view() does the rest. */
+static const uint64_t VIEW_STEPS_MAX = 1024 * MATCHER_STEPS_PER_ALERT;
+
 struct view_builder {
+    uint64_t steps_end; /* The value of silencer_steps() at which matching stops. */
     struct dispatch *d;
     struct view_cache *c;
     struct wire_time now, valid_until;
@@ -103,7 +108,13 @@ static void set_silences(struct view_builder *m, struct dispatch_alert_row *row,
                          struct alert_slot *s)
 {
     struct arena *a = &m->c->view.arena;
-    size_t n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
+    size_t n = SILENCER_UNFINISHED;
+    if (silencer_steps(m->d->silencer) < m->steps_end)
+        n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
+    if (n == SILENCER_UNFINISHED) {
+        n = silencer_query_cached(m->now, s, m->ids, ARRAY_LEN(m->ids));
+        m->valid_until = m->now; /* The view may be incomplete, so it is not reused. */
+    }
     ASSERT(n <= ARRAY_LEN(m->ids));
     row->silenced_by_count = (uint32_t)n;
     row->silenced_by = NULL;
@@ -256,9 +267,11 @@ static void build_view(struct dispatch *d, struct view_cache *c, struct wire_tim
     c->view.receivers = notify_receivers_retain(d->config.receivers);
     c->router = router_retain(d->router);
 
-    struct view_builder m = {
-        .d = d, .c = c, .now = now, .valid_until = silence_store_next_transition(d->silences, now)
-    };
+    struct view_builder m = { .steps_end = silencer_steps(d->silencer) + VIEW_STEPS_MAX,
+                              .d = d,
+                              .c = c,
+                              .now = now,
+                              .valid_until = silence_store_next_transition(d->silences, now) };
     if (groups)
         m.row_of = mem_alloc_array(alert_store_slots(d->alerts), sizeof *m.row_of);
     set_alerts(&m);

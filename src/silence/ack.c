@@ -78,6 +78,11 @@ static bool parse_fingerprint(struct str alerts, size_t i, fingerprint *fp)
            num_parse_u64(str_sub(alerts, i * ITEM_BYTES, FINGERPRINT_TEXT), 16, fp);
 }
 
+struct str ack_submitted_alerts(const struct silence_spec *spec)
+{
+    return labels_get(spec->annotations, STR(ANNOTATION_ALERTS));
+}
+
 bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now, int64_t max_age_ms,
                          struct err *err)
 {

@@ -49,6 +49,10 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
  * false if it is an ordinary silence or if its annotations are malformed. */
 MUST_CHECK bool ack_decode(const struct silence *silence, struct ack *ack);
 
+/* Returns the text that names the alerts which a submitted silence would acknowledge, for the audit
+ * log. It points into spec, and is empty for an ordinary silence. */
+struct str ack_submitted_alerts(const struct silence_spec *spec);
+
 /* Checks a silence that a client submits, such as an imported one. If it is an acknowledgement, it
  * must not be created after now or expire more than max_age_ms later. Fails with ERR_INVALID. */
 MUST_CHECK bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now,

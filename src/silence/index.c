@@ -132,25 +132,22 @@ void silence_index_remove(struct index *x, struct entry *e)
     e->positions_count = 0;
 }
 
-/* Visits the matching sets of a list, which may be NULL, and returns its length. */
-static size_t match_list(const struct index_list *l, struct labels ls, uint64_t *steps,
-                         void (*visit)(void *arg, struct entry *e), void *arg)
+/* Visits the sets of a list, which may be NULL, and returns its length. */
+static size_t visit_list(const struct index_list *l,
+                         void (*visit)(void *arg, struct entry *e, size_t set), void *arg)
 {
-    for (size_t i = 0; l && i < l->n; i++) {
-        const struct silence *s = l->v[i].entry->value;
-        if (matchers_match_counted(&s->sets[l->v[i].set], ls, s->sets_count, steps))
-            visit(arg, l->v[i].entry);
-    }
+    for (size_t i = 0; l && i < l->n; i++)
+        visit(arg, l->v[i].entry, l->v[i].set);
     return l ? l->n : 0;
 }
 
-size_t silence_index_match(const struct index *x, struct labels ls, uint64_t *steps,
-                           void (*visit)(void *arg, struct entry *e), void *arg)
+size_t silence_index_visit(const struct index *x, struct labels ls,
+                           void (*visit)(void *arg, struct entry *e, size_t set), void *arg)
 {
-    size_t examined = match_list(&x->rest, ls, steps, visit, arg);
+    size_t examined = visit_list(&x->rest, visit, arg);
     for (size_t i = 0; x->lists.count && i < ls.n; i++) {
         struct str name = ls.v[i].name, value = ls.v[i].value;
-        examined += match_list(map64_get(&x->lists, key_of(name, value)), ls, steps, visit, arg);
+        examined += visit_list(map64_get(&x->lists, key_of(name, value)), visit, arg);
 
         /* A prefix that equals the whole value has the key of that value. */
         for (uint64_t lengths = x->prefix_lengths; lengths; lengths &= lengths - 1) {
@@ -159,7 +156,7 @@ size_t silence_index_match(const struct index *x, struct labels ls, uint64_t *st
                 break;
             const struct index_list *l = map64_get(&x->lists, key_of(name, str_sub(value, 0, n)));
             if (l && l->prefix_bytes)
-                examined += match_list(l, ls, steps, visit, arg);
+                examined += visit_list(l, visit, arg);
         }
     }
     return examined;

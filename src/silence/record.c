@@ -41,6 +41,9 @@ enum { /* field numbers */
 static const uint32_t MESH_KNOWN = 1 << MESH_SILENCE | 1 << MESH_EXPIRES,
                       SIL_KNOWN = ((2 << SIL_SETS) - 1) & ~(1 << 6);
 
+/* The approximate memory of an entry of the store, and of each of its keys in the index. */
+enum { ENTRY_BYTES = 192, INDEX_KEY_BYTES = 128 };
+
 /* ---- Reading ---- */
 
 /* The counts and field locations that one validating pass over a record collects. */
@@ -300,10 +303,8 @@ static struct str normalize_record(struct str record, const struct record_scan *
 
 /* ---- Values ---- */
 
-/* Decodes a matcher and, if compile is set, compiles it. After one failure the silence matches
- * nothing, so the caller does not compile the rest. */
-static bool fill_matcher(struct matcher *m, struct str message, bool compile, size_t *effort,
-                         struct err *why)
+/* Decodes a matcher without compiling it. Fails if its type is unknown. */
+static bool fill_matcher(struct matcher *m, struct str message, struct err *why)
 {
     static const enum match_op ops[] = { MATCH_EQ, MATCH_RE, MATCH_NE, MATCH_NRE };
     struct pb_reader r = { .rest = message };
@@ -323,36 +324,33 @@ static bool fill_matcher(struct matcher *m, struct str message, bool compile, si
     if (type >= ARRAY_LEN(ops))
         return err_set(why, ERR_INVALID, "unknown matcher type %llu", (unsigned long long)type);
     m->op = ops[type];
-    return compile && matcher_init(m, m->op, m->name, m->value, why) &&
-           regex_spend(effort, m->re, why);
+    return true;
 }
 
 /* Decodes the matchers in the fields with this number, and returns their count. */
 static size_t fill_matchers(struct matcher *v, struct str message, uint32_t number,
-                            struct silence *s, size_t *effort, struct err *why)
+                            struct silence *s, struct err *why)
 {
     struct pb_reader r = { .rest = message };
     size_t n = 0;
     for (struct str matcher; pb_next_bytes(&r, number, &matcher); n++)
-        s->uncompiled = !fill_matcher(&v[n], matcher, !s->uncompiled, effort, why);
+        s->uncompiled |= !fill_matcher(&v[n], matcher, why);
     return n;
 }
 
 static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *at,
                       const struct record_scan *sv, struct err *why)
 {
-    size_t effort = 0;
     s->sets = sets;
     if (sv->sets_count == 0 && sv->old_matchers) {
-        sets[0] =
-            (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, &effort, why) };
+        sets[0] = (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, why) };
         s->sets_count = 1;
     }
 
     struct pb_reader r = { .rest = sv->silence };
     for (struct str message; pb_next_bytes(&r, SIL_SETS, &message);) {
         struct matchers *set = &sets[s->sets_count++];
-        *set = (struct matchers){ at, fill_matchers(at, message, 1, s, &effort, why) };
+        *set = (struct matchers){ at, fill_matchers(at, message, 1, s, why) };
         at += set->n;
     }
 
@@ -415,6 +413,7 @@ struct silence *silence_from_record(struct str record, struct buf *scratch,
     ASSERT(ok && matchers == (sv.sets_count ? sv.set_matchers : sv.old_matchers)); /* R1 */
     ASSERT_SLOW(!sv.has_comments && (sv.sets_count == 0 || has_first_set_copy(&sv)));
 
+    s->bytes = bytes + ENTRY_BYTES;
     s->id = sv.id;
     s->starts_at = sv.starts_at;
     s->ends_at = sv.ends_at;
@@ -428,6 +427,64 @@ struct silence *silence_from_record(struct str record, struct buf *scratch,
     ASSERT(s->sets_count <= sets && s->annotations.n <= sv.annotations); /* R1 */
     atomic_init(&s->refs, 1);
     return s;
+}
+
+bool silence_check_cost(struct regex_cost cost, struct err *err)
+{
+    const uint64_t steps = cost.match_steps + cost.compile_steps;
+    return steps <= SILENCE_STEPS_MAX || err_set(err, ERR_LIMIT,
+                                                 "the regular expressions are too costly: %llu "
+                                                 "steps (limit: %d); use fewer repetitions",
+                                                 (unsigned long long)steps, SILENCE_STEPS_MAX);
+}
+
+bool silence_compile_set(const struct matchers *set, const struct matchers *known, size_t *effort,
+                         struct err *why)
+{
+    for (size_t i = 0; i < set->n; i++) {
+        struct matcher *m = &set->v[i];
+        if (m->op != MATCH_RE && m->op != MATCH_NRE)
+            continue;
+        if (known && known->v[i].re)
+            m->re = regex_retain(known->v[i].re);
+        else
+            m->re = regex_compile_compact(m->value, REGEX_ANCHORED, why);
+        if (!m->re || !regex_spend(effort, m->re, why))
+            return false;
+    }
+    return true;
+}
+
+/* Returns the most keys under which the index can file a set. */
+static size_t index_keys_max(const struct matchers *set)
+{
+    size_t most = 1;
+    for (size_t i = 0; i < set->n; i++) {
+        const size_t count = matcher_keys_of(&set->v[i]).values_count;
+        if (count > most)
+            most = count;
+    }
+    return most;
+}
+
+void silence_compile(struct silence *s, const struct matchers *known, struct err *why)
+{
+    if (s->uncompiled)
+        return;
+
+    const struct regex_cost cost = matchers_cost(s->sets, s->sets_count);
+    size_t effort = 0;
+    bool ok = silence_check_cost(cost, why);
+    for (size_t i = 0; ok && i < s->sets_count; i++) {
+        ok = silence_compile_set(&s->sets[i], known ? &known[i] : NULL, &effort, why);
+        s->bytes += index_keys_max(&s->sets[i]) * INDEX_KEY_BYTES;
+    }
+
+    s->too_costly = !ok && why->code == ERR_LIMIT;
+    s->uncompiled = !ok && !s->too_costly;
+    s->inert = s->inert || !ok;
+    s->match_steps = s->inert ? 0 : cost.match_steps;
+    s->bytes += matchers_regex_bytes(s->sets, s->sets_count);
 }
 
 const struct silence *silence_retain(const struct silence *s)

@@ -2,6 +2,7 @@
 #ifndef TOCSIN_SILENCE_RECORD_INT_H
 #define TOCSIN_SILENCE_RECORD_INT_H
 
+#include "base/regex/effort.h"
 #include "silence/silence.h"
 
 /* The input for writing a record. */
@@ -25,10 +26,23 @@ size_t silence_record_limited_bytes(struct str record);
 MUST_CHECK bool silence_record_check(struct str record, struct err *err);
 
 /* Creates a silence with one reference from a checked record. It first normalizes the record in
- * scratch, by filling in field 2 and converting deprecated comments. If the result is uncompiled,
- * *why holds the reason. */
+ * scratch, by filling in field 2 and converting deprecated comments. The patterns are not compiled
+ * yet. If a matcher has an unknown type, the result is uncompiled and *why holds the reason. */
 struct silence *silence_from_record(struct str record, struct buf *scratch,
                                     struct wire_time *expires_at, struct err *why);
+
+/* Compiles the patterns of a silence from silence_from_record(), before it is stored or shared.
+ * `known` is NULL or has equal matcher sets, whose compiled patterns are reused. If the silence
+ * becomes uncompiled or too costly, *why holds the reason. */
+void silence_compile(struct silence *s, const struct matchers *known, struct err *why);
+
+/* Compiles the patterns of one set in the same way, and adds their effort to *effort. */
+MUST_CHECK bool silence_compile_set(const struct matchers *set, const struct matchers *known,
+                                    size_t *effort, struct err *why);
+
+/* Fails with ERR_LIMIT if the cost of a silence exceeds SILENCE_STEPS_MAX. */
+MUST_CHECK bool silence_check_cost(struct regex_cost cost, struct err *err);
+
 bool silence_sets_eq(const struct matchers *a, size_t a_count, const struct matchers *b,
                      size_t b_count);
 

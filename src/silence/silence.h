@@ -36,6 +36,14 @@
 #define SILENCE_ANNOTATIONS_MAX  4096
 #define SILENCE_ID_TEXT          36
 
+/* The limit for the cost of one silence, in the steps of regex_cost(). */
+#define SILENCE_STEPS_MAX 2000000
+
+/* A silence that needs more steps than this for one alert is complex. Clients cannot create one if
+ * the unexpired complex silences would exceed the total. */
+#define SILENCE_COMPLEX_STEPS       512
+#define SILENCE_COMPLEX_STEPS_TOTAL 16000000
+
 enum silence_state { SILENCE_ACTIVE, SILENCE_PENDING, SILENCE_EXPIRED };
 struct str silence_state_text(enum silence_state s); /* "active", "pending", "expired" */
 
@@ -43,7 +51,10 @@ struct str silence_state_text(enum silence_state s); /* "active", "pending", "ex
  * may hold a reference. */
 struct silence {
     atomic_uint refs;
-    bool inert; /* It matches nothing, because it is uncompiled or unsendable. */
+    bool inert; /* It matches nothing, because it is uncompiled, unsendable or too costly. */
+
+    /* Its patterns exceed a limit. It is stored, replicated and listed, and can be expired. */
+    bool too_costly;
 
     /* A matcher failed to compile. The silence is stored and replicated, but never listed. */
     bool uncompiled;
@@ -60,6 +71,8 @@ struct silence {
     struct str created_by, comment;
     struct labels annotations; /* Sorted by name. Values may be empty. */
     struct str record;         /* The encoded MeshSilence, without a length prefix. */
+    uint64_t match_steps;      /* The cost of matching one alert, or 0 if it is inert. */
+    size_t bytes; /* Its estimated memory in the store, including the compiled patterns. */
 };
 const struct silence *silence_retain(const struct silence *s);
 void silence_release(const struct silence *s);
@@ -72,7 +85,7 @@ enum silence_state silence_state_at(const struct silence *s, struct wire_time t)
 bool silence_matches(const struct silence *s, struct labels ls);
 
 struct silence_stats {
-    struct gauge active, pending, expired; /* Updated by silence_store_collect(). */
+    struct gauge active, pending, expired, too_costly; /* Updated by silence_store_collect(). */
     struct gauge snapshot_size, state_size, matcher_index_size, version_index_size;
     struct counter queries, query_errors, scanned, skipped, propagated;
     struct counter maintenance, maintenance_errors, gc_errors, compile_errors_index,
@@ -87,6 +100,10 @@ struct silence_options {
     int64_t silences_max;   /* There is no limit if this is 0 or less. */
     int64_t size_bytes_max; /* There is no limit if this is 0 or less. */
     enum matcher_mode mode; /* Determines which label names are valid. */
+
+    /* Clients cannot grow the stored silences beyond this much memory, and beyond half of it only with
+     * small silences. There is no limit if this is 0. */
+    size_t memory_bytes_max;
 };
 struct silence_store;
 struct silence_store *silence_store_new(const struct silence_options *options);
@@ -108,7 +125,17 @@ struct silence_spec {
     struct wire_time starts_at, ends_at; /* WIRE_TIME_ZERO if not specified. */
     struct str created_by, comment;
     struct labels annotations;
+    bool compiled; /* Set by silence_spec_compile(). */
 };
+
+/* Validates and compiles the matchers, whose `re` must be NULL. This is the expensive part of
+ * silence_store_set(), and may be done ahead on any thread. It fails with the same errors. In either
+ * case, the caller must call silence_spec_deinit(). */
+MUST_CHECK bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode,
+                                     struct err *err);
+
+/* Releases the patterns that silence_spec_compile() has compiled. */
+void silence_spec_deinit(struct silence_spec *spec);
 
 /* A planned change. It takes effect only in silence_store_apply(), so that the caller can journal
  * it first. It is also used for gossip and for --log.silences. */
@@ -226,12 +253,21 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
 
 /* silencer_query() returns the number of active silences that mute the alert, and writes up to
  * ids_max of their IDs in sorted order. The IDs are valid until the store changes. If more than
- * SILENCER_IDS_MAX match, it reports a subset. ids may be NULL if ids_max is 0. */
-#define SILENCER_IDS_MAX 256
+ * SILENCER_IDS_MAX match, it reports a subset. ids may be NULL if ids_max is 0.
+ *
+ * A call does one slice of matching. If that is not enough, it returns SILENCER_UNFINISHED, and the
+ * next call for the alert continues. */
+#define SILENCER_UNFINISHED SIZE_MAX
+#define SILENCER_IDS_MAX    256
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max);
 
-/* Returns true if an earlier query has found the silences of the alert, so that the next is cheap. */
+/* Like silencer_query(), but runs no matcher and reports only the silences that are known to match. */
+size_t silencer_query_cached(struct wire_time now, struct alert_slot *s, struct str *ids,
+                             size_t ids_max);
+
+/* Returns true if an earlier query has found the silences of the alert. The next one is then cheap,
+ * unless silencer_pending() is true. */
 bool silencer_has_cached(const struct alert_slot *s);
 
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */

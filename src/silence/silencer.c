@@ -7,20 +7,24 @@
  * - M2: A list contains every live, unexpired entry that matches, except possibly those in the
  *   store's `fresh` queue. A query therefore checks the queued entries too.
  * - M3: An entry leaves the queue once it has been checked against every listed slot that has a
- *   list. The candidates come from the alert store's label index. If there are too many, or no
+ *   list. The candidates come from the alert store's label index. If they cost too much, or no
  *   matcher is exact, all slots are scanned in slices. A slot that is added behind the cursor has
  *   no list yet, and finds the entry in the silence index on its first query.
  * - M4: A query removes the dead entries that it finds.
  * - M5: A list that would exceed SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It is
  *   used while one of its entries is active, and is then rebuilt from the active entries.
  * - M6: New entries do not reach an unlisted slot. Its list is therefore rebuilt for each query, and
- *   the alert store discards it when the slot is listed again. */
+ *   the alert store discards it when the slot is listed again.
+ * - M7: Matching through an index cannot be resumed, so it stops after SLICE_STEPS. A query then scans
+ *   all entries in slices, and M2 holds for its list only at the end of the scan. */
 #include "base/mem.h"
 #include "silence/ack.h"
 #include "silence/store_int.h"
 
 /* With more candidates than this, all slots are scanned in slices instead. */
 static const size_t CANDIDATES_MAX = 4096;
+
+static const uint64_t SLICE_STEPS = 1024 * MATCHER_STEPS_PER_ALERT;
 
 /* With more queued entries than this, a query uses the index instead of testing each. */
 static const size_t FRESH_TESTED_MAX = 8;
@@ -29,6 +33,9 @@ static const size_t SLOTS_PER_CANDIDATE = 4; /* The cost of one candidate, in sc
 struct silence_cache {
     uint16_t n, capacity;
     bool partial;
+    bool active_only; /* The scan is rebuilding a partial list (M5). */
+    bool scanning;    /* M7 */
+    uint32_t cursor;  /* The next entry of the scan. */
     struct entry *v[];
 };
 static const struct silence_cache none; /* The shared empty list. */
@@ -114,8 +121,10 @@ static void cache_add(void *slot, struct entry *e)
 
     if (m->n == m->capacity) {
         uint16_t capacity = m->capacity ? (uint16_t)(m->capacity * 2) : 1;
+        const struct silence_cache header = *m;
         m = mem_realloc(m == &none ? NULL : m, sizeof *m + capacity * sizeof(struct entry *));
-        *m = (struct silence_cache){ .n = at, .capacity = capacity };
+        *m = header;
+        m->capacity = capacity;
         s->cache[ALERT_CACHE_SILENCE] = m;
     }
 
@@ -137,20 +146,26 @@ static struct labels labels_of(struct silencer *sl, const struct alert_slot *s)
     return alert_labels(s->value, &sl->labels);
 }
 
+/* Returns false if the entry cannot mute, whatever the time. A silence that a client has expired thus
+ * costs nothing more. */
+static bool needs_matching(const struct entry *e)
+{
+    return !e->dead && !e->value->inert &&
+           wire_time_cmp(e->value->ends_at, e->value->updated_at) != 0;
+}
+
+static bool entry_matches(struct silencer *sl, const struct entry *e, struct labels ls)
+{
+    for (size_t i = 0; i < e->value->sets_count; i++)
+        if (silence_store_match_set(sl->silences, e->value, i, ls))
+            return true;
+    return false;
+}
+
 static void add_if_matches(struct silencer *sl, struct alert_slot *s, struct entry *e)
 {
-    if (!cache_of(s) || cache_of(s)->partial || e->value->inert)
-        return;
-
-    const struct silence *silence = e->value;
-    struct labels ls = labels_of(sl, s);
-    for (size_t i = 0; i < silence->sets_count; i++) {
-        if (matchers_match_counted(&silence->sets[i], ls, silence->sets_count,
-                                   &sl->silences->steps)) {
-            cache_add(s, e);
-            return;
-        }
-    }
+    if (cache_of(s) && !cache_of(s)->partial && entry_matches(sl, e, labels_of(sl, s)))
+        cache_add(s, e);
 }
 
 /* Sets *best to the set's most selective exact matcher and returns its number of candidates.
@@ -174,7 +189,9 @@ static size_t candidates_count(const struct silencer *sl, const struct matchers 
     return least;
 }
 
-static void match_candidates(struct silencer *sl, struct entry *e, const struct matcher *m)
+/* Returns false if the count of steps reaches steps_end before all candidates are matched. */
+static bool match_candidates(struct silencer *sl, struct entry *e, const struct matcher *m,
+                             uint64_t steps_end)
 {
     const struct matcher_keys keys = matcher_keys_of(m);
     size_t n = keys.values_count;
@@ -184,14 +201,17 @@ static void match_candidates(struct silencer *sl, struct entry *e, const struct 
         size_t count = alert_store_candidates(sl->alerts, m->name, keys.values[k], &indexes);
         for (size_t i = 0; i < count; i++) {
             struct alert_slot *s = alert_store_at(sl->alerts, indexes[i]);
+            if (sl->silences->steps >= steps_end)
+                return false;
             if (s)
                 add_if_matches(sl, s, e);
         }
     }
+    return true;
 }
 
-/* Matches the entry through the label index. Returns false, without doing anything, if there are
- * too many candidates. */
+/* Matches the entry through the label index. Returns false if there are too many candidates or
+ * they take too many steps. */
 static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
 {
     ASSERT(e->queued && !e->value->inert); /* M3 */
@@ -207,7 +227,8 @@ static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
     uint64_t steps_before = sl->silences->steps;
     for (size_t i = 0; i < e->value->sets_count; i++) {
         candidates_count(sl, &e->value->sets[i], &best);
-        match_candidates(sl, e, best);
+        if (!match_candidates(sl, e, best, steps_before + SLICE_STEPS))
+            return false;
     }
     *work += 1 + total * SLOTS_PER_CANDIDATE +
              (sl->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
@@ -239,7 +260,7 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
     struct entry *e;
     size_t work = 0;
     while ((e = silence_store_fresh(sl->silences)) != NULL && work < slots_max) {
-        bool done = e->dead || (sl->cursor == 0 && match_by_index(sl, e, &work)) ||
+        bool done = !needs_matching(e) || (sl->cursor == 0 && match_by_index(sl, e, &work)) ||
                     match_by_scan(sl, e, slots_max, &work);
         if (!done)
             break;
@@ -251,11 +272,12 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
 
 /* ---- Queries ---- */
 
-/* Returns the slot's list after adding any queued entries that match (M2). */
-static struct silence_cache *cache_update(struct silencer *sl, struct wire_time now,
-                                          struct alert_slot *s)
+/* Creates the slot's list, or adds the queued entries that match (M2). Returns false if that takes
+ * more than a slice. */
+static bool cache_update(struct silencer *sl, struct wire_time now, struct alert_slot *s)
 {
     struct silence_store *st = sl->silences;
+    const uint64_t steps_end = st->steps + SLICE_STEPS;
     if (!s->listed && cache_of(s))
         slot_ended(NULL, s); /* M6 */
 
@@ -264,18 +286,48 @@ static struct silence_cache *cache_update(struct silencer *sl, struct wire_time 
         s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
 
     size_t fresh = cache_of(s)->partial ? 0 : st->fresh_count;
-    if (missing || fresh > FRESH_TESTED_MAX) {
-        silence_store_visit(st, now, labels_of(sl, s), cache_add, s);
-        return cache_of(s);
-    }
+    if (missing || fresh > FRESH_TESTED_MAX)
+        return silence_store_visit(st, steps_end, now, labels_of(sl, s), cache_add, s);
 
     for (size_t i = 0; i < fresh; i++) {
         struct entry *e = st->fresh[st->fresh_first + i];
         ASSERT(e->queued); /* M2 */
-        if (!e->dead)
+        if (st->steps >= steps_end)
+            return false;
+        if (needs_matching(e))
             add_if_matches(sl, s, e);
     }
-    return cache_of(s);
+    return true;
+}
+
+static void begin_scan(struct alert_slot *s)
+{
+    if (cache_of(s) == &none)
+        s->cache[ALERT_CACHE_SILENCE] = MEM_NEW(struct silence_cache);
+    cache_of(s)->scanning = true;
+    cache_of(s)->cursor = 0;
+}
+
+/* Performs one slice of the slot's scan over all entries, and returns true when it is complete. */
+static bool continue_scan(struct silencer *sl, struct wire_time now, struct alert_slot *s)
+{
+    const struct silence_store *st = sl->silences;
+    const uint64_t steps_end = st->steps + SLICE_STEPS;
+    const struct labels ls = labels_of(sl, s);
+    while (cache_of(s)->cursor < st->entries_count && !cache_of(s)->partial) {
+        if (st->steps >= steps_end)
+            return false;
+        struct entry *e = st->entries[cache_of(s)->cursor++];
+        if (!e || e->value->inert)
+            continue;
+        const enum silence_state state = silence_state_at(e->value, now);
+        const bool wanted =
+            state == SILENCE_ACTIVE || (state == SILENCE_PENDING && !cache_of(s)->active_only);
+        if (wanted && entry_matches(sl, e, ls))
+            cache_add(s, e);
+    }
+    cache_of(s)->scanning = false;
+    return true;
 }
 
 /* Counts the active entries of a list and writes up to ids_max IDs. It also removes dead entries
@@ -317,30 +369,58 @@ static void add_if_active(void *arg, struct entry *e)
         cache_add(a->slot, e);
 }
 
+/* Completes a list that was rebuilt from the active entries only (M5). */
+static size_t end_rebuild(struct wire_time now, struct alert_slot *s, struct str *ids,
+                          size_t ids_max)
+{
+    const size_t active = collect_active(cache_of(s), now, ids, ids_max);
+    if (active) {
+        cache_of(s)->partial = true;
+        cache_of(s)->active_only = false;
+    } else {
+        slot_ended(NULL, s);
+    }
+    return active;
+}
+
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max)
 {
-    size_t active = collect_active(cache_update(sl, now, s), now, ids, ids_max);
+    if (cache_of(s) && cache_of(s)->scanning) {
+        if (!continue_scan(sl, now, s))
+            return SILENCER_UNFINISHED;
+        if (cache_of(s)->active_only)
+            return end_rebuild(now, s, ids, ids_max);
+    } else if (!cache_update(sl, now, s)) {
+        begin_scan(s);
+        return SILENCER_UNFINISHED;
+    }
+
+    size_t active = collect_active(cache_of(s), now, ids, ids_max);
     if (active || !cache_of(s)->partial)
         return active;
 
     /* No entry of the partial list is active, so rebuild it from the active silences (M5). */
     cache_free(cache_of(s));
     s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
-    silence_store_visit(sl->silences, now, labels_of(sl, s), add_if_active,
-                        &(struct query_context){ s, now });
+    if (silence_store_visit(sl->silences, sl->silences->steps + SLICE_STEPS, now, labels_of(sl, s),
+                            add_if_active, &(struct query_context){ s, now }))
+        return end_rebuild(now, s, ids, ids_max);
+    begin_scan(s);
+    cache_of(s)->active_only = true;
+    return SILENCER_UNFINISHED;
+}
 
-    active = collect_active(cache_of(s), now, ids, ids_max);
-    if (active)
-        cache_of(s)->partial = true;
-    else
-        s->cache[ALERT_CACHE_SILENCE] = NULL;
-    return active;
+size_t silencer_query_cached(struct wire_time now, struct alert_slot *s, struct str *ids,
+                             size_t ids_max)
+{
+    return cache_of(s) ? collect_active(cache_of(s), now, ids, ids_max) : 0;
 }
 
 bool silencer_has_cached(const struct alert_slot *s)
 {
-    return s->cache[ALERT_CACHE_SILENCE] != NULL;
+    const struct silence_cache *cache = s->cache[ALERT_CACHE_SILENCE];
+    return cache && !cache->scanning;
 }
 
 uint64_t silencer_steps(const struct silencer *sl)

@@ -15,6 +15,7 @@
 #include "silence/store_int.h"
 
 #include "base/crypto/ids.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/regex/effort.h"
 #include "base/stopwatch.h"
@@ -24,6 +25,9 @@
 
 /* The longest time that S6 keeps a change. Some silences are created to last for centuries. */
 #define TOMBSTONE_MS_MAX (INT64_C(30) * 24 * 3600 * 1000)
+
+/* A silence with more memory than this may use only half of memory_bytes_max. */
+static const size_t SMALL_SILENCE_BYTES = 16 * 1024;
 
 /* Peers relay records up to this size, which is half a packet. */
 static const size_t GOSSIP_BYTES_MAX = 700;
@@ -38,6 +42,9 @@ const struct metric_desc silence_metrics[] = {
         "state=pending"),
     SIL(GAUGE, expired, "", "Stored silences, by whether they are pending, active or expired.",
         "state=expired"),
+    METRIC(
+        GAUGE, struct silence_stats, too_costly, "tocsin_silences_too_costly",
+        "Unexpired silences that mute nothing because their regular expressions are too costly."),
     SIL(SUMMARY, gc_duration, "_gc_duration_seconds",
         "Time spent removing silences that have passed their retention.", ""),
     SIL(SUMMARY, snapshot_duration, "_snapshot_duration_seconds",
@@ -114,6 +121,7 @@ static void entry_remove(struct silence_store *st, struct entry *e)
     const struct entry *live = map_remove(&st->by_id, e->value->id);
     ASSERT(live == e && st->entries[e->at] == e); /* S1 */
 
+    st->bytes -= e->value->bytes;
     st->entries[e->at] = NULL;
     MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
     st->free[st->free_count++] = e->at;
@@ -168,7 +176,7 @@ static struct entry *store_value(struct silence_store *st, const struct silence 
     /* Different matchers need a new entry. `uncompiled` is compared too, because a matcher of an
      * unknown type decodes like `=`. */
     if (e &&
-        (e->value->uncompiled != value->uncompiled ||
+        (e->value->uncompiled != value->uncompiled || e->value->too_costly != value->too_costly ||
          !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
         entry_remove(st, e);
         e = NULL;
@@ -182,11 +190,14 @@ static struct entry *store_value(struct silence_store *st, const struct silence 
     } else {
         /* The map's key points into the value that is about to be released. */
         map_remove(&st->by_id, value->id);
-        mutes_more =
-            e->positions_count == 0 || wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
+        mutes_more = e->positions_count == 0 ||
+                     wire_time_cmp(e->value->ends_at, e->value->updated_at) == 0 ||
+                     wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
+        st->bytes -= e->value->bytes;
         silence_release(e->value);
     }
 
+    st->bytes += value->bytes;
     e->value = value;
     e->expires_at = expires_at;
     e->unverified = false;
@@ -252,10 +263,16 @@ struct silence_stats *silence_store_stats(struct silence_store *st)
 
 void silence_store_collect(struct silence_store *st, struct wire_time now)
 {
-    size_t counts[SILENCE_EXPIRED + 1] = { 0 };
-    for (size_t i = 0; i < st->entries_count; i++)
-        if (silence_entry_is_visible(st->entries[i]))
-            counts[silence_state_at(st->entries[i]->value, now)]++;
+    size_t counts[SILENCE_EXPIRED + 1] = { 0 }, too_costly = 0;
+    for (size_t i = 0; i < st->entries_count; i++) {
+        if (!silence_entry_is_visible(st->entries[i]))
+            continue;
+        const struct silence *s = st->entries[i]->value;
+        const enum silence_state state = silence_state_at(s, now);
+        counts[state]++;
+        too_costly += s->too_costly && state != SILENCE_EXPIRED;
+    }
+    gauge_set(&st->stats.too_costly, (double)too_costly);
 
     size_t compiled = counts[SILENCE_ACTIVE] + counts[SILENCE_PENDING] + counts[SILENCE_EXPIRED];
     gauge_set(&st->stats.active, (double)counts[SILENCE_ACTIVE]);
@@ -274,6 +291,9 @@ static void end_plan(struct silence_changes *c)
     for (size_t i = 0; c->planned && i < c->n; i++) {
         ASSERT(c->v[i].kind != SILENCE_CREATED || c->planned->planned_count > 0);
         c->planned->planned_count -= c->v[i].kind == SILENCE_CREATED;
+        c->planned->bytes -= c->v[i].silence->bytes;
+        if (c->v[i].kind == SILENCE_CREATED)
+            c->planned->planned_steps -= c->v[i].silence->match_steps;
     }
     c->planned = NULL;
 }
@@ -301,11 +321,11 @@ static struct go_quoted quoted(struct str s)
 
 /* Validates a matcher, sets *empty if it is a positive matcher that matches the empty string, and
  * adds its regular expression's cost to *effort. */
-static bool validate_matcher(const struct silence_store *st, const struct matcher *m, bool *empty,
+static bool validate_matcher(enum matcher_mode mode, const struct matcher *m, bool *empty,
                              size_t *effort, struct err *err)
 {
-    bool name_ok = st->options.mode == MATCHER_CLASSIC ? label_name_is_classic(m->name)
-                                                       : label_name_is_utf8(m->name);
+    bool name_ok =
+        mode == MATCHER_CLASSIC ? label_name_is_classic(m->name) : label_name_is_utf8(m->name);
     if (!name_ok)
         return err_set(err, ERR_INVALID, "invalid label name %s", quoted(m->name).text);
 
@@ -324,7 +344,7 @@ static bool validate_matcher(const struct silence_store *st, const struct matche
     return affordable;
 }
 
-static bool validate_set(const struct silence_store *st, const struct matchers *set, size_t number,
+static bool validate_set(enum matcher_mode mode, const struct matchers *set, size_t number,
                          size_t *effort, struct err *err)
 {
     if (set->n == 0)
@@ -332,7 +352,7 @@ static bool validate_set(const struct silence_store *st, const struct matchers *
     bool all_empty = true;
     for (size_t i = 0; i < set->n; i++) {
         bool empty = false;
-        if (!validate_matcher(st, &set->v[i], &empty, effort, err))
+        if (!validate_matcher(mode, &set->v[i], &empty, effort, err))
             return err_wrap(err, "invalid label matcher %zu in set %zu", i, number);
         all_empty = all_empty && empty;
     }
@@ -344,8 +364,7 @@ static bool validate_set(const struct silence_store *st, const struct matchers *
     return true;
 }
 
-static bool validate(const struct silence_store *st, const struct silence_spec *spec,
-                     struct wire_time starts_at, struct err *err)
+static bool validate_sets(enum matcher_mode mode, const struct silence_spec *spec, struct err *err)
 {
     size_t matchers = 0, effort = 0;
     for (size_t i = 0; i < spec->sets_count; i++)
@@ -357,9 +376,36 @@ static bool validate(const struct silence_store *st, const struct silence_spec *
         return err_set(err, ERR_INVALID, "too many matchers or annotations");
 
     for (size_t i = 0; i < spec->sets_count; i++)
-        if (!validate_set(st, &spec->sets[i], i, &effort, err))
+        if (!validate_set(mode, &spec->sets[i], i, &effort, err))
             return false;
+    return silence_check_cost(matchers_cost(spec->sets, spec->sets_count), err);
+}
 
+bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode, struct err *err)
+{
+    if (!validate_sets(mode, spec, err))
+        return err_wrap(err, "invalid silence");
+
+    size_t effort = 0;
+    for (size_t i = 0; i < spec->sets_count; i++)
+        if (!silence_compile_set(&spec->sets[i], NULL, &effort, err))
+            return err_wrap(err, "invalid silence");
+    spec->compiled = true;
+    return true;
+}
+
+void silence_spec_deinit(struct silence_spec *spec)
+{
+    for (size_t i = 0; i < spec->sets_count; i++)
+        for (size_t k = 0; k < spec->sets[i].n; k++)
+            matcher_deinit(&spec->sets[i].v[k]);
+}
+
+static bool validate(const struct silence_store *st, const struct silence_spec *spec,
+                     struct wire_time starts_at, struct err *err)
+{
+    if (!spec->compiled && !validate_sets(st->options.mode, spec, err))
+        return false;
     if (wire_time_is_zero(spec->ends_at))
         return err_set(err, ERR_INVALID, "invalid zero end timestamp");
     return wire_time_cmp(spec->ends_at, starts_at) >= 0 ||
@@ -460,6 +506,8 @@ static struct silence *build(struct silence_store *st, struct silence_parts *p, 
                 size, (long long)st->options.size_bytes_max);
     else if (silence_record_check(buf_view(&record), err))
         s = silence_from_record(buf_view(&record), &st->scratch, &expires_at, &why);
+    if (s)
+        silence_compile(s, p->sets, &why);
     buf_deinit(&record);
     return s;
 }
@@ -477,6 +525,9 @@ static void plan(struct silence_store *st, struct silence_changes *c, int kind,
     c->v[c->n].expires_at = expiry_of_change(st, s->id, s->updated_at, s->ends_at);
     c->v[c->n++].silence = s;
     st->planned_count += kind == SILENCE_CREATED;
+    st->bytes += s->bytes;
+    if (kind == SILENCE_CREATED)
+        st->planned_steps += s->match_steps;
 }
 
 static struct silence *build_expired(struct silence_store *st, const struct silence *prev,
@@ -492,6 +543,46 @@ static struct silence *build_expired(struct silence_store *st, const struct sile
     struct silence *s = build(st, &p, false, &err);
     ASSERT(s); /* can_be_expired() has guaranteed success. */
     return s;
+}
+
+/* Returns the length of the texts that an update can change. */
+static size_t free_text_bytes(const struct silence *s)
+{
+    size_t bytes = s->comment.n + s->created_by.n;
+    for (size_t i = 0; i < s->annotations.n; i++)
+        bytes += sizeof(struct label) + s->annotations.v[i].name.n + s->annotations.v[i].value.n;
+    return bytes;
+}
+
+/* Checks that a client's silence fits beside the others. prev is the one that it updates or replaces,
+ * or NULL. */
+static bool check_room(const struct silence_store *st, struct wire_time now,
+                       const struct silence *s, const struct silence *prev, struct err *err)
+{
+    const bool is_update = prev && str_eq(prev->id, s->id);
+    const bool grows = !is_update || free_text_bytes(s) > free_text_bytes(prev);
+    const size_t bytes_max =
+        st->options.memory_bytes_max / (s->bytes > SMALL_SILENCE_BYTES ? 2 : 1);
+    if (grows && bytes_max && st->bytes + s->bytes > bytes_max)
+        return err_set(err, ERR_LIMIT,
+                       "no memory for a silence of %zu bytes: the stored silences use %zu bytes "
+                       "(limit: %zu); raise --memory.limit or lower --data.retention",
+                       s->bytes, st->bytes, bytes_max);
+    if (is_update || s->match_steps <= SILENCE_COMPLEX_STEPS)
+        return true;
+
+    uint64_t steps = st->planned_steps + s->match_steps;
+    for (size_t i = 0; i < st->entries_count; i++) {
+        const struct silence *other = st->entries[i] ? st->entries[i]->value : NULL;
+        if (other && other != prev && other->match_steps > SILENCE_COMPLEX_STEPS &&
+            silence_state_at(other, now) != SILENCE_EXPIRED)
+            steps += other->match_steps;
+    }
+    return steps <= SILENCE_COMPLEX_STEPS_TOTAL ||
+           err_set(err, ERR_LIMIT,
+                   "the regular expressions of all silences are too costly: %llu steps (limit: "
+                   "%d); expire a silence with complex ones",
+                   (unsigned long long)steps, SILENCE_COMPLEX_STEPS_TOTAL);
 }
 
 static void uuid_v4(struct rng *rng, char out[SILENCE_ID_TEXT])
@@ -544,7 +635,7 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
     }
 
     struct silence *s = build(st, &p, true, err);
-    if (!s || !can_be_expired(s, err)) {
+    if (!s || !can_be_expired(s, err) || !check_room(st, now, s, prev, err)) {
         silence_release(s);
         return false;
     }
@@ -630,7 +721,7 @@ static bool check_records(struct str bytes, struct err *err)
 /* Returns the cost of merging a silence, in units of an ordinary silence. */
 static size_t weight_of(const struct silence *s)
 {
-    size_t effort = s->record.n / 4 + (s->uncompiled ? REGEX_EFFORT_MAX : 0);
+    size_t effort = s->record.n / 4 + (s->uncompiled || s->too_costly ? REGEX_EFFORT_MAX : 0);
     for (size_t i = 0; i < s->sets_count; i++)
         for (size_t k = 0; k < s->sets[i].n; k++)
             effort += regex_effort(s->sets[i].v[k].re);
@@ -650,12 +741,21 @@ static struct entry *merge_record(struct silence_store *st, struct str record, b
     struct silence *s = silence_from_record(record, &st->scratch, &expires_at, why);
     bool rejected =
         !loading && (wire_time_cmp(expires_at, now) < 0 || s->updated_at.s >= PB_TIME_UPDATED_MAX);
-    *weight += weight_of(s);
-    if (rejected || !is_valid_id(s->id) || !supersedes(map_get(&st->by_id, s->id), s) ||
-        !can_be_expired(s, &err)) {
+    const struct entry *known = map_get(&st->by_id, s->id);
+    if (rejected || !is_valid_id(s->id) || !supersedes(known, s) || !can_be_expired(s, &err)) {
+        *weight += weight_of(s);
         silence_release(s);
         return NULL;
     }
+
+    const bool same_matchers =
+        known &&
+        silence_sets_eq(known->value->sets, known->value->sets_count, s->sets, s->sets_count);
+    silence_compile(s, same_matchers ? known->value->sets : NULL, why);
+    *weight += weight_of(s);
+    if (s->too_costly && silence_state_at(s, now) != SILENCE_EXPIRED)
+        log_warn("Silence is too costly to evaluate and mutes no alerts",
+                 LOG_STR("component", STR("silences")), LOG_STR("id", s->id), LOG_ERR(why));
     return store_value(st, s, expires_at);
 }
 
@@ -794,7 +894,32 @@ struct wire_time silence_store_next_transition(struct silence_store *st, struct 
     return st->transition;
 }
 
+bool silence_store_match_set(struct silence_store *st, const struct silence *s, size_t set,
+                             struct labels ls)
+{
+    uint64_t steps = 0;
+    const bool matches = matchers_match_counted(&s->sets[set], ls, s->sets_count, &steps);
+
+    /* That count assumes that every instruction sees every byte. For a long list of names, the cost of
+     * the silence is a far closer bound. */
+    if (steps > s->match_steps + MATCHER_STEPS_PER_ALERT) {
+        size_t longest = 0;
+        for (size_t i = 0; i < ls.n; i++)
+            if (ls.v[i].value.n > longest)
+                longest = ls.v[i].value.n;
+        const uint64_t bound = (s->match_steps + s->sets[set].n * REGEX_COST_VALUE_BYTES) *
+                               (1 + longest / REGEX_COST_VALUE_BYTES);
+        if (bound < steps)
+            steps = bound;
+    }
+    st->steps += steps;
+    return matches;
+}
+
 struct match_walk {
+    struct labels labels;
+    uint64_t steps_end;
+    bool stopped;
     struct silence_store *st;
     struct wire_time now;
     void (*visit)(void *arg, struct entry *e);
@@ -804,26 +929,31 @@ struct match_walk {
     struct entry *stale;
 };
 
-static void match_visit(void *arg, struct entry *e)
+static void match_visit(void *arg, struct entry *e, size_t set)
 {
     struct match_walk *w = arg;
     ASSERT(!e->dead); /* S1 */
     if (e->seen == w->st->queries)
         return;
-    e->seen = w->st->queries;
-    if (silence_state_at(e->value, w->now) == SILENCE_EXPIRED)
+    if (silence_state_at(e->value, w->now) == SILENCE_EXPIRED) {
         w->stale = e;
-    else
+    } else if (w->st->steps >= w->steps_end) {
+        w->stopped = true;
+    } else if (silence_store_match_set(w->st, e->value, set, w->labels)) {
+        e->seen = w->st->queries;
         w->visit(w->arg, e);
+    }
 }
 
-void silence_store_visit(struct silence_store *st, struct wire_time now, struct labels ls,
-                         void (*visit)(void *arg, struct entry *e), void *arg)
+bool silence_store_visit(struct silence_store *st, uint64_t steps_end, struct wire_time now,
+                         struct labels ls, void (*visit)(void *arg, struct entry *e), void *arg)
 {
-    struct match_walk w = { .st = st, .now = now, .visit = visit, .arg = arg };
+    struct match_walk w = {
+        .labels = ls, .steps_end = steps_end, .st = st, .now = now, .visit = visit, .arg = arg
+    };
     struct stopwatch watch = stopwatch_start();
     st->queries++;
-    size_t examined = silence_index_match(&st->index, ls, &st->steps, match_visit, &w);
+    size_t examined = silence_index_visit(&st->index, ls, match_visit, &w);
     if (w.stale)
         silence_index_remove(&st->index, w.stale);
 
@@ -831,4 +961,5 @@ void silence_store_visit(struct silence_store *st, struct wire_time now, struct 
     counter_add(&st->stats.scanned, examined);
     counter_add(&st->stats.skipped, st->by_id.count > examined ? st->by_id.count - examined : 0);
     histogram_observe(&st->stats.query_duration, stopwatch_seconds(watch));
+    return !w.stopped;
 }

@@ -60,10 +60,10 @@ void silence_index_deinit(struct index *x);
 void silence_index_add(struct index *x, struct entry *e);
 void silence_index_remove(struct index *x, struct entry *e);
 
-/* Calls visit for each matcher set that matches the labels, so an entry may be visited more than
- * once. Returns the number of sets examined, and adds their cost to *steps. */
-size_t silence_index_match(const struct index *x, struct labels ls, uint64_t *steps,
-                           void (*visit)(void *arg, struct entry *e), void *arg);
+/* Calls visit for each matcher set that can match the labels, so an entry may be visited more than
+ * once. Returns the number of these sets. */
+size_t silence_index_visit(const struct index *x, struct labels ls,
+                           void (*visit)(void *arg, struct entry *e, size_t set), void *arg);
 
 struct silence_store {
     struct silence_options options;
@@ -76,8 +76,10 @@ struct silence_store {
     size_t free_count, free_capacity;
     struct index index;
     uint64_t version, queries;
-    uint64_t steps;       /* See silencer_steps(). */
-    size_t planned_count; /* The number of planned creations that are not applied yet. */
+    uint64_t steps;         /* See silencer_steps(). */
+    size_t planned_count;   /* The number of planned creations that are not applied yet. */
+    uint64_t planned_steps; /* The match_steps of these. */
+    size_t bytes;           /* The memory of the stored silences and the planned changes. */
     size_t tombstones_count;
     bool has_silencer;
 
@@ -94,10 +96,16 @@ struct silence_store {
 };
 void silence_entry_release(struct entry *e);
 
+/* Returns whether one matcher set of a silence matches, and adds the cost to st->steps. */
+bool silence_store_match_set(struct silence_store *st, const struct silence *s, size_t set,
+                             struct labels ls);
+
 /* Calls visit once for each unexpired entry that matches the labels. It also removes one expired
- * entry from the index if it finds any. */
-void silence_store_visit(struct silence_store *st, struct wire_time now, struct labels ls,
-                         void (*visit)(void *arg, struct entry *e), void *arg);
+ * entry from the index if it finds any. Returns false if it had to stop because st->steps reached
+ * steps_end. */
+MUST_CHECK bool silence_store_visit(struct silence_store *st, uint64_t steps_end,
+                                    struct wire_time now, struct labels ls,
+                                    void (*visit)(void *arg, struct entry *e), void *arg);
 
 /* Returns the oldest queued entry, or NULL. silence_store_fresh_done() dequeues it. */
 struct entry *silence_store_fresh(const struct silence_store *st);

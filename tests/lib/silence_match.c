@@ -22,8 +22,8 @@ size_t silence_store_match(const struct silence_store *st, struct wire_time now,
                            struct str *ids, size_t ids_max)
 {
     struct id_list l = { .now = now, .ids = ids, .max = ids_max };
-    silence_store_visit((struct silence_store *)(uintptr_t)st, now, ls, collect_active,
-                        &l); /* counts, drops what expired */
+    (void)!silence_store_visit((struct silence_store *)(uintptr_t)st, UINT64_MAX, now, ls,
+                               collect_active, &l); /* counts, drops what expired */
     size_t written = l.n < ids_max ? l.n : ids_max;
     str_sort(ids, written);
     return l.n;

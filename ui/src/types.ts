@@ -98,7 +98,7 @@ export interface Silence {
   createdBy: string;
   comment: string;
   annotations?: Labels;
-  status: { state: "active" | "pending" | "expired" };
+  status: { state: "active" | "pending" | "expired"; error?: string };
 }
 
 export interface Replica {

@@ -14,7 +14,7 @@
 #define NOT_JSON           "couldn't unmarshal input data, is it JSON?: "
 
 struct shown_silence {
-    struct str raw, id, state, created_by, comment;
+    struct str raw, id, state, error, created_by, comment;
     struct go_time starts_at, ends_at, updated_at;
     size_t position; /* The index in the response. It breaks ties when sorting. */
     struct str matchers_raw, annotations_raw;
@@ -50,6 +50,7 @@ static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *s)
         { "endsAt", .time = &s->ends_at },
         { "updatedAt", .time = &s->updated_at },
         { "status.state", .text = &s->state },
+        { "status.error", .text = &s->error },
         { "matchers", .raw = &s->matchers_raw },
         { "annotations", .raw = &s->annotations_raw },
         { 0 },
@@ -161,6 +162,11 @@ static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, 
 
 static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
 {
+    for (size_t i = 0; i < n; i++)
+        if (v[i].error.n)
+            ctl_warn(c,
+                     arena_printf(c->arena, "%.*s: %.*s", STR_ARG(v[i].id), STR_ARG(v[i].error)));
+
     if (c->f.quiet) {
         for (size_t i = 0; i < n; i++)
             buf_printf(&c->out, "%.*s\n", STR_ARG(v[i].id));

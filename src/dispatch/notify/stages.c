@@ -137,11 +137,15 @@ static void mute_alert(struct notify_flush *f, struct notify_alert *a, struct co
     counter_add(suppressed, 1);
 }
 
-/* Mutes the remaining alerts for which is_muted returns true. Returns STAGE_MORE if the budget runs
+enum mute_result { NOT_MUTED, MUTED, MUTE_UNFINISHED };
+
+/* Mutes the remaining alerts that is_muted selects. Returns STAGE_MORE if the budget runs
  * out and STAGE_END if no alert remains. */
-static enum stage_result filter_alerts(
-    struct stage_call *c, struct notify_flush *f, struct counter *suppressed,
-    bool (*is_muted)(struct stage_call *c, struct notify_flush *f, struct alert_slot *s))
+static enum stage_result filter_alerts(struct stage_call *c, struct notify_flush *f,
+                                       struct counter *suppressed,
+                                       enum mute_result (*is_muted)(struct stage_call *c,
+                                                                    struct notify_flush *f,
+                                                                    struct alert_slot *s))
 {
     ASSERT(!f->deliveries && !f->hashes.firing); /* T1 */
 
@@ -152,7 +156,10 @@ static enum stage_result filter_alerts(
         struct notify_alert *a = &f->alerts[f->cursor];
         if (a->muted)
             continue;
-        if (is_muted(c, f, a->slot))
+        const enum mute_result result = is_muted(c, f, a->slot);
+        if (result == MUTE_UNFINISHED)
+            return STAGE_MORE;
+        if (result == MUTED)
             mute_alert(f, a, suppressed);
         else
             a->slot->mark = ALERT_ACTIVE;
@@ -161,7 +168,8 @@ static enum stage_result filter_alerts(
     return f->left ? STAGE_PASS : STAGE_END;
 }
 
-static bool is_inhibited(struct stage_call *c, struct notify_flush *f, struct alert_slot *s)
+static enum mute_result is_inhibited(struct stage_call *c, struct notify_flush *f,
+                                     struct alert_slot *s)
 {
     struct event_lines *events = c->nt->options.events;
     fingerprint by;
@@ -171,7 +179,7 @@ static bool is_inhibited(struct stage_call *c, struct notify_flush *f, struct al
     if (muted && events)
         events_inhibition_muted(events, c->wall, inhibitor_rule(f->inhibitor, c->wall, s), s->value,
                                 by);
-    return muted;
+    return muted ? MUTED : NOT_MUTED;
 }
 
 static enum stage_result stage_inhibit(struct stage_call *c, struct notify_flush *f)
@@ -179,7 +187,8 @@ static enum stage_result stage_inhibit(struct stage_call *c, struct notify_flush
     return filter_alerts(c, f, &c->nt->stats.suppressed_inhibition, is_inhibited);
 }
 
-static bool is_silenced(struct stage_call *c, struct notify_flush *f, struct alert_slot *s)
+static enum mute_result is_silenced(struct stage_call *c, struct notify_flush *f,
+                                    struct alert_slot *s)
 {
     struct event_lines *events = c->nt->options.events;
     struct str ids[SILENCE_EVENTS_MAX];
@@ -187,9 +196,11 @@ static bool is_silenced(struct stage_call *c, struct notify_flush *f, struct ale
     size_t n = silencer_query(c->nt->silencer, c->wall, s, ids, events ? SILENCE_EVENTS_MAX : 0);
     spend_budget(c, (silencer_steps(c->nt->silencer) - steps_before) / MATCHER_STEPS_PER_ALERT);
     (void)f;
+    if (n == SILENCER_UNFINISHED)
+        return MUTE_UNFINISHED;
     for (size_t i = 0; events && i < n && i < SILENCE_EVENTS_MAX; i++)
         events_silence_muted(events, c->wall, silencer_get(c->nt->silencer, ids[i]), s->value);
-    return n > 0;
+    return n > 0 ? MUTED : NOT_MUTED;
 }
 
 static enum stage_result stage_silence(struct stage_call *c, struct notify_flush *f)

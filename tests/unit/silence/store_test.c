@@ -30,7 +30,7 @@ static struct wire_time at(int64_t s)
 
 static void begin_with(struct fixture *w, int64_t silences_max, int64_t size_max)
 {
-    struct silence_options o = { RETENTION_S * 1000, silences_max, size_max, MATCHER_FALLBACK };
+    struct silence_options o = { RETENTION_S * 1000, silences_max, size_max, MATCHER_FALLBACK, 0 };
     *w = (struct fixture){ .st = silence_store_new(&o) };
     rng_seed(&w->rng, 1);
 }
@@ -1282,6 +1282,75 @@ static void stale_replica_cannot_restore_a_silence_that_ended_early(void **state
     }
 }
 
+static void expire_and_apply(struct fixture *w, struct str id)
+{
+    silence_changes_deinit(&w->changes);
+    assert_true(silence_store_expire(w->st, at(1), id, &w->changes, &w->err));
+    silence_store_apply(w->st, &w->changes);
+}
+
+static void lists_of_2000_hosts_are_accepted_and_match(void **state)
+{
+    (void)state;
+    static const char *const forms[][2] = { { "", "\\.example\\.org:9100" },
+                                            { "", ".example.org(:\\d+)?" },
+                                            { ".*", ".example.org.*" } };
+    const struct label host = { STR("a"), STR("host-1999.example.org:9100") };
+    struct fixture w;
+    begin(&w);
+    for (size_t k = 0; k < ARRAY_LEN(forms); k++) {
+        struct buf list = { 0 };
+        for (int i = 0; i < 2000; i++)
+            buf_printf(&list, "%s%shost-%d%s", i ? "|" : "", forms[k][0], i, forms[k][1]);
+        assert_true(set_matcher(&w, 0, "", m(MATCH_RE, "a", list.p), 0, 500));
+        assert_true(silence_matches(get(&w, id_of(&w)), (struct labels){ &host, 1 }));
+        buf_deinit(&list);
+    }
+    end(&w);
+}
+
+static void complex_silences_share_a_limit_until_one_expires(void **state)
+{
+    (void)state;
+    const struct matcher complex = m(MATCH_RE, "a", "(a*b*c*d*e*f*g*h*i*){1000}!");
+    struct fixture w;
+    begin(&w);
+    char first[SILENCE_ID_TEXT];
+    assert_true(set_matcher(&w, 0, "", complex, 0, 500));
+    memcpy(first, w.id, sizeof first);
+    while (set_matcher(&w, 0, "", complex, 0, 500))
+        assert_true(silence_store_count(w.st) < 50);
+    assert_non_null(strstr(w.err.text, "of all silences are too costly"));
+
+    assert_true(set_matcher(&w, 0, "", m(MATCH_RE, "a", "[a-z]+-db-.*"), 0, 500));
+    expire_and_apply(&w, str_of(first, sizeof first));
+    assert_true(set_matcher(&w, 2, "", complex, 2, 500));
+    end(&w);
+}
+
+static void full_store_still_extends_and_expires_silences(void **state)
+{
+    (void)state;
+    struct fixture w = { .st = silence_store_new(
+                             &(struct silence_options){ .memory_bytes_max = 1 << 20 }) };
+    rng_seed(&w.rng, 1);
+    while (set_matcher(&w, 0, "", m(MATCH_RE, "a", "[a-z]{1000}[0-9]{1000}"), 0, 500))
+        assert_true(silence_store_count(w.st) < 100);
+
+    /* Large silences have left room for small ones. */
+    char id[SILENCE_ID_TEXT + 1] = { 0 };
+    assert_true(set(&w, 0, "", "x", 0, 500));
+    memcpy(id, w.id, SILENCE_ID_TEXT);
+    while (set(&w, 0, "", "x", 0, 500))
+        assert_true(silence_store_count(w.st) < 5000);
+    assert_int_equal(w.err.code, ERR_LIMIT);
+
+    assert_true(set(&w, 0, id, "x", 0, 900));
+    expire_and_apply(&w, str_c(id));
+    assert_int_equal(silence_state_at(get(&w, str_c(id)), at(2)), SILENCE_EXPIRED);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1331,6 +1400,9 @@ int main(void)
         cmocka_unit_test(error_quotes_256_bytes_and_handles_any_input),
         cmocka_unit_test(merged_records_are_relayed_and_matcher_sets_updated),
         cmocka_unit_test(over_8192_matchers_in_all_sets_are_rejected),
+        cmocka_unit_test(lists_of_2000_hosts_are_accepted_and_match),
+        cmocka_unit_test(complex_silences_share_a_limit_until_one_expires),
+        cmocka_unit_test(full_store_still_extends_and_expires_silences),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

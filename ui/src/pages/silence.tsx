@@ -364,6 +364,7 @@ export function SilencePage({
             </p>
             <p>
               <Text text={s.comment} />
+              {s.status.error && <span class="warn"> ({s.status.error})</span>}
             </p>
             <p>
               by {s.createdBy}, from <Time at={s.startsAt} /> until <Time at={s.endsAt} /> (
@@ -555,6 +556,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                     <Actions s={s} again={live.again} />
                     <div class="summary">
                       <Text text={s.comment} />
+                      {s.status.error && <span class="warn"> ({s.status.error})</span>}
                     </div>
                   </li>
                 )}
