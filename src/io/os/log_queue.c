@@ -54,6 +54,14 @@ static void append_line(struct str line)
     pthread_cond_signal(&queue.filled);
 }
 
+bool log_queue_has_room(void)
+{
+    pthread_mutex_lock(&queue.lock);
+    const bool has_room = queue.filling_bytes < LOG_QUEUE_BYTES / 2;
+    pthread_mutex_unlock(&queue.lock);
+    return has_room;
+}
+
 static void wait_until_written(void)
 {
     struct timespec deadline;

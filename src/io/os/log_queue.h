@@ -8,6 +8,8 @@
 #ifndef TOCSIN_IO_OS_LOG_QUEUE_H
 #define TOCSIN_IO_OS_LOG_QUEUE_H
 
+#include <stdbool.h>
+
 /* The queue holds this many bytes, in addition to the batch that is being written. */
 #define LOG_QUEUE_BYTES (1024 * 1024)
 
@@ -21,5 +23,9 @@ void log_queue_enable(void);
 /* Starts the writer if the queue is enabled and has none. loop_thread_start() calls this. If the
  * thread cannot be created, logging stays synchronous. May be called on any thread. */
 void log_queue_start(void);
+
+/* Returns true while less than half of the queue is used. Code that logs many optional lines stops
+ * otherwise, so that it displaces no others. May be called on any thread. */
+bool log_queue_has_room(void);
 
 #endif

@@ -1,18 +1,25 @@
 /* Formats audit records. The logger escapes all values, so a client cannot forge a record or a field.
  * It also omits fields that do not fit into a line. A value that the client controls is therefore
  * cut to a length at which all fields fit even when escaped. If the action succeeded, the rest of
- * the value follows in further records, so that a client cannot hide what it did behind padding. */
+ * the value follows in further records, so that a client cannot hide what it did behind padding.
+ * These records leave half of the log queue to the first lines of other records. */
 #include "server/web/audit.h"
 
 #include "base/log.h"
 #include "base/metric_global.h"
+#include "io/os/log_queue.h"
 
-static struct counter written, suppressed;
+static struct counter written, suppressed, incomplete;
+METRIC_GLOBAL(COUNTER, incomplete, "tocsin_audit_values_incomplete_total",
+              "Long values in the audit records of successful actions whose end was not logged.");
 METRIC_GLOBAL(COUNTER, written, "tocsin_audit_records_total", "Audit records that were logged.");
 METRIC_GLOBAL(COUNTER, suppressed, "tocsin_audit_records_suppressed_total",
               "Audit records of unauthenticated requests that exceeded the rate limit.");
 
 enum { PART_BYTES = 384, CONTINUATION_BYTES = 2048, FIELDS_MAX = 16 + API_AUDIT_DETAILS_MAX };
+
+/* Enough for the fingerprints of the largest acknowledgement. */
+enum { CONTINUATIONS_MAX = 48 };
 
 static _Atomic int64_t last_record_number;
 
@@ -91,7 +98,7 @@ static void add_if_set(struct record *r, const char *key, struct str value)
 
 static void write_rest(int64_t number, struct api_audit_detail rest)
 {
-    while (rest.value.n) {
+    for (int i = 0; rest.value.n && i < CONTINUATIONS_MAX && log_queue_has_room(); i++) {
         const struct log_field fields[] = {
             LOG_STR("component", STR("audit")),
             LOG_INT("record", number),
@@ -101,6 +108,7 @@ static void write_rest(int64_t number, struct api_audit_detail rest)
         log_write(LOG_INFO, __FILE__, __LINE__, "Audit record continued", fields,
                   ARRAY_LEN(fields));
     }
+    counter_add_shared(&incomplete, rest.value.n > 0);
 }
 
 static void write_record(struct record *r, struct arena *arena, bool succeeded)
