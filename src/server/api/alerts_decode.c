@@ -8,6 +8,7 @@
 
 #include "base/buf.h"
 #include "base/json/reader.h"
+#include "base/mem.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
 #include "server/api/time_param.h"
@@ -31,6 +32,8 @@ struct decoder {
     struct arena *arena;
     const struct alerts_decode_options *rules;
     struct pairs labels, annotations;
+    const struct label **order; /* Scratch space for sorting the annotations. */
+    size_t order_capacity;
     struct buf errors;
     struct decoded_alerts *out;
     struct alert_spec *specs;
@@ -99,25 +102,32 @@ static bool posted_read(struct decoder *r, struct posted *p)
     return !j->failed;
 }
 
-/* Sorts annotations by name and keeps the last of any duplicates. labels_normalize() is unsuitable
- * because it drops empty values. */
-static struct labels sorted_annotations(struct pairs *ps)
+static int by_name_and_position(const void *a, const void *b)
 {
-    for (size_t i = 1; i < ps->n; i++) {
-        struct label one = ps->v[i];
-        size_t k = i;
-        for (; k > 0 && str_cmp(ps->v[k - 1].name, one.name) > 0; k--)
-            ps->v[k] = ps->v[k - 1];
-        ps->v[k] = one;
-    }
+    const struct label *x = *(const struct label *const *)a, *y = *(const struct label *const *)b;
+    const int order = str_cmp(x->name, y->name);
+    return order ? order : (x > y) - (x < y);
+}
 
+/* Returns a copy of the annotations in the arena, sorted by name and with the last of any duplicates.
+ * labels_normalize() is unsuitable because it drops empty values. */
+static struct labels sorted_annotations(struct decoder *r)
+{
+    const size_t count = r->annotations.n;
+    if (count == 0)
+        return (struct labels){ 0 };
+
+    ARENA_RESERVE(r->arena, r->order, r->order_capacity, count);
+    for (size_t i = 0; i < count; i++)
+        r->order[i] = &r->annotations.v[i];
+    mem_sort(r->order, count, sizeof *r->order, by_name_and_position);
+
+    struct label *v = arena_alloc_array(r->arena, count, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < ps->n; i++) {
-        if (n && str_eq(ps->v[n - 1].name, ps->v[i].name))
-            n--;
-        ps->v[n++] = ps->v[i];
-    }
-    return (struct labels){ ps->v, n };
+    for (size_t i = 0; i < count; i++)
+        if (i + 1 == count || !str_eq(r->order[i]->name, r->order[i + 1]->name))
+            v[n++] = *r->order[i];
+    return (struct labels){ v, n };
 }
 
 static bool set_valid(struct labels ls, const char *what, bool classic, struct err *err)
@@ -161,7 +171,7 @@ static void add_alert(struct decoder *r, const struct posted *p)
     const struct alerts_decode_options *rules = r->rules;
     struct alert_spec spec = {
         .labels = labels_normalize(r->labels.v, r->labels.n),
-        .annotations = sorted_annotations(&r->annotations),
+        .annotations = sorted_annotations(r),
         .generator_url = p->generator_url,
         .source = alert_source_of_url(p->generator_url),
         .updated_at = rules->now,
@@ -196,7 +206,6 @@ static void add_alert(struct decoder *r, const struct posted *p)
     }
 
     spec.labels = copy_pairs(r->arena, spec.labels);
-    spec.annotations = copy_pairs(r->arena, spec.annotations);
     ARENA_RESERVE(r->arena, r->specs, r->capacity, r->out->specs_count + 1);
     r->out->specs = r->specs;
     r->specs[r->out->specs_count++] = spec;
