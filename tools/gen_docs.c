@@ -41,9 +41,10 @@ static const char routes_head[] =
     "The table lists the [role](roles.md) that each route requires. A server serves only the "
     "routes\n"
     "of its components. In a path, `:name` stands for one segment and `*name` for the rest.\n"
+    "The [class](../concepts/admission.md) is the priority of a request under load.\n"
     "\n"
-    "| Methods | Path | Role |\n"
-    "|---|---|---|\n";
+    "| Methods | Path | Role | Class |\n"
+    "|---|---|---|---|\n";
 
 #define SECTIONS_MAX   512
 #define PATH_MAX_BYTES 256
@@ -205,8 +206,9 @@ static void write_keys(struct buf *out, const char *introduction, const struct b
 
 static void write_route(void *out, struct str base, const struct api_route *route)
 {
-    buf_printf(out, "| %s | `%.*s%s` | %.*s |\n", route->at.methods, STR_ARG(base),
-               route->at.pattern, STR_ARG(access_role_name(route->role)));
+    buf_printf(out, "| %s | `%.*s%s` | %.*s | %s |\n", route->at.methods, STR_ARG(base),
+               route->at.pattern, STR_ARG(access_role_name(route->role)),
+               request_class_name(route->class));
 }
 
 int main(int argc, char **argv)

@@ -424,12 +424,6 @@ static size_t choose_listeners(struct app *a, struct http_listener *out)
     return n;
 }
 
-/* Identifies health checks, which must be served even when the connection limit is reached. */
-static bool is_health_check(const struct http_request *req)
-{
-    return str_ends(req->path, STR("/-/healthy")) || str_ends(req->path, STR("/-/ready"));
-}
-
 static bool bind_listeners(struct app *a, struct err *err)
 {
     struct http_listener listeners[LISTENERS_MAX];
@@ -451,7 +445,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .listeners = listeners,
         .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
-                    .bodies_bytes_max = a->bodies_bytes_max,
+                    .held_bytes_max = a->bodies_bytes_max,
                     .header_bytes_max = (size_t)a->o->web_max_header_bytes,
                     .buffers_bytes_max = a->buffers_bytes_max,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
@@ -461,7 +455,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .handle = web_access_serve,
         .rejected = web_access_rejected,
         .arg = &a->web,
-        .is_health_check = is_health_check,
+        .admit = web_access_admit,
         .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n",
                                      STR_ARG(buf_view(&shown))),
     };
@@ -739,6 +733,7 @@ int app_run_components(struct app *a, const struct component *components, size_t
                                                         : FAILURE_MESSAGE };
     if (mode.sandbox)
         mode.writable_dirs = server_sandbox_dirs(&a->arena, a->o, a->has_alerts);
+    server_sandbox_warn_of_writable_config(a->o, mode.writable_dirs);
 
     int code = runtime_run(a->runtime, &mode);
     runtime_free(a->runtime);
@@ -779,7 +774,7 @@ static int run(struct app *a, struct config *c)
 static void set_alerts_budget(struct app *a)
 {
     /* The process cannot run within a lower limit anyway, and must still accept alerts. */
-    const uint64_t limit_bytes_min = 16 << 20, bodies_bytes_default = 256 << 20;
+    const uint64_t limit_bytes_min = 16 << 20;
     struct memory_limit limit =
         memory_limit_find(fs_posix(), a->o->memory_limit_bytes, memory_physical_bytes());
     if (limit.bytes < limit_bytes_min)
@@ -790,9 +785,9 @@ static void set_alerts_budget(struct app *a)
     a->api.alerts_bytes_max = a->process.alerts_bytes_max = budget.alert_store_bytes;
 
     /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
-    if (limit.bytes / 8 < bodies_bytes_default)
-        a->bodies_bytes_max = limit.bytes / 8;
+    a->bodies_bytes_max = limit.bytes / 8;
     a->buffers_bytes_max = limit.bytes / 5;
+    a->process.silences_bytes_max = limit.bytes / 4;
 }
 
 /* Loads the first configuration and checks the flags against it. The caller releases *c even after

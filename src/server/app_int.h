@@ -35,7 +35,7 @@ struct app {
     struct web_access *access;
     struct http_server *server;
     size_t listeners_count;
-    size_t bodies_bytes_max;  /* The limit for all request bodies, or 0 for the default. */
+    size_t bodies_bytes_max;  /* The limit for request and response bodies, or 0 for the default. */
     size_t buffers_bytes_max; /* The limit for the buffers of HTTP connections, or 0 for none. */
     struct api api;
     struct web web;

@@ -78,8 +78,9 @@ static bool start_listener(void *arg, struct err *err)
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
                                                .limits = { .header_bytes_max = header_bytes_max,
-                                                           .bodies_bytes_max = a->bodies_bytes_max,
+                                                           .held_bytes_max = a->bodies_bytes_max,
                                                            .write_timeout_ms = WRITE_TIMEOUT_MS },
+                                               .admit = web_access_admit,
                                                .handle = web_access_serve,
                                                .arg = &a->web };
     a->server = http_server_new(&config, err);

@@ -5,11 +5,15 @@
  * sandboxed process cannot write to the configuration. */
 #include "server/sandbox.h"
 
+#include "base/log.h"
 #include "discovery/discovery_config.h"
 #include "io/os/fs_posix.h"
 #include "io/sandbox/broker.h"
 #include "longterm/objstore/objstore_config.h"
 #include "server/prometheus/shipper.h"
+
+#include <limits.h>
+#include <stdlib.h>
 
 struct logs {
     struct buf paths; /* Each path is followed by a NUL. */
@@ -72,6 +76,32 @@ struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bo
         dirs[n++] = arena_str(a, objstore_dir(bucket));
     objstore_free(bucket);
     return (struct str_list){ dirs, n };
+}
+
+/* Returns the absolute path without symbolic links and with a final slash, or an empty string. */
+static struct str resolved_path(struct arena *a, struct str path)
+{
+    char resolved[PATH_MAX];
+    if (!realpath(arena_cstr(a, path), resolved))
+        return STR_EMPTY;
+    return arena_printf(a, "%s%s", resolved, resolved[1] ? "/" : "");
+}
+
+void server_sandbox_warn_of_writable_config(const struct options *o, struct str_list writable_dirs)
+{
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < writable_dirs.n; i++) {
+        const struct str dir = resolved_path(&a, writable_dirs.v[i]);
+        for (size_t k = 0; dir.n && k < o->config_files.n; k++) {
+            const struct str file = o->config_files.v[k];
+            if (str_starts(resolved_path(&a, file), dir) ||
+                str_starts(resolved_path(&a, fs_dir_of(file)), dir))
+                log_warn("Configuration file is in a writable directory, which defeats the sandbox",
+                         LOG_STR("file", file), LOG_STR("dir", writable_dirs.v[i]));
+        }
+    }
+    arena_deinit(&a);
 }
 
 bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err)

@@ -16,6 +16,10 @@
  * they share a directory. */
 struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool is_alerting);
 
+/* Logs a warning for each configuration file below one of the writable directories. The broker opens
+ * any log file that the configuration names, so a process that can change it can write anywhere. */
+void server_sandbox_warn_of_writable_config(const struct options *o, struct str_list writable_dirs);
+
 /* Checks that nothing in the configuration needs an operation that the sandbox forbids. Files that
  * the configuration refers to are read from fs. Fails with ERR_INVALID. */
 MUST_CHECK bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err);

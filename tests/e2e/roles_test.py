@@ -43,7 +43,7 @@ def routes():
     assert code == 0
     return [
         Route(method, pattern, re.sub(r"[:*]\w+", "x", pattern), role)
-        for methods, pattern, role in re.findall(r"^\| (\S+) \| `(\S+)` \| (\w*) \|$", page, re.M)
+        for methods, pattern, role in re.findall(r"^\| (\S+) \| `(\S+)` \| (\w*) \|", page, re.M)
         for method in methods.split(",")
     ]
 
@@ -468,6 +468,7 @@ def test_verified_client_certificate_has_the_roles_of_its_name():
     assert request(ann) == "ann@example.com"
     assert request(ca.issue("prometheus", "URI:spiffe://example.com/prometheus")) == 403
     assert request(ca.issue("ann@example.com", "DNS:unlisted")) == 401
+    assert request(ca.issue("other-type", "URI:ann@example.com")) == 401
     assert request(None) == 401
     assert request(ann, headers=bearer("read")) == "read"
     assert request(ann, headers=bearer("unknown")) == 401
@@ -592,6 +593,16 @@ def test_silence_cannot_pose_as_an_unlimited_acknowledgement():
         annotations = {name: rfc3339(time.time() + offset) for name, offset in times.items()}
         body = {**silence({"a": "b"}), "annotations": {"ack_alerts": "0" * 16, **annotations}}
         assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == status
+    assert service.records(3)[0]["fingerprints"] == "0" * 16
+
+
+def test_huge_comments_do_not_displace_audit_records():
+    service = Service(with_tokens())
+    for comment in "x" * 3_000_000, "last":
+        body = silence({"a": "b"}, comment=comment)
+        assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == 200
+    wait_for("the last record", lambda: service.records(1)[-1].get("comment") == "last", DEADLINE)
+    assert len(service.output()) < 200_000
 
 
 def test_settings_without_effect_cause_a_warning():

@@ -333,6 +333,28 @@ def test_error_response_quoting_credentials_is_redacted():
     assert "GenieKey xxxxxxxx " in shown
 
 
+def test_error_response_quoting_escaped_secrets_is_redacted():
+    class Quoting(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            token = self.headers.get("Authorization", "")
+            text = f"refused {self.path} {token}".replace("/", "\\/")
+            self.wfile.write(f"HTTP/1.0 {400 if token else 200} X\r\n\r\n{text}".encode())
+
+    endpoint = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
+    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+    url = f"http://127.0.0.1:{endpoint.server_port}/hooks/hidden1234"
+    webhook = {"url": url, "http_config": {"authorization": {"credentials": "ab/hidden5678"}}}
+    receiver = {"name": "r", "webhook_configs": [webhook], "slack_configs": [{"api_url": url}]}
+    server = Server(
+        json.dumps({"route": {"receiver": "r", "group_wait": "0s"}, "receivers": [receiver]})
+    )
+    post_alerts(server.port, alert("A"))
+    wait_for("both errors", lambda: server.output().count("refused") >= 2)
+    assert "hidden" not in server.output()
+    assert b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
+
+
 def test_user_name_may_contain_any_bytes():
     server = Server(QUIET, extra=["--web.user-header=X-User", "--web.trusted-proxies=127.0.0.1"])
     assert (
@@ -445,6 +467,28 @@ def test_costly_gossiped_silences_do_not_block_other_work():
     )
     assert len(wait_for("the first are there", lambda: a.names("silences"))) < 200
     a.kill()
+
+
+def test_too_costly_peer_silence_is_reported_and_mutes_nothing():
+    a = Member()
+    pattern = "([ -z]*){1000}" * 60 + "!"
+    post_alerts(a.port, alert("A", {"a": "matching!"}))
+    matchers = [{"name": "a", "value": pattern, "isRegex": True}]
+    status, text = a.send_request("POST", "/api/v2/silences", {**silence({}), "matchers": matchers})
+    assert status == 400 and b"too costly" in text
+
+    gossip_silences(a, {"costly": pattern}, kind=1)
+    wait_for("the silence", lambda: a.names("silences"))
+    assert a.stop() == 0 and "Silence is too costly" in a.output()
+
+    b = Server(QUIET, storage=a.directory)
+    assert "too costly" in get_json(b.port, "/api/v2/silence/costly")["status"]["error"]
+    assert get_json(b.port, "/api/v2/alerts")[0]["status"]["silencedBy"] == []
+    assert samples(b.port)["tocsin_silences_too_costly"] == 1
+    url = f"--alertmanager.url=http://127.0.0.1:{b.port}"
+    assert "too costly" in run([TOCSINCTL, "silence", "query", url])[2]
+    assert call(b.port, "DELETE", "/api/v2/silence/costly")[0] == 200
+    assert samples(b.port)["tocsin_silences_too_costly"] == 0
 
 
 def test_peer_silence_with_any_id_can_be_expired():
@@ -635,7 +679,9 @@ def test_costly_filter_yields_to_other_requests():
             c.sendall(
                 f"GET {path} HTTP/1.1\r\nHost: h\r\nAccept-Encoding: {packing}\r\n\r\n".encode()
             )
-            assert b" 200 " in c.recv(100), "the whole would take minutes"
+            assert call(server.port, "GET", "/api/v2/status", timeout=30)[0] == 200
+            c.shutdown(socket.SHUT_WR)
+            assert b" 503 " in c.recv(100), "the whole would take minutes"
     cheap = "c" + COSTLY  # This is equally large, but finishes immediately.
     post_alerts(server.port, alert("One"))
     found = get_json(

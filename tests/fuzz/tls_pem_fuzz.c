@@ -1,5 +1,6 @@
 /* Fuzzes the PEM reader and certificate verification. The input serves as a key pair, as a list of
- * trusted CAs, and as the certificates of a server. */
+ * trusted CAs, as the certificates of a server, and as the Certificate message of a client. */
+#include "io/net/tls_accept.h"
 #include "io/net/tls_pem.h"
 #include "io/net/tls_verify.h"
 
@@ -14,6 +15,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err = { 0 };
     if (tls_key_pair_init(&pair, text, text, &err))
         tls_key_pair_deinit(&pair);
+
+    struct str split[TLS_PEER_CERTIFICATES_MAX];
+    size_t count;
+    if (tls_certificate_message_split(text, size % 2 ? TLS_CERTIFICATES_12 : TLS_CERTIFICATES_13,
+                                      split, &count))
+        ASSERT(!tls_verify_der(NULL, &(struct tls_peer){ .role = TLS_PEER_CLIENT }, split, count,
+                               &err));
 
     struct tls_trust *all = tls_trust_new(text), *later = tls_trust_new(str_from(text, size / 2));
     struct str sent[8];

@@ -440,17 +440,14 @@ static void handle(struct stream *st)
 static void authorize(struct stream *st)
 {
     const struct grpc_server_options *o = &st->server->o;
-    struct arena arena;
-    arena_init(&arena, ARENA_NO_LIMIT);
     const struct grpc_caller caller = {
         .address = tcp_remote(st->connection->tcp)->ip,
         .authorization = buf_view(&st->authorization),
-        .certificate_names = tcp_client_names(st->connection->tcp, &arena),
+        .certificate_names = tcp_client_names(st->connection->tcp),
         .is_health_check = str_eq(buf_view(&st->method), STR(HEALTH_CHECK)),
     };
     const char *why = "";
     const enum grpc_status status = o->authorize(o->arg, &caller, &why);
-    arena_deinit(&arena);
     buf_deinit(&st->authorization);
 
     if (status != GRPC_OK) {

@@ -9,6 +9,8 @@
 enum {
     LEVEL = 1,
     SLICE_BYTES = 64 * 1024, /* Uncompressed bytes processed per call. */
+    DEFLATE_STATE_BYTES = 320 * 1024,
+    ZSTD_STATE_BYTES = 1024 * 1024,
 };
 
 enum coding { GZIP, DEFLATE, ZSTD, CODINGS };
@@ -117,12 +119,12 @@ static void vary_by_encoding(struct http_response *res)
     http_response_header(res, STR("Vary"), value);
 }
 
-void http_response_compress(const struct http_request *req, struct http_response *res)
+size_t http_response_compress(const struct http_request *req, struct http_response *res)
 {
     vary_by_encoding(res);
     enum coding c = choose_coding(http_request_header(req, STR("Accept-Encoding")));
     if (c == CODINGS || !is_compressible(res))
-        return;
+        return 0;
 
     http_response_header(res, STR("Content-Encoding"), codings[c]);
     struct compressor packer = compressor_new(c);
@@ -132,7 +134,7 @@ void http_response_compress(const struct http_request *req, struct http_response
         res->pull = pull_compressed;
         res->pull_arg = b;
         res->pull_end = end_compressed;
-        return;
+        return c == ZSTD ? ZSTD_STATE_BYTES : DEFLATE_STATE_BYTES;
     }
 
     struct buf compressed = { 0 };
@@ -140,4 +142,5 @@ void http_response_compress(const struct http_request *req, struct http_response
     compressor_free(packer);
     buf_deinit(&res->body);
     res->body = compressed;
+    return 0;
 }

@@ -3,12 +3,12 @@
  * - A1: Connections are counted here, starting at accept(2). libmicrohttpd gets a limit that it
  *   cannot reach, because at its own limit version 0.9.75 returns with a mutex held and the worker
  *   hangs.
- * - A2: When connections_max connections are open, the address that has the most loses connections
- *   that are waiting for the client, slowest kind first. A client is not rejected because of the
- *   connections of other addresses.
- * - A3: If nothing can be evicted, the new connection gets a reserved slot. It has
- *   RESERVED_TIMEOUT_MS to send its headers, and only health checks are served. When the reserve is
- *   full, its oldest connection that has not sent a request is evicted.
+ * - A2: The ledger admits connections_max requests. The server accepts some spare connections beyond
+ *   that, so that it can always read the headers of a new request and learn its class.
+ * - A3: A connection without an admitted request is called unused. When all connections are open, the
+ *   one that has been unused for longest is evicted. A client without credentials therefore cannot
+ *   displace a request. If that client has not had time to send its headers, new connections wait in
+ *   the listen queue instead.
  * - A4: Each worker is a separate daemon with one thread. While connections are open, each worker
  *   receives an already closed connection as a probe every PROBE_INTERVAL_MS. A worker that picks
  *   up no connection, handles no request and uses no CPU for stuck_timeout_ms is hung. Its
@@ -25,8 +25,8 @@
 #include "io/sandbox/fd_passing.h"
 
 #include <errno.h>
+#include <linux/tcp.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -34,20 +34,21 @@
 
 enum {
     ACCEPTS_PER_ITERATION = 64,
-    /* Connections are evicted in batches, so that not every new connection scans the list. */
-    EVICTIONS_MAX = 32,
-    SLOW_CLIENT_MS =
-        1000, /* Clients that have delayed the server for this long are evicted first. */
+    SPARE_MIN = 16,
+    SPARE_MAX = 128,
+    SILENT_CLIENT_MS = 100, /* An unused connection can be evicted after this time without data, */
+    UNUSED_MS = 1000,       /* and after this time in any case. */
+    HEAVIEST_KEPT_MS = 10,  /* Not every new connection repeats the search for the address. */
+    NO_ROOM_PAUSE_MS = 2,
+    NO_DESCRIPTOR_PAUSE_MS = 100,
     PROBE_INTERVAL_MS = 2500,
-    BUSY_TIMEOUT_FACTOR = 6, /* A worker that uses CPU gets this multiple of stuck_timeout_ms. */
-    ELAPSED_MS_MAX = 1000,   /* At most this much of the time between two checks is counted. */
+    ELAPSED_MS_MAX = 1000, /* At most this much of the time between two checks is counted. */
     ADDRESS_COUNTERS = 8,
 };
 
 static struct counter displaced;
-METRIC_GLOBAL(
-    COUNTER, displaced, "tocsin_http_server_connections_evicted_total",
-    "Connections evicted at the connection limit because their client address held the most.");
+METRIC_GLOBAL(COUNTER, displaced, "tocsin_http_server_connections_evicted_total",
+              "Connections without a request that were closed to make room for new ones.");
 
 /* Returns the address under which a client is counted. An IPv6 client can use a whole /64. */
 static struct ip client_ip_of(const struct addr *a)
@@ -58,10 +59,12 @@ static struct ip client_ip_of(const struct addr *a)
     return ip;
 }
 
-static size_t reserved_slots(const struct http_server *s)
+static size_t spare_connections(const struct http_server *s)
 {
-    unsigned eighth = s->config.limits.connections_max / 8;
-    return eighth < 4 ? 4 : eighth > 64 ? 64 : eighth;
+    const size_t eighth = s->config.limits.connections_max / 8;
+    if (eighth < SPARE_MIN)
+        return SPARE_MIN;
+    return eighth < SPARE_MAX ? eighth : SPARE_MAX;
 }
 
 size_t open_connections(const struct http_server *s)
@@ -76,8 +79,13 @@ size_t open_connections(const struct http_server *s)
 
 /* ---- Eviction ---- */
 
-/* Estimates which address has the most connections, using the Misra-Gries algorithm. Any address
- * with more than a ninth of them is among the candidates. */
+static bool is_unused(const struct conn *c)
+{
+    return !c->admitted && !c->shut_down;
+}
+
+/* Estimates which address has the most unused connections, using the Misra-Gries algorithm. Returns
+ * an empty address unless it has more than an eighth of them. */
 static struct ip heaviest(const struct http_server *s)
 {
     struct address_count {
@@ -85,7 +93,11 @@ static struct ip heaviest(const struct http_server *s)
         size_t n;
     } top[ADDRESS_COUNTERS] = { 0 }, most = { 0 };
 
+    size_t total = 0;
     for (const struct conn *c = s->conns; c; c = c->next) {
+        if (!is_unused(c))
+            continue;
+        total++;
         struct address_count *free = NULL, *own = NULL;
         for (size_t i = 0; i < ADDRESS_COUNTERS && !own; i++) {
             if (top[i].n && ip_eq(&top[i].ip, &c->client_ip))
@@ -104,100 +116,73 @@ static struct ip heaviest(const struct http_server *s)
     for (size_t i = 0; i < ADDRESS_COUNTERS; i++)
         if (top[i].n > most.n)
             most = top[i];
-    return most.ip;
+    return most.n > total / ADDRESS_COUNTERS ? most.ip : (struct ip){ 0 };
 }
 
-/* Returns how long the server has been waiting for the client to send or read, or -1 if it is not
- * waiting. */
-static int64_t client_delay_ms(const struct conn *c, int64_t now)
+/* Returns the next connection to evict, or NULL if none is unused. */
+static struct conn *longest_unused(struct http_server *s, int64_t now)
 {
-    int64_t since = atomic_load_explicit(&c->since_ms, memory_order_relaxed);
-    switch ((enum conn_phase)atomic_load_explicit(&c->phase, memory_order_relaxed)) {
-    case CONN_HANDLED:
-        return -1;
-    case CONN_BODY:
-        return now - atomic_load_explicit(&c->moved_ms, memory_order_relaxed);
-    case CONN_IDLE:
-        /* An idle connection has been served and can be evicted at once. */
-        return now - since + SLOW_CLIENT_MS;
-    case CONN_WRITING:
-        return now - since < SLOW_CLIENT_MS ? -1 : now - since;
-    case CONN_HEADERS:
-        break;
-    }
-    return now - since;
-}
-
-static size_t evict_slow_connections(struct http_server *s, const struct ip *holder,
-                                     int64_t min_delay_ms, int64_t now)
-{
-    size_t n = 0;
-    for (struct conn *c = s->conns_oldest; c && n < EVICTIONS_MAX; c = c->prev) {
-        if (c->shut_down || c->reserved || (holder->n && !ip_eq(&c->client_ip, holder)) ||
-            client_delay_ms(c, now) < min_delay_ms)
-            continue;
-        conn_shutdown(c);
-        n++;
-    }
-    return n;
-}
-
-/* Evicts connections at the connection limit and returns whether any were evicted. The result of a
- * scan is reused within the same millisecond, so a flood from one address causes no further scans.
- * The caller holds the server lock. */
-static bool make_room(struct http_server *s, const struct ip *new_client, int64_t now)
-{
-    if (now != s->heaviest_ms)
+    if (now - s->heaviest_ms >= HEAVIEST_KEPT_MS) {
         s->heaviest = heaviest(s);
-    else if (s->heaviest_stays && ip_eq(&s->heaviest, new_client))
-        return false;
-
-    bool own = ip_eq(&s->heaviest, new_client);
-    size_t n = evict_slow_connections(s, &s->heaviest, SLOW_CLIENT_MS, now);
-    if (n == 0 && !own)
-        n = evict_slow_connections(s, &s->heaviest, 0, now);
-
-    s->heaviest_ms = now;
-    s->heaviest_stays = n == 0;
-    counter_add_shared(&displaced, n);
-    return n > 0;
-}
-
-/* If the reserve is full, evicts its oldest connection that is still sending headers. The caller
- * holds the server lock. */
-static void make_room_in_reserve(struct http_server *s)
-{
-    if (s->reserved_count < reserved_slots(s))
-        return;
-    for (struct conn *c = s->conns_oldest; c; c = c->prev) {
-        if (c->reserved && !c->shut_down &&
-            atomic_load_explicit(&c->phase, memory_order_relaxed) == CONN_HEADERS) {
-            conn_shutdown(c);
-            return;
-        }
+        s->heaviest_ms = now;
     }
+    for (struct conn *c = s->conns_oldest; c; c = c->prev)
+        if (is_unused(c) && (s->heaviest.n == 0 || ip_eq(&c->client_ip, &s->heaviest)))
+            return c;
+    return NULL;
 }
 
-/* own is 1 if the connection in question is already counted, and 0 otherwise. */
-static bool slot_is_free(const struct http_server *s, size_t own)
+/* Returns whether the client has had time to send a request. The kernel's timer includes the wait in
+ * the listen queue, so a queue full of silent connections is cleared quickly. */
+static bool had_time_to_send(const struct conn *c, int64_t now)
 {
-    return open_connections(s) - own < s->config.limits.connections_max + s->leaving;
+    if (now - c->unused_since_ms >= UNUSED_MS)
+        return true;
+
+    struct tcp_info info;
+    socklen_t n = sizeof info;
+    const bool server_is_behind =
+        now - c->unused_since_ms < NO_ROOM_PAUSE_MS || c->held ||
+        poll(&(struct pollfd){ .fd = c->fd, .events = POLLIN }, 1, 0) == 1;
+    return !server_is_behind && getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
+           info.tcpi_last_data_sent >= SILENT_CLIENT_MS;
 }
 
-bool conn_is_reserved(struct conn *c)
+/* Evicts one connection, and returns false if none can be evicted yet (A3). The caller holds the
+ * server lock. */
+static bool evict_connection(struct http_server *s, int64_t now)
 {
-    struct http_server *s = c->server;
-    if (!c->reserved)
+    /* Critical requests may have taken the spare connections. */
+    if (s->ledger.requests > s->ledger.requests_max) {
+        struct admission_entry *victim =
+            admission_connection_victim(&s->ledger, CLASS_CRITICAL, now);
+        if (victim)
+            exchange_shed(victim);
+    }
+
+    struct conn *c = longest_unused(s, now);
+    if (!c || !had_time_to_send(c, now))
         return false;
+    conn_shutdown(c);
+    (void)conn_abandon(c, CANCEL_SHED); /* It may be waiting for a password check. */
+    counter_add_shared(&displaced, 1);
+    return true;
+}
 
-    int64_t now = clock_mono().ms;
+/* Returns whether a connection may be accepted now, and evicts another one if necessary. */
+static bool make_room(struct http_server *s, const struct listener *l, int64_t now)
+{
+    const size_t spare = spare_connections(s);
     mutex_lock(&s->lock);
-
-    /* Connections that were too new to evict at accept time may be evictable now. */
-    c->reserved = !slot_is_free(s, 1) && !make_room(s, &c->client_ip, now);
-    s->reserved_count -= !c->reserved;
+    const size_t leaving = s->leaving < spare ? s->leaving : spare;
+    bool has_room = open_connections(s) - leaving < s->config.limits.connections_max + spare;
+    if (!has_room && poll(&(struct pollfd){ .fd = l->fd, .events = POLLIN }, 1, 0) == 1) {
+        has_room = leaving < spare && evict_connection(s, now);
+        if (!has_room)
+            s->accept_pause_ms = NO_ROOM_PAUSE_MS;
+    }
     mutex_unlock(&s->lock);
-    return c->reserved;
+    return has_room;
 }
 
 /* ---- Workers ---- */
@@ -239,7 +224,7 @@ static void send_probe(struct worker *w)
 static void abort_for_hung_worker(struct worker *w)
 {
     log_error("HTTP worker thread is unresponsive, exiting",
-              LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->still_ms));
+              LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->waited_ms));
     log_flush();
     abort();
 }
@@ -275,11 +260,10 @@ void check_worker_liveness(struct http_server *s, int64_t now)
         bool known = w->taken > 0;
         mutex_unlock(&s->lock);
 
-        w->still_ms = waits && !moved ? w->still_ms + passed : 0;
-        w->waited_ms = w->still_ms && !is_using_cpu(w, known, thread) ? w->waited_ms + passed : 0;
+        const bool is_blocked = waits && !moved && !is_using_cpu(w, known, thread);
+        w->waited_ms = is_blocked ? w->waited_ms + passed : 0;
         all_responsive = all_responsive && w->waited_ms < PROBE_INTERVAL_MS;
-        if (w->waited_ms >= s->config.limits.stuck_timeout_ms ||
-            w->still_ms >= BUSY_TIMEOUT_FACTOR * s->config.limits.stuck_timeout_ms)
+        if (w->waited_ms >= s->config.limits.stuck_timeout_ms)
             abort_for_hung_worker(w);
 
         if (!waits && now - w->probed_ms >= PROBE_INTERVAL_MS) {
@@ -297,7 +281,7 @@ void check_worker_liveness(struct http_server *s, int64_t now)
 
 /* ---- Accepting ---- */
 
-static void admit(struct http_server *s, int fd, struct accepted_conn *a, int64_t now)
+static void assign_connection(struct http_server *s, int fd, struct accepted_conn *a)
 {
     struct addr from;
     int on = 1;
@@ -311,9 +295,6 @@ static void admit(struct http_server *s, int fd, struct accepted_conn *a, int64_
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
 
     mutex_lock(&s->lock);
-    a->reserved = !slot_is_free(s, 0) && !make_room(s, &a->client_ip, now);
-    if (a->reserved)
-        make_room_in_reserve(s);
     struct worker *w = least_loaded_worker(s);
     mutex_unlock(&s->lock);
     pass_to_worker(w, fd, a);
@@ -333,11 +314,11 @@ static int next_connection(const struct listener *l, struct sockaddr_storage *fr
     return fd;
 }
 
-size_t accept_some(struct http_server *s, const struct listener *l)
+void accept_some(struct http_server *s, const struct listener *l)
 {
     size_t taken = 0;
     int64_t now = clock_mono().ms;
-    while (taken < ACCEPTS_PER_ITERATION && !is_full(s)) {
+    while (taken < ACCEPTS_PER_ITERATION && make_room(s, l, now)) {
         struct accepted_conn a = { .local_port = l->addr.port };
         struct sockaddr_storage from = { 0 };
         int fd = next_connection(l, &from);
@@ -345,23 +326,13 @@ size_t accept_some(struct http_server *s, const struct listener *l)
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
         if (fd < 0) {
-            s->accept_paused =
-                errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM;
-            return taken;
+            if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
+                s->accept_pause_ms = NO_DESCRIPTOR_PAUSE_MS;
+            return;
         }
 
         setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ UNSENT_BYTES }, sizeof(int));
-        admit(s, fd, &a, now);
+        assign_connection(s, fd, &a);
         taken++;
     }
-    return taken;
-}
-
-bool is_full(struct http_server *s)
-{
-    mutex_lock(&s->lock);
-    bool full = open_connections(s) >= s->config.limits.connections_max + 2 * reserved_slots(s);
-    s->waiting_for_room = full;
-    mutex_unlock(&s->lock);
-    return full;
 }

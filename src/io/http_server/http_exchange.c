@@ -15,11 +15,11 @@
  * - X4: If a connection is suspended in the callback that delivers the end of the request,
  *   libmicrohttpd considers it to be still reading when it resumes. If the client has half-closed
  *   by then, the library sees end of file first and drops the response. The connection is therefore
- *   suspended in the next callback, one loop iteration later (STAGE_LINGER).
+ *   suspended in the next callback, one loop iteration later (STAGE_HANDLE).
  * - X5: When a request is rejected because of its headers, a body of up to DISCARD_BYTES_MAX is
  *   read and discarded, so that the client receives the response and can reuse the connection. With
  *   a longer body the response is sent at once and the connection closes.
- * - X6: A streamed body that has no data suspends its connection in pause_connection(). That
+ * - X6: A connection is suspended while the next chunk of its response is produced. That
  *   suspension begins and ends under the server lock, and counts in `sleeping` until the pool thread
  *   has seen the connection again. */
 #include "base/mem.h"
@@ -35,13 +35,15 @@
 #include <sys/socket.h>
 
 static struct gauge connections;
-static struct counter requests, unauthorized;
+static struct counter requests, unauthorized, shed;
 METRIC_GLOBAL(GAUGE, connections, "tocsin_http_server_connections",
               "Client connections that are open.");
 METRIC_GLOBAL(COUNTER, requests, "tocsin_http_server_requests_total",
               "HTTP requests received on all listeners.");
 METRIC_GLOBAL(COUNTER, unauthorized, "tocsin_http_server_unauthorized_total",
               "HTTP requests rejected because of missing or wrong credentials.");
+METRIC_GLOBAL(COUNTER, shed, "tocsin_http_server_requests_shed_total",
+              "HTTP requests rejected or ended because connections or buffer memory ran out.");
 
 enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* The same limit as in Go's server. */
@@ -50,13 +52,48 @@ enum {
     FREE_LIST_MAX = 64,
     KEPT_BODY_BYTES = 16 * 1024, /* The largest buffer that an exchange on the free list keeps. */
     EMPTY_PULLS_MAX = 1000,
-    SHORT_BODY_BYTES = 64 * 1024,
+    CHARGE_UNIT_BYTES = 16 * 1024, /* Smaller changes are not worth taking the server lock. */
 };
 
 static void set_phase(struct conn *c, enum conn_phase phase)
 {
     atomic_store_explicit(&c->since_ms, clock_mono().ms, memory_order_relaxed);
     atomic_store_explicit(&c->phase, (int)phase, memory_order_relaxed);
+}
+
+/* ---- The list of connections. The caller holds the server lock. ---- */
+
+static void link_conn(struct http_server *s, struct conn *c)
+{
+    c->unused_since_ms = clock_mono().ms;
+    c->prev = NULL;
+    c->next = s->conns;
+    if (c->next)
+        c->next->prev = c;
+    else
+        s->conns_oldest = c;
+    s->conns = c;
+}
+
+static void unlink_conn(struct http_server *s, struct conn *c)
+{
+    if (c->prev)
+        c->prev->next = c->next;
+    else
+        s->conns = c->next;
+    if (c->next)
+        c->next->prev = c->prev;
+    else
+        s->conns_oldest = c->prev;
+}
+
+static void mark_unused(struct conn *c)
+{
+    if (!c->admitted)
+        return;
+    c->admitted = false;
+    unlink_conn(c->server, c);
+    link_conn(c->server, c);
 }
 
 /* ---- Allocation ---- */
@@ -77,12 +114,6 @@ static struct exchange *exchange_acquire(struct http_server *s)
     }
     x->server = s;
     return x;
-}
-
-static void uncount_body(struct exchange *x)
-{
-    atomic_fetch_sub_explicit(&x->server->bodies_bytes, x->body_counted, memory_order_relaxed);
-    x->body_counted = 0;
 }
 
 static void destroy(struct exchange *x)
@@ -124,7 +155,6 @@ static void exchange_release(struct exchange *x)
 {
     struct http_server *s = x->server;
     end_pull(x);
-    uncount_body(x);
     http_auth_release(x->auth);
     recycle(x);
 
@@ -182,7 +212,6 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
     c->server = s;
     c->mhd = mhd;
     c->client_ip = arrival.client_ip;
-    c->reserved = arrival.reserved;
     c->local_port = arrival.local_port;
     c->worker = w;
 
@@ -199,40 +228,18 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
     if (s->config.hooks.tls) {
         c->tls = s->config.hooks.tls(s->config.hooks.arg);
         info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION);
-        if (!c->tls || !info || !tls_server_apply(c->tls, info->tls_session))
+        if (c->tls && info)
+            c->handshake = tls_accept_new(c->tls, info->tls_session, c->fd);
+        if (!c->handshake)
             shutdown(c->fd, SHUT_RDWR);
     }
 
     *context = c;
     mutex_lock(&s->lock);
-    c->next = s->conns;
-    if (c->next)
-        c->next->prev = c;
-    else
-        s->conns_oldest = c;
-    s->conns = c;
+    link_conn(s, c);
     s->conns_count++;
-    s->reserved_count += c->reserved;
     gauge_set(&connections, (double)s->conns_count);
     mutex_unlock(&s->lock);
-}
-
-/* Removes the connection from the server's list. The caller holds the server lock. */
-static void unlink_conn(struct http_server *s, struct conn *c)
-{
-    ASSERT(!c->held);
-    if (c->prev)
-        c->prev->next = c->next;
-    else
-        s->conns = c->next;
-    if (c->next)
-        c->next->prev = c->prev;
-    else
-        s->conns_oldest = c->prev;
-    s->conns_count--;
-    s->reserved_count -= c->reserved;
-    s->leaving -= c->shut_down;
-    gauge_set(&connections, (double)s->conns_count);
 }
 
 static void conn_close(struct worker *w, void **context)
@@ -241,21 +248,22 @@ static void conn_close(struct worker *w, void **context)
     struct conn *c = *context;
     mutex_lock(&s->lock);
     w->left++;
-    if (c)
+    if (c) {
+        ASSERT(!c->held);
         unlink_conn(s, c);
-    else
+        s->conns_count--;
+        s->leaving -= c->shut_down;
+        gauge_set(&connections, (double)s->conns_count);
+    } else {
         w->probes_open--;
-
-    bool wake = s->waiting_for_room;
-    s->waiting_for_room = false;
-    if (wake)
-        server_wake(s);
+    }
     pthread_cond_broadcast(&s->quiet);
     mutex_unlock(&s->lock);
 
     *context = NULL;
     if (!c)
         return;
+    tls_accept_free(c->handshake);
     tls_server_release(c->tls);
     mem_free(c);
 }
@@ -333,28 +341,12 @@ static bool complete_resume(struct conn *c)
     return abandoned;
 }
 
-bool conn_abandon(struct conn *c)
-{
-    int expected = EXCHANGE_SUSPENDED;
-    server_retain(c->server);
-    if (!atomic_compare_exchange_strong(&c->held->state, &expected, EXCHANGE_ABANDONED)) {
-        /* This is never the last reference, because the server's owner holds one. */
-        server_release(c->server);
-        return false;
-    }
-    c->held = NULL;
-    c->abandoned = true;
-    MHD_resume_connection(c->mhd);
-    return true;
-}
-
 /* Ends the ownership of the handler or the password worker. Frees the exchange if it was abandoned.
  */
 static void return_to_connection(struct exchange *x)
 {
     struct MHD_Connection *mhd = x->mhd;
-    if (x->heavy)
-        worker_queue_resume(&x->server->heavy);
+    worker_queue_end_large_request(x);
     switch ((enum exchange_state)atomic_exchange(&x->state, EXCHANGE_DONE)) {
     case EXCHANGE_HANDLING:
         return; /* The pool thread has not suspended the connection and continues by itself. */
@@ -363,7 +355,9 @@ static void return_to_connection(struct exchange *x)
         return;
     case EXCHANGE_ABANDONED: {
         struct http_server *s = x->server;
-        uncount_body(x);
+        mutex_lock(&s->lock);
+        admission_remove(&s->ledger, &x->entry);
+        mutex_unlock(&s->lock);
         end_pull(x);
         http_auth_release(x->auth);
         destroy(x);
@@ -377,32 +371,194 @@ static void return_to_connection(struct exchange *x)
     ASSERT(!"finished twice");
 }
 
-void prepare_response_work(struct exchange *x)
+/* ---- Admission and cancellation ---- */
+
+static struct str cancel_text(const struct http_server *s, enum cancel_reason reason)
 {
-    if (atomic_load(&x->state) != EXCHANGE_ABANDONED)
-        (void)pull_first_chunk(x);
-    return_to_connection(x);
+    if (reason == CANCEL_SHED)
+        return STR("The server has no connection or memory left for this request.\n");
+    if (reason == CANCEL_CLIENT_LEFT)
+        return STR("The client has closed the connection.\n");
+    return s->config.limits.timeout_ms ? s->timeout_text : STR("The request took too long.\n");
 }
 
-static bool try_offload_response(struct exchange *x)
+/* Cancels x if it is a read. Returns true if its handler had not started, in which case it is back
+ * with its connection. x must not be abandoned. The caller holds the server lock. */
+static bool cancel_read(struct exchange *x, enum cancel_reason reason)
 {
-    return x->pub.response.pull && !x->head && !x->pulled &&
-           worker_queue_is_needed(&x->server->responses) &&
-           worker_queue_submit(&x->server->responses, x);
+    if (x->entry.class != CLASS_READ)
+        return false;
+    x->cancelled = reason;
+    if (!worker_queue_withdraw(x, TASK_START))
+        return false;
+    return_to_connection(x);
+    return true;
+}
+
+bool conn_abandon(struct conn *c, enum cancel_reason reason)
+{
+    int expected = EXCHANGE_SUSPENDED;
+    if (!c->held || atomic_load(&c->held->state) != expected)
+        return false;
+    if (cancel_read(c->held, reason))
+        return true;
+    if (!atomic_compare_exchange_strong(&c->held->state, &expected, EXCHANGE_ABANDONED))
+        return false;
+
+    /* The owner needs the server lock before it can release this reference. */
+    server_retain(c->server);
+    c->held = NULL;
+    c->abandoned = true;
+    c->abandoned_text = cancel_text(c->server, reason);
+    mark_unused(c);
+    MHD_resume_connection(c->mhd);
+    return true;
+}
+
+/* Takes x out of the ledger and makes its response a 503. The caller holds the server lock. */
+static void revoke_admission(struct exchange *x)
+{
+    admission_remove(&x->server->ledger, &x->entry);
+    if (atomic_load(&x->state) == EXCHANGE_ABANDONED)
+        return;
+    x->cancelled = CANCEL_SHED;
+    x->conn->once = true;
+    mark_unused(x->conn);
+    counter_add_shared(&shed, 1);
+}
+
+void exchange_shed(struct admission_entry *entry)
+{
+    struct exchange *x = container_of(entry, struct exchange, entry);
+    revoke_admission(x);
+    if (atomic_load(&x->state) == EXCHANGE_ABANDONED)
+        return;
+    if (entry->stage != ADMISSION_WORKING)
+        conn_shutdown(x->conn);
+    else if (!cancel_read(x, CANCEL_SHED))
+        (void)conn_abandon(x->conn, CANCEL_SHED);
+}
+
+/* Enters x into the ledger, and displaces another request if it is full. Returns false if there is
+ * no room. A critical request then keeps the spare connection on which it has arrived. */
+static bool enter_ledger(struct exchange *x, enum request_class class)
+{
+    struct http_server *s = x->server;
+    const int64_t now = clock_mono().ms;
+    admission_set_stage(&x->entry, ADMISSION_RECEIVING, now);
+
+    mutex_lock(&s->lock);
+    const bool is_full = s->ledger.requests >= s->ledger.requests_max;
+    struct admission_entry *victim =
+        is_full ? admission_connection_victim(&s->ledger, class, now) : NULL;
+    if (victim)
+        exchange_shed(victim);
+
+    const bool admitted = !is_full || victim || class == CLASS_CRITICAL;
+    if (admitted) {
+        x->entry.class = class;
+        x->conn->admitted = true;
+        admission_add(&s->ledger, &x->entry);
+    } else {
+        revoke_admission(x);
+    }
+    mutex_unlock(&s->lock);
+    return admitted;
+}
+
+/* Updates the bytes of x in the ledger, which may cancel x or other requests. The thread that works
+ * on x calls it. The arena of a write is left out: shedding cannot free it, and only one large write
+ * is decoded at a time. */
+static void charge(struct exchange *x)
+{
+    struct http_server *s = x->server;
+    size_t bytes = x->body.n + x->pub.response.body.n + x->chunk.capacity;
+    if (x->entry.class == CLASS_READ)
+        bytes += x->arena.used_bytes + x->other_bytes;
+    bytes = bytes > ADMISSION_FREE_BYTES ? bytes - ADMISSION_FREE_BYTES : 0;
+    bytes -= bytes % CHARGE_UNIT_BYTES;
+    if (bytes == x->charged_bytes)
+        return;
+    x->charged_bytes = bytes;
+
+    struct admission_entry *victim;
+    mutex_lock(&s->lock);
+    while ((victim = admission_charge(&s->ledger, &x->entry, bytes, clock_mono().ms)) != NULL) {
+        if (victim == &x->entry)
+            revoke_admission(x);
+        else
+            exchange_shed(victim);
+    }
+    mutex_unlock(&s->lock);
+}
+
+void http_exchange_hold(struct http_exchange *pub, size_t bytes)
+{
+    struct exchange *x = container_of(pub, struct exchange, pub);
+    x->other_bytes += bytes;
+    charge(x);
+}
+
+bool http_exchange_cancelled(struct http_exchange *pub)
+{
+    struct exchange *x = container_of(pub, struct exchange, pub);
+    if (x->entry.class != CLASS_READ)
+        return false;
+
+    charge(x);
+    if (x->entry.stage == ADMISSION_WORKING &&
+        clock_mono().ms - x->entry.since_ms >= x->server->config.limits.read_timeout_ms)
+        x->cancelled = CANCEL_TIMEOUT;
+    return x->cancelled != CANCEL_NONE || atomic_load(&x->state) == EXCHANGE_ABANDONED;
+}
+
+/* ---- The owner's side ---- */
+
+/* Replaces the chunk with the next one. It is empty only at the end, or if the producer has paused
+ * or failed. */
+static void pull_chunk(struct exchange *x)
+{
+    const struct http_response *res = &x->pub.response;
+    buf_reset(&x->chunk);
+    x->chunk_offset = 0;
+    x->wants_pause = false;
+    for (int pulls = 0; x->chunk.n == 0 && !x->chunk_is_last && !x->wants_pause && !x->pull_failed;
+         pulls++)
+        x->pull_failed = x->cancelled || pulls == EMPTY_PULLS_MAX ||
+                         !res->pull(res->pull_arg, &x->chunk, &x->chunk_is_last);
+    charge(x);
+}
+
+static void pull_first_chunk(void *exchange)
+{
+    struct exchange *x = exchange;
+    if (atomic_load(&x->state) != EXCHANGE_ABANDONED)
+        pull_chunk(x);
+    return_to_connection(x);
 }
 
 void http_exchange_finish(struct http_exchange *pub)
 {
     struct exchange *x = container_of(pub, struct exchange, pub);
     ASSERT(pub->response.status >= 200 && pub->response.status <= 999);
-    if (!try_offload_response(x))
+    charge(x);
+    if (pub->response.pull && !x->head && !x->cancelled)
+        worker_queue_submit(x, TASK_CONTINUE, pull_first_chunk, x);
+    else
         return_to_connection(x);
+}
+
+void http_exchange_defer(struct http_exchange *pub, void (*run)(void *arg), void *arg)
+{
+    worker_queue_submit(container_of(pub, struct exchange, pub), TASK_CONTINUE, run, arg);
 }
 
 bool http_exchange_client_gone(struct http_exchange *pub)
 {
     struct exchange *x = container_of(pub, struct exchange, pub);
-    if (atomic_load(&x->state) == EXCHANGE_ABANDONED)
+    if (x->entry.class != CLASS_READ)
+        return false;
+    if (x->cancelled || atomic_load(&x->state) == EXCHANGE_ABANDONED)
         return true;
 
     struct http_server *s = x->server;
@@ -425,11 +581,7 @@ uint16_t http_exchange_local_port(struct http_exchange *pub)
 
 void http_exchange_delegate(struct http_exchange *pub)
 {
-    struct exchange *x = container_of(pub, struct exchange, pub);
-    if (!x->heavy)
-        return;
-    x->heavy = false;
-    worker_queue_resume(&x->server->heavy);
+    worker_queue_end_large_request(container_of(pub, struct exchange, pub));
 }
 
 /* ---- Pausing a streamed body ---- */
@@ -439,34 +591,65 @@ void http_exchange_pause(struct http_exchange *pub)
     container_of(pub, struct exchange, pub)->wants_pause = true;
 }
 
-/* Suspends the connection unless data has arrived in the meantime. Returns false if the shutdown no
- * longer allows that. */
-static bool pause_connection(struct exchange *x)
-{
-    struct http_server *s = x->server;
-    mutex_lock(&s->lock);
-    const bool allowed = !s->cutting;
-    if (allowed && !x->resumed) {
-        x->conn->paused = x->conn->was_suspended = true;
-        s->sleeping++;
-        MHD_suspend_connection(x->mhd);
-    }
-    x->resumed = false;
-    mutex_unlock(&s->lock);
-    return allowed;
-}
-
-void conn_unpause(struct conn *c)
+static void conn_unpause(struct conn *c)
 {
     c->paused = false;
     MHD_resume_connection(c->mhd);
+}
+
+/* Produces a chunk and resumes the connection, unless the producer has to wait for data. */
+static void pull_next_chunk(void *exchange)
+{
+    struct exchange *x = exchange;
+    struct http_server *s = x->server;
+    pull_chunk(x);
+
+    mutex_lock(&s->lock);
+    x->conn->pulling = NULL;
+    set_phase(x->conn, CONN_WRITING);
+    if (!x->wants_pause || x->resumed || x->cancelled)
+        conn_unpause(x->conn);
+    mutex_unlock(&s->lock);
+}
+
+/* Suspends the connection until the next chunk is ready (X6). Returns false if it is closing. */
+static bool request_next_chunk(struct exchange *x)
+{
+    struct http_server *s = x->server;
+    mutex_lock(&s->lock);
+    const bool allowed = !s->cutting && !x->conn->shut_down;
+    if (allowed) {
+        x->conn->paused = x->conn->was_suspended = true;
+        x->conn->pulling = x;
+        x->resumed = false;
+        set_phase(x->conn, CONN_WRITING);
+        s->sleeping++;
+        MHD_suspend_connection(x->mhd);
+    }
+    mutex_unlock(&s->lock);
+
+    if (allowed)
+        worker_queue_submit(x, TASK_NEXT_CHUNK, pull_next_chunk, x);
+    return allowed;
+}
+
+void conn_interrupt_stream(struct conn *c)
+{
+    if (c->pulling) {
+        c->pulling->cancelled = CANCEL_CLIENT_LEFT;
+        if (!worker_queue_withdraw(c->pulling, TASK_NEXT_CHUNK))
+            return; /* pull_next_chunk() resumes the connection. */
+        c->pulling = NULL;
+    }
+    if (c->paused)
+        conn_unpause(c);
 }
 
 void http_exchange_resume(struct http_exchange *pub)
 {
     struct exchange *x = container_of(pub, struct exchange, pub);
     mutex_lock(&x->server->lock);
-    if (x->conn->paused)
+    if (x->conn->paused && !x->conn->pulling)
         conn_unpause(x->conn);
     else
         x->resumed = true;
@@ -488,44 +671,27 @@ static void cork(struct exchange *x, bool on)
                &(int){ on ? CORKED_BYTES : UNSENT_BYTES }, sizeof(int));
 }
 
-static size_t copy_from_chunk(struct exchange *x, char *out, size_t max)
-{
-    const struct str next = str_sub(buf_view(&x->chunk), x->chunk_offset, max);
-    memcpy(out, next.p, next.n);
-    x->chunk_offset += next.n;
-    return next.n;
-}
-
-/* Copies the next bytes of a streamed body into libmicrohttpd's buffer. The end of one chunk is
- * combined with the start of the next to save a write, but each call produces at most one non-empty
- * chunk. */
+/* Copies the next bytes of a streamed body into libmicrohttpd's buffer. */
 static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
     (void)complete_resume(x->conn);
-    cork(x, pos >= CORKED_BYTES);
-    size_t n = copy_from_chunk(x, out, max);
+    if (x->pull_failed || x->cancelled)
+        return MHD_CONTENT_READER_END_WITH_ERROR;
 
-    x->wants_pause = false;
-    for (int pulls = 0;
-         !x->chunk_is_last && !x->wants_pause && (n == 0 || (n < max && pos > 0 && pulls == 0));
-         pulls++) {
-        buf_reset(&x->chunk);
-        x->chunk_offset = 0;
-        if (pulls == EMPTY_PULLS_MAX ||
-            !x->pub.response.pull(x->pub.response.pull_arg, &x->chunk, &x->chunk_is_last))
-            return MHD_CONTENT_READER_END_WITH_ERROR;
-        n += copy_from_chunk(x, out + n, max - n);
-    }
-
-    if (n == 0) {
+    const struct str next = str_sub(buf_view(&x->chunk), x->chunk_offset, max);
+    if (next.n == 0 && x->chunk_is_last) {
         cork(x, false);
-        if (!x->wants_pause)
-            return MHD_CONTENT_READER_END_OF_STREAM;
-        return pause_connection(x) ? 0 : MHD_CONTENT_READER_END_WITH_ERROR;
+        return MHD_CONTENT_READER_END_OF_STREAM;
     }
+    if (next.n == 0)
+        return request_next_chunk(x) ? 0 : MHD_CONTENT_READER_END_WITH_ERROR;
+
+    cork(x, pos >= CORKED_BYTES);
+    memcpy(out, next.p, next.n);
+    x->chunk_offset += next.n;
     set_phase(x->conn, CONN_WRITING);
-    return (ssize_t)n;
+    return (ssize_t)next.n;
 }
 
 /* Builds the library's response. A streamed body that ends with its first chunk is sent with a
@@ -535,7 +701,7 @@ static struct MHD_Response *make_response(struct exchange *x)
     struct http_response *res = &x->pub.response;
     struct str whole = buf_view(&res->body);
     if (res->pull) {
-        if (!x->head && !pull_first_chunk(x))
+        if (x->pull_failed)
             return NULL;
         if (!x->chunk_is_last)
             return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, RESPONSE_CHUNK_BYTES,
@@ -553,7 +719,8 @@ static struct MHD_Response *make_response(struct exchange *x)
 static enum MHD_Result queue(struct MHD_Connection *mhd, struct conn *c, int status,
                              struct MHD_Response *r)
 {
-    if (c->once || c->reserved || atomic_load_explicit(&c->server->stopping, memory_order_relaxed))
+    if (c->once || c->server->crowded ||
+        atomic_load_explicit(&c->server->stopping, memory_order_relaxed))
         MHD_add_response_header(r, "Connection", "close");
     enum MHD_Result ok = MHD_queue_response(mhd, (unsigned)status, r);
     MHD_destroy_response(r);
@@ -574,11 +741,30 @@ static void replace_oversized_redirect(struct exchange *x)
                        STR("The URL is too long for a redirect.\n"));
 }
 
+/* Frees the response of a cancelled request, which may be incomplete, and prepares a 503. */
+static void replace_cancelled_response(struct exchange *x)
+{
+    struct http_response *res = &x->pub.response;
+    end_pull(x);
+    buf_deinit(&res->body);
+    buf_deinit(&x->chunk);
+    buf_deinit(&x->body);
+    *res = (struct http_response){ 0 };
+    http_response_text(res, 503, STR("text/plain; charset=utf-8"),
+                       cancel_text(x->server, x->cancelled));
+}
+
 static enum MHD_Result send_response(struct exchange *x)
 {
     struct http_response *res = &x->pub.response;
     set_phase(x->conn, CONN_WRITING);
     x->stage = STAGE_RESPONDED;
+
+    /* The stage changes first, so that exchange_shed() closes the connection if it comes too late
+     * for the test below. */
+    admission_set_stage(&x->entry, ADMISSION_SENDING, clock_mono().ms);
+    if (x->cancelled)
+        replace_cancelled_response(x);
     if (x->reject && x->server->config.rejected)
         x->server->config.rejected(x->server->config.arg, &x->pub);
     replace_oversized_redirect(x);
@@ -604,7 +790,7 @@ static void reject_request(struct exchange *x, int status, struct str text)
 /* Responds with 503 on a connection whose exchange was abandoned. */
 static enum MHD_Result send_timeout_response(struct conn *c)
 {
-    struct str text = c->server->timeout_text;
+    struct str text = c->abandoned_text.n ? c->abandoned_text : c->server->timeout_text;
     void *bytes;
     memcpy(&bytes, &text.p, sizeof bytes);
     set_phase(c, CONN_WRITING);
@@ -742,21 +928,6 @@ static bool read_headers(struct exchange *x, const char *method, const char *ver
     return fault.n == 0;
 }
 
-static bool is_health_check_request(const struct exchange *x)
-{
-    return x->server->config.is_health_check && x->server->config.is_health_check(&x->pub.request);
-}
-
-/* Prepares a 503 response and returns true if a reserved connection sends anything but a health
- * check. */
-static bool reject_if_reserved(struct exchange *x)
-{
-    if (!conn_is_reserved(x->conn) || is_health_check_request(x))
-        return false;
-    reject_request(x, 503, STR("Too many connections\n"));
-    return true;
-}
-
 /* Returns the declared body length: 0 without a body, and UINT64_MAX for a chunked one. */
 static uint64_t announced_bytes(const struct http_request *req)
 {
@@ -804,13 +975,9 @@ static void apply_auth_result(struct exchange *x, enum basic_auth_result v)
 
 static struct request_facts gather_facts(struct exchange *x)
 {
-    const struct access_control *control = x->pub.access.policy->control;
-    struct request_facts facts = { .may_be_probe = is_health_check_request(x) &&
-                                                   announced_bytes(&x->pub.request) == 0 };
-    if (x->conn->tls && control && control->certificates_count)
-        facts.certificate_names = tls_server_client_names(
-            MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session,
-            &x->arena);
+    struct request_facts facts = { .may_be_probe = announced_bytes(&x->pub.request) == 0 };
+    if (x->conn->handshake)
+        facts.certificate_names = tls_accept_client_names(x->conn->handshake);
     return facts;
 }
 
@@ -862,6 +1029,19 @@ static bool client_trust_changed(struct conn *c)
     return !same;
 }
 
+/* Authorizes the request and enters it into the ledger. Returns false if it is rejected. */
+static bool admit(struct exchange *x)
+{
+    const struct http_server_config *config = &x->server->config;
+    const enum request_class class =
+        config->admit ? config->admit(config->arg, &x->pub) : CLASS_CRITICAL;
+    if (x->pub.response.status == 401)
+        counter_add_shared(&unauthorized, 1);
+    if (x->conn->handshake && access_permits(&x->pub.access, ACCESS_ALL_ROLES))
+        tls_accept_refund(x->conn->handshake);
+    return class != CLASS_NONE && enter_ledger(x, class);
+}
+
 /* Decides after authentication whether to read the body or to respond immediately. */
 static enum MHD_Result start_body(struct exchange *x)
 {
@@ -885,6 +1065,8 @@ static enum MHD_Result start_body(struct exchange *x)
 
     if (!x->reject && length != UINT64_MAX && length > x->body.limit_bytes)
         reject_request(x, 413, STR("Request Entity Too Large\n"));
+    x->pub.announced_bytes = length;
+    x->reject = x->reject || !admit(x);
     if (x->reject && length > DISCARD_BYTES_MAX)
         return send_response(x);
 
@@ -894,43 +1076,19 @@ static enum MHD_Result start_body(struct exchange *x)
     return MHD_YES;
 }
 
-/* Accounts for n more bytes of body, or returns false. A long body may use a quarter of the budget
- * that the others have left, so some of it always remains for the next request. */
-static bool reserve_body_bytes(struct exchange *x, size_t n)
-{
-    struct http_server *s = x->server;
-    size_t whole = x->body.n + n, most = s->config.limits.bodies_bytes_max;
-    if (whole <= x->body_counted)
-        return true;
-
-    /* Reserving ahead saves updates of the shared counter. */
-    size_t more = whole - x->body_counted + (whole > SHORT_BODY_BYTES ? SHORT_BODY_BYTES : 0);
-    size_t used = atomic_load_explicit(&s->bodies_bytes, memory_order_relaxed) - x->body_counted;
-    if (whole > SHORT_BODY_BYTES && (used >= most || whole > (most - used) / 4))
-        return false;
-    atomic_fetch_add_explicit(&s->bodies_bytes, more, memory_order_relaxed);
-    x->body_counted += more;
-    return true;
-}
-
 static enum MHD_Result receive_body(struct exchange *x, const char *upload, size_t *upload_bytes)
 {
     atomic_store_explicit(&x->conn->moved_ms, clock_mono().ms, memory_order_relaxed);
-    if (!x->reject && !reserve_body_bytes(x, *upload_bytes)) {
-        size_t limit = x->body.limit_bytes;
-        reject_request(x, 503, STR("Too many long requests\n"));
-        uncount_body(x);
-        buf_deinit(&x->body);
-        x->body.limit_bytes = limit;
-    }
-
     if (!x->reject) {
         buf_append(&x->body, upload, *upload_bytes);
         if (x->body.overflow)
             reject_request(x, 413, STR("Request Entity Too Large\n"));
+        charge(x);
+        x->reject = x->reject || x->cancelled;
     }
 
     if (x->reject) {
+        buf_deinit(&x->body);
         x->discarded += *upload_bytes;
         if (x->discarded > DISCARD_BYTES_MAX + (uint64_t)x->body.limit_bytes)
             return MHD_NO;
@@ -939,32 +1097,37 @@ static enum MHD_Result receive_body(struct exchange *x, const char *upload, size
     return MHD_YES;
 }
 
+static void start_handler(void *exchange)
+{
+    struct exchange *x = exchange;
+    if (http_exchange_cancelled(&x->pub))
+        return_to_connection(x);
+    else
+        x->server->config.handle(x->server->config.arg, &x->pub);
+}
+
 static enum MHD_Result call_handler(struct exchange *x)
 {
-    struct http_server *s = x->server;
+    admission_set_stage(&x->entry, ADMISSION_WORKING, clock_mono().ms);
     x->pub.request.body = buf_view(&x->body);
     set_phase(x->conn, CONN_HANDLED);
     atomic_store(&x->state, EXCHANGE_HANDLING);
     atomic_fetch_add_explicit(&x->conn->worker->handled, 1, memory_order_relaxed);
 
-    x->heavy = x->body.n >= HEAVY_BYTES;
-    struct worker_queue *target_queue =
-        x->heavy                                                          ? &s->heavy
-        : worker_queue_is_needed(&s->slow) && !is_health_check_request(x) ? &s->slow
-                                                                          : NULL;
-    if (!target_queue || !worker_queue_submit(target_queue, x))
-        handle_timed(x);
+    if (x->entry.class == CLASS_CRITICAL && x->body.n < LARGE_BODY_BYTES)
+        start_handler(x);
+    else
+        worker_queue_submit(x, TASK_START, start_handler, x);
 
     if (atomic_load(&x->state) == EXCHANGE_DONE)
         return send_response(x);
-    x->stage = STAGE_LINGER;
+    x->stage = STAGE_HANDLE;
     return MHD_YES;
 }
 
 static enum MHD_Result wait_for_owner(struct exchange *x, void **context)
 {
     struct conn *c = x->conn;
-    x->stage = STAGE_HANDLE;
     if (atomic_load(&x->state) == EXCHANGE_DONE)
         return send_response(x);
     if (suspend_connection(x, context))
@@ -994,7 +1157,7 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
     case STAGE_HEADERS:
         if (client_trust_changed(c))
             return MHD_NO;
-        if (!read_headers(x, method, version) || reject_if_reserved(x))
+        if (!read_headers(x, method, version))
             return send_response(x); /* Nothing after this request is read. */
         if (authenticate(x, context))
             return MHD_YES;
@@ -1013,16 +1176,7 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
         if (*upload_bytes)
             return receive_body(x, upload, upload_bytes);
         return x->reject ? send_response(x) : call_handler(x);
-    case STAGE_LINGER:
-        return wait_for_owner(x, context);
-
-    /* When many connections resume together, an earlier one may have shown that the response queue
-     * is needed. */
     case STAGE_HANDLE:
-        x->heavy = false;
-        atomic_store(&x->state, EXCHANGE_HANDLING);
-        if (!try_offload_response(x))
-            atomic_store(&x->state, EXCHANGE_DONE);
         return wait_for_owner(x, context);
     case STAGE_RESPONDED:
         *upload_bytes = 0;
@@ -1041,20 +1195,24 @@ static void propagate_half_close(struct conn *c)
         shutdown(c->fd, SHUT_RD);
 }
 
-/* Abandons an exchange whose connection failed before it was suspended. Returns true if the owner
- * must now free it. */
-static bool abandon_to_owner(struct exchange *x)
+/* Separates an exchange from its connection. If the connection failed before it was suspended, the
+ * exchange is abandoned, and the result is true because the owner must now free it. */
+static bool detach_exchange(struct exchange *x)
 {
     struct http_server *s = x->server;
     int expected = EXCHANGE_HANDLING;
 
     /* Another thread may be polling the connection on behalf of this exchange. */
     mutex_lock(&s->lock);
-    server_retain(s);
+    mark_unused(x->conn);
+    if (atomic_load(&x->state) == expected)
+        (void)cancel_read(x, CANCEL_CLIENT_LEFT);
     bool left = atomic_compare_exchange_strong(&x->state, &expected, EXCHANGE_ABANDONED);
+    if (left)
+        server_retain(s);
+    else
+        admission_remove(&s->ledger, &x->entry);
     mutex_unlock(&s->lock);
-    if (!left)
-        server_release(s);
     return left;
 }
 
@@ -1072,7 +1230,7 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
     set_phase(c, CONN_IDLE);
     propagate_half_close(c);
     *context = NULL;
-    if (x && !abandon_to_owner(x))
+    if (x && !detach_exchange(x))
         exchange_release(x);
 
     if (atomic_fetch_sub(&s->running, 1) == 1 && atomic_load(&s->stopping)) {

@@ -44,17 +44,19 @@ enum {
     HEADER_BYTES = 128 * 1024,
     RESPONSE_HEADER_BYTES = 16 * 1024,
     CONNECTIONS_MAX = 8192,
-    /* The memory of a connection beside the library's buffer: a short request body. */
-    CONNECTION_EXTRA_BYTES = 64 * 1024,
     /* Even the smallest memory limit must leave room for a few browsers and alert senders. */
     CONNECTIONS_MIN = 64,
     WATCH_MS_MAX = 1000,
     PRESSED_IDLE_MS = 5000, /* The idle timeout when more than 7/8 of the slots are in use. */
-    ACCEPT_PAUSE_MS = 100,  /* The pause after running out of descriptors. */
     FLUSH_MS = 1000,        /* The time allowed for sending the last responses at shutdown. */
     END_MS = 10000,         /* The time allowed for the workers to exit. */
     SOCKET_CHECK_MS = 1000, /* The time in one phase after which the socket's state is queried. */
     LISTENERS_MAX = 64,
+    /* A client that has left looks like one that has only closed its sending side. Such a client
+     * gets this long for a read. */
+    HALF_CLOSED_READ_MS = 2000,
+    /* A class gets a thread for each such part of the ledger, because running handlers use memory. */
+    BYTES_PER_THREAD = 16 << 20,
 };
 
 static struct counter timed_out, cut_off;
@@ -75,9 +77,8 @@ void server_release(struct http_server *s)
         return;
     mutex_deinit(&s->lock);
     pthread_cond_destroy(&s->quiet);
-    worker_queue_deinit(&s->heavy);
-    worker_queue_deinit(&s->slow);
-    worker_queue_deinit(&s->responses);
+    for (enum request_class i = CLASS_READ; i < REQUEST_CLASSES; i++)
+        worker_queue_deinit(&s->queues[i]);
     mem_free(s->listeners);
     mem_free(s);
 }
@@ -105,14 +106,18 @@ static void fill_limits(struct http_server_limits *l)
         l->header_bytes_max = HEADER_BYTES;
 
     const size_t buffers_bytes = l->buffers_bytes_max ? l->buffers_bytes_max : SIZE_MAX,
-                 affordable = buffers_bytes / (connection_buffer_bytes(l) + CONNECTION_EXTRA_BYTES);
+                 affordable = buffers_bytes / (connection_buffer_bytes(l) + ADMISSION_FREE_BYTES);
     if (l->connections_max > affordable && l->connections_max > CONNECTIONS_MIN)
         l->connections_max = affordable > CONNECTIONS_MIN ? (unsigned)affordable : CONNECTIONS_MIN;
 
     if (l->body_bytes_max == 0)
         l->body_bytes_max = 32 * 1024 * 1024;
-    if (l->bodies_bytes_max == 0)
-        l->bodies_bytes_max = 256 * 1024 * 1024;
+    if (l->held_bytes_max == 0)
+        l->held_bytes_max = 256 * 1024 * 1024;
+    if (l->body_bytes_max > l->held_bytes_max / 2)
+        l->body_bytes_max = l->held_bytes_max / 2;
+    if (l->read_timeout_ms == 0)
+        l->read_timeout_ms = 60 * 1000;
     if (l->header_timeout_ms == 0)
         l->header_timeout_ms = 10 * 1000;
     if (l->body_timeout_ms == 0)
@@ -169,9 +174,15 @@ struct http_server *http_server_new(const struct http_server_config *config, str
     s->timeout_text.p = mem_dup(s->timeout_text.p, s->timeout_text.n);
 
     mutex_init(&s->lock);
-    worker_queue_init(&s->heavy, s, "http-heavy", handle_work, true);
-    worker_queue_init(&s->slow, s, "http-slow", handle_work, false);
-    worker_queue_init(&s->responses, s, "http-response", prepare_response_work, false);
+    s->ledger.requests_max = s->config.limits.connections_max;
+    s->ledger.bytes_max = s->config.limits.held_bytes_max;
+
+    size_t threads = 3 + s->ledger.bytes_max / BYTES_PER_THREAD;
+    if (threads > QUEUE_THREADS_MAX)
+        threads = QUEUE_THREADS_MAX;
+    worker_queue_init(&s->queues[CLASS_READ], "http-read", threads);
+    worker_queue_init(&s->queues[CLASS_WRITE], "http-write", threads);
+    worker_queue_init(&s->queues[CLASS_CRITICAL], "http-critical", threads);
 
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);
@@ -207,7 +218,8 @@ uint16_t http_server_port(const struct http_server *s, size_t listener)
     return s->listeners[listener].addr.port;
 }
 
-void server_wake(struct http_server *s)
+/* Wakes the accept thread. */
+static void server_wake(struct http_server *s)
 {
     uint64_t one = 1;
     ssize_t n = write(s->wake_fd, &one, sizeof one);
@@ -216,14 +228,12 @@ void server_wake(struct http_server *s)
 
 /* ---- Timeouts and the accept loop ---- */
 
-static int64_t phase_limit_ms(const struct http_server *s, const struct conn *c,
-                              enum conn_phase phase)
+static int64_t phase_limit_ms(const struct http_server *s, enum conn_phase phase)
 {
     const struct http_server_limits *l = &s->config.limits;
     switch (phase) {
     case CONN_HEADERS:
-        return c->reserved && RESERVED_TIMEOUT_MS < l->header_timeout_ms ? RESERVED_TIMEOUT_MS
-                                                                         : l->header_timeout_ms;
+        return l->header_timeout_ms;
     case CONN_BODY:
         return l->body_timeout_ms;
     case CONN_HANDLED:
@@ -243,7 +253,14 @@ void conn_shutdown(struct conn *c)
         return;
     c->shut_down = true;
     c->server->leaving++;
+
+    /* Reset the connection, because in HTTP/1.0 an orderly close means that the response is
+     * complete. */
+    if (atomic_load(&c->phase) == CONN_WRITING)
+        setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 },
+                   sizeof(struct linger));
     shutdown(c->fd, SHUT_RDWR);
+    conn_interrupt_stream(c);
 }
 
 /* Checks for a half-close that libmicrohttpd has missed. With edge-triggered epoll it stops after a
@@ -272,15 +289,23 @@ static bool client_has_read(struct conn *c, int64_t now)
     return true;
 }
 
+static bool reader_has_left(const struct conn *c, int64_t waited_ms)
+{
+    return waited_ms >= HALF_CLOSED_READ_MS &&
+           poll(&(struct pollfd){ .fd = c->fd, .events = POLLRDHUP }, 1, 0) == 1;
+}
+
 static bool is_late(const struct http_server *s, struct conn *c, enum conn_phase phase,
                     int64_t since, int64_t now)
 {
-    int64_t limit = phase_limit_ms(s, c, phase), waited = now - since;
+    int64_t limit = phase_limit_ms(s, phase), waited = now - since;
     bool late = limit > 0 && waited >= limit;
     switch (phase) {
     case CONN_HANDLED:
         return late;
     case CONN_WRITING:
+        if (c->pulling)
+            return waited >= s->config.limits.read_timeout_ms || reader_has_left(c, waited);
         return waited >= (limit < SOCKET_CHECK_MS ? limit : SOCKET_CHECK_MS) &&
                !client_has_read(c, now) && late;
     case CONN_BODY:
@@ -305,19 +330,16 @@ static void enforce_timeouts(struct http_server *s)
         int64_t since = atomic_load_explicit(&c->since_ms, memory_order_relaxed);
         bool late = is_late(s, c, phase, since, now);
         if (phase == CONN_HANDLED) {
-            if (late && c->held && conn_abandon(c))
+            if (late && conn_abandon(c, CANCEL_TIMEOUT))
                 counter_add_shared(&timed_out, 1);
+            else if (c->held && c->held->entry.class == CLASS_READ &&
+                     reader_has_left(c, now - since))
+                (void)conn_abandon(c, CANCEL_CLIENT_LEFT);
             continue;
         }
 
         if ((late || (stopping && phase == CONN_IDLE)) && !c->shut_down) {
             counter_add_shared(&cut_off, 1);
-
-            /* Reset the connection, because in HTTP/1.0 an orderly close means that the response is
-             * complete. */
-            if (phase == CONN_WRITING)
-                setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 },
-                           sizeof(struct linger));
             conn_shutdown(c);
         }
     }
@@ -358,8 +380,8 @@ static void close_listeners(struct http_server *s)
  * systemd watchdog. */
 static int poll_timeout_ms(struct http_server *s, int interval)
 {
-    if (s->accept_paused)
-        return ACCEPT_PAUSE_MS;
+    if (s->accept_pause_ms)
+        return s->accept_pause_ms;
     if (connections(s))
         return interval;
     return s->watchdog_interval_ms && s->watchdog_interval_ms < PROGRESS_INTERVAL_MS
@@ -377,7 +399,8 @@ static void watch(void *arg)
 
     while (!atomic_load(&s->stopping)) {
         uint64_t calls;
-        bool listens = !is_full(s) && !s->accept_paused;
+        bool listens = s->accept_pause_ms == 0;
+        atomic_store(&s->crowded, !listens);
         nfds_t n = 0;
         fds[n++] = (struct pollfd){ .fd = s->wake_fd, .events = POLLIN };
         for (size_t i = 0; i < s->listeners_count && listens; i++)
@@ -388,7 +411,7 @@ static void watch(void *arg)
         if (read(s->wake_fd, &calls, sizeof calls) < 0 && errno != EAGAIN && errno != EINTR)
             break;
 
-        s->accept_paused = false;
+        s->accept_pause_ms = 0;
         int64_t now = clock_mono().ms;
         for (nfds_t i = 1; i < n; i++)
             if (fds[i].revents)
@@ -537,23 +560,19 @@ bool http_server_stop(struct http_server *s, int64_t grace_ms)
     bool graceful = wait_quiet(s, none_running, mono_add(clock_mono(), grace_ms));
     s->cutting = true;
     for (struct conn *c = s->conns; c; c = c->next) {
-        if (c->held)
-            conn_abandon(c);
-        if (c->paused)
-            conn_unpause(c);
+        (void)conn_abandon(c, CANCEL_TIMEOUT);
+        conn_interrupt_stream(c);
     }
     mutex_unlock(&s->lock);
 
-    worker_queue_stop(&s->heavy);
-    worker_queue_stop(&s->slow);
-    worker_queue_stop(&s->responses);
+    for (enum request_class i = CLASS_READ; i < REQUEST_CLASSES; i++)
+        worker_queue_stop(&s->queues[i]);
 
     mutex_lock(&s->lock);
     wait_quiet(s, none_suspended, mono_add(clock_mono(), END_MS));
     wait_quiet(s, none_running, mono_add(clock_mono(), graceful ? 0 : FLUSH_MS));
     for (struct conn *c = s->conns; c; c = c->next)
         conn_shutdown(c);
-    s->waiting_for_room = false;
     mutex_unlock(&s->lock);
 
     stop_workers(s);

@@ -1,18 +1,19 @@
 /* The HTTP server. Any number of listeners share one pool of libmicrohttpd epoll threads. A request
  * together with its response is called an exchange.
  *
- * The handler runs on a pool thread once the whole request has arrived. Requests with a body of 256
- * KiB or more are handled one at a time on a separate thread. The handler fills in x->response and
+ * The `admit` callback authorizes and classifies a request when its headers arrive. Once the body has
+ * arrived too, the handler runs on a thread of that class, and so does the producer of a streamed
+ * response. Only a critical request with a body below 256 KiB is handled on the pool thread.
+ *
+ * The handler fills in x->response and
  * calls http_exchange_finish() exactly once, either immediately or later from any thread. The
  * connection is suspended until then. If an exchange is not finished within timeout_ms, the server
  * responds with 503. The owner may still use that exchange and must still finish it; its response
  * is discarded.
  *
  * The server limits the number of connections, the size of the URL and headers (414, 431), the size
- * of the body (413), the time to send a request, and the time without progress. At the connection
- * limit, it evicts connections of the address that has the most. If it cannot evict any, the new
- * client gets a reserved connection that serves only health checks and returns 503 for other
- * requests.
+ * of the body (413), the time to send a request, and the time without progress. The admission
+ * ledger (io/http/admission.h) decides which requests are shed when connections or memory run out.
  *
  * A request that two HTTP implementations could parse differently is rejected with 400, and nothing
  * after it is read. A client that does not read a streamed response occupies one chunk buffer, not
@@ -31,6 +32,7 @@
 #include "base/err.h"
 #include "base/str.h"
 #include "io/http/access.h"
+#include "io/http/admission.h"
 #include "io/http/message.h"
 
 #include <stdbool.h>
@@ -45,16 +47,36 @@ struct http_exchange {
     /* The handler reads it. It is valid until the exchange is finished. */
     struct http_request request;
     struct http_response response; /* written by the handler */
-    struct access access;          /* The authenticated client. The handler must authorize it. */
-    void *user;                    /* The handler may store anything here. */
+    struct access access;          /* The authenticated client. */
+    void *user;                    /* The callbacks may store anything here. */
+
+    /* The length of the body according to the headers, or UINT64_MAX if it is chunked. */
+    uint64_t announced_bytes;
 };
 
 /* Submits the response. The caller must not use x afterwards. May be called on any thread. */
 void http_exchange_finish(struct http_exchange *x);
 
-/* Returns true if the client has closed its side or the server has abandoned the exchange, so that
- * work on it can stop. May be called on any thread before the exchange is finished. */
+/* Returns true if the client of a read has closed its side or the server has ended the read, so that
+ * work on it can stop. It serves work that has a deadline of its own. A write is always completed.
+ * May be called on any thread before the exchange is finished. */
 bool http_exchange_client_gone(struct http_exchange *x);
+
+/* The cancellation token of a read. Returns true if the request was shed, its client has left or its
+ * deadline has passed. The owner must then stop and finish the exchange, and the server discards the
+ * response. The result is always false for the other classes.
+ *
+ * The call also charges the request's arena and response to the ledger. It is cheap enough for
+ * every iteration of a loop. Only the thread that currently works on the exchange may call it. */
+bool http_exchange_cancelled(struct http_exchange *x);
+
+/* Charges further memory that the owner of a read holds until the exchange ends. The same thread rule
+ * applies. */
+void http_exchange_hold(struct http_exchange *x, size_t bytes);
+
+/* Continues an unfinished exchange with run(arg) on a thread of its class. If the server has
+ * stopped, run is called immediately. May be called on any thread. */
+void http_exchange_defer(struct http_exchange *x, void (*run)(void *arg), void *arg);
 
 /* Returns the local port of the client's connection. Only the handler may call it. */
 uint16_t http_exchange_local_port(struct http_exchange *x);
@@ -84,10 +106,10 @@ struct http_listener {
 struct http_server_limits {   /* A field that is 0 selects the default given in parentheses. */
     unsigned threads;         /* Pool threads (2 to 4, depending on the CPU count). */
     unsigned connections_max; /* a third of the fd limit, at most 8192 */
-    size_t body_bytes_max;    /* 32 MiB */
+    size_t body_bytes_max;    /* 32 MiB; at most half of held_bytes_max */
 
-    /* Total for all request bodies (256 MiB). Short bodies are always accepted. */
-    size_t bodies_bytes_max;
+    /* Total for request bodies and responses, beyond ADMISSION_FREE_BYTES each (256 MiB). */
+    size_t held_bytes_max;
 
     /* The request line and the headers together (128 KiB). A longer request gets status 431. */
     size_t header_bytes_max;
@@ -107,7 +129,10 @@ struct http_server_limits {   /* A field that is 0 selects the default given in 
     int64_t write_timeout_ms;
     int64_t timeout_ms; /* Time for the handler to finish an exchange (unlimited). */
 
-    /* The process aborts if a pool thread is unresponsive for this long (10 s). */
+    /* Time until http_exchange_cancelled() ends a read whose response has not begun (1 min). */
+    int64_t read_timeout_ms;
+
+    /* The process aborts if a pool thread is blocked for this long (10 s). */
     int64_t stuck_timeout_ms;
 };
 
@@ -136,9 +161,10 @@ struct http_server_config {
      * which runs on a pool thread. May be NULL. */
     void (*rejected)(void *arg, struct http_exchange *x);
 
-    /* Identifies the requests that are served even at the connection limit, and that reach the
-     * handler without credentials if the policy allows unauthenticated probes. May be NULL. */
-    bool (*is_health_check)(const struct http_request *req);
+    /* Authorizes an authenticated request before its body is read, and returns its class. To reject
+     * it, the callback fills in the response and returns CLASS_NONE. It runs on a pool thread. If it
+     * is NULL, all requests are critical. */
+    enum request_class (*admit)(void *arg, struct http_exchange *x);
 
     /* The response body after a timeout. The default is "Exceeded configured timeout.\n". */
     struct str timeout_text;

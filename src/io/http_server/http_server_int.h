@@ -4,7 +4,7 @@
  * - http_accept.c enforces the connection limit and detects unresponsive workers.
  * - request_validation.c rejects ambiguous requests.
  * - http_exchange.c implements libmicrohttpd's callbacks.
- * - worker_queue.c moves slow work off the pool threads. */
+ * - worker_queue.c runs the work of each request class. */
 #ifndef TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_INT_H
 #define TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_INT_H
 
@@ -12,7 +12,7 @@
 #include "io/http_server/basic_auth_int.h"
 #include "io/http_server/http_server.h"
 #include "io/net/addr.h"
-#include "io/net/tls.h"
+#include "io/net/tls_accept.h"
 #include "io/os/thread.h"
 
 #include <microhttpd.h>
@@ -20,6 +20,7 @@
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/queue.h>
 #include <sys/socket.h>
 
 enum conn_phase { CONN_HEADERS, CONN_BODY, CONN_HANDLED, CONN_WRITING, CONN_IDLE };
@@ -30,9 +31,6 @@ enum {
     UNSENT_BYTES = 16 * 1024
 };
 
-/* The time that a reserved connection has to send its request headers. */
-enum { RESERVED_TIMEOUT_MS = 2000 };
-
 /* What the accept thread knows about a connection. libmicrohttpd passes it to the worker as if it
  * were the client's address. */
 struct accepted_conn {
@@ -40,7 +38,7 @@ struct accepted_conn {
     struct ip client_ip;
     uint64_t number; /* The sequence number among the connections assigned to the worker. */
     uint16_t local_port;
-    bool reserved, is_probe;
+    bool is_probe;
 };
 _Static_assert(sizeof(struct accepted_conn) <= sizeof(struct sockaddr_storage),
                "libmicrohttpd 1.0 copies the address into a struct sockaddr_storage");
@@ -63,22 +61,24 @@ struct worker {
     pthread_t thread;         /* Valid once the worker has picked up a connection. */
     int64_t cpu_ns;           /* CPU time at the last liveness check. Accept thread only. */
 
-    /* Time blocked, time without progress, and the time of the last probe. Accept thread only. */
-    int64_t waited_ms, still_ms, probed_ms;
+    /* Time blocked, and the time of the last probe. Accept thread only. */
+    int64_t waited_ms, probed_ms;
 };
 
 /* The server's state for one libmicrohttpd connection. A pool thread creates and frees it. */
 struct conn {
-    struct conn *prev, *next; /* The server's list, newest first. Protected by the server lock. */
+    struct conn *prev, *next; /* By descending unused_since_ms. Protected by the server lock. */
     struct http_server *server;
 
     /* The client's address for fair sharing. An IPv6 address is reduced to its /64. */
     struct ip client_ip;
     struct worker *worker;
-    bool once; /* The connection closes after the next response. */
+    atomic_bool once; /* The connection closes after the next response. */
 
-    /* The connection uses a reserved slot. The pool thread writes this under the server lock. */
-    bool reserved;
+    /* Whether the connection has a request in the ledger, and otherwise since when it has had none.
+     * Protected by the server lock. */
+    bool admitted;
+    int64_t unused_since_ms;
     struct MHD_Connection *mhd;
     int fd;
     atomic_int phase;         /* enum conn_phase; written by the pool thread */
@@ -96,6 +96,7 @@ struct conn {
 
     /* The exchange was detached, so the response is 503. Protected by the server lock. */
     bool abandoned;
+    struct str abandoned_text; /* The body of that response. */
     bool shut_down; /* The server has shut the socket down. Protected by the server lock. */
 
     /* The connection was suspended and has had no callback since. Pool thread only. */
@@ -104,8 +105,12 @@ struct conn {
     /* The connection is suspended until the streamed body has more data. Protected by the server
      * lock. */
     bool paused;
+
+    /* The exchange whose next chunk is being produced, or NULL. Protected by the server lock. */
+    struct exchange *pulling;
     uint16_t local_port;
     struct tls_server *tls;
+    struct tls_accept *handshake; /* NULL without TLS. */
     char peer[ADDR_TEXT_MAX];
 };
 
@@ -134,10 +139,15 @@ enum exchange_stage {
     STAGE_HEADERS,
     STAGE_VERIFY_PASSWORD,
     STAGE_BODY,
-    STAGE_LINGER,
     STAGE_HANDLE,
     STAGE_RESPONDED
 };
+
+/* The work for which an exchange waits in a queue. */
+enum exchange_task { TASK_NONE, TASK_START, TASK_CONTINUE, TASK_NEXT_CHUNK };
+
+/* Why the server has ended a request early. */
+enum cancel_reason { CANCEL_NONE, CANCEL_SHED, CANCEL_TIMEOUT, CANCEL_CLIENT_LEFT };
 
 struct exchange {
     struct http_exchange pub; /* Must be the first member. */
@@ -148,21 +158,29 @@ struct exchange {
     enum exchange_stage stage;
     struct arena arena;
     struct buf body;
-    size_t body_counted; /* The bytes that this exchange has added to server->bodies_bytes. */
+    struct admission_entry entry; /* Protected by the server lock. The class never changes. */
+    size_t charged_bytes;         /* The result of the last measurement for the ledger. */
+    size_t other_bytes;           /* See http_exchange_hold(). */
+    _Atomic enum cancel_reason cancelled;
     bool head, reject, add_headers;
     uint64_t discarded;
     struct http_auth *auth;
     struct password_check password_check;
     struct ip client_ip; /* A copy of the connection's client address. */
     uint16_t local_port; /* A copy of the connection's local port. */
-    bool heavy;          /* The body is large, so the next large request waits for this one. */
 
-    /* Whether the first chunk of the response was pulled, and whether that succeeded. */
-    bool pulled, pull_ok;
+    /* The lock of the queue protects the link and the task. */
+    TAILQ_ENTRY(exchange) queue_link;
+    enum exchange_task task;
+    void (*run)(void *arg);
+    void *run_arg;
+    bool is_large_request; /* The next large request of its class waits for this one. */
+
+    bool pull_failed;
     struct buf chunk; /* The current chunk of a streamed response. */
     size_t chunk_offset;
     bool chunk_is_last, corked;
-    bool wants_pause; /* The last pull had no data. Pool thread only. */
+    bool wants_pause; /* The last pull had no data. */
     bool resumed;     /* Data arrived before the pause began. Protected by the server lock. */
     struct exchange *next_free;
 };
@@ -174,25 +192,24 @@ struct listener {
     char text[ADDR_TEXT_MAX];
 };
 
-/* A queue with its own thread, for work that would block a pool thread. */
-struct worker_queue {
-    struct http_server *server;
-    const char *name;
-    void (*work)(struct exchange *x);
-    bool until_finished; /* The next exchange starts only after the previous one is finished. */
+enum { LARGE_BODY_BYTES = 256 * 1024, QUEUE_THREADS_MAX = 8 };
 
-    /* Work of this kind was recently slow, so it uses the queue until this monotonic time. */
-    _Atomic int64_t needed_until_ms;
+/* The threads of one request class, and the exchanges that wait for them. */
+struct worker_queue {
+    const char *name;
+    size_t threads_max;
 
     /* Protects the fields below. It may be acquired while the server lock is held. */
     struct mutex lock;
     pthread_cond_t changed;
-    struct exchange *first; /* The queued exchanges, linked through next_free. */
-    struct ip last;
-    bool busy, stop;
-    struct thread thread;
+    TAILQ_HEAD(, exchange) waiting;
+    size_t waiting_count, busy_count, threads_count;
+    struct ip last; /* The client address that was served last. */
+    struct ip
+        running[QUEUE_THREADS_MAX]; /* The client addresses of the busy_count running tasks. */
+    bool has_large_request, stop;
+    struct thread threads[QUEUE_THREADS_MAX];
 };
-enum { HEAVY_BYTES = 256 * 1024 };
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define HTTP_STACK_BYTES ((size_t)32 << 20)
@@ -210,11 +227,11 @@ struct http_server {
     struct worker *workers;
     size_t workers_count;
     struct password_worker *password_worker;
-    struct worker_queue heavy, slow, responses;
+    struct worker_queue queues[REQUEST_CLASSES]; /* CLASS_NONE has none. */
 
     struct thread watch;
     int wake_fd;
-    bool accept_paused; /* Only the accept thread writes the fields from here to the lock. */
+    int accept_pause_ms; /* Only the accept thread writes the fields from here to the lock. */
     size_t next_worker;
     int64_t workers_checked_ms, watchdog_interval_ms,
         watchdog_sent_ms; /* The interval of the systemd watchdog is 0 if there is no watchdog. */
@@ -226,20 +243,19 @@ struct http_server {
     /* Signalled when a connection closes or resumes, or when the last exchange ends. */
     pthread_cond_t quiet;
     struct conn *conns, *conns_oldest;
-    size_t conns_count, reserved_count;
-    size_t leaving;        /* Connections that were shut down but are not closed yet. */
-    bool waiting_for_room; /* wake the accept thread when a connection goes */
-    struct ip heaviest;    /* The address that had the most connections at heaviest_ms. */
+    size_t conns_count;
+    struct admission ledger;
+    size_t leaving;     /* Connections that were shut down but are not closed yet. */
+    struct ip heaviest; /* The address that dominated the unused connections at heaviest_ms. */
     int64_t heaviest_ms;
-    bool heaviest_stays; /* None of that address's connections could be evicted. */
     struct exchange *free_list;
 
     /* sleeping counts the suspended connections that their pool thread has not seen again. */
     size_t free_count, sleeping;
-    bool cutting; /* The grace period is over, so no connection may be suspended any more. */
-    _Atomic size_t bodies_bytes; /* Memory accounted to all request bodies. */
-    atomic_uint running;         /* exchanges between their request line and their end */
-    atomic_bool stopping;        /* Every response closes its connection. */
+    bool cutting;        /* The grace period is over, so no connection may be suspended any more. */
+    atomic_bool crowded; /* Clients wait to be accepted, so responses close their connections. */
+    atomic_uint running; /* exchanges between their request line and their end */
+    atomic_bool stopping; /* Every response closes its connection. */
 };
 
 struct http_server *server_retain(struct http_server *s);
@@ -260,55 +276,38 @@ void conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
  * server lock. */
 void conn_shutdown(struct conn *c);
 
-/* Wakes the accept thread. */
-void server_wake(struct http_server *s);
-
 /* Returns the number of open connections. The caller holds the server lock. The functions below
  * acquire it themselves. */
 size_t open_connections(const struct http_server *s);
 
-/* Accepts a bounded number of connections and returns how many. Accept thread only. */
-size_t accept_some(struct http_server *s, const struct listener *l);
-
-/* Returns whether both the normal and the reserved slots are exhausted. */
-bool is_full(struct http_server *s);
+/* Accepts a bounded number of connections from a readable listener, and sets accept_pause_ms if
+ * there is no room for them. Accept thread only. */
+void accept_some(struct http_server *s, const struct listener *l);
 
 /* Probes the workers and aborts the process if one is unresponsive. now is monotonic milliseconds.
  */
 void check_worker_liveness(struct http_server *s, int64_t now);
 
-/* Tries to move a reserved connection to a normal slot. Returns true if it remains reserved. Pool
- * thread only. */
-bool conn_is_reserved(struct conn *c);
+/* Initializes a zeroed queue without starting a thread. name must be static. */
+void worker_queue_init(struct worker_queue *queue, const char *name, size_t threads_max);
+void worker_queue_deinit(struct worker_queue *queue);
 
-/* Initializes a zeroed queue. The first submitted exchange starts its thread. */
-void worker_queue_init(struct worker_queue *l, struct http_server *s, const char *name,
-                       void (*work)(struct exchange *x), bool until_finished);
-void worker_queue_deinit(struct worker_queue *l);
+/* Calls run(arg) on a thread of the exchange's class, or immediately if none is available any more.
+ * The caller must not hold the server lock. */
+void worker_queue_submit(struct exchange *x, enum exchange_task task, void (*run)(void *arg),
+                         void *arg);
 
-/* Queues x. Returns false if the queue is unavailable; the caller then does the work itself. */
-bool worker_queue_submit(struct worker_queue *l, struct exchange *x);
+/* Removes x from its queue and returns true if it is waiting for this task. */
+bool worker_queue_withdraw(struct exchange *x, enum exchange_task task);
 
-/* Reports that the exchange for which the queue was waiting is finished. */
-void worker_queue_resume(struct worker_queue *l);
+/* Lets the next large request start if x is the one in progress. The owner of x calls it. */
+void worker_queue_end_large_request(struct exchange *x);
 
-/* Processes the queued exchanges and joins the thread. */
-void worker_queue_stop(struct worker_queue *l);
+/* Processes the queued exchanges and joins the threads. */
+void worker_queue_stop(struct worker_queue *queue);
 
-/* Returns whether work of this kind has recently been slow. */
-bool worker_queue_is_needed(struct worker_queue *l);
-
-/* Calls the handler and records whether it was slow. */
-void handle_timed(struct exchange *x);
-
-/* Calls the handler from a queue, or responds with 503 if the exchange is no longer needed. */
-void handle_work(struct exchange *x);
-
-/* Pulls the first chunk of a streamed response, once. Returns false if the producer failed. */
-bool pull_first_chunk(struct exchange *x);
-
-/* Pulls the first chunk on a queue thread and returns the exchange to its connection. */
-void prepare_response_work(struct exchange *x);
+/* Ends a request that the ledger has selected. The caller holds the server lock. */
+void exchange_shed(struct admission_entry *entry);
 
 /* Returns whether the libmicrohttpd that was loaded is older than 1.0, which replaced the request
  * parser. Each workaround for the old parser depends on this function. */
@@ -321,12 +320,14 @@ static inline bool library_has_old_parser(void)
  * it is valid. version is as sent, such as "HTTP/1.1". */
 struct str request_validation_error(const struct http_request *req, struct str version);
 
-/* Detaches a suspended exchange and resumes its connection to respond with 503. Returns false if
- * the exchange is not suspended. The caller holds the server lock. */
-bool conn_abandon(struct conn *c);
+/* Makes a connection that waits for its handler respond with 503. A read is cancelled, and a write
+ * continues without its connection. Returns false if the connection is not waiting. The caller holds
+ * the server lock. */
+bool conn_abandon(struct conn *c, enum cancel_reason reason);
 
-/* Resumes a paused connection. The caller holds the server lock. */
-void conn_unpause(struct conn *c);
+/* Ends the wait of a connection for the next chunk of its response, if it is waiting. The caller
+ * holds the server lock. */
+void conn_interrupt_stream(struct conn *c);
 void exchange_free_all(struct http_server *s);
 
 #endif

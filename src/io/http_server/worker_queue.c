@@ -1,32 +1,22 @@
-/* Threads for work that would delay other requests if it ran on a pool thread. Each queue
- * alternates between client addresses.
+/* The threads of one request class. They run handlers and produce streamed bodies, so that the pool
+ * threads only move bytes. A thread is started when work arrives and all others are busy.
  *
- * - "http-heavy" handles requests with a large body, and starts one only after the previous one is
- *   finished. Decoding such a body can take seconds and many times its size in memory.
- * - "http-response" produces the first chunk of streamed responses, which often prepares the whole
- *   response. It is used only while that is slow, because a short response is not worth two thread
- *   switches.
- * - "http-slow" handles all other requests except health checks, but only while some handlers are
- *   slow. For example, hundreds of requests with large regular expressions would otherwise block a
- *   pool thread. */
+ * - A request that is in progress continues before a new one starts, which limits how many hold
+ *   memory.
+ * - Otherwise the queue alternates between client addresses. New requests of one address leave the
+ *   last thread to other addresses and to requests in progress.
+ * - Only one request with a large body is in progress at a time, because decoding can take many
+ *   times its size in memory. */
 #include "io/http_server/http_server_int.h"
-#include "io/os/clock_io.h"
 
-enum {
-    SLOW_MS = 3,          /* A first chunk that takes this long activates its queue. */
-    SLOW_HANDLER_MS = 20, /* A handler that takes this long activates its queue. */
-    SLOW_KEPT_MS = 10000, /* An activated queue stays in use for this long. */
-};
-
-void worker_queue_init(struct worker_queue *queue, struct http_server *s, const char *name,
-                       void (*work)(struct exchange *x), bool until_finished)
+void worker_queue_init(struct worker_queue *queue, const char *name, size_t threads_max)
 {
+    ASSERT(threads_max <= QUEUE_THREADS_MAX);
     mutex_init(&queue->lock);
     pthread_cond_init(&queue->changed, NULL);
-    queue->server = s;
+    TAILQ_INIT(&queue->waiting);
     queue->name = name;
-    queue->work = work;
-    queue->until_finished = until_finished;
+    queue->threads_max = threads_max;
 }
 
 void worker_queue_deinit(struct worker_queue *queue)
@@ -35,22 +25,55 @@ void worker_queue_deinit(struct worker_queue *queue)
     pthread_cond_destroy(&queue->changed);
 }
 
-/* Removes the first exchange from an address other than the one served last, or else the first
- * exchange. */
-static struct exchange *next_exchange(struct worker_queue *queue)
+static struct worker_queue *queue_of(const struct exchange *x)
 {
-    struct exchange **at = &queue->first;
-    while (*at && ip_eq(&(*at)->client_ip, &queue->last))
-        at = &(*at)->next_free;
-    if (!*at)
-        at = &queue->first;
+    return &x->server->queues[x->entry.class];
+}
 
-    struct exchange *x = *at;
-    if (x) {
-        *at = x->next_free;
-        queue->last = x->client_ip;
+static bool starts_large_request(const struct exchange *x)
+{
+    return x->task == TASK_START && x->body.n >= LARGE_BODY_BYTES;
+}
+
+static bool must_wait(const struct worker_queue *queue, const struct exchange *x)
+{
+    if (x->task != TASK_START || queue->stop)
+        return false;
+    size_t own_threads = 0;
+    for (size_t i = 0; i < queue->busy_count; i++)
+        own_threads += ip_eq(&queue->running[i], &x->client_ip);
+    return own_threads + 1 >= queue->threads_max ||
+           (starts_large_request(x) && queue->has_large_request);
+}
+
+static void remove_running(struct worker_queue *queue, const struct ip *client_ip)
+{
+    size_t i = 0;
+    while (!ip_eq(&queue->running[i], client_ip))
+        i++;
+    queue->running[i] = queue->running[--queue->busy_count];
+}
+
+/* Returns the exchange to run next, or NULL if none can run now. */
+static struct exchange *next_exchange(const struct worker_queue *queue)
+{
+    struct exchange *first = NULL;
+    for (struct exchange *x = TAILQ_FIRST(&queue->waiting); x; x = TAILQ_NEXT(x, queue_link)) {
+        if (must_wait(queue, x))
+            continue;
+        if (x->task == TASK_CONTINUE || !ip_eq(&x->client_ip, &queue->last))
+            return x;
+        if (!first)
+            first = x;
     }
-    return x;
+    return first;
+}
+
+static void dequeue(struct worker_queue *queue, struct exchange *x)
+{
+    TAILQ_REMOVE(&queue->waiting, x, queue_link);
+    queue->waiting_count--;
+    x->task = TASK_NONE;
 }
 
 static void queue_main(void *arg)
@@ -64,42 +87,70 @@ static void queue_main(void *arg)
             continue;
         }
 
-        queue->busy = queue->until_finished;
-        mutex_unlock(&queue->lock);
-        queue->work(x); /* x must not be used after this call. */
-        mutex_lock(&queue->lock);
-        while (queue->busy && !queue->stop)
-            pthread_cond_wait(&queue->changed, &queue->lock.m);
-    }
+        if (starts_large_request(x))
+            x->is_large_request = queue->has_large_request = true;
+        queue->last = x->client_ip;
+        dequeue(queue, x);
 
+        const struct ip client_ip = x->client_ip;
+        queue->running[queue->busy_count++] = client_ip;
+        mutex_unlock(&queue->lock);
+        x->run(x->run_arg); /* x must not be used after this call. */
+        mutex_lock(&queue->lock);
+        remove_running(queue, &client_ip);
+    }
     mutex_unlock(&queue->lock);
 }
 
-bool worker_queue_submit(struct worker_queue *queue, struct exchange *x)
+void worker_queue_submit(struct exchange *x, enum exchange_task task, void (*run)(void *arg),
+                         void *arg)
 {
+    struct worker_queue *queue = queue_of(x);
     struct err err;
     mutex_lock(&queue->lock);
-    bool accepted = !queue->stop && (queue->thread.started ||
-                                     thread_start_deep(&queue->thread, queue->name,
-                                                       HTTP_STACK_BYTES, queue_main, queue, &err));
+    const bool all_busy = queue->busy_count + queue->waiting_count >= queue->threads_count;
+    if (all_busy && !queue->stop && queue->threads_count < queue->threads_max &&
+        thread_start_deep(&queue->threads[queue->threads_count], queue->name, HTTP_STACK_BYTES,
+                          queue_main, queue, &err))
+        queue->threads_count++;
 
-    if (accepted) {
-        struct exchange **at = &queue->first;
-        while (*at)
-            at = &(*at)->next_free;
-        x->next_free = NULL;
-        *at = x;
-        pthread_cond_broadcast(&queue->changed);
+    if (queue->stop || queue->threads_count == 0) {
+        mutex_unlock(&queue->lock);
+        run(arg);
+        return;
     }
+
+    x->task = task;
+    x->run = run;
+    x->run_arg = arg;
+    if (task == TASK_CONTINUE)
+        TAILQ_INSERT_HEAD(&queue->waiting, x, queue_link);
+    else
+        TAILQ_INSERT_TAIL(&queue->waiting, x, queue_link);
+    queue->waiting_count++;
+    pthread_cond_signal(&queue->changed);
     mutex_unlock(&queue->lock);
-    return accepted;
 }
 
-void worker_queue_resume(struct worker_queue *queue)
+bool worker_queue_withdraw(struct exchange *x, enum exchange_task task)
 {
+    struct worker_queue *queue = queue_of(x);
     mutex_lock(&queue->lock);
-    queue->busy = false;
-    pthread_cond_broadcast(&queue->changed);
+    const bool is_waiting = x->task == task;
+    if (is_waiting)
+        dequeue(queue, x);
+    mutex_unlock(&queue->lock);
+    return is_waiting;
+}
+
+void worker_queue_end_large_request(struct exchange *x)
+{
+    if (!x->is_large_request)
+        return;
+    struct worker_queue *queue = queue_of(x);
+    mutex_lock(&queue->lock);
+    x->is_large_request = queue->has_large_request = false;
+    pthread_cond_signal(&queue->changed);
     mutex_unlock(&queue->lock);
 }
 
@@ -109,52 +160,6 @@ void worker_queue_stop(struct worker_queue *queue)
     queue->stop = true;
     pthread_cond_broadcast(&queue->changed);
     mutex_unlock(&queue->lock);
-    thread_join(&queue->thread);
-}
-
-/* ---- Work functions ---- */
-
-static void record_duration(struct worker_queue *queue, int64_t began, int64_t slow_ms)
-{
-    int64_t now = clock_mono().ms;
-    if (now - began >= slow_ms)
-        atomic_store_explicit(&queue->needed_until_ms, now + SLOW_KEPT_MS, memory_order_relaxed);
-}
-
-bool worker_queue_is_needed(struct worker_queue *queue)
-{
-    int64_t until = atomic_load_explicit(&queue->needed_until_ms, memory_order_relaxed);
-    return until && clock_mono().ms < until;
-}
-
-void handle_timed(struct exchange *x)
-{
-    struct http_server *s = x->server;
-    struct worker_queue *queue = x->heavy ? &s->heavy : &s->slow;
-    int64_t began = clock_mono().ms;
-    s->config.handle(s->config.arg, &x->pub); /* The handler may have freed x. */
-    record_duration(queue, began, SLOW_HANDLER_MS);
-}
-
-void handle_work(struct exchange *x)
-{
-    if (atomic_load(&x->server->stopping) || atomic_load(&x->state) == EXCHANGE_ABANDONED) {
-        http_response_text(&x->pub.response, 503, STR("text/plain; charset=utf-8"),
-                           STR("Service Unavailable\n"));
-        http_exchange_finish(&x->pub);
-        return;
-    }
-
-    handle_timed(x);
-}
-
-bool pull_first_chunk(struct exchange *x)
-{
-    struct http_response *res = &x->pub.response;
-    int64_t began = clock_mono().ms;
-    if (!x->pulled)
-        x->pull_ok = res->pull(res->pull_arg, &x->chunk, &x->chunk_is_last);
-    x->pulled = true;
-    record_duration(&x->server->responses, began, SLOW_MS);
-    return x->pull_ok;
+    for (size_t i = 0; i < queue->threads_count; i++)
+        thread_join(&queue->threads[i]);
 }

@@ -622,9 +622,9 @@ int tcp_detach(struct tcp *c)
     return fd;
 }
 
-struct str_list tcp_client_names(const struct tcp *c, struct arena *arena)
+struct str_list tcp_client_names(const struct tcp *c)
 {
-    return c->tls ? tls_session_client_names(c->tls, arena) : (struct str_list){ 0 };
+    return c->tls ? tls_session_client_names(c->tls) : (struct str_list){ 0 };
 }
 
 const struct addr *tcp_remote(const struct tcp *c)

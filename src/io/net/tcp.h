@@ -75,8 +75,8 @@ int tcp_detach(struct tcp *c);
 const struct addr *tcp_remote(const struct tcp *c);
 
 /* Returns the subject alternative names of the verified client certificate of an accepted connection
- * that has delivered data. The list is allocated in the arena, and is empty without a certificate. */
-struct str_list tcp_client_names(const struct tcp *c, struct arena *arena);
+ * that has delivered data. The connection owns the list, which is empty without a certificate. */
+struct str_list tcp_client_names(const struct tcp *c);
 
 struct tcp_listener;
 struct tcp_listener_options {

@@ -170,6 +170,10 @@ static bool make_priority(gnutls_priority_t *out, const struct tls_server_spec *
      * signing usage that modern TLS needs. */
     buf_c(&b, "NORMAL:%DEBUG_ALLOW_KEY_USAGE_VIOLATIONS:-VERS-ALL");
 
+    /* A client could otherwise choose a finite field whose key exchange takes a hundred times as
+     * long as that of a curve. Go offers none either. */
+    buf_c(&b, ":-GROUP-DH-ALL:-DHE-RSA");
+
     for (int v = HTTP_TLS_13; v >= HTTP_TLS_10; v--)
         if (v >= min && v <= max)
             buf_printf(&b, ":+%s", version_names[v]);

@@ -118,18 +118,7 @@ enum tls_result tls_session_end(struct tls_session *s);
 /* Returns true if decrypted data is buffered. */
 bool tls_session_pending(const struct tls_session *s);
 
-/* Like tls_server_client_names(), for a session from tls_session_server(). */
-struct str_list tls_session_client_names(const struct tls_session *s, struct arena *arena);
-
-/* tls_server_apply() sets credentials, versions and client authentication on a GnuTLS session
- * created elsewhere, such as in libmicrohttpd. The caller must keep the context until the session
- * ends. */
-struct gnutls_session_int;
-bool tls_server_apply(struct tls_server *s, struct gnutls_session_int *session);
-
-/* Returns the subject alternative names of the client's certificate in such a session, after its
- * handshake. The list is allocated in the arena. It is empty unless the handshake verified the
- * certificate. */
-struct str_list tls_server_client_names(struct gnutls_session_int *session, struct arena *arena);
+/* Like tls_accept_client_names(), for a session from tls_session_server(). */
+struct str_list tls_session_client_names(const struct tls_session *s);
 
 #endif

@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/crypto/hash.h"
 #include "base/fs.h"
+#include "io/net/handshake_meter.h"
 #include "io/net/tls.h"
 #include "io/net/tls_verify.h"
 
@@ -41,6 +42,7 @@ struct tls_server {
     /* A digest of all settings that determine which clients are accepted. */
     uint8_t clients[SHA256_BYTES];
     struct watched_file files[TLS_FILES];
+    struct handshake_meter handshakes;
 };
 
 #endif

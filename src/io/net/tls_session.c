@@ -1,17 +1,14 @@
 /* TLS sessions on non-blocking descriptors: OpenSSL for clients, and GnuTLS for servers.
  *
- * A GnuTLS session finds its context through gnutls_db_get_ptr(). No session database is used, and
- * libmicrohttpd occupies the ordinary session pointer in the sessions that it creates.
- *
  * Each tls_session_write() produces one record. If the socket is full, the library keeps the
  * record, and the call must be repeated with the same bytes. */
 #include "base/mem.h"
 #include "base/url/ip.h"
+#include "io/net/tls_accept.h"
 #include "io/net/tls_backend.h"
 #include "io/net/tls_client.h"
 
 #include <errno.h>
-#include <gnutls/x509.h>
 #include <openssl/err.h>
 #include <pthread.h>
 #include <string.h>
@@ -25,168 +22,10 @@ struct tls_session {
     SSL *ssl;
     struct tls_handshake *handshake;
 
-    /* A server has these two, and holds a reference to the context. */
+    /* A server has these two. */
     gnutls_session_t gnutls;
-    struct tls_server *server;
+    struct tls_accept *accept;
 };
-
-/* ---- Certificates ---- */
-
-/* Calls visit for each subject alternative name (DNS, IP, email or URI). Returns true as soon as
- * visit does. */
-static bool visit_sans(gnutls_x509_crt_t crt, bool (*visit)(void *arg, int type, struct str name),
-                       void *arg)
-{
-    for (unsigned i = 0;; i++) {
-        char text[1024];
-        size_t n = sizeof text;
-        int type = gnutls_x509_crt_get_subject_alt_name2(crt, i, text, &n, NULL, NULL);
-        if (type == GNUTLS_E_SHORT_MEMORY_BUFFER)
-            continue;
-        if (type < 0)
-            return false;
-        struct buf b = { 0 };
-        struct str name = str_of(text, n);
-        struct ip ip = { .n = (uint8_t)(n == 4 ? 4 : 16) };
-        if (type == GNUTLS_SAN_IPADDRESS) {
-            if (n != 4 && n != 16)
-                continue;
-            memcpy(ip.b, text, n);
-            ip = ip_unmap(&ip);
-            ip_write(&b, &ip);
-            name = buf_view(&b);
-        }
-        bool stop = visit(arg, type, name);
-        buf_deinit(&b);
-        if (stop)
-            return true;
-    }
-}
-
-static bool peer_certificate(gnutls_session_t session, gnutls_x509_crt_t *crt)
-{
-    unsigned count = 0;
-    const gnutls_datum_t *chain = gnutls_certificate_get_peers(session, &count);
-    if (!chain || count == 0 || gnutls_x509_crt_init(crt) != 0)
-        return false;
-    if (gnutls_x509_crt_import(*crt, &chain[0], GNUTLS_X509_FMT_DER) == 0)
-        return true;
-    gnutls_x509_crt_deinit(*crt);
-    return false;
-}
-
-static bool san_allowed(void *arg, int type, struct str name)
-{
-    const struct tls_server *s = arg;
-    (void)type;
-    return str_among(s->allowed_sans, s->allowed_sans_count, name);
-}
-
-static bool is_trusted_client(const struct tls_server *s, gnutls_session_t session)
-{
-    struct str certificates[TLS_PEER_CERTIFICATES_MAX];
-    unsigned count = 0;
-    size_t n = 0;
-    const gnutls_datum_t *chain = gnutls_certificate_get_peers(session, &count);
-    for (; chain && n < count && n < ARRAY_LEN(certificates); n++)
-        certificates[n] = str_of((const char *)chain[n].data, chain[n].size);
-
-    return tls_verify_der(s->client_authorities, &(struct tls_peer){ .role = TLS_PEER_CLIENT },
-                          certificates, n, &(struct err){ 0 });
-}
-
-/* Verifies the client certificate. Returns 0 to accept the client. */
-static int verify_client(gnutls_session_t session)
-{
-    struct tls_server *s = gnutls_db_get_ptr(session);
-    gnutls_x509_crt_t crt;
-    ASSERT(s != NULL);
-
-    /* A missing certificate is an error only if one is required or SANs are restricted. */
-    if (!peer_certificate(session, &crt))
-        return s->allowed_sans_count || s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
-               s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
-    int rejected = 0;
-    if (s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
-        s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY)
-        rejected = !is_trusted_client(s, session);
-
-    if (!rejected && s->allowed_sans_count)
-        rejected = !visit_sans(crt, san_allowed, s);
-    gnutls_x509_crt_deinit(crt);
-    return rejected;
-}
-
-struct name_list {
-    struct arena *arena;
-    struct str *v;
-    size_t n, capacity;
-};
-
-static bool collect_name(void *arg, int type, struct str name)
-{
-    struct name_list *names = arg;
-    if (type != GNUTLS_SAN_DNSNAME && type != GNUTLS_SAN_RFC822NAME && type != GNUTLS_SAN_URI &&
-        type != GNUTLS_SAN_IPADDRESS)
-        return false;
-    ARENA_RESERVE(names->arena, names->v, names->capacity, names->n + 1);
-    names->v[names->n++] = arena_str(names->arena, name);
-    return false;
-}
-
-struct str_list tls_server_client_names(struct gnutls_session_int *session, struct arena *arena)
-{
-    const struct tls_server *s = gnutls_db_get_ptr(session);
-    const bool verified = s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
-                          s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
-    struct name_list names = { .arena = arena };
-    gnutls_x509_crt_t crt;
-    if (verified && peer_certificate(session, &crt)) {
-        (void)visit_sans(crt, collect_name, &names);
-        gnutls_x509_crt_deinit(crt);
-    }
-    return (struct str_list){ names.v, names.n };
-}
-
-struct str_list tls_session_client_names(const struct tls_session *s, struct arena *arena)
-{
-    return tls_server_client_names(s->gnutls, arena);
-}
-
-static int before_certificate(gnutls_session_t session, unsigned type, unsigned when,
-                              unsigned incoming, const gnutls_datum_t *message)
-{
-    (void)type, (void)when, (void)message;
-    if (incoming)
-        gnutls_session_enable_compatibility_mode(session);
-    return 0;
-}
-
-/* GnuTLS ignores the peer's key usage only in compatibility mode, which also disables the extended
- * master secret and encrypt-then-MAC. The mode is therefore enabled after those have been
- * negotiated. */
-static void ignore_peer_key_usage(gnutls_session_t session)
-{
-    gnutls_handshake_set_hook_function(session, GNUTLS_HANDSHAKE_CERTIFICATE_PKT, GNUTLS_HOOK_PRE,
-                                       before_certificate);
-}
-
-bool tls_server_apply(struct tls_server *s, struct gnutls_session_int *session)
-{
-    bool requests_cert = s->client_auth != TLS_CLIENT_AUTH_NONE;
-    bool
-        requires
-    = s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
-      s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
-    gnutls_db_set_ptr(session, s);
-    gnutls_certificate_server_set_request(session, !requests_cert ? GNUTLS_CERT_IGNORE
-                                                   : requires     ? GNUTLS_CERT_REQUIRE
-                                                                  : GNUTLS_CERT_REQUEST);
-    ignore_peer_key_usage(session);
-    gnutls_session_set_verify_function(session, requests_cert ? verify_client : NULL);
-    return gnutls_priority_set(session, s->priority) == 0 &&
-           gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, s->cred) == 0;
-}
 
 /* ---- Server sessions ---- */
 
@@ -216,10 +55,14 @@ struct tls_session *tls_session_server(struct tls_server *server, int fd)
 
     /* The owner of the session enforces deadlines. */
     gnutls_handshake_set_timeout(s->gnutls, GNUTLS_INDEFINITE_TIMEOUT);
-    s->server = tls_server_retain(server);
-    bool ok = tls_server_apply(server, s->gnutls);
-    ASSERT(ok);
+    s->accept = tls_accept_new(server, s->gnutls, fd);
+    ASSERT(s->accept != NULL);
     return s;
+}
+
+struct str_list tls_session_client_names(const struct tls_session *s)
+{
+    return tls_accept_client_names(s->accept);
 }
 
 static enum tls_result blocked_direction(struct tls_session *s)
@@ -402,7 +245,7 @@ void tls_session_free(struct tls_session *s)
     tls_handshake_release(s->handshake);
     if (s->gnutls)
         gnutls_deinit(s->gnutls);
-    tls_server_release(s->server);
+    tls_accept_free(s->accept);
     mem_free(s);
 }
 

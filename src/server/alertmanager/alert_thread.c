@@ -329,7 +329,11 @@ void alert_thread_submit(struct alert_thread *t, struct api_op *q)
     m->kind = MESSAGE_REQUEST;
     m->in_arena = true;
     m->request = q;
-    if (!mailbox_post(t->inbox, &m->envelope))
+
+    struct mailbox *mailbox = t->inbox;
+    if (q->type != API_PUT_ALERTS)
+        mailbox = q->read_cancelled ? t->reads : t->writes;
+    if (!mailbox_post(mailbox, &m->envelope))
         alert_thread_respond_unavailable(q);
 }
 
@@ -384,13 +388,16 @@ struct replica *alert_thread_replica(const struct alert_thread *t)
     return t->replica;
 }
 
-bool alert_thread_call(struct alert_thread *t, void (*run)(struct alert_thread *t, void *arg),
-                       void *arg)
+bool alert_thread_continue_read(struct alert_thread *t,
+                                void (*run)(struct alert_thread *t, void *arg), void *arg)
 {
     struct alert_message *m = message_new(MESSAGE_CALL);
     m->run = run;
     m->arg = arg;
-    return post(t, m);
+    const bool posted = mailbox_post_response(t->reads, &m->envelope);
+    if (!posted)
+        message_free(m);
+    return posted;
 }
 
 void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config,
@@ -450,6 +457,7 @@ static struct replica *create_replica(struct alert_thread *t)
         .silences = { .retention_ms = flags->data_retention_ns / ms,
                       .silences_max = flags->silences_max,
                       .size_bytes_max = flags->silences_max_size_bytes,
+                      .memory_bytes_max = t->process->silences_bytes_max,
                       .mode = features_matcher_mode(f) },
         .retention_ms = flags->data_retention_ns / ms,
         .dispatch = { .start_delay_ms = flags->dispatch_start_delay_ns / ms,
@@ -528,6 +536,8 @@ static void run(void *arg)
     alert_thread_step(t, (struct replica_event){ .kind = REPLICA_START });
     loop_run(t->loop);
 
+    mailbox_close(t->reads);
+    mailbox_close(t->writes);
     mailbox_close(t->inbox); /* Closing the inbox processes the messages that are still queued. */
     disk_thread_stop(t->disk);
     alert_thread_step(t, (struct replica_event){ .kind = REPLICA_CLOSE });
@@ -540,7 +550,6 @@ static void run(void *arg)
     dispatch_set_history(alert_engine_dispatch(t->engine), NULL);
     history_log_stop(t->history);
     t->history = NULL;
-    loop_thread_stop(&t->reader);
 }
 
 static bool start(struct alert_thread *t, struct err *err)
@@ -564,8 +573,7 @@ static bool start(struct alert_thread *t, struct err *err)
     dispatch_set_history(alert_engine_dispatch(t->engine), history_log_core(t->history));
     if (t->gossip)
         history_log_set_sender(t->history, gossip_thread_send, t->gossip);
-    return loop_thread_start(&t->reader, "reader", loop_new("reader"), err) &&
-           thread_start(&t->thread, "alert", run, t, err);
+    return thread_start(&t->thread, "alert", run, t, err);
 }
 
 struct alert_thread *alert_thread_start(const struct process *p, struct send_thread *send,
@@ -581,6 +589,8 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
     t->engine = replica_engine(t->replica);
     t->loop = loop_new_monitored("alert");
     t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, deliver, t);
+    t->reads = mailbox_new(t->loop, "alert-reads", INBOX_MAX, deliver, t);
+    t->writes = mailbox_new(t->loop, "alert-writes", INBOX_MAX, deliver, t);
 
     t->iteration_end = (struct loop_call){ .run = end_iteration, .arg = t };
     t->step_timer = (struct loop_timer){ .fire = step_tick, .arg = t };
@@ -589,7 +599,6 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
     if (start(t, err))
         return t;
 
-    loop_thread_stop(&t->reader);
     history_log_stop(t->history);
     disk_thread_stop(t->disk);
     alert_thread_free(t);
@@ -611,9 +620,10 @@ void alert_thread_free(struct alert_thread *t)
 {
     if (!t)
         return;
+    mailbox_free(t->reads);
+    mailbox_free(t->writes);
     mailbox_free(t->inbox);
     loop_free(t->loop);
-    loop_free(t->reader.loop);
     replica_free(t->replica);
 
     mem_free(t->groups_waiting);

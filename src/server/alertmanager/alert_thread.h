@@ -54,10 +54,6 @@ void alert_thread_post(struct alert_thread *t, struct replica_message *message);
 /* Returns the replica, for the functions of replica.h that may be called on any thread. */
 struct replica *alert_thread_replica(const struct alert_thread *t);
 
-/* Schedules `run` on the alert thread. Returns false if the thread has stopped. */
-MUST_CHECK bool alert_thread_call(struct alert_thread *t,
-                                  void (*run)(struct alert_thread *t, void *arg), void *arg);
-
 /* Returns true if the thread accepts alerts. A failing disk does not change that. On an idle node, it
  * also triggers a test write, so that the log and the cluster status report such a disk. */
 bool alert_thread_is_ready(struct alert_thread *t);

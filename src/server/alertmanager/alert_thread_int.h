@@ -5,7 +5,6 @@
 
 #include "cluster/replica.h"
 #include "io/os/loop.h"
-#include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
 #include "io/os/thread.h"
 #include "server/alertmanager/alert_thread.h"
@@ -21,6 +20,10 @@ struct alert_thread {
     struct thread thread;
     struct mailbox *inbox;
 
+    /* API requests other than alerts. Each mailbox gets a slice of every loop iteration, so a backlog
+     * in one does not delay the messages of another. */
+    struct mailbox *reads, *writes;
+
     /* Owned by the send thread, which collects the results of one loop iteration here. */
     struct mailbox_batch results;
     struct replica *replica;
@@ -32,9 +35,6 @@ struct alert_thread {
     bool iteration_end_due;
     struct loop_timer step_timer, stop_timer;
 
-    /* Runs slow API responses, such as aggregations over all alerts and history scans, so that they
-     * never delay a notification. */
-    struct loop_thread reader;
     struct history_log *history;
     struct event_lines events;
     bool begun; /* The first configuration has arrived. */
@@ -50,6 +50,10 @@ struct engine_time alert_thread_now(struct alert_thread *t);
 
 /* Passes an event to the replica, performs the effects and schedules the end-of-iteration work. */
 void alert_thread_step(struct alert_thread *t, struct replica_event ev);
+
+/* Queues the next slice of a read request behind the other reads. Returns false during shutdown. */
+bool alert_thread_continue_read(struct alert_thread *t,
+                                void (*run)(struct alert_thread *t, void *arg), void *arg);
 
 /* The API backend (api_backend.c). */
 void alert_thread_respond_unavailable(struct api_op *q);

@@ -10,24 +10,6 @@ static void respond(struct api_op *q, bool ok)
     q->done(q);
 }
 
-static void read_view(void *arg)
-{
-    respond(arg, true);
-}
-
-/* Completes a request that carries a view. A slow request is completed on the reader thread,
- * because its callback builds the response. */
-static void respond_with_view(struct alert_thread *t, struct api_op *q)
-{
-    if (!q->takes_long) {
-        respond(q, true);
-        return;
-    }
-    struct loop_call *call = ARENA_NEW(q->arena, struct loop_call);
-    *call = (struct loop_call){ .run = read_view, .arg = q };
-    loop_post(t->reader.loop, call);
-}
-
 void alert_thread_respond_unavailable(struct api_op *q)
 {
     err_set(&q->err, ERR_UNAVAILABLE, "the server is shutting down");
@@ -75,7 +57,7 @@ void alert_thread_respond_groups(struct alert_thread *t, bool stopping)
         }
         q->now = alert_thread_now(t).wall;
         q->view = dispatch_view(d, q->now, true);
-        respond_with_view(t, q);
+        respond(q, true);
     }
 }
 
@@ -103,8 +85,10 @@ static void get_view(struct alert_thread *t, void *arg)
 
     if (alert_engine_is_stopping(t->engine)) {
         alert_thread_respond_unavailable(q);
-    } else if (dispatch_prepare_view(d, q->now, &r->cursor)) {
-        if (!alert_thread_call(t, get_view, r))
+    } else if (q->read_cancelled && q->read_cancelled(q)) {
+        respond(q, err_set(&q->err, ERR_UNAVAILABLE, "the request was cancelled"));
+    } else if (q->read_cancelled && dispatch_prepare_view(d, q->now, &r->cursor)) {
+        if (!alert_thread_continue_read(t, get_view, r))
             alert_thread_respond_unavailable(q);
     } else if (q->type == API_GROUPS) {
         wait_for_groups(t, q);
@@ -146,7 +130,7 @@ static void encode_nflog(struct alert_thread *t, void *arg)
 
     if (!log.encode(log.state, &r->cursor, SLICE_BYTES, &r->op->nflog))
         respond(r->op, true);
-    else if (!alert_thread_call(t, encode_nflog, r))
+    else if (!alert_thread_continue_read(t, encode_nflog, r))
         alert_thread_respond_unavailable(r->op);
 }
 
@@ -277,7 +261,7 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         return;
     case API_SILENCES:
         q->silences = silence_store_view(alert_engine_silences(t->engine));
-        respond_with_view(t, q);
+        respond(q, true);
         return;
     case API_SILENCE_GET:
         get_silence(t, q);
@@ -301,7 +285,7 @@ void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
         q->history = history_log_view(t->history, wire_time_to_ms(q->now));
         for (size_t i = 0; i < q->alert_routes_count; i++)
             fill_notification_state(t, now, q->alert_routes[i]);
-        respond_with_view(t, q);
+        respond(q, true);
         return;
     case API_NFLOG:
         get_nflog(t, q);

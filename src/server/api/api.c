@@ -6,8 +6,51 @@
 #include "base/json/writer.h"
 #include "base/log.h"
 #include "base/regex/effort.h"
+#include "model/matcher_effort.h"
 #include "server/api/v1.h"
 #include "server/config/config.h"
+
+/* Allows a list of thousands of names, and takes about a millisecond at worst. */
+#define CHEAP_MATCHERS_STEPS_MAX 50000
+
+/* ---- Scheduling ---- */
+
+bool api_cancelled(const struct api_call *c)
+{
+    return c->transport && c->transport->cancelled(c->carrier);
+}
+
+void api_hold(const struct api_call *c, size_t bytes)
+{
+    if (c->transport)
+        c->transport->hold(c->carrier, bytes);
+}
+
+static bool op_cancelled(const struct api_op *q)
+{
+    return api_cancelled(q->user);
+}
+
+bool api_matches(const struct api_call *c, const struct matchers *matchers, struct labels labels)
+{
+    return !api_cancelled(c) && matchers_match_bounded(matchers, labels, 1);
+}
+
+bool api_check_cheap_matchers(const struct matchers *sets, size_t sets_count, struct err *err)
+{
+    const uint64_t steps = matchers_cost(sets, sets_count).match_steps;
+    return steps <= CHEAP_MATCHERS_STEPS_MAX ||
+           err_set(err, ERR_LIMIT, "the matchers are too costly: %llu steps (limit: %d)",
+                   (unsigned long long)steps, CHEAP_MATCHERS_STEPS_MAX);
+}
+
+void api_defer(struct api_call *c, void (*run)(void *arg), void *arg)
+{
+    if (c->transport)
+        c->transport->defer(c->carrier, run, arg);
+    else
+        run(arg);
+}
 
 /* ---- Access ---- */
 
@@ -15,6 +58,7 @@ void api_call_dispatch(struct api_call *c)
 {
     const struct api_route *route = api_call_route(c);
     if (access_permits(&c->access, route->role)) {
+        c->op.read_cancelled = route->class == CLASS_READ ? op_cancelled : NULL;
         route->handle(c);
         return;
     }
@@ -152,10 +196,22 @@ void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
     w->need_comma = true;
 }
 
+static void run_op_done(void *call)
+{
+    struct api_call *c = call;
+    c->op_done(&c->op);
+}
+
+static void defer_op_done(struct api_op *q)
+{
+    api_defer(q->user, run_op_done, q->user);
+}
+
 void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct api_op *q))
 {
     c->op.type = what;
-    c->op.done = done;
+    c->op_done = done;
+    c->op.done = what == API_PUT_ALERTS ? done : defer_op_done;
     c->op.user = c;
     c->op.arena = c->req->arena;
     c->op.now = c->now;
@@ -205,6 +261,7 @@ bool api_param_matchers(struct api_call *c, struct str name, struct matchers *ou
             return false;
         }
     }
+    api_hold(c, matchers_regex_bytes(out, 1));
     return true;
 }
 

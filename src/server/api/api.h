@@ -3,16 +3,18 @@
  * function.
  *
  * A handler responds exactly once, through one of the api_respond_*() or v1_*() functions. It may
- * do so immediately, from the backend thread that completed its operation (backend.h), or on a
+ * do so immediately, in the callback of a backend operation (backend.h), or on a
  * query thread. Responding ends the call, so the handler must not access the call afterwards. The
  * HTTP server pulls large bodies in chunks.
  *
- * Handlers may run on any thread. They keep their state in the request's arena. */
+ * Handlers run on the threads of their route's class and keep their state in the request's arena. In
+ * a read, every loop whose cost the client controls must check api_cancelled(). */
 #ifndef TOCSIN_SERVER_API_API_H
 #define TOCSIN_SERVER_API_API_H
 
 #include "base/json/writer.h"
 #include "io/http/access.h"
+#include "io/http/admission.h"
 #include "io/http/message.h"
 #include "io/http/router.h"
 #include "model/matcher.h"
@@ -26,7 +28,14 @@ struct api_v1;
 struct api_v1_job;
 struct test_report;
 
-#define API_AUDIT_DETAILS_MAX 6
+#define API_AUDIT_DETAILS_MAX 7
+
+/* What the HTTP server provides to a call. See http_exchange_defer() and its neighbours. */
+struct api_transport {
+    void (*defer)(void *carrier, void (*run)(void *arg), void *arg);
+    void (*hold)(void *carrier, size_t bytes);
+    bool (*cancelled)(void *carrier);
+};
 
 /* One request in progress. The HTTP router creates it. */
 struct api_call {
@@ -51,7 +60,8 @@ struct api_call {
 
     /* Passes the response to the HTTP server and invalidates c. */
     void (*finish)(struct api_call *c);
-    void *carrier;     /* Private state of the HTTP router. */
+    void *carrier;                         /* Private state of the HTTP router. */
+    const struct api_transport *transport; /* NULL for a call from within this process. */
     struct api *api;   /* The Alertmanager component, or NULL if it does not run. */
     struct api_v1 *v1; /* The Prometheus component, or NULL if it does not run. */
 
@@ -59,10 +69,11 @@ struct api_call {
     const struct config *config;
     struct str fetched; /* The response of the metrics process; see api.fetch. */
     struct api_op op;
-    struct api_v1_job *job; /* The query job (v1.h), or NULL if the call has none. */
+    void (*op_done)(struct api_op *q); /* The callback that was passed to api_submit(). */
+    struct api_v1_job *job;            /* The query job (v1.h), or NULL if the call has none. */
 };
 
-/* An entry of a route table, such as { { "GET,POST", "/query" }, v1_query, ACCESS_READ, 0 }. */
+/* An entry of a route table. */
 struct api_route {
     struct http_route at;
     void (*handle)(struct api_call *c);
@@ -70,6 +81,10 @@ struct api_route {
     /* The role that a client needs. Every role but ACCESS_READ and ACCESS_PROBE marks a write, which
      * other sites may not trigger. Requests for ACCESS_SILENCE and ACCESS_ADMIN are audited. */
     enum access_role role;
+
+    /* The priority and the threads of the request. A critical handler can run on a thread that serves
+     * sockets, so its cost must be proportional to the size of the request. */
+    enum request_class class;
     unsigned flags; /* Each table defines its own flags. */
 };
 
@@ -152,6 +167,24 @@ void api_get_rule_state(struct api_call *c);
 /* Ends the call: releases its job and configuration and sends the response. */
 void api_finish(struct api_call *c);
 
+/* Returns true if the call is a read that has timed out, lost its client or been shed. The handler
+ * must then leave its loops and respond as usual; the server discards that response. */
+bool api_cancelled(const struct api_call *c);
+
+/* Charges memory outside the arena and the response, such as compiled patterns, until the call ends. */
+void api_hold(const struct api_call *c, size_t bytes);
+
+/* Matches a client's matchers against labels. Returns false at once if the call is cancelled. */
+bool api_matches(const struct api_call *c, const struct matchers *matchers, struct labels labels);
+
+/* Checks that patterns are cheap enough to run while a lock is held that rule evaluation or scraping
+ * needs. Fails with ERR_LIMIT. */
+MUST_CHECK bool api_check_cheap_matchers(const struct matchers *sets, size_t sets_count,
+                                         struct err *err);
+
+/* Continues the call with run(arg) on a thread of its class. May be called on any thread. */
+void api_defer(struct api_call *c, void (*run)(void *arg), void *arg);
+
 /* Adds a field to the call's audit record, if it gets one. key must be static, and value must live as
  * long as the request. A call has room for API_AUDIT_DETAILS_MAX fields. */
 void api_audit_detail(struct api_call *c, const char *key, struct str value);
@@ -197,7 +230,8 @@ void api_write_labels(struct json_writer *w, struct str key, struct labels ls);
 /* Writes a time as an object member, in RFC 3339 format with milliseconds, in UTC. */
 void api_write_time(struct json_writer *w, struct str key, struct wire_time t);
 
-/* Submits the call's operation to the backend. done is called with q->user set to the call. */
+/* Submits the call's operation to the backend. done is called with q->user set to the call, on a
+ * thread of the call's class. Only for API_PUT_ALERTS does it run on the backend's thread. */
 void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct api_op *q));
 
 /* Returns true if the backend operation succeeded. Otherwise it calls end (if not NULL) with

@@ -105,9 +105,9 @@ struct api_op {
     enum api_op_type type;
     void (*done)(struct api_op *q);
 
-    /* Set if done is slow. For groups, silences and the history, the backend then calls it outside
-     * the owner's thread. */
-    bool takes_long;
+    /* Set only if the operation belongs to a read request. Returns true once the result is not needed.
+     * The views of other requests may lack the latest matches of silences. */
+    bool (*read_cancelled)(const struct api_op *q);
     void *user;
     struct arena *arena; /* Holds the strings of the result. */
     struct wire_time now;

@@ -169,7 +169,6 @@ void api_post_backup(struct api_call *c)
     if (!b)
         return;
     c->op.state = b;
-    c->op.takes_long = true;
     api_submit(c, API_HISTORY, on_history);
 }
 

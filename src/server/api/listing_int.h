@@ -23,6 +23,7 @@ struct written_time {
 };
 
 struct listing {
+    const struct api_call *call;
     const struct api *api;
     struct arena *arena;
     struct dispatch_view *view;
@@ -37,9 +38,6 @@ struct listing {
     bool prepared;
     struct arena labels; /* Scratch space for the labels of the current alert. */
 
-    /* Filter results for the first `matched` alerts, or NULL if filters are evaluated on demand. */
-    bool *matches;
-    size_t matched;
     const bool *route_passes; /* Indexed by route: whether its receiver passes the filters. */
     uint32_t *rows;           /* For /alerts: the indexes of the alerts to write. */
     size_t rows_count;

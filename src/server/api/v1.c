@@ -4,16 +4,16 @@
 
 #include "server/api/v1/v1_int.h"
 
-#define ROW(methods, path, handler, role, flags, ...)                                              \
-    { { (methods), (path) }, (handler), (role), (flags) },
+#define ROW(methods, path, handler, role, class, flags, ...)                                       \
+    { { (methods), (path) }, (handler), (role), (class), (flags) },
 static const struct api_route routes[] = { V1_ROUTES(ROW) };
 
 static const struct api_route ruler_routes[] = {
-    { { "GET", "/rules" }, v1_ruler, ACCESS_READ, 0 },
-    { { "GET", "/rules/:namespace" }, v1_ruler, ACCESS_READ, 0 },
-    { { "POST,DELETE", "/rules/:namespace" }, v1_ruler, ACCESS_ADMIN, 0 },
-    { { "GET", "/rules/:namespace/:group" }, v1_ruler, ACCESS_READ, 0 },
-    { { "DELETE", "/rules/:namespace/:group" }, v1_ruler, ACCESS_ADMIN, 0 },
+    { { "GET", "/rules" }, v1_ruler, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/rules/:namespace" }, v1_ruler, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST,DELETE", "/rules/:namespace" }, v1_ruler, ACCESS_ADMIN, CLASS_WRITE, 0 },
+    { { "GET", "/rules/:namespace/:group" }, v1_ruler, ACCESS_READ, CLASS_READ, 0 },
+    { { "DELETE", "/rules/:namespace/:group" }, v1_ruler, ACCESS_ADMIN, CLASS_WRITE, 0 },
 };
 
 struct http_routes api_v1_routes(void)
@@ -30,10 +30,10 @@ static void others_handle(struct api_call *c);
 
 /* On a querier, these routes take precedence and return the merged responses of its stores. */
 static const struct api_route others[] = {
-    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, ACCESS_READ, 0 },
-    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, ACCESS_READ, 0 },
-    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, ACCESS_READ, 0 },
-    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, ACCESS_READ, 0 },
+    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
+    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
+    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
+    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
 };
 
 static void others_work(struct api_call *c)

@@ -46,7 +46,7 @@ static void get_receivers(struct api_call *c)
     api_body_begin(c, &w);
     jw_array(&w);
     for (size_t i = 0; c->config && i < c->config->receivers_count; i++)
-        if (matchers_match(&labels, c->config->receivers[i].labels))
+        if (api_matches(c, &labels, c->config->receivers[i].labels))
             write_receiver(&w, &c->config->receivers[i]);
     jw_array_end(&w);
     matchers_deinit(&labels);
@@ -156,31 +156,31 @@ static void post_alerts(struct api_call *c)
 /* ---- routing ---- */
 
 static const struct api_route routes[] = {
-    { { "GET", "/alerts" }, api_get_alerts, ACCESS_READ, 0 },
-    { { "POST", "/alerts" }, post_alerts, ACCESS_SEND, 0 },
-    { { "GET", "/alerts/groups" }, api_get_groups, ACCESS_READ, 0 },
-    { { "GET", "/receivers" }, get_receivers, ACCESS_READ, 0 },
-    { { "GET", "/silences" }, api_get_silences, ACCESS_READ, 0 },
-    { { "POST", "/silences" }, api_post_silences, ACCESS_SILENCE, 0 },
-    { { "GET", "/silence/:silenceID" }, api_get_silence, ACCESS_READ, 0 },
-    { { "DELETE", "/silence/:silenceID" }, api_delete_silence, ACCESS_SILENCE, 0 },
-    { { "GET", "/status" }, get_status, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/session" }, api_get_session, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/flags" }, api_get_flags, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/groups" }, api_get_summary, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/alerts" }, api_get_group_alerts, ACCESS_READ, 0 },
-    { { "POST", "/tocsin/acks" }, api_post_acks, ACCESS_SILENCE, 0 },
-    { { "GET", "/tocsin/heartbeats" }, api_get_heartbeats, ACCESS_READ, 0 },
-    { { "POST", "/tocsin/heartbeats/:name" }, api_post_heartbeat, ACCESS_SEND, 0 },
-    { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, 0 },
-    { { "POST", "/tocsin/receivers/test" }, api_post_receiver_test, ACCESS_ADMIN, 0 },
-    { { "GET", "/tocsin/mutes" }, api_get_mutes, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, 0 },
-    { { "GET", "/tocsin/cluster" }, api_get_cluster, ACCESS_READ, 0 },
-    { { "POST", "/tocsin/backup" }, api_post_backup, ACCESS_ADMIN, 0 },
+    { { "GET", "/alerts" }, api_get_alerts, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/alerts" }, post_alerts, ACCESS_SEND, CLASS_CRITICAL, 0 },
+    { { "GET", "/alerts/groups" }, api_get_groups, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/receivers" }, get_receivers, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/silences" }, api_get_silences, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/silences" }, api_post_silences, ACCESS_SILENCE, CLASS_WRITE, 0 },
+    { { "GET", "/silence/:silenceID" }, api_get_silence, ACCESS_READ, CLASS_READ, 0 },
+    { { "DELETE", "/silence/:silenceID" }, api_delete_silence, ACCESS_SILENCE, CLASS_CRITICAL, 0 },
+    { { "GET", "/status" }, get_status, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/session" }, api_get_session, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/flags" }, api_get_flags, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/groups" }, api_get_summary, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/alerts" }, api_get_group_alerts, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/tocsin/acks" }, api_post_acks, ACCESS_SILENCE, CLASS_CRITICAL, 0 },
+    { { "GET", "/tocsin/heartbeats" }, api_get_heartbeats, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/tocsin/heartbeats/:name" }, api_post_heartbeat, ACCESS_SEND, CLASS_CRITICAL, 0 },
+    { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/tocsin/receivers/test" }, api_post_receiver_test, ACCESS_ADMIN, CLASS_WRITE, 0 },
+    { { "GET", "/tocsin/mutes" }, api_get_mutes, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/cluster" }, api_get_cluster, ACCESS_READ, CLASS_READ, 0 },
+    { { "POST", "/tocsin/backup" }, api_post_backup, ACCESS_ADMIN, CLASS_WRITE, 0 },
 };
 
 static bool cors_method_allowed(struct str method)

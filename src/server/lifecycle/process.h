@@ -31,6 +31,7 @@ struct process {
 
     /* The memory budget for alerts, from which the limits of their queues are derived too. */
     size_t alerts_bytes_max;
+    size_t silences_bytes_max; /* The memory for silences, or 0 for no limit. */
 
     /* The next two fields are set only in the metrics process of a combined server. */
     const struct alerting_link *alerting;

@@ -1,4 +1,4 @@
-/* Serves /metrics and the probes directly on the HTTP workers, with the responses that Thanos gives,
+/* Serves /metrics and the probes itself, with the responses that Thanos gives,
  * and passes other requests to the router of the role. */
 #include "server/thanos/role_http.h"
 
@@ -52,30 +52,47 @@ static const struct own_route {
     struct str path;
     void (*serve)(const struct role_http *h, struct http_exchange *x);
     unsigned roles; /* The client needs one of these access roles. */
+    enum request_class class;
 } own_routes[] = {
-    { STR_INIT("/metrics"), serve_metrics, ACCESS_READ },
-    { STR_INIT("/-/healthy"), serve_healthy, ACCESS_PROBE },
-    { STR_INIT("/-/ready"), serve_ready, ACCESS_PROBE },
+    { STR_INIT("/metrics"), serve_metrics, ACCESS_READ, CLASS_READ },
+    { STR_INIT("/-/healthy"), serve_healthy, ACCESS_PROBE, CLASS_CRITICAL },
+    { STR_INIT("/-/ready"), serve_ready, ACCESS_PROBE, CLASS_CRITICAL },
 };
-static const struct own_route no_route = { .serve = serve_not_found, .roles = ACCESS_ALL_ROLES };
+static const struct own_route no_route = { .serve = serve_not_found,
+                                           .roles = ACCESS_ALL_ROLES,
+                                           .class = CLASS_READ };
+
+/* Returns the route of a request, or NULL if it belongs to the router. */
+static const struct own_route *find_own_route(const struct role_http *h,
+                                              const struct http_exchange *x)
+{
+    for (size_t i = 0; i < ARRAY_LEN(own_routes); i++)
+        if (str_eq(x->request.path, own_routes[i].path))
+            return &own_routes[i];
+    return h->router ? NULL : &no_route;
+}
+
+static enum request_class admit(void *arg, struct http_exchange *x)
+{
+    const struct role_http *h = arg;
+    const struct own_route *route = find_own_route(h, x);
+    if (!route)
+        return web_access_admit(h->router, x);
+    if (access_permits(&x->access, route->roles))
+        return route->class;
+    access_respond_denied(&x->access, route->roles, &x->response);
+    return CLASS_NONE;
+}
 
 static void handle(void *arg, struct http_exchange *x)
 {
     const struct role_http *h = arg;
-    const struct own_route *route = &no_route;
-    for (size_t i = 0; i < ARRAY_LEN(own_routes); i++)
-        if (str_eq(x->request.path, own_routes[i].path))
-            route = &own_routes[i];
-
-    if (route == &no_route && h->router) {
+    const struct own_route *route = find_own_route(h, x);
+    if (!route) {
         web_access_serve(h->router, x);
         return;
     }
-
-    if (access_permits(&x->access, route->roles))
-        route->serve(h, x);
-    else
-        access_respond_denied(&x->access, route->roles, &x->response);
+    route->serve(h, x);
     http_exchange_finish(x);
 }
 
@@ -84,11 +101,6 @@ static void audit_rejection(void *arg, struct http_exchange *x)
     const struct role_http *h = arg;
     if (h->router)
         web_access_rejected(h->router, x);
-}
-
-static bool is_probe_request(const struct http_request *req)
-{
-    return str_starts(req->path, STR("/-/"));
 }
 
 static bool start_listener(void *arg, struct err *err)
@@ -106,7 +118,7 @@ static bool start_listener(void *arg, struct err *err)
                                                .handle = handle,
                                                .rejected = audit_rejection,
                                                .arg = h,
-                                               .is_health_check = is_probe_request };
+                                               .admit = admit };
     h->server = http_server_new(&config, err);
     if (!h->server || !http_server_start(h->server, err))
         return false;

@@ -134,7 +134,7 @@ static void measured_finish(struct api_call *call)
     if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
                                                 STR("Content-Type")),
                                 STR("application/json")))
-        http_response_compress(call->req, call->res);
+        api_hold(call, http_response_compress(call->req, call->res));
     c->finish(call);
 }
 
@@ -228,7 +228,7 @@ static void metrics_done(struct api_op *q)
 
     /* pull_metrics() records the metrics after it has written the body. */
     web_call_of(c)->handler = STR_EMPTY;
-    http_response_compress(c->req, c->res);
+    api_hold(c, http_response_compress(c->req, c->res));
     api_finish(c);
 }
 
@@ -450,45 +450,57 @@ enum {
     EARLY = 8,             /* Also served while the storage is opening. */
 };
 static const struct api_route routes[] = {
-    { { "GET,HEAD", "/" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/query" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/alerts" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/rules" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/targets" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/service-discovery" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/alertmanager-discovery" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/status" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/tsdb-status" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/config" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/flags" }, handle_page, ACCESS_READ, EARLY },
-    { { "GET,HEAD", "/assets/*path" }, handle_asset, ACCESS_READ, EARLY },
-    { { "GET", "/ui/*path" }, handle_ui_page, ACCESS_READ, 0 },
-    { { "GET", "/graph" }, handle_old_page, ACCESS_READ, 0 },
-    { { "GET", "/classic/:page" }, handle_old_page, ACCESS_READ, PROMETHEUS },
-    { { "GET", "/new/:page" }, handle_old_page, ACCESS_READ, PROMETHEUS },
+    { { "GET,HEAD", "/" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/query" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/alerts" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/rules" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/targets" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/service-discovery" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/alertmanager-discovery" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/status" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/tsdb-status" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/config" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/flags" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/assets/*path" }, handle_asset, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET", "/ui/*path" }, handle_ui_page, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/graph" }, handle_old_page, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/classic/:page" }, handle_old_page, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET", "/new/:page" }, handle_old_page, ACCESS_READ, CLASS_READ, PROMETHEUS },
     /* These two routes also work without the Alertmanager component. */
-    { { "GET", "/api/v2/tocsin/session" }, api_get_session, ACCESS_READ, 0 },
-    { { "GET", "/api/v2/tocsin/flags" }, handle_flags, ACCESS_READ, 0 },
-    { { "GET", "/favicon.ico" }, handle_not_found, ACCESS_READ, 0 },
-    { { "GET", "/metrics" }, handle_metrics, ACCESS_READ, EARLY },
-    { { "GET", "/version" }, handle_version, ACCESS_READ, PROMETHEUS },
-    { { "GET", "/federate" }, handle_federate, ACCESS_READ, PROMETHEUS },
-    { { "POST", "/-/reload" }, handle_reload, ACCESS_ADMIN, 0 },
-    { { "PUT", "/-/reload" }, handle_reload, ACCESS_ADMIN, LIFECYCLE },
-    { { "POST,PUT", "/-/quit" }, handle_quit, ACCESS_ADMIN, LIFECYCLE },
-    { { "GET", "/-/reload" }, reject_get, ACCESS_READ, PROMETHEUS },
-    { { "GET", "/-/quit" }, reject_get, ACCESS_READ, PROMETHEUS },
-    { { "GET,HEAD", "/-/healthy" }, handle_healthy, ACCESS_PROBE, EARLY },
-    { { "GET,HEAD", "/-/ready" }, handle_ready, ACCESS_PROBE, EARLY },
-    { { "GET,POST", "/debug/*path" }, handle_not_found, ACCESS_READ, 0 },
-    { { "GET", "/api/v1/status" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
-    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
-    { { "GET", "/api/v1/alerts" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
-    { { "POST", "/api/v1/alerts" }, handle_v1_gone, ACCESS_SEND, ALERTMANAGER_ONLY },
-    { { "GET", "/api/v1/silences" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
-    { { "POST", "/api/v1/silences" }, handle_v1_gone, ACCESS_SILENCE, ALERTMANAGER_ONLY },
-    { { "GET", "/api/v1/silence/:id" }, handle_v1_gone, ACCESS_READ, ALERTMANAGER_ONLY },
-    { { "DELETE", "/api/v1/silence/:id" }, handle_v1_gone, ACCESS_SILENCE, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v2/tocsin/session" }, api_get_session, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/api/v2/tocsin/flags" }, handle_flags, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/favicon.ico" }, handle_not_found, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/metrics" }, handle_metrics, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET", "/version" }, handle_version, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET", "/federate" }, handle_federate, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "POST", "/-/reload" }, handle_reload, ACCESS_ADMIN, CLASS_WRITE, 0 },
+    { { "PUT", "/-/reload" }, handle_reload, ACCESS_ADMIN, CLASS_WRITE, LIFECYCLE },
+    { { "POST,PUT", "/-/quit" }, handle_quit, ACCESS_ADMIN, CLASS_WRITE, LIFECYCLE },
+    { { "GET", "/-/reload" }, reject_get, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET", "/-/quit" }, reject_get, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET,HEAD", "/-/healthy" }, handle_healthy, ACCESS_PROBE, CLASS_CRITICAL, EARLY },
+    { { "GET,HEAD", "/-/ready" }, handle_ready, ACCESS_PROBE, CLASS_CRITICAL, EARLY },
+    { { "GET,POST", "/debug/*path" }, handle_not_found, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/api/v1/status" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/alerts" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/alerts" }, handle_v1_gone, ACCESS_SEND, CLASS_WRITE, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/silences" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/silences" },
+      handle_v1_gone,
+      ACCESS_SILENCE,
+      CLASS_WRITE,
+      ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/silence/:id" },
+      handle_v1_gone,
+      ACCESS_READ,
+      CLASS_READ,
+      ALERTMANAGER_ONLY },
+    { { "DELETE", "/api/v1/silence/:id" },
+      handle_v1_gone,
+      ACCESS_SILENCE,
+      CLASS_WRITE,
+      ALERTMANAGER_ONLY },
 };
 
 static bool route_is_enabled(const struct web *w, bool early, unsigned flags)
@@ -685,7 +697,9 @@ static struct str cleaned(struct arena *a, struct str path)
 /* Redirects "/" to the prefix. As upstream, this route exists only for GET. */
 static void redirect_to_prefix(struct web_call *c)
 {
-    static const struct api_route front[] = { { { "GET", "/" }, NULL, ACCESS_READ, 0 } };
+    static const struct api_route front[] = {
+        { { "GET", "/" }, NULL, ACCESS_READ, CLASS_READ, 0 }
+    };
     struct api_call *call = &c->call;
     enum http_route_result found =
         http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
@@ -824,29 +838,44 @@ static const struct api_route *classify(const struct web *w, struct api_call *ca
     return route;
 }
 
-/* Returns true if the request may proceed, and otherwise responds. A request without a route runs no
- * handler. It gets a redirect, an error or the response to OPTIONS, for which any role suffices. */
-static bool authorize(struct web_call *c)
+/* Returns true if the request may proceed, and otherwise fills in the response. A request without a
+ * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any role
+ * suffices. */
+static bool authorize(const struct web *w, struct api_call *call, const struct api_route *route)
 {
-    struct api_call *call = &c->call;
-    const struct api_route *route = classify(c->web, call);
     const unsigned roles = route ? route->role : ACCESS_ALL_ROLES;
-    c->has_route = route != NULL;
     if (!access_permits(&call->access, roles)) {
-        counter_add_shared(&denied, 1);
         access_respond_denied(&call->access, roles, call->res);
-        api_finish(call);
+        counter_add_shared(&denied, call->res->status == 403);
         return false;
     }
 
     const bool is_write = route && route->role != ACCESS_READ && route->role != ACCESS_PROBE;
-    if (is_write && access_is_cross_site(&call->access, call->req, c->web->origin)) {
+    if (is_write && access_is_cross_site(&call->access, call->req, w->origin)) {
         counter_add_shared(&cross_site, 1);
-        return api_respond_error(call, 403,
-                                 STR("Cross-site requests are not allowed. To allow this origin, "
-                                     "add it to allowed_origins in the web configuration."));
+        http_respond_error(call->res, 403,
+                           STR("Cross-site requests are not allowed. To allow this origin, "
+                               "add it to allowed_origins in the web configuration."));
+        return false;
     }
     return true;
+}
+
+enum request_class web_admit(struct web *w, struct web_call *c, uint64_t body_bytes)
+{
+    const struct api_route *route = classify(w, &c->call);
+    c->has_route = route != NULL;
+    if (!w->is_metrics_process && !authorize(w, &c->call, route))
+        return CLASS_NONE;
+    if (!route)
+        return CLASS_READ;
+
+    /* No other role may compete with the senders of alerts for memory. */
+    ASSERT(route->class != CLASS_NONE);
+    if (route->class == CLASS_CRITICAL && route->role != ACCESS_SEND &&
+        body_bytes > ADMISSION_FREE_BYTES)
+        return CLASS_WRITE;
+    return route->class;
 }
 
 void web_audit_rejection(struct web *w, struct api_call *call)
@@ -854,8 +883,10 @@ void web_audit_rejection(struct web *w, struct api_call *call)
     if (!call->access.policy || !call->access.policy->audit_log)
         return;
     (void)classify(w, call);
-    if (call->audited_route.n)
-        audit_write(&w->audit, call, call->audited_route);
+    if (call->audited_route.n == 0)
+        return;
+    http_params_parse(call->req->arena, call->req->query, &call->params);
+    audit_write(&w->audit, call, call->audited_route);
 }
 
 /* ---- Startup ---- */
@@ -863,7 +894,7 @@ void web_audit_rejection(struct web *w, struct api_call *call)
 /* Sentinel values of web->waiting for a completed and an aborted startup. */
 static struct web_call is_open, is_closed;
 
-static void route_request(struct web_call *c);
+static void route_request(void *web_call);
 
 /* Adds the call to the lock-free waiting list, or handles it now if startup has just ended. */
 static void wait_for_start(struct web_call *c)
@@ -911,8 +942,9 @@ static bool handle_internal(struct web_call *c, bool open)
     return true;
 }
 
-static void route_request(struct web_call *c)
+static void route_request(void *web_call)
 {
+    struct web_call *c = web_call;
     const struct web_call *waiting = atomic_load(&c->web->waiting);
     if (c->web->is_metrics_process && handle_internal(c, waiting == &is_open))
         return;
@@ -930,7 +962,7 @@ static void end_waiting(struct web *w, struct web_call *state)
     struct web_call *c = atomic_exchange(&w->waiting, state);
     while (c && c != &is_open && c != &is_closed) {
         struct web_call *next = c->next;
-        route_request(c);
+        api_defer(&c->call, route_request, c);
         c = next;
     }
 }
@@ -961,6 +993,5 @@ void web_handle(struct web *w, struct web_call *c)
     c->call.finish = measured_finish;
 
     http_request_params(c->call.req, &c->call.params);
-    if (w->is_metrics_process || authorize(c))
-        route_request(c);
+    route_request(c);
 }

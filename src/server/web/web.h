@@ -126,8 +126,13 @@ struct web {
 /* Normalizes a flag value such as "x/" to the form of web.prefix. */
 struct str web_prefix(struct arena *a, struct str flag);
 
-/* Routes a request. The call's finish callback runs exactly once, possibly later on another thread.
- */
+/* Authorizes a request from its headers and returns its class. body_bytes is the announced length
+ * of the body, or UINT64_MAX if that is unknown. If the request is denied, the function fills in the
+ * response and returns CLASS_NONE, without finishing the call. May be called on any thread. */
+enum request_class web_admit(struct web *w, struct web_call *c, uint64_t body_bytes);
+
+/* Routes an admitted request. The call's finish callback runs exactly once, possibly later on
+ * another thread. */
 void web_handle(struct web *w, struct web_call *c);
 
 /* Writes the audit record, if one is due, for a request that the HTTP server has rejected. The caller

@@ -307,15 +307,39 @@ static void finish(struct api_call *c)
     http_exchange_finish(c->carrier);
 }
 
-void web_access_serve(void *web, struct http_exchange *x)
+static void defer(void *exchange, void (*run)(void *arg), void *arg)
 {
+    http_exchange_defer(exchange, run, arg);
+}
+
+static void hold(void *exchange, size_t bytes)
+{
+    http_exchange_hold(exchange, bytes);
+}
+
+static bool cancelled(void *exchange)
+{
+    return http_exchange_cancelled(exchange);
+}
+
+enum request_class web_access_admit(void *web, struct http_exchange *x)
+{
+    static const struct api_transport transport = { defer, hold, cancelled };
     struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
     c->call = (struct api_call){ .req = &x->request,
                                  .res = &x->response,
                                  .access = x->access,
                                  .carrier = x,
                                  .finish = finish,
-                                 .now = clock_wall() };
+                                 .transport = &transport };
+    x->user = c;
+    return web_admit(web, c, x->announced_bytes);
+}
+
+void web_access_serve(void *web, struct http_exchange *x)
+{
+    struct web_call *c = x->user;
+    c->call.now = clock_wall();
     web_handle(web, c);
 }
 

@@ -47,7 +47,8 @@ bool web_access_identify_grpc(struct web_access *a, const struct access_grpc_cli
 /* Returns the hooks through which the HTTP server obtains the current settings. */
 struct http_auth_hooks web_access_hooks(struct web_access *a);
 
-/* Passes an authenticated request to the router. web is a struct web. */
+/* The `admit` and `handle` callbacks of an HTTP server. web is a struct web. */
+enum request_class web_access_admit(void *web, struct http_exchange *x);
 void web_access_serve(void *web, struct http_exchange *x);
 
 /* Passes a request that the HTTP server has rejected to the audit log of the same router. */

@@ -2,7 +2,7 @@
  * generators. */
 #include "server/api/v1/v1_int.h"
 
-#define ROUTE_DOC(methods, path, handler, role, flags, summary, params)                            \
+#define ROUTE_DOC(methods, path, handler, role, class, flags, summary, params)                     \
     { { (methods), (path) }, (flags), (summary), (params) },
 static const struct route_doc {
     struct http_route at;

@@ -3,6 +3,7 @@
 #include "base/num.h"
 #include "base/regex/effort.h"
 #include "base/utf8.h"
+#include "model/matcher_effort.h"
 #include "server/api/time_param.h"
 #include "server/api/v1/v1_int.h"
 
@@ -69,6 +70,7 @@ bool v1_add_selector(struct api_call *c, struct str text, size_t *effort, struct
     if (!promql_parse_selector(c->req->arena, text, set, err))
         return false;
     j->sets_count++;
+    api_hold(c, matchers_regex_bytes(set, 1));
     for (size_t i = 0; i < set->n; i++)
         if (!regex_spend(effort, set->v[i].re, err))
             return false;
@@ -125,7 +127,13 @@ void v1_run(struct api_call *c, void (*work)(struct api_call *c))
 {
     struct err err = { 0 };
     v1_job(c)->work = work;
-    if (c->v1->view && !c->v1->view(c->v1->view_arg, c, &err))
+
+    /* The job may wait for a long time, so its parsed parameters are charged now. */
+    if (c->job->expr)
+        api_hold(c, promql_expr_bytes(c->job->expr));
+    if (api_cancelled(c))
+        api_v1_reject(c, "the request was cancelled");
+    else if (c->v1->view && !c->v1->view(c->v1->view_arg, c, &err))
         v1_bad(c, "%s", err.text);
     else
         c->v1->run(c->v1->run_arg, c);

@@ -11,6 +11,7 @@
 enum { SHOW_ALERTING = 1, SHOW_RECORDING = 2 };
 
 struct rules_filter {
+    const struct api_call *call;
     unsigned types;
     bool no_alerts;
     const struct http_params *params; /* rule_name[], rule_group[], file[] */
@@ -134,7 +135,7 @@ static bool rule_passes(const struct rules_filter *f, const struct rule_view *r)
 {
     bool matches = f->sets_count == 0;
     for (size_t i = 0; !matches && i < f->sets_count; i++)
-        matches = matchers_match(&f->sets[i], r->labels);
+        matches = api_matches(f->call, &f->sets[i], r->labels);
     return matches && (f->types & (r->is_alert ? SHOW_ALERTING : SHOW_RECORDING)) &&
            param_selects(f->params, STR("rule_name[]"), r->name);
 }
@@ -406,13 +407,22 @@ static bool page_params(struct api_call *c, struct rules_body *b)
                   STR_ARG(token));
 }
 
+static bool match_params(struct api_call *c)
+{
+    struct err err = { 0 };
+    if (!v1_match_params(c, V1_MATCH_PLAIN))
+        return false;
+    return api_check_cheap_matchers(c->job->sets, c->job->sets_count, &err) ||
+           v1_bad(c, "invalid parameter \"match[]\": %s", err.text);
+}
+
 void v1_rules(struct api_call *c)
 {
     struct rules_body *b = body_new(c);
+    b->filter.call = c;
     b->filter.params = &c->params;
-    if (!v1_form_valid(c) || !v1_match_params(c, V1_MATCH_PLAIN) ||
-        !type_param(c, &b->filter.types) || !exclude_alerts_param(c, &b->filter.no_alerts) ||
-        !page_params(c, b))
+    if (!v1_form_valid(c) || !match_params(c) || !type_param(c, &b->filter.types) ||
+        !exclude_alerts_param(c, &b->filter.no_alerts) || !page_params(c, b))
         return;
 
     const struct matchers *sets = c->job->sets;

@@ -137,7 +137,9 @@ void v1_self_metrics(struct api_call *c)
     struct str pattern = v1_param(c, "metric_name_pattern");
     struct families f = { 0 };
     struct err err = { 0 };
-    if (pattern.n && !(f.name = regex_compile(pattern, REGEX_ANCHORED, &err))) {
+    const struct matchers filter = { &(struct matcher){ .op = MATCH_RE, .value = pattern }, 1 };
+    if (!api_check_cheap_matchers(&filter, 1, &err) ||
+        (pattern.n && !(f.name = regex_compile(pattern, REGEX_ANCHORED, &err)))) {
         v1_bad(c, "invalid metric_name_pattern: %.*s", STR_ARG(err_text(&err)));
         return;
     }

@@ -195,6 +195,7 @@ void v1_scrape_pools(struct api_call *call)
 /* ---- metadata of targets ---- */
 
 struct metadata_writing {
+    const struct api_call *call;
     struct json_writer w;
     struct matchers matchers;
     struct str metric;
@@ -223,14 +224,14 @@ static void metadata_of_pool(void *arg, const struct scrape_pool_view *v)
     for (size_t i = 0; i < v->active_count && (tm->limit < 0 || tm->written < tm->limit); i++) {
         struct target *t = v->active[i].target;
         tm->target = t;
-        if (matchers_match(&tm->matchers, t->visible))
+        if (api_matches(tm->call, &tm->matchers, t->visible))
             target_metadata_read(t, tm->metric, write_target_metadata, tm);
     }
 }
 
 void v1_target_metadata(struct api_call *call)
 {
-    struct metadata_writing tm = { .metric = v1_param(call, "metric"), .limit = -1 };
+    struct metadata_writing tm = { .call = call, .metric = v1_param(call, "metric"), .limit = -1 };
     struct str selector = v1_param(call, "match_target"), limit = v1_param(call, "limit");
     struct err err = { 0 };
     if (limit.n && !num_parse_i64(limit, 10, &tm.limit)) {
@@ -238,6 +239,11 @@ void v1_target_metadata(struct api_call *call)
         return;
     }
     if (selector.n && !promql_parse_selector(call->req->arena, selector, &tm.matchers, &err)) {
+        v1_bad(call, "invalid parameter \"match_target\": %s", err.text);
+        return;
+    }
+    if (!api_check_cheap_matchers(&tm.matchers, 1, &err)) {
+        matchers_deinit(&tm.matchers);
         v1_bad(call, "invalid parameter \"match_target\": %s", err.text);
         return;
     }

@@ -170,6 +170,5 @@ void api_post_acks(struct api_call *call)
     }
 
     call->op.state = state;
-    call->op.takes_long = true;
     api_submit(call, API_GROUPS, on_alerts);
 }

@@ -1,7 +1,7 @@
 /* GET /api/v2/alerts and GET /api/v2/alerts/groups.
  *
  * The alert thread builds a view once per change of the store. This file filters, sorts and encodes
- * it on the thread that writes to the connection, one chunk at a time. A client that stops reading
+ * it on the threads for reads, one chunk at a time. A client that stops reading
  * therefore holds only one view and one chunk.
  *
  * Alerts are sorted by fingerprint. Groups are sorted by label set and then receiver, and the
@@ -11,13 +11,11 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/regex/effort.h"
-#include "model/matcher_effort.h"
 #include "server/api/time_param.h"
 
 #include <stdlib.h>
 
 #define CHUNK_BYTES (48 * 1024)
-#define SLICE_STEPS (2 * REGEX_STEPS_MAX)
 
 /* PREFETCH_BYTES covers most of a typical alert. */
 static const size_t PREFETCH_AHEAD = 8, PREFETCH_BYTES = 320;
@@ -49,33 +47,8 @@ bool listing_matches(struct listing *l, const struct dispatch_alert_row *row)
         return false;
     if (l->filters.n == 0)
         return true;
-    if (l->matches)
-        return l->matches[row - l->view->alerts];
     arena_reset(&l->labels);
-    return matchers_match_bounded(&l->filters, alert_labels(row->alert, &l->labels), 1);
-}
-
-/* Evaluates regular expression filters on the next alerts, for a bounded number of steps. Returns
- * true when no alerts remain. */
-static bool match_slice(struct listing *l)
-{
-    bool any = false;
-    for (size_t i = 0; i < l->filters.n; i++)
-        any = any || l->filters.v[i].re;
-    if (!any || !l->view)
-        return true;
-
-    if (!l->matches)
-        l->matches = arena_alloc_array(l->arena, l->view->alerts_count, sizeof *l->matches);
-    for (uint64_t steps = 0; l->matched < l->view->alerts_count && steps < SLICE_STEPS;
-         l->matched++) {
-        arena_reset(&l->labels);
-        struct labels ls = alert_labels(l->view->alerts[l->matched].alert, &l->labels);
-        l->matches[l->matched] = matchers_match_bounded(&l->filters, ls, 1);
-        for (size_t i = 0; i < l->filters.n; i++)
-            steps += regex_steps(l->filters.v[i].re, labels_get(ls, l->filters.v[i].name).n);
-    }
-    return l->matched == l->view->alerts_count;
+    return api_matches(l->call, &l->filters, alert_labels(row->alert, &l->labels));
 }
 
 static bool row_passes(struct listing *l, const struct dispatch_alert_row *row)
@@ -222,12 +195,12 @@ static void select_groups(struct listing *l)
 
 static bool receiver_passes(const struct listing *l, struct str name)
 {
-    if (l->receiver && !regex_match(l->receiver, name))
+    if (l->receiver && (api_cancelled(l->call) || !regex_match(l->receiver, name)))
         return false;
     if (l->receiver_labels.n == 0)
         return true;
     const struct config_receiver *r = l->config ? config_receiver_find(l->config, name) : NULL;
-    return r && matchers_match(&l->receiver_labels, r->labels);
+    return r && api_matches(l->call, &l->receiver_labels, r->labels);
 }
 
 void listing_prepare(struct listing *l)
@@ -398,14 +371,6 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
 {
     struct listing *l = arg;
     l->json.out = out;
-    if (!l->prepared && !match_slice(l)) {
-        /* Send whitespace while filtering continues. This lets other connections run and detects a
-         * disconnected client. */
-        if (out->n == 0)
-            buf_byte(out, ' ');
-        return true;
-    }
-
     if (!l->prepared) {
         listing_prepare(l);
         json_writer_init(&l->json, out);
@@ -438,6 +403,10 @@ static void on_view(struct api_op *q)
         return;
     l->view = q->view;
     l->now = q->now;
+
+    /* A slow client can keep a view alive that no other request shares. */
+    if (l->view)
+        api_hold(q->user, l->view->alerts_count * sizeof *l->view->alerts);
     api_respond_stream(q->user, listing_pull, l, listing_end);
 }
 
@@ -457,6 +426,7 @@ static bool read_receivers(struct api_call *c, struct listing *l, struct err *er
     struct str name = http_param_last(&c->params, STR("receiver"));
     if (name.n && !(l->receiver = regex_compile(name, REGEX_ANCHORED, err)))
         return err_wrap(err, "failed to parse receiver param");
+    api_hold(c, regex_bytes(l->receiver));
     return api_param_matchers(c, STR("receiver_matchers"), &l->receiver_labels, err) ||
            err_wrap(err, "failed to parse receiver_matchers param");
 }
@@ -464,6 +434,7 @@ static bool read_receivers(struct api_call *c, struct listing *l, struct err *er
 bool listing_begin(struct api_call *c, struct listing *l)
 {
     struct err err = { 0 };
+    l->call = c;
     l->api = c->api;
     l->arena = c->req->arena;
     arena_init(&l->labels, ARENA_NO_LIMIT);

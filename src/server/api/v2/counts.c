@@ -214,7 +214,8 @@ static void write_activity(struct counts *s)
         map64_put(&d.wanted, id, b);
     }
 
-    for (size_t i = 0; i < v->alerts_count; i++, arena_reset(&d.scratch)) {
+    for (size_t i = 0; i < v->alerts_count && !api_cancelled(s->l.call);
+         i++, arena_reset(&d.scratch)) {
         const struct alert *a = v->alerts[i].alert;
         wall_ms end =
             wire_time_to_ms(is_firing(s, &v->alerts[i]) ? s->l.now : v->alerts[i].ends_at);
@@ -275,7 +276,6 @@ static void start_request(struct api_call *c, enum api_op_type first,
     s->write = write;
     s->ids = http_param_get(&c->params, STR("ids"));
     c->op.state = s;
-    c->op.takes_long = true;
     if (listing_begin(c, &s->l))
         api_submit(c, first, first == API_HISTORY ? on_history : on_view);
 }

@@ -270,8 +270,8 @@ static void write_events(struct api_op *q)
     api_body_begin(c, &w);
     jw_object(&w);
     jw_key_array(&w, STR("events"));
-    for (int64_t n = 0;
-         n < ev->limit && history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS;
+    for (int64_t n = 0; n < ev->limit && !api_cancelled(c) &&
+                        history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS;
          arena_reset(&a)) {
         if (!passes(ev, &e))
             continue;
@@ -305,9 +305,7 @@ static void index_alerts(struct api_op *q)
             continue;
         fingerprint fp = labels_fingerprint(e.labels);
         if (ev->filters.n)
-            map64_put(matchers_match_bounded(&ev->filters, e.labels, 1) ? &ev->wanted
-                                                                        : &ev->unwanted,
-                      fp, ev);
+            map64_put(api_matches(c, &ev->filters, e.labels) ? &ev->wanted : &ev->unwanted, fp, ev);
         if (ev->with_names && !map64_get(&ev->alert_names, fp)) {
             struct str *name = ARENA_NEW(c->req->arena, struct str);
             *name = arena_str(c->req->arena, labels_get(e.labels, STR("alertname")));
@@ -351,6 +349,5 @@ void api_get_events(struct api_call *c)
         return;
 
     c->op.state = ev;
-    c->op.takes_long = true;
     api_submit(c, API_HISTORY, ev->filters.n || ev->with_names ? index_alerts : write_events);
 }

@@ -1,5 +1,5 @@
 /* The endpoints /api/v2/silences and /api/v2/silence/{id}. A list is read from a view, then sorted
- * and encoded on the thread that writes to the connection. The backend completes a write only after
+ * and encoded on the threads for reads. The backend completes a write only after
  * the journal has synced it, so a successful response means that the silence is durable. */
 #include "server/api/api.h"
 
@@ -17,6 +17,10 @@ static void write_silence(struct json_writer *w, const struct silence *s, struct
     jw_kv(w, STR("id"), s->id);
     jw_key_object(w, STR("status"));
     jw_kv(w, STR("state"), silence_state_text(silence_state_at(s, now)));
+    if (s->too_costly)
+        jw_kv(w, STR("error"),
+              STR("this silence mutes no alerts, because its regular expressions are too costly to "
+                  "evaluate"));
     jw_object_end(w);
     api_write_time(w, STR("updatedAt"), s->updated_at);
     if (s->annotations.n)
@@ -43,6 +47,7 @@ static void reject_multiple_sets(struct api_call *c, const struct silence *s)
 /* ---- Listing silences ---- */
 
 struct listing {
+    const struct api_call *call;
     struct arena *arena;
     struct silence_view *view;
     struct matchers filters;
@@ -66,7 +71,7 @@ static bool is_listed(const struct listing *l, const struct silence *s)
 {
     const enum silence_state state = silence_state_at(s, l->now);
     return !s->uncompiled && l->wanted[state] && (s->sets_count <= 1 || state != SILENCE_EXPIRED) &&
-           silence_has_matchers(s, &l->filters);
+           !api_cancelled(l->call) && silence_has_matchers(s, &l->filters);
 }
 
 static void select_silences(struct listing *l)
@@ -123,6 +128,7 @@ static void list_done(struct api_op *q)
 void api_get_silences(struct api_call *c)
 {
     struct listing *l = ARENA_NEW(c->req->arena, struct listing);
+    l->call = c;
     l->arena = c->req->arena;
     l->wanted[SILENCE_ACTIVE] = api_param_bool(c, STR("active"), true);
     l->wanted[SILENCE_PENDING] = api_param_bool(c, STR("pending"), true);
@@ -166,6 +172,7 @@ void api_get_silence(struct api_call *c)
 static void set_done(struct api_op *q)
 {
     struct api_call *c = q->user;
+    silence_spec_deinit(&q->silence_spec);
     if (!q->ok) {
         int status = q->err.code == ERR_NOT_FOUND     ? 404
                      : q->err.code == ERR_UNAVAILABLE ? 503
@@ -199,6 +206,7 @@ static void audit_silence(struct api_call *c, const struct silence_spec *spec)
     api_audit_detail(c, "comment", spec->comment);
     api_audit_detail(c, "previous_id", spec->id);
     api_audit_detail(c, "matchers", arena_str_take(arena, &matchers));
+    api_audit_detail(c, "fingerprints", ack_submitted_alerts(spec));
     api_audit_detail(c, "ends_at", format_time(arena, spec->ends_at));
     api_audit_detail(c, "starts_at", format_time(arena, spec->starts_at));
 }
@@ -225,7 +233,12 @@ void api_post_silences(struct api_call *c)
 
     if (c->user.n)
         c->op.silence_spec.created_by = c->user;
-    api_submit(c, API_SILENCE_SET, set_done);
+    if (silence_spec_compile(&c->op.silence_spec, c->api->mode, &err)) {
+        api_submit(c, API_SILENCE_SET, set_done);
+        return;
+    }
+    silence_spec_deinit(&c->op.silence_spec);
+    api_respond_failure(c, 400, "Failed to create silence", err_text(&err));
 }
 
 static void expire_done(struct api_op *q)

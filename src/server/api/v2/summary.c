@@ -117,7 +117,7 @@ static bool alert_matches(struct summary *s, const struct dispatch_alert_row *ro
     if ((s->wanted_alert && s->wanted_alert != row->alert->fp) || !listing_matches(&s->l, row))
         return false;
     for (size_t i = 0; i < s->words_count; i++)
-        if (!has_word(row->alert, s->words[i]))
+        if (api_cancelled(s->l.call) || !has_word(row->alert, s->words[i]))
             return false;
     return true;
 }
@@ -193,7 +193,8 @@ static void build_groups(struct summary *s)
             continue;
         for (size_t k = 0; s->l.route_passes[row->route->index] && k < row->alerts_count; k++) {
             uint32_t at = row->alerts[k];
-            if ((s->custom && seen[at]) || !alert_matches(s, &v->alerts[at]))
+            if ((s->custom && (seen[at] || api_cancelled(s->l.call))) ||
+                !alert_matches(s, &v->alerts[at]))
                 continue;
             enum state state = state_of(s, &v->alerts[at], row);
             count_total(s, seen, at, state);
@@ -301,7 +302,7 @@ static void write_alerts(struct summary *s, const struct sum_group *g, const cha
                          size_t limit)
 {
     jw_key_array(&s->l.json, str_c(key));
-    for (size_t i = 0; i < g->alerts_count && i < limit; i++)
+    for (size_t i = 0; i < g->alerts_count && i < limit && !api_cancelled(s->l.call); i++)
         listing_write_alert(&s->l, g->alerts[i], NULL);
     jw_array_end(&s->l.json);
 }
@@ -490,7 +491,7 @@ static void write_acks(struct summary *s)
 static void write_groups_response(struct summary *s, struct json_writer *w)
 {
     jw_key_array(w, STR("groups"));
-    for (size_t i = 0; i < s->groups_count; i++)
+    for (size_t i = 0; i < s->groups_count && !api_cancelled(s->l.call); i++)
         write_group(s, &s->groups[i]);
     jw_array_end(w);
     write_states(w, "totals", s->totals);
@@ -566,7 +567,6 @@ static void start_request(struct api_call *c, struct summary *s,
             s->words[s->words_count++] = one;
 
     c->op.state = s;
-    c->op.takes_long = true;
     if (listing_param_id(c, STR("fingerprint"), &s->wanted_alert) && listing_begin(c, &s->l))
         api_submit(c, API_GROUPS, on_view);
 }

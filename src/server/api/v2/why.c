@@ -14,7 +14,6 @@
  * The handler fetches the groups, then the silences, and then the history twice: first for the
  * times when the alerts fired, and then, with their routes known, for the notifications. */
 #include "model/duration.h"
-#include "model/matcher_effort.h"
 #include "server/api/time_param.h"
 #include "server/api/why_int.h"
 #include "silence/ack.h"
@@ -170,7 +169,7 @@ static const struct dispatch_alert_row *find_inhibiting_alert(struct why *w, str
 static struct str describe_muting(struct why *w, const struct subject *s)
 {
     struct buf text = { 0 };
-    for (size_t i = 0; i < w->silences->n; i++)
+    for (size_t i = 0; i < w->silences->n && !api_cancelled(w->l.call); i++)
         if (silence_state_at(w->silences->v[i], w->l.now) == SILENCE_ACTIVE &&
             silence_matches(w->silences->v[i], s->labels))
             write_silence(&text, w->silences->v[i]);
@@ -325,7 +324,7 @@ static struct history_event copy_event(struct why *w, const struct history_event
  * at the group's next flush, so an alert without a resolved event is treated as expired. */
 static void adopt_resolved_alert(struct why *w, struct subject *s, const struct history_event *e)
 {
-    if (!matchers_match_bounded(&w->l.filters, e->labels, 1) ||
+    if (!api_matches(w->l.call, &w->l.filters, e->labels) ||
         (w->wanted && w->wanted != labels_fingerprint(e->labels)))
         return;
 
@@ -1040,7 +1039,6 @@ void api_get_why(struct api_call *c)
 {
     struct why *w = ARENA_NEW(c->req->arena, struct why);
     c->op.state = w;
-    c->op.takes_long = true;
     if (!http_param_has(&c->params, STR("filter")))
         api_respond_bad(c, STR("filter: matchers for the labels of an alert are required"));
     else if (listing_param_id(c, STR("fingerprint"), &w->wanted) && listing_begin(c, &w->l))

@@ -5,7 +5,6 @@
 
 #include "base/wire/pb.h"
 #include "model/duration.h"
-#include "model/matcher_effort.h"
 #include "rules/notifier/notifier.h"
 #include "server/api/time_param.h"
 #include "server/api/v1.h"
@@ -37,7 +36,7 @@ static bool consider_candidate(struct search *s, enum nearness nearness, struct 
                                      external, &s->l->labels, &made, 1, &sent);
     if (dropped)
         notifier_relabel(NULL, 0, external, &s->l->labels, &made, 1, &sent);
-    if (!matchers_match_bounded(&s->l->filters, sent.labels, 1))
+    if (!api_matches(s->l->call, &s->l->filters, sent.labels))
         return false;
 
     s->nearness = nearness;
@@ -135,8 +134,9 @@ struct why_rule why_rule_find(const struct api_call *c, struct listing *l)
         return decode_rule_state(l->arena, c->fetched);
 
     struct search s = { .l = l, .requested = listing_filter_labels(l) };
-    struct rule_list *groups =
-        c->v1 && c->v1->rules && l->config ? c->v1->rules(c->v1->rules_arg) : NULL;
+    const bool searchable = c->v1 && c->v1->rules && l->config &&
+                            api_check_cheap_matchers(&l->filters, 1, &(struct err){ 0 });
+    struct rule_list *groups = searchable ? c->v1->rules(c->v1->rules_arg) : NULL;
     for (size_t i = 0; groups && i < groups->n; i++)
         rule_group_read(groups->v[i], &(struct rule_reader){ .arg = &s, .rule = on_rule });
     rule_list_release(groups);

@@ -22,6 +22,7 @@
 
 /* The test server's handler defers, responds or streams, depending on the path. */
 #define TIMEOUTS "tocsin_http_server_timeouts_total"
+#define SHED     "tocsin_http_server_requests_shed_total"
 #define CUT      "tocsin_http_server_connections_timed_out_total"
 
 struct fixture {
@@ -72,11 +73,26 @@ static void copy(char *out, size_t n, struct str s)
     snprintf(out, n, "%.*s", STR_ARG(s));
 }
 
+/* The query selects the class. By default, GET is a read and other methods are writes. */
+static enum request_class admit(void *arg, struct http_exchange *x)
+{
+    (void)arg;
+    if (str_eq(x->request.query, STR("denied"))) {
+        http_response_text(&x->response, 403, STR("text/plain"), STR("denied\n"));
+        return CLASS_NONE;
+    }
+    if (str_eq(x->request.query, STR("critical")))
+        return CLASS_CRITICAL;
+    return str_eq(x->request.method, STR("GET")) ? CLASS_READ : CLASS_WRITE;
+}
+
 static void handle(void *arg, struct http_exchange *x)
 {
     struct fixture *f = arg;
     struct str path = x->request.path;
     atomic_fetch_add(&f->handled, 1);
+    while (str_eq(path, STR("/busy")) && !http_exchange_cancelled(x))
+        poll(NULL, 0, 1);
     if (str_eq(path, STR("/keep"))) {
         pthread_mutex_lock(&f->m);
         f->kept = x;
@@ -129,6 +145,7 @@ static void start_with(struct fixture *f, struct http_server_config config)
     pthread_mutex_init(&f->m, NULL);
     pthread_cond_init(&f->changed, NULL);
     config.handle = handle;
+    config.admit = admit;
     config.arg = f;
     if (!config.listeners) {
         config.listeners = &listener;
@@ -817,25 +834,25 @@ static void idle_http_connections_are_evicted_for_new_clients(void **state)
 static void http_client_address_with_most_connections_is_evicted(void **state)
 {
     (void)state;
-    enum { PLACES = 32 };
+    enum { PLACES = 64 };
     struct fixture f;
     int fds[PLACES];
-    start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES } });
+    start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES / 2 } });
+    int oldest = dial_fixture(&f);
     for (size_t i = 0; i < PLACES; i++) {
         fds[i] = dial_from(&f, "127.0.0.2");
         send_text(fds[i], "GET /a HTTP/1.1\r\nHos");
     }
     struct buf b = round_trip(&f, "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "hello\n");
+    buf_reset(&b);
+    send_text(oldest, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
+    assert_true(read_until(oldest, &b, "hello\n"));
+    close(oldest);
     buf_deinit(&b);
     for (size_t i = 0; i < PLACES; i++)
         close(fds[i]);
     stop(&f);
-}
-
-static bool is_essential(const struct http_request *req)
-{
-    return str_eq(req->path, STR("/vital"));
 }
 
 static void fill_all_places(void)
@@ -844,8 +861,7 @@ static void fill_all_places(void)
     struct fixture f;
     struct http_exchange *kept[PLACES];
     int fds[PLACES];
-    start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES },
-                                                .is_health_check = is_essential });
+    start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES } });
     for (size_t i = 0; i < PLACES; i++) {
         fds[i] = dial_fixture(&f);
         send_text(fds[i], "GET /keep HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -854,9 +870,11 @@ static void fill_all_places(void)
     struct buf b = round_trip(&f, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_has(b, "HTTP/1.1 503 ");
     buf_deinit(&b);
-    b = round_trip(&f, "GET /vital HTTP/1.1\r\nHost: h\r\n\r\n");
+    b = round_trip(&f, "GET /a?critical HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "hello\n");
     buf_deinit(&b);
+    assert_true(http_exchange_cancelled(kept[0]));
+    assert_false(http_exchange_cancelled(kept[1]));
     for (size_t i = 0; i < PLACES; i++) {
         http_response_text(&kept[i]->response, 200, STR("text/plain"), STR("late\n"));
         http_exchange_finish(kept[i]);
@@ -906,32 +924,30 @@ static void large_http_requests_do_not_block_others(void **state)
     stop(&f);
 }
 
-/* Unfinished bodies use no more than their share of memory, and short bodies are still accepted. */
+/* Unfinished bodies use no more than the ledger has, and a critical one takes their memory. */
 static void bodies_of_all_http_requests_together_are_bounded(void **state)
 {
     (void)state;
-    enum { KIB = 1024, CLIENTS = 8 };
+    enum { CLIENTS = 8, FITTING = 3 };
     struct fixture f;
     int fds[CLIENTS];
-    start_with(&f, (struct http_server_config){ .limits = { .bodies_bytes_max = 1024 * KIB } });
-    struct buf q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 400000\r\n\r\n", 'a',
-                            230 * KIB, "");
-    size_t rejected = 0;
+    start_with(&f, (struct http_server_config){ .limits = { .held_bytes_max = 1024 * 1024 } });
+    const int shed_before = (int)metric_seen(SHED, NULL);
+    struct buf q =
+        repeated("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 400001\r\n\r\n", 'a', 400000, "");
     for (size_t i = 0; i < CLIENTS; i++) {
         fds[i] = dial_fixture(&f);
-        send_text(fds[i], q.p);
+        (void)!send(fds[i], q.p, q.n, MSG_NOSIGNAL);
     }
-    for (size_t i = 0; i < CLIENTS; i++) {
-        struct buf rest = repeated("", 'a', 400000 - 230 * KIB, ""), b = { 0 };
-        send_text(fds[i], rest.p);
-        assert_true(read_until(fds[i], &b, "\r\n\r\n"));
-        rejected += strstr(b.p, "HTTP/1.1 503 ") != NULL;
-        buf_deinit(&rest);
-        buf_deinit(&b);
-    }
-    assert_true(rejected > 0);
-    struct buf b = round_trip(
-        &f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
+    const int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
+    for (; (int)metric_seen(SHED, NULL) - shed_before < CLIENTS - FITTING; poll(NULL, 0, 1))
+        assert_true(test_now_ms() < end);
+
+    buf_deinit(&q);
+    q = repeated("POST /a?critical HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: "
+                 "500000\r\n\r\n",
+                 'a', 500000, "");
+    struct buf b = round_trip(&f, q.p);
     assert_has(b, "hello\n");
     buf_deinit(&b);
     for (size_t i = 0; i < CLIENTS; i++)
@@ -1169,6 +1185,7 @@ static void http_server_stops_cleanly_despite_misbehaving_clients(void **state)
         struct http_server_config config = { .listeners = &listener,
                                              .listeners_count = 1,
                                              .handle = storm_handle,
+                                             .admit = admit,
                                              .arg = &s,
                                              .limits = { .timeout_ms = 20,
                                                          .header_timeout_ms = 30 } };
@@ -1205,6 +1222,95 @@ static void http_server_stops_cleanly_despite_misbehaving_clients(void **state)
         sem_destroy(&s.owed);
         pthread_mutex_destroy(&s.m);
     }
+}
+
+static void denied_request_is_answered_before_its_body(void **state)
+{
+    (void)state;
+    struct fixture f;
+    start(&f);
+    struct buf b =
+        round_trip(&f, "POST /a?denied HTTP/1.1\r\nHost: h\r\nContent-Length: 999999\r\n\r\n");
+    assert_has(b, "HTTP/1.1 403 ");
+    buf_deinit(&b);
+    stop(&f);
+}
+
+static void busy_reads_spare_writes_and_end_with_their_clients(void **state)
+{
+    (void)state;
+    struct fixture f;
+    int fds[20];
+    start(&f);
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
+        fds[i] = dial_fixture(&f);
+        send_text(fds[i], "GET /busy HTTP/1.1\r\nHost: h\r\n\r\n");
+    }
+    struct buf b = round_trip(&f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    assert_has(b, "hello\n");
+    buf_deinit(&b);
+
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++)
+        close(fds[i]);
+    b = round_trip(&f, "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    assert_has(b, "hello\n");
+    buf_deinit(&b);
+    stop(&f);
+}
+
+static void read_past_its_deadline_gets_503(void **state)
+{
+    (void)state;
+    struct fixture f;
+    start_with(&f, (struct http_server_config){ .limits.read_timeout_ms = 50 });
+    struct buf b = round_trip(&f, "GET /busy HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    assert_has(b, "HTTP/1.1 503 ");
+    assert_null(strstr(b.p, "hello"));
+    buf_deinit(&b);
+    stop(&f);
+}
+
+/* The second write waits for the first, because both are large. */
+static void queued_write_is_handled_after_its_client_has_left(void **state)
+{
+    (void)state;
+    struct fixture f;
+    start_with(&f, (struct http_server_config){ .limits.timeout_ms = 50 });
+    struct buf q = repeated(
+        "POST /keep HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 300000\r\n\r\n",
+        'a', 300000, "");
+    for (int i = 0; i < 2; i++) {
+        struct buf b = round_trip(&f, q.p);
+        assert_has(b, "HTTP/1.1 503 ");
+        buf_deinit(&b);
+    }
+    for (int i = 0; i < 2; i++) {
+        struct http_exchange *x = wait_kept(&f);
+        assert_false(http_exchange_client_gone(x));
+        x->response.status = 200;
+        http_exchange_finish(x);
+    }
+    buf_deinit(&q);
+    stop(&f);
+}
+
+static void burst_from_one_address_beyond_the_limit_is_served(void **state)
+{
+    (void)state;
+    struct fixture f;
+    int fds[120];
+    start_with(&f, (struct http_server_config){ .limits.connections_max = 8 });
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
+        fds[i] = dial_fixture(&f);
+        send_text(fds[i], "POST /a?critical HTTP/1.1\r\nHost: h\r\n\r\n");
+    }
+    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
+        struct buf b = { 0 };
+        assert_true(read_until(fds[i], &b, "hello\n"));
+        buf_deinit(&b);
+        close(fds[i]);
+    }
+    stop(&f);
 }
 
 int main(void)
@@ -1245,6 +1351,11 @@ int main(void)
         cmocka_unit_test(ambiguous_http_headers_are_rejected),
         cmocka_unit_test(http_connection_closes_after_chunked_request),
         cmocka_unit_test(http_server_stops_cleanly_despite_misbehaving_clients),
+        cmocka_unit_test(denied_request_is_answered_before_its_body),
+        cmocka_unit_test(busy_reads_spare_writes_and_end_with_their_clients),
+        cmocka_unit_test(read_past_its_deadline_gets_503),
+        cmocka_unit_test(queued_write_is_handled_after_its_client_has_left),
+        cmocka_unit_test(burst_from_one_address_beyond_the_limit_is_served),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

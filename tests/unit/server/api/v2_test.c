@@ -142,8 +142,7 @@ static void submit(void *arg, struct api_op *q)
 {
     const struct api_call *c = q->user;
     (void)arg;
-    assert_int_equal(q->takes_long,
-                     str_starts(c->req->path, STR("/tocsin/")) && q->type != API_NODES);
+    assert_int_equal(q->read_cancelled != NULL, str_eq_nocase(c->req->method, STR("GET")));
     q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails")
                                             : respond(q);
     q->done(q);

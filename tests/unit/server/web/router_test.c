@@ -93,7 +93,10 @@ static void request(void)
     struct web_call own, *c = scenario_has("held") ? &w.held_call : &own;
     *c = (struct web_call){ .call = visit_begin(v) };
     c->call.params = (struct http_params){ 0 };
-    web_handle(&w.web, c);
+    if (web_admit(&w.web, c, v->req.body.n) == CLASS_NONE)
+        api_finish(&c->call);
+    else
+        web_handle(&w.web, c);
     if (v == &at_once)
         visit_end(v);
 }

@@ -30,6 +30,7 @@ static void begin(struct visit *v, struct web *w, const char *method, const char
     };
     v->call.call =
         (struct api_call){ .req = &v->req, .res = &v->res, .carrier = v, .finish = finish };
+    assert_int_not_equal(web_admit(w, &v->call, 0), CLASS_NONE);
     web_handle(w, &v->call);
 }
 
@@ -203,6 +204,22 @@ static void route_prefix_is_empty_or_has_one_leading_slash(void **state)
     arena_deinit(&a);
 }
 
+static void check_role_and_class(void *arg, struct str base, const struct api_route *route)
+{
+    (void)arg, (void)base;
+    assert_int_not_equal(route->role, 0);
+    assert_in_range(route->class, CLASS_READ, CLASS_CRITICAL);
+
+    /* A reader must not get a higher priority, and a write must not be cancelled. */
+    assert_int_equal(route->class == CLASS_READ, route->role == ACCESS_READ);
+}
+
+static void every_route_has_a_role_and_a_class(void **state)
+{
+    (void)state;
+    web_visit_routes(check_role_and_class, NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -212,6 +229,7 @@ int main(void)
         cmocka_unit_test(root_url_redirects_to_route_prefix_only_for_get),
         cmocka_unit_test(silence_id_accepts_every_uuid_form),
         cmocka_unit_test(route_prefix_is_empty_or_has_one_leading_slash),
+        cmocka_unit_test(every_route_has_a_role_and_a_class),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,128 @@
+/* Selects the requests to shed. A selection scans all entries, but happens only while the ledger is
+ * full. */
+#include "io/http/admission.h"
+
+#include "base/err.h"
+
+const char *request_class_name(enum request_class class)
+{
+    static const char *const names[] = {
+        [CLASS_READ] = "read", [CLASS_WRITE] = "write", [CLASS_CRITICAL] = "critical"
+    };
+    ASSERT(class > CLASS_NONE && class < REQUEST_CLASSES);
+    return names[class];
+}
+
+void admission_add(struct admission *ledger, struct admission_entry *entry)
+{
+    ASSERT(!entry->listed && entry->class != CLASS_NONE);
+    entry->listed = true;
+    entry->bytes = 0;
+    entry->prev = NULL;
+    entry->next = ledger->first;
+    if (entry->next)
+        entry->next->prev = entry;
+    ledger->first = entry;
+    ledger->requests++;
+}
+
+void admission_remove(struct admission *ledger, struct admission_entry *entry)
+{
+    if (!entry->listed)
+        return;
+    if (entry->prev)
+        entry->prev->next = entry->next;
+    else
+        ledger->first = entry->next;
+    if (entry->next)
+        entry->next->prev = entry->prev;
+    entry->listed = false;
+    ledger->requests--;
+    ledger->bytes[entry->class] -= entry->bytes;
+}
+
+void admission_set_stage(struct admission_entry *entry, enum admission_stage stage, int64_t now_ms)
+{
+    entry->since_ms = now_ms;
+    entry->stage = stage;
+}
+
+static bool has_slow_client(const struct admission_entry *e, int64_t now_ms)
+{
+    return e->stage != ADMISSION_WORKING && now_ms - e->since_ms >= ADMISSION_SLOW_CLIENT_MS;
+}
+
+/* Returns the class in which the entry competes, or REQUEST_CLASSES if it cannot be shed. A
+ * received write is applied and answered. If its client does not take the response, what remains of
+ * it is no more important than a read. */
+static enum request_class rank_of(const struct admission_entry *e, int64_t now_ms)
+{
+    if (e->class == CLASS_READ || e->stage == ADMISSION_RECEIVING)
+        return e->class;
+    return has_slow_client(e, now_ms) ? CLASS_READ : REQUEST_CLASSES;
+}
+
+/* The best victim so far, which has the lowest rank and then the greatest weight. */
+struct choice {
+    struct admission_entry *entry;
+    enum request_class rank;
+    double weight;
+};
+
+static void consider(struct choice *best, struct choice other)
+{
+    if (!best->entry || other.rank < best->rank ||
+        (other.rank == best->rank && other.weight >= best->weight))
+        *best = other;
+}
+
+struct admission_entry *admission_connection_victim(const struct admission *ledger,
+                                                    enum request_class class, int64_t now_ms)
+{
+    struct choice best = { 0 };
+    for (struct admission_entry *e = ledger->first; e; e = e->next) {
+        const enum request_class rank = rank_of(e, now_ms);
+        if (rank < class || (rank == class && has_slow_client(e, now_ms)))
+            consider(&best, (struct choice){ e, rank, (double)(now_ms - e->since_ms) });
+    }
+    return best.entry;
+}
+
+/* Returns the bytes of this class and of all higher ones. */
+static size_t bytes_from(const struct admission *ledger, enum request_class class)
+{
+    size_t bytes = 0;
+    for (; class < REQUEST_CLASSES; class ++)
+        bytes += ledger->bytes[class];
+    return bytes;
+}
+
+struct admission_entry *admission_charge(struct admission *ledger, struct admission_entry *entry,
+                                         size_t bytes, int64_t now_ms)
+{
+    if (!entry->listed)
+        return NULL;
+
+    /* The size of a response follows from the server's state. With this cap, one response at a time
+     * can be larger than the ledger, and small requests are still served beside it. */
+    if (bytes > ledger->bytes_max / 4 * 3)
+        bytes = ledger->bytes_max / 4 * 3;
+    ledger->bytes[entry->class] -= entry->bytes;
+    ledger->bytes[entry->class] += bytes;
+    entry->bytes = bytes;
+    if (bytes_from(ledger, CLASS_READ) <= ledger->bytes_max)
+        return NULL;
+
+    /* Received writes cannot be shed. If they fill the ledger, a higher class may overdraw it. */
+    const bool may_overdraw = bytes_from(ledger, entry->class) <= ledger->bytes_max / 2;
+
+    struct choice best = { 0 };
+    for (struct admission_entry *e = ledger->first; e; e = e->next) {
+        const enum request_class rank = rank_of(e, now_ms);
+        if (e->bytes == 0 || rank > entry->class || (rank == entry->class && may_overdraw))
+            continue;
+        const double age_ms = (double)(now_ms - e->since_ms + ADMISSION_SLOW_CLIENT_MS);
+        consider(&best, (struct choice){ e, rank, (double)e->bytes * age_ms });
+    }
+    return best.entry;
+}

@@ -1,0 +1,45 @@
+/* Keeps the debts of TLS handshakes, in total and by client address. */
+#include "io/net/handshake_meter.h"
+
+#define MILLISECOND_NS INT64_C(1000000)
+
+/* Paying off a debt takes this many times as long as the handshake did. */
+enum { TOTAL_FACTOR = 2, ADDRESS_FACTOR = 100 };
+
+static const int64_t TOTAL_DEBT_NS = 1000 * MILLISECOND_NS, ADDRESS_DEBT_NS = 50 * MILLISECOND_NS;
+
+/* An IPv6 client can use a whole /64, so only that prefix is hashed. */
+static size_t slot_of(const struct handshake_meter *meter, const struct ip *client)
+{
+    const struct ip ip = ip_unmap(client);
+    const struct str prefix = str_sub(str_of((const char *)ip.b, ip.n), 0, 8);
+    return str_hash(prefix, 0) % ARRAY_LEN(meter->by_address_ns);
+}
+
+static void postpone(_Atomic int64_t *paid_off_ns, int64_t by_ns, int64_t now_ns, int64_t latest_ns)
+{
+    int64_t before = atomic_load(paid_off_ns), after;
+    do {
+        after = (before > now_ns ? before : now_ns) + by_ns;
+        if (after > latest_ns)
+            after = latest_ns;
+    } while (!atomic_compare_exchange_weak(paid_off_ns, &before, after));
+}
+
+void handshake_meter_charge(struct handshake_meter *meter, const struct ip *client,
+                            int64_t spent_ns, int64_t now_ns)
+{
+    /* The caps let a debt end within seconds, even if the process was suspended in a handshake. */
+    postpone(&meter->total_ns, spent_ns * TOTAL_FACTOR, now_ns,
+             now_ns + 3 * TOTAL_DEBT_NS * TOTAL_FACTOR);
+    postpone(&meter->by_address_ns[slot_of(meter, client)], spent_ns * ADDRESS_FACTOR, now_ns,
+             now_ns + 2 * ADDRESS_DEBT_NS * ADDRESS_FACTOR);
+}
+
+bool handshake_meter_allows(const struct handshake_meter *meter, const struct ip *client,
+                            int64_t now_ns)
+{
+    const int64_t total_ns = (meter->total_ns - now_ns) / TOTAL_FACTOR;
+    const int64_t own_ns = (meter->by_address_ns[slot_of(meter, client)] - now_ns) / ADDRESS_FACTOR;
+    return total_ns < TOTAL_DEBT_NS || (total_ns < 2 * TOTAL_DEBT_NS && own_ns < ADDRESS_DEBT_NS);
+}

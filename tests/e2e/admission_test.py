@@ -1,0 +1,210 @@
+"""Tests that no client can stop alerting (docs/concepts/admission.md).
+
+The first test is generated from the route tables, so it includes a new route without being changed.
+A costly request may be served or rejected. What counts is that an alert is still notified.
+"""
+
+import contextlib
+import itertools
+import ssl
+import urllib.parse
+
+from harness import *
+from local_servers import Authority
+from roles_test import ALL_ENDPOINTS, DEADLINE, METRICS, Service, bearer, routes, with_tokens
+
+# The supervisor would count the sanitizer's memory and stop the metrics process.
+pytestmark = pytest.mark.release
+
+# Each costly request takes minutes, so this tells a blocked server from a slow machine.
+PATIENCE = 30
+PATTERN = "([ -z]*){1000}" * 60 + "!"
+PARAMETERS = urllib.parse.urlencode(
+    {
+        "filter": f'pod=~"{PATTERN}"',
+        "receiver_matchers": f'name!~"{PATTERN}"',
+        "match[]": f'{{pod=~"{PATTERN}"}}',
+        "match_target": f'{{pod=~"{PATTERN}"}}',
+        "metric_name_pattern": PATTERN,
+        "query": "sum_over_time(quantile_over_time(0.5, sin(vector(time()))[1d:1s])[1d:1s])",
+        "start": 0,
+        "end": 10000,
+        "step": 1,
+        "by": "pod",
+        "group": "1",
+    }
+)
+page_numbers = itertools.count()
+
+
+class Target(Service):
+    """A combined server with many alerts and receivers. Alerts with page="1" are notified."""
+
+    def __init__(self, memory):
+        self.sink = Sink()
+        teams = [{"name": f"team-{i}/alertmanager-config/pagerduty-critical"} for i in range(600)]
+        pager = {"name": "pager", "webhook_configs": [{"url": self.sink.url}]}
+        route = {
+            "receiver": "none",
+            "group_by": ["alertname"],
+            "group_wait": "0s",
+            "routes": [{"matchers": ['page="1"'], "receiver": "pager"}],
+        }
+        config = f"route: {json.dumps(route)}\nreceivers: {json.dumps([{'name': 'none'}, pager, *teams])}\n"
+        flags = [
+            *ALL_ENDPOINTS,
+            f"--memory.limit={memory}",
+            "--query.max-concurrency=1",
+            "--storage.tsdb.path=" + scratch(),
+            "--ruler.path=" + scratch(),
+        ]
+        super().__init__(with_tokens(unauthenticated_probes=True), config + METRICS, flags)
+        self.load = [
+            alert("Load", {"pod": f"checkout-service-7d9f8b6c5d-{i}"}) for i in range(2000)
+        ]
+        self.check_alerting(*self.load)
+        self.fingerprint = self.get("/api/v2/alerts?filter=alertname=Load")[0]["fingerprint"]
+
+    def hold(self, role, method, path, body=b"", missing=0):
+        """Sends a request without its last `missing` bytes, and returns the unread socket."""
+        credentials = (
+            f"Authorization: {bearer(role)['Authorization']}\r\n" if role != "probe" else ""
+        )
+        head = (
+            f"{method} {path} HTTP/1.1\r\nHost: h\r\n{credentials}"
+            f"Content-Type: application/json\r\nContent-Length: {len(body) + missing}\r\n\r\n"
+        )
+        connection = socket.create_connection(("127.0.0.1", self.port), PATIENCE)
+        with contextlib.suppress(ConnectionError):
+            connection.sendall(head.encode() + body)
+        return connection
+
+    def post(self, role, path, body):
+        status, _, text = call(self.port, "POST", path, body, bearer(role), timeout=PATIENCE)
+        assert status == 200, text
+
+    def check_alerting(self, *others):
+        name = f"Page{next(page_numbers)}"
+        self.post("send", "/api/v2/alerts", [alert(name, {"page": "1"}), *others])
+        wait_for(
+            "the notification",
+            lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
+            PATIENCE,
+        )
+        assert call(self.port, "GET", "/-/healthy", timeout=PATIENCE)[0] == 200
+
+    def check_acknowledgement(self):
+        self.post("silence", "/api/v2/tocsin/acks", {"fingerprints": [self.fingerprint]})
+
+
+def costly_body(route):
+    if route.method not in ("POST", "PUT"):
+        return b""
+    if route.path.endswith("/silences"):
+        matchers = [
+            {"name": "alertname", "value": "Load", "isRegex": False},
+            {"name": "pod", "value": PATTERN, "isRegex": True},
+        ]
+        return json.dumps({**silence({}), "matchers": matchers}).encode()
+    descending = {f"{i:060}": "" for i in range(4096, 0, -1)}
+    return json.dumps([alert("Wide", annotations=descending)]).encode()
+
+
+def test_alert_is_notified_during_costly_requests_to_each_route():
+    # Shutting the server down is the purpose of /-/quit.
+    tested = [r for r in routes() if (r.path, r.role) != ("/-/quit", "admin")]
+
+    # Each group gets a new server, so that its requests do not merely wait behind earlier ones.
+    def group_of(route):
+        return route.path if route.path.startswith("/api/v2") and route.role == "read" else ""
+
+    for _, group in itertools.groupby(sorted(tested, key=group_of), group_of):
+        target = Target("2GiB")
+        for route in group:
+            print(route)
+            request = route.role, route.method, f"{route.path}?{PARAMETERS}", costly_body(route)
+            with target.hold(*request), target.hold(*request):
+                target.check_alerting()
+                target.check_acknowledgement()
+        assert "The metrics process failed" not in target.output()
+        target.kill()
+
+
+@pytest.mark.parametrize(
+    "role, method, path, body_bytes, missing",
+    [
+        ("read", "GET", "/api/v1/query?" + PARAMETERS, 0, 0),
+        ("read", "GET", "/api/v2/tocsin/groups?by=pod", 0, 0),
+        ("read", "POST", "/api/v1/query", 500_000, 1),
+        ("silence", "POST", "/api/v2/tocsin/acks", 500_000, 1),
+        ("silence", "POST", "/api/v2/tocsin/acks", 10, 1),
+        ("unknown", "POST", "/api/v2/alerts", 100_000, 1),
+    ],
+    ids=["queries", "responses", "bodies", "large-acks", "small-acks", "untrusted"],
+)
+def test_alert_is_notified_when_a_client_fills_the_ledger(role, method, path, body_bytes, missing):
+    target = Target("128MiB")
+    with contextlib.ExitStack() as connections:
+        for _ in range(200):
+            connections.enter_context(target.hold(role, method, path, b" " * body_bytes, missing))
+        target.check_alerting(*target.load)
+        target.check_acknowledgement()
+    with open(f"/proc/{target.p.pid}/status", encoding="ascii") as f:
+        assert int(re.search(r"VmHWM:\s*(\d+)", f.read())[1]) < 128 * 1024
+
+
+def test_costly_silences_spare_other_alerts_and_still_mute():
+    target = Target("2GiB")
+
+    def post_silence_for(pattern):
+        matchers = [
+            {"name": "alertname", "value": "Load", "isRegex": False},
+            {"name": "pod", "value": pattern, "isRegex": True},
+        ]
+        target.post("silence", "/api/v2/silences", {**silence({}), "matchers": matchers})
+
+    # One alert needs several slices to reach the last silence.
+    for i in range(8):
+        post_silence_for("([ -z]*){1000}" * 10 + f"!{i}")
+    post_silence_for(".*-muted")
+    pods = ["x" * 60 + suffix for suffix in ("-muted", "-notified")]
+    target.check_alerting(*[alert("Load", {"page": "1", "pod": pod}) for pod in pods])
+    target.check_acknowledgement()
+
+    def notified():
+        return {a["labels"].get("pod") for b in target.sink.bodies() for a in b["alerts"]} - {None}
+
+    assert wait_for("the unmuted alert", notified, DEADLINE) == {pods[1]}
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_large_client_certificate_works_and_a_huge_one_is_shed(version):
+    ca = Authority("ca")
+    certificate, key = ca.issue("server")
+    tls = {
+        "cert_file": certificate,
+        "key_file": key,
+        "client_ca_file": ca.crt,
+        "client_auth_type": "RequireAndVerifyClientCert",
+    }
+    service = Service({"tls_server_config": tls}, wait=False)
+
+    def metrics(client):
+        context = ssl.create_default_context(cafile=ca.crt)
+        context.maximum_version = version
+        context.load_cert_chain(*client)
+        connection = http.client.HTTPSConnection(
+            "127.0.0.1", service.port, timeout=DEADLINE, context=context
+        )
+        with contextlib.closing(connection):
+            connection.request("GET", "/metrics")
+            return connection.getresponse().read()
+
+    large, huge = (
+        ca.issue(str(n), ",".join(f"DNS:host-{i}.example.org" for i in range(n)))
+        for n in (1000, 4000)
+    )
+    wait_for("the server", lambda: metrics(large), DEADLINE)
+    with pytest.raises(OSError):
+        metrics(huge)
+    assert b"\ntocsin_tls_handshakes_shed_total 1\n" in metrics(large)

@@ -1,0 +1,53 @@
+/* Tests the share of CPU time for handshakes that docs/concepts/admission.md states. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "io/net/handshake_meter.h"
+
+static const int64_t MS = 1000000;
+static const struct ip flooder = { .b = { 10, 0, 0, 1 }, .n = 4 };
+
+static void flood_gets_half_of_the_time_and_spares_others(void **state)
+{
+    (void)state;
+    struct handshake_meter meter = { 0 };
+    int64_t used_ms = 0, now_ms = 0;
+    for (; now_ms < 60000; now_ms += 10) {
+        if (!handshake_meter_allows(&meter, &flooder, now_ms * MS))
+            continue;
+        handshake_meter_charge(&meter, &flooder, 10 * MS, now_ms * MS);
+        used_ms += 10;
+    }
+    assert_in_range(used_ms, 30000, 31100);
+
+    /* A few other addresses may have the same hash. */
+    size_t allowed = 0;
+    handshake_meter_charge(&meter, &flooder, 100 * MS, now_ms * MS);
+    for (uint8_t i = 1; i <= 100; i++)
+        allowed += handshake_meter_allows(&meter, &(struct ip){ .b = { 10, 0, 0, i }, .n = 4 },
+                                          now_ms * MS);
+    assert_in_range(allowed, 90, 99);
+}
+
+static void refunded_handshakes_are_not_limited(void **state)
+{
+    (void)state;
+    struct handshake_meter meter = { 0 };
+    for (int64_t now_ms = 0; now_ms < 60000; now_ms += 10) {
+        assert_true(handshake_meter_allows(&meter, &flooder, now_ms * MS));
+        handshake_meter_charge(&meter, &flooder, 40 * MS, now_ms * MS);
+        handshake_meter_charge(&meter, &flooder, -40 * MS, (now_ms + 5) * MS);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(flood_gets_half_of_the_time_and_spares_others),
+        cmocka_unit_test(refunded_handshakes_are_not_limited),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
