@@ -72,6 +72,7 @@ nav:
   - concepts/alert-status.md
   - concepts/isolation.md
   - concepts/overload.md
+  - concepts/admission.md
   - concepts/queries.md
   - concepts/security.md
 - Reference:
