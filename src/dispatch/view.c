@@ -41,9 +41,6 @@ struct view_cache {            /* A view together with its private state. */
     uint64_t alerts_version, silences_version, groups_version;
     struct wire_time valid_until;
 };
-/* The matching of silences that building a view may do. dispatch_prepare_view() does the rest. */
-static const uint64_t VIEW_STEPS_MAX = 1024 * MATCHER_STEPS_PER_ALERT;
-
 struct view_builder {
     uint64_t steps_end; /* The value of silencer_steps() at which matching stops. */
     struct dispatch *d;
@@ -267,7 +264,7 @@ static void build_view(struct dispatch *d, struct view_cache *c, struct wire_tim
     c->view.receivers = notify_receivers_retain(d->config.receivers);
     c->router = router_retain(d->router);
 
-    struct view_builder m = { .steps_end = silencer_steps(d->silencer) + VIEW_STEPS_MAX,
+    struct view_builder m = { .steps_end = silencer_steps(d->silencer) + MATCHER_SLICE_STEPS,
                               .d = d,
                               .c = c,
                               .now = now,

@@ -13,6 +13,9 @@
 /* The steps that take about a microsecond. Slices count this much matching as one alert. */
 #define MATCHER_STEPS_PER_ALERT 1024
 
+/* The matching of silences that the alert thread does without a break. */
+#define MATCHER_SLICE_STEPS (1024 * MATCHER_STEPS_PER_ALERT)
+
 /* Like matchers_match(), but returns false for any operator if the regexes together could need more
  * than REGEX_STEPS_MAX / shares steps. `shares` is the number of lists that share the budget, at
  * least 1. The result depends only on the arguments, so all replicas agree. */

@@ -15,7 +15,7 @@
  *   used while one of its entries is active, and is then rebuilt from the active entries.
  * - M6: New entries do not reach an unlisted slot. Its list is therefore rebuilt for each query, and
  *   the alert store discards it when the slot is listed again.
- * - M7: Matching through an index cannot be resumed, so it stops after SLICE_STEPS. A query then scans
+ * - M7: Matching through an index cannot be resumed, so it stops after MATCHER_SLICE_STEPS. A query then scans
  *   all entries in slices, and M2 holds for its list only at the end of the scan. */
 #include "base/mem.h"
 #include "silence/ack.h"
@@ -23,8 +23,6 @@
 
 /* With more candidates than this, all slots are scanned in slices instead. */
 static const size_t CANDIDATES_MAX = 4096;
-
-static const uint64_t SLICE_STEPS = 1024 * MATCHER_STEPS_PER_ALERT;
 
 /* With more queued entries than this, a query uses the index instead of testing each. */
 static const size_t FRESH_TESTED_MAX = 8;
@@ -227,7 +225,7 @@ static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
     uint64_t steps_before = sl->silences->steps;
     for (size_t i = 0; i < e->value->sets_count; i++) {
         candidates_count(sl, &e->value->sets[i], &best);
-        if (!match_candidates(sl, e, best, steps_before + SLICE_STEPS))
+        if (!match_candidates(sl, e, best, steps_before + MATCHER_SLICE_STEPS))
             return false;
     }
     *work += 1 + total * SLOTS_PER_CANDIDATE +
@@ -277,7 +275,7 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
 static bool cache_update(struct silencer *sl, struct wire_time now, struct alert_slot *s)
 {
     struct silence_store *st = sl->silences;
-    const uint64_t steps_end = st->steps + SLICE_STEPS;
+    const uint64_t steps_end = st->steps + MATCHER_SLICE_STEPS;
     if (!s->listed && cache_of(s))
         slot_ended(NULL, s); /* M6 */
 
@@ -312,7 +310,7 @@ static void begin_scan(struct alert_slot *s)
 static bool continue_scan(struct silencer *sl, struct wire_time now, struct alert_slot *s)
 {
     const struct silence_store *st = sl->silences;
-    const uint64_t steps_end = st->steps + SLICE_STEPS;
+    const uint64_t steps_end = st->steps + MATCHER_SLICE_STEPS;
     const struct labels ls = labels_of(sl, s);
     while (cache_of(s)->cursor < st->entries_count && !cache_of(s)->partial) {
         if (st->steps >= steps_end)
@@ -403,8 +401,8 @@ size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_sl
     /* No entry of the partial list is active, so rebuild it from the active silences (M5). */
     cache_free(cache_of(s));
     s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
-    if (silence_store_visit(sl->silences, sl->silences->steps + SLICE_STEPS, now, labels_of(sl, s),
-                            add_if_active, &(struct query_context){ s, now }))
+    if (silence_store_visit(sl->silences, sl->silences->steps + MATCHER_SLICE_STEPS, now,
+                            labels_of(sl, s), add_if_active, &(struct query_context){ s, now }))
         return end_rebuild(now, s, ids, ids_max);
     begin_scan(s);
     cache_of(s)->active_only = true;

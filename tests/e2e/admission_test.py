@@ -19,6 +19,7 @@ pytestmark = pytest.mark.release
 # Each costly request takes minutes, so this tells a blocked server from a slow machine.
 PATIENCE = 30
 PATTERN = "([ -z]*){1000}" * 60 + "!"
+ALLOWED_PATTERN = "([ -z]*){1000}" * 10 + "!"
 PARAMETERS = urllib.parse.urlencode(
     {
         "filter": f'pod=~"{PATTERN}"',
@@ -41,7 +42,8 @@ class Target(Service):
     """A combined server with many alerts and receivers. Alerts with page="1" are notified."""
 
     def __init__(self, memory):
-        self.sink = Sink()
+        self.respond = lambda *_: 200
+        self.sink = Sink(respond=lambda *request: self.respond(*request))
         teams = [{"name": f"team-{i}/alertmanager-config/pagerduty-critical"} for i in range(600)]
         pager = {"name": "pager", "webhook_configs": [{"url": self.sink.url}]}
         route = {
@@ -92,6 +94,13 @@ class Target(Service):
             PATIENCE,
         )
         assert call(self.port, "GET", "/-/healthy", timeout=PATIENCE)[0] == 200
+
+    def silence_pods(self, pattern):
+        matchers = [
+            {"name": "alertname", "value": "Load", "isRegex": False},
+            {"name": "pod", "value": pattern, "isRegex": True},
+        ]
+        self.post("silence", "/api/v2/silences", {**silence({}), "matchers": matchers})
 
     def check_acknowledgement(self):
         self.post("silence", "/api/v2/tocsin/acks", {"fingerprints": [self.fingerprint]})
@@ -156,17 +165,10 @@ def test_alert_is_notified_when_a_client_fills_the_ledger(role, method, path, bo
 def test_costly_silences_spare_other_alerts_and_still_mute():
     target = Target("2GiB")
 
-    def post_silence_for(pattern):
-        matchers = [
-            {"name": "alertname", "value": "Load", "isRegex": False},
-            {"name": "pod", "value": pattern, "isRegex": True},
-        ]
-        target.post("silence", "/api/v2/silences", {**silence({}), "matchers": matchers})
-
     # One alert needs several slices to reach the last silence.
     for i in range(8):
-        post_silence_for("([ -z]*){1000}" * 10 + f"!{i}")
-    post_silence_for(".*-muted")
+        target.silence_pods(f"{ALLOWED_PATTERN}{i}")
+    target.silence_pods(".*-muted")
     pods = ["x" * 60 + suffix for suffix in ("-muted", "-notified")]
     target.check_alerting(*[alert("Load", {"page": "1", "pod": pod}) for pod in pods])
     target.check_acknowledgement()
@@ -175,6 +177,26 @@ def test_costly_silences_spare_other_alerts_and_still_mute():
         return {a["labels"].get("pod") for b in target.sink.bodies() for a in b["alerts"]} - {None}
 
     assert wait_for("the unmuted alert", notified, DEADLINE) == {pods[1]}
+
+
+def test_unfinished_matching_does_not_mute_a_retry():
+    target = Target("2GiB")
+    accepting, accepted = threading.Event(), threading.Event()
+
+    def respond(*_):
+        if not accepting.is_set():
+            return 500
+        accepted.set()
+        return 200
+
+    target.respond = respond
+    target.post("send", "/api/v2/alerts", [alert("Load", {"page": "1", "pod": "x" * 60})])
+    # After some retries, the delivery checks for new silences.
+    wait_for("retries", lambda: len(target.sink.bodies()) > 4, DEADLINE)
+    for i in range(4):
+        target.silence_pods(f"{ALLOWED_PATTERN}{i}")
+    accepting.set()
+    assert accepted.wait(DEADLINE)
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])

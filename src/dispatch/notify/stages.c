@@ -345,9 +345,20 @@ static void apply_new_silences(struct stage_call *c, struct delivery *r)
     if (mono_before(c->now, mono_add(r->muted_at, SILENCES_AGE_MS)))
         return;
 
-    for (size_t i = 0; i < f->alerts_count; i++)
-        if (!f->alerts[i].muted && is_silenced(c, f, f->alerts[i].slot))
-            mute_alert(f, &f->alerts[i], &c->nt->stats.suppressed_silence);
+    /* The delivery does not wait for more than one slice of matching. After that, only the matches
+     * that silencer_step() has found so far apply. */
+    const uint64_t steps_end = silencer_steps(c->nt->silencer) + MATCHER_SLICE_STEPS;
+    for (size_t i = 0; i < f->alerts_count; i++) {
+        struct notify_alert *a = &f->alerts[i];
+        if (a->muted)
+            continue;
+        enum mute_result result = MUTE_UNFINISHED;
+        if (silencer_steps(c->nt->silencer) < steps_end)
+            result = is_silenced(c, f, a->slot);
+        if (result == MUTED ||
+            (result == MUTE_UNFINISHED && silencer_query_cached(c->wall, a->slot, NULL, 0) > 0))
+            mute_alert(f, a, &c->nt->stats.suppressed_silence);
+    }
     r->muted_at = c->now;
     spend_budget(c, f->alerts_count);
 }
