@@ -49,6 +49,7 @@ enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* The same limit as in Go's server. */
     RESPONSE_CHUNK_BYTES = 64 * 1024,
     CORKED_BYTES = 128 * 1024,
+    BATCH_BYTES = 384 * 1024,
     FREE_LIST_MAX = 64,
     KEPT_BODY_BYTES = 16 * 1024, /* The largest buffer that an exchange on the free list keeps. */
     EMPTY_PULLS_MAX = 1000,
@@ -522,10 +523,22 @@ static void pull_chunk(struct exchange *x)
     buf_reset(&x->chunk);
     x->chunk_offset = 0;
     x->wants_pause = false;
-    for (int pulls = 0; x->chunk.n == 0 && !x->chunk_is_last && !x->wants_pause && !x->pull_failed;
-         pulls++)
-        x->pull_failed = x->cancelled || pulls == EMPTY_PULLS_MAX ||
-                         !res->pull(res->pull_arg, &x->chunk, &x->chunk_is_last);
+
+    /* Each chunk costs two thread switches, so a client that has shown that it reads gets large ones. */
+    const size_t enough = x->corked ? BATCH_BYTES : 1;
+    struct buf piece = { 0 };
+    for (int pulls = 0;
+         x->chunk.n < enough && !x->chunk_is_last && !x->wants_pause && !x->pull_failed; pulls++) {
+        /* Some producers add nothing to a buffer that they consider full. */
+        struct buf *out = x->chunk.n ? &piece : &x->chunk;
+        x->pull_failed = x->cancelled || (x->chunk.n == 0 && pulls == EMPTY_PULLS_MAX) ||
+                         !res->pull(res->pull_arg, out, &x->chunk_is_last);
+        if (out == &piece && piece.n == 0)
+            break;
+        buf_str(&x->chunk, buf_view(&piece));
+        buf_reset(&piece);
+    }
+    buf_deinit(&piece);
     charge(x);
 }
 
@@ -607,7 +620,7 @@ static void pull_next_chunk(void *exchange)
     mutex_lock(&s->lock);
     x->conn->pulling = NULL;
     set_phase(x->conn, CONN_WRITING);
-    if (!x->wants_pause || x->resumed || x->cancelled)
+    if (x->chunk.n || !x->wants_pause || x->resumed || x->cancelled)
         conn_unpause(x->conn);
     mutex_unlock(&s->lock);
 }
