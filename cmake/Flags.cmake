@@ -13,12 +13,13 @@ target_compile_options(tocsin_flags INTERFACE
   $<$<COMPILE_LANGUAGE:CXX>:-Wall;-Wextra;-Werror>
   -fno-omit-frame-pointer -fno-math-errno)
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
-  target_compile_options(tocsin_flags INTERFACE -O2 -g1 -fno-semantic-interposition -fno-plt -fstack-protector-strong -ffunction-sections -fdata-sections)
+  target_compile_options(tocsin_flags INTERFACE -O2 -g1 -fno-semantic-interposition -fno-plt -fstack-protector-strong -fstack-clash-protection -ffunction-sections -fdata-sections)
   if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
     # For a few hundred bytes, calling libc is faster than gcc's inline `rep movs` and `rep stos`.
     target_compile_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-mstringop-strategy=libcall>)
+    target_compile_options(tocsin_flags INTERFACE -fcf-protection)
   endif()
-  target_compile_definitions(tocsin_flags INTERFACE _FORTIFY_SOURCE=2)
+  target_compile_definitions(tocsin_flags INTERFACE _FORTIFY_SOURCE=3)
   target_link_options(tocsin_flags INTERFACE -Wl,--gc-sections -Wl,-z,relro,-z,now -Wl,--as-needed)
 else()
   target_compile_options(tocsin_flags INTERFACE -O1 -g1)

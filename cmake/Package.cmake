@@ -22,9 +22,11 @@ target_link_libraries(gen_docs PRIVATE ${ALL_LIBRARIES})
 
 # A release (tools/release) bundles the libraries that differ between distributions and finds them
 # relative to the program. It uses DT_RPATH, because DT_RUNPATH does not apply to indirect
-# dependencies.
+# dependencies. The build tree has the same path. CMake would otherwise reserve room for it with empty
+# entries, which the loader takes for the working directory.
 foreach(program tocsin tocsinctl)
-  set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/../lib/tocsin")
+  set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/../lib/tocsin" BUILD_WITH_INSTALL_RPATH ON)
+  set_property(TARGET ${program} APPEND PROPERTY INSTALL_RPATH ${CMAKE_BUILD_RPATH})
   target_link_options(${program} PRIVATE -Wl,--disable-new-dtags)
   if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT TOCSIN_SANITIZE) # Saves 0.4 MB. Debian 12's linker supports it only on amd64.
     target_link_options(${program} PRIVATE -Wl,-z,pack-relative-relocs)
