@@ -73,6 +73,7 @@ nav:
   - concepts/isolation.md
   - concepts/overload.md
   - concepts/connections.md
+  - concepts/admission.md
   - concepts/queries.md
   - concepts/security.md
 - Reference:

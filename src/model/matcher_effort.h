@@ -5,12 +5,16 @@
 #ifndef TOCSIN_MODEL_MATCHER_EFFORT_H
 #define TOCSIN_MODEL_MATCHER_EFFORT_H
 
+#include "base/regex/effort.h"
 #include "model/matcher.h"
 
 #include <stdint.h>
 
 /* The steps that take about a microsecond. Slices count this much matching as one alert. */
 #define MATCHER_STEPS_PER_ALERT 1024
+
+/* The matching of silences that the alert thread does without a break. */
+#define MATCHER_SLICE_STEPS (1024 * MATCHER_STEPS_PER_ALERT)
 
 /* Like matchers_match(), but returns false for any operator if the regexes together could need more
  * than REGEX_STEPS_MAX / shares steps. `shares` is the number of lists that share the budget, at
@@ -21,6 +25,12 @@ bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t 
  * are trusted and have no limit. */
 bool matchers_match_counted(const struct matchers *ms, struct labels ls, size_t shares,
                             uint64_t *steps);
+
+/* Returns the sum of regex_cost() over the patterns of all sets, which need not be compiled. */
+struct regex_cost matchers_cost(const struct matchers *sets, size_t sets_count);
+
+/* Returns the sum of regex_bytes() over the matchers of all sets. */
+size_t matchers_regex_bytes(const struct matchers *sets, size_t sets_count);
 
 /* Index keys are truncated to this length if they are prefixes. */
 #define MATCHER_PREFIX_BYTES_MAX 63

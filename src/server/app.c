@@ -282,12 +282,6 @@ static size_t choose_listeners(struct app *a, struct http_listener *out)
     return n;
 }
 
-/* Identifies health checks, which must be served even when the connection limit is reached. */
-static bool is_health_check(const struct http_request *req)
-{
-    return str_ends(req->path, STR("/-/healthy")) || str_ends(req->path, STR("/-/ready"));
-}
-
 static bool bind_listeners(struct app *a, struct err *err)
 {
     struct http_listener listeners[LISTENERS_MAX];
@@ -309,7 +303,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .listeners = listeners,
         .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
-                    .bodies_bytes_max = a->bodies_bytes_max,
+                    .held_bytes_max = a->bodies_bytes_max,
                     .header_bytes_max = (size_t)a->o->web_max_header_bytes,
                     .buffers_bytes_max = a->buffers_bytes_max,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
@@ -319,7 +313,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .handle = web_access_serve,
         .rejected = web_access_rejected,
         .arg = &a->web,
-        .is_health_check = is_health_check,
+        .admit = web_access_admit,
         .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n",
                                      STR_ARG(buf_view(&shown))),
     };
@@ -595,6 +589,7 @@ int app_run_components(struct app *a, const struct component *components, size_t
                                                         : FAILURE_MESSAGE };
     if (mode.sandbox)
         mode.writable_dirs = server_sandbox_dirs(&a->arena, a->o, a->has_alerts);
+    server_sandbox_warn_of_writable_config(a->o, mode.writable_dirs);
 
     int code = runtime_run(a->runtime, &mode);
     runtime_free(a->runtime);
@@ -634,7 +629,7 @@ static int run(struct app *a, struct config *c)
 /* Derives the sizes of the queues and buffers of the main process from the memory limit. */
 static void set_alerts_budget(struct app *a)
 {
-    const uint64_t limit_bytes = usable_limit_bytes(a), bodies_bytes_default = 256 << 20;
+    const uint64_t limit_bytes = usable_limit_bytes(a);
     const uint64_t combined_bytes_max = 1 << 30;
     uint64_t alerts_bytes = limit_bytes / 20 * 9;
     if (a->has_prometheus)
@@ -642,9 +637,9 @@ static void set_alerts_budget(struct app *a)
     a->api.alerts_bytes_max = a->process.alerts_bytes_max = alerts_bytes;
 
     /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
-    if (limit_bytes / 8 < bodies_bytes_default)
-        a->bodies_bytes_max = limit_bytes / 8;
+    a->bodies_bytes_max = limit_bytes / 8;
     a->buffers_bytes_max = limit_bytes / 5;
+    a->process.silences_bytes_max = limit_bytes / 4;
 }
 
 /* Applies the flags that loading the configuration depends on. */

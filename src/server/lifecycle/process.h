@@ -35,6 +35,7 @@ struct process {
 
     /* The size from which the limits of the queues and the history of alerts are derived. */
     size_t alerts_bytes_max;
+    size_t silences_bytes_max; /* The memory for silences, or 0 for no limit. */
 
     /* The remaining fields are set only in the metrics process of a combined server. */
     const struct alerting_link *alerting;
