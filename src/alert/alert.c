@@ -43,7 +43,8 @@ static struct str unpack_value(const char **from)
     return value;
 }
 
-struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec)
+/* Creates an alert, except for the hashes of its labels. */
+static struct alert *pack_alert(struct alert_schema_table *schemas, const struct alert_spec *spec)
 {
     size_t bytes = values_bytes(spec->labels) + values_bytes(spec->annotations);
     struct alert *a = mem_alloc(sizeof *a + bytes);
@@ -59,9 +60,24 @@ struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_s
     a->starts_at = spec->starts_at;
     a->starts_offset_s = spec->starts_offset_s;
     a->ends_offset_s = spec->ends_offset_s;
+    atomic_init(&a->refs, 1);
+    return a;
+}
+
+struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec)
+{
+    struct alert *a = pack_alert(schemas, spec);
     a->fp = labels_fingerprint(spec->labels);
     a->nflog_hash = labels_nflog_hash(spec->labels);
-    atomic_init(&a->refs, 1);
+    return a;
+}
+
+struct alert *alert_new_version(struct alert_schema_table *schemas, const struct alert *previous,
+                                const struct alert_spec *spec)
+{
+    struct alert *a = pack_alert(schemas, spec);
+    a->fp = previous->fp;
+    a->nflog_hash = previous->nflog_hash;
     return a;
 }
 

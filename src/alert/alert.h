@@ -70,6 +70,10 @@ struct alert_schema_table;
 /* Creates an alert with one reference and copies everything from spec. If the schema table is NULL,
  * the alert gets a private schema. */
 struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec);
+
+/* Like alert_new(), but spec has the labels of `previous`, so they need not be hashed again. */
+struct alert *alert_new_version(struct alert_schema_table *schemas, const struct alert *previous,
+                                const struct alert_spec *spec);
 struct alert *alert_retain(const struct alert *a);
 void alert_release(const struct alert *a);
 

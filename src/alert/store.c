@@ -507,14 +507,14 @@ static bool set_content(struct alert_store *st, struct alert_slot *s, const stru
         return false;
 
     if (alert_budget_charge(st->budget, spec, &s->charge)) {
-        s->value = alert_new(&st->schemas, spec);
+        s->value = alert_new_version(&st->schemas, old, spec);
     } else {
         struct arena arena;
         arena_init(&arena, ARENA_NO_LIMIT);
         struct alert_spec truncated = *spec;
         truncated.annotations = alert_annotations(old, &arena);
         truncated.generator_url = old->schema->generator_url;
-        s->value = alert_new(&st->schemas, &truncated);
+        s->value = alert_new_version(&st->schemas, old, &truncated);
         arena_deinit(&arena);
         counter_add(&st->stats.updates_truncated, 1);
     }

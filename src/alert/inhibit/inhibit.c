@@ -43,6 +43,7 @@ struct source {
 struct compiled_rule {
     const struct inhibit_rule *rule;
     struct map64 one_sided, two_sided; /* Both map a key to the first link of its list. */
+    bool shares_key;                   /* It has the same `equal` labels as the previous rule. */
 };
 struct inhibitor {
     struct compiled_rule *rules;
@@ -203,6 +204,14 @@ struct inhibit_rule inhibit_rule_of(const struct inhibit_rule_config *c)
     return (struct inhibit_rule){ c->name, c->source, c->target, c->equal.v, c->equal.n };
 }
 
+static bool have_same_equal_labels(const struct inhibit_rule *a, const struct inhibit_rule *b)
+{
+    bool same = a->equal_count == b->equal_count;
+    for (size_t i = 0; same && i < a->equal_count; i++)
+        same = str_eq(a->equal[i], b->equal[i]);
+    return same;
+}
+
 struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count,
                                 struct alert_store *alerts)
 {
@@ -213,8 +222,10 @@ struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_c
     in->rules = mem_alloc_array(rules_count, sizeof *in->rules);
     in->scratch = mem_alloc_array(rules_count, sizeof *in->scratch);
     arena_init(&in->labels, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < rules_count; i++)
+    for (size_t i = 0; i < rules_count; i++) {
         in->rules[i].rule = &rules[i];
+        in->rules[i].shares_key = i > 0 && have_same_equal_labels(&rules[i - 1], &rules[i]);
+    }
     return in;
 }
 
@@ -293,11 +304,9 @@ static const struct alert_slot *first_source(struct inhibitor *in, const struct 
 /* Returns the source that inhibits the alert with labels ls through one rule, or NULL. */
 static const struct alert_slot *source_by_rule(struct inhibitor *in, struct compiled_rule *c,
                                                struct wire_time now, const struct alert_slot *s,
-                                               struct labels ls)
+                                               struct labels ls, uint64_t key)
 {
-    if (c->one_sided.count == 0 && c->two_sided.count == 0)
-        return NULL;
-    uint64_t key = equal_key(in, c->rule, ls);
+    in->steps += LOOKUP_STEPS;
     const struct alert_slot *one = first_source(in, &c->one_sided, key, now, s),
                             *two = first_source(in, &c->two_sided, key, now, s);
     if ((!one && !two) || !matches(in, &c->rule->target, ls))
@@ -317,8 +326,17 @@ static const struct inhibit_rule *find_rule(struct inhibitor *in, struct wire_ti
         return NULL;
 
     struct labels ls = labels_of(in, s);
+    uint64_t key = 0;
+    bool has_key = false;
     for (struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
-        const struct alert_slot *source = source_by_rule(in, c, now, s, ls);
+        has_key = has_key && c->shares_key;
+        if (c->one_sided.count == 0 && c->two_sided.count == 0)
+            continue;
+        if (!has_key)
+            key = equal_key(in, c->rule, ls);
+        has_key = true;
+
+        const struct alert_slot *source = source_by_rule(in, c, now, s, ls, key);
         if (source) {
             *by = source->fp;
             return c->rule;
