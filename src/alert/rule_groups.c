@@ -111,7 +111,10 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
     if (local->withdrawn_at && report->is_copy && reported_at >= groups->run_started_at)
         return;
 
-    const wall_ms grace_until = groups->run_started_at + alert_report_lifetime_ms(report);
+    /* Samples from after a restart may be too few for a rule, unless it has found the alert in them. */
+    const bool was_found = local->pending_until >= groups->run_started_at;
+    const wall_ms grace_until =
+        groups->run_started_at + (was_found ? 0 : alert_report_lifetime_ms(report));
     if (!is_removed && reported_at < groups->run_started_at && !local->withdrawn_at) {
         alert_store_withdraw(groups->alerts, now, s, grace_until);
     } else if (local->grace_until > grace_until) {

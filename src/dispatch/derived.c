@@ -15,8 +15,8 @@
  * the first in which it is resolved. Flapping between flushes therefore does not affect it. A new
  * incident starts the steps again if it is notified, or if it ends an acknowledgement.
  *
- * A fallback group has failing_since,
- * which is local to the replica and is persisted with the group's timer. */
+ * A fallback group has failing_since, which is local to the replica and is persisted with the
+ * group's timer. */
 #include "dispatch/dispatch_int.h"
 
 #include "silence/ack.h"
@@ -159,7 +159,10 @@ static void restart_for_new_incident(struct dispatch *d, const struct group *g,
     if (!timer || !timer->started_at || timer->started_at >= s->incident.seen_at)
         return;
 
-    if (timer->started_at < s->incident.reopened_at)
+    /* A replica that was down may report long afterwards that it withheld a resolution. */
+    const bool is_recent =
+        wire_time_to_ms(d->wall) - s->incident.seen_at <= g->route->group_interval_ms;
+    if (is_recent && timer->started_at < s->incident.reopened_at)
         timer->started_at = 0;
     else if (is_acknowledged_since(d, s, timer->reset_at) &&
              !is_acknowledged_since(d, s, s->incident.began_at))

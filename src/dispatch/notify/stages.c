@@ -461,7 +461,7 @@ static void refresh_alerts(struct stage_call *c, struct delivery *r,
         f->alerts[i].ended_later = states[i] == ALERT_RESOLVED;
 
         /* Alertmanager would still send the resolution, and then notify the new incident. It
- * has no flushes for escalation steps or fallbacks. */
+         * has no flushes for escalation steps or fallbacks. */
         if (state_seen(r, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING && s->listed &&
             !f->select) {
             s->reports->incident.reopened_at =
