@@ -262,7 +262,8 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max);
 
-/* Returns true if an active silence matches the labels of an alert that is not stored. */
+/* Returns true if an active silence matches the labels of an alert that is not stored. It
+ * returns false if the matching takes more than one slice. */
 bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels);
 
 /* Like silencer_query(), but runs no matcher and reports only the silences that are known to match. */

@@ -429,8 +429,9 @@ static void note_if_active(void *arg, struct entry *e)
 bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels)
 {
     struct prediction p = { .now = now };
-    silence_store_visit(sl->silences, now, labels, note_if_active, &p);
-    return p.is_silenced;
+    const uint64_t steps_end = sl->silences->steps + MATCHER_SLICE_STEPS;
+    return silence_store_visit(sl->silences, steps_end, now, labels, note_if_active, &p) &&
+           p.is_silenced;
 }
 
 bool silencer_has_cached(const struct alert_slot *s)
