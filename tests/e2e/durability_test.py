@@ -288,7 +288,9 @@ def test_alert_resolution_during_downtime_is_notified():
         # The sender has one lifetime to resend them. One has fired throughout and causes no
         # notification.
         post_alerts(
-            again.port, alert("BySender", ends=time.time() - 1), alert("Returns", starts=soon - 3, ends=FAR_FUTURE)
+            again.port,
+            alert("BySender", ends=time.time() - 1),
+            alert("Returns", starts=soon - 3, ends=FAR_FUTURE),
         )
         wait_for("two resolved calls", lambda: len(sink.calls) >= 5)
         notified = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
