@@ -323,6 +323,10 @@ mono_ms notify_scheduled_time(const struct delivery *delivery);
 /* Returns when the delivery may make its next attempt. It is woken when that time changes. */
 mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery);
 
+/* Returns the first time from now on that is in this replica's share of the time of a rate-limited
+ * integration. That is now for any other integration. */
+mono_ms notify_turn_share(const struct stage_call *c, const struct delivery *delivery);
+
 /* ---- Attempts (attempt.c) ---- */
 
 /* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */

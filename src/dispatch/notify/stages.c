@@ -695,7 +695,7 @@ static enum stage_result stage_wait(struct stage_call *c, struct delivery *r)
     mono_ms at = notify_turn_time(c, r);
     const bool has_turn = !mono_before(c->now, at);
     if (has_turn)
-        at = notify_load_wait(r, c->now);
+        at = notify_later(notify_load_wait(r, c->now), notify_turn_share(c, r));
     else
         notify_load_leave(r);
 

@@ -1,5 +1,5 @@
 /* Decides when it is this replica's turn to attempt a delivery. The file keeps the last sender status
- * of each peer, broadcasts this replica's own, and applies rules 1 to 4 of
+ * of each peer, broadcasts this replica's own, and applies rules 1 to 4 and 6 of
  * docs/formats/sender-order.md. Rule 5 is in attempt.c.
  *
  * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would send.
@@ -11,6 +11,7 @@ enum {
     /* At 5% loss, all messages of one failover timeout are lost less than once in 100,000. */
     STATUSES_PER_TIMEOUT = 6,
     STATUS_GAP_MS_MIN = 10,
+    SHARE_PERIOD_MS = 1000,
 };
 
 /* ---- Peers ---- */
@@ -200,10 +201,12 @@ static void broadcast_status(struct stage_call *c)
                                     .clock = wire_time_to_ms(c->wall) };
 
     const struct integration_load *load;
-    for (size_t at = 0; nt->by_attempt.count && (load = map64_next(&nt->loads, &at));)
-        if (notify_load_queue_advances(load, c->now))
-            (void)add_item(&status, SENDER_ITEMS_MAX / 4,
-                           (struct sender_item){ .key = load->key, .state = SENDER_QUEUE });
+    for (size_t at = 0; nt->by_key.count && (load = map64_next(&nt->loads, &at));) {
+        const bool is_limited = load->window && load->deliveries;
+        const struct sender_item item = { load->key, is_limited ? SENDER_LIMITED : SENDER_QUEUE };
+        if (is_limited || notify_load_queue_advances(load, c->now))
+            (void)add_item(&status, SENDER_ITEMS_MAX / 4, item);
+    }
 
     const struct delivery *delivery;
     for (size_t at = 0; nt->by_attempt.count && (delivery = map64_next(&nt->by_attempt, &at));) {
@@ -256,6 +259,14 @@ mono_ms notify_scheduled_time(const struct delivery *delivery)
     return mono_add(flush->wait_from, notify_peer_wait_ms(flush->nt, delivery->turn.position));
 }
 
+/* Returns true if a peer reports this state for the integration of a delivery. */
+static bool reports_load(const struct sender_peer *peer, const struct delivery *delivery,
+                         enum sender_state state)
+{
+    const struct sender_item *item = sender_status_find(&peer->status, delivery->load->key);
+    return item && item->state == state;
+}
+
 /* What the peers report about one delivery. */
 struct peer_reports {
     bool has_queue; /* An earlier peer is working through a queue that may include it. */
@@ -289,7 +300,7 @@ static struct peer_reports observe_peers(const struct stage_call *c, struct deli
         /* A queue stands for the attempts that do not fit into a status. */
         const bool has_queue = !(turn->failed_peers & bit) &&
                                (i < order->position || turn->has_failed) &&
-                               sender_status_find(&peer->status, delivery->load->key);
+                               reports_load(peer, delivery, SENDER_QUEUE);
         reports.has_queue |= has_queue && i < order->position;
         reports.any_ready |= peer->status.ready;
 
@@ -369,4 +380,24 @@ mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery)
     if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))
         at = next_slot(c, delivery, notify_later(at, turn->handover_until));
     return mono_min(at, deadline);
+}
+
+mono_ms notify_turn_share(const struct stage_call *c, const struct delivery *delivery)
+{
+    const struct sender_order *order = &c->nt->order;
+    bool is_limited = false;
+    for (size_t i = 0; i < order->peers_count; i++)
+        is_limited |=
+            is_responsive(&order->peers[i]) &&
+            (delivery->load->window || reports_load(&order->peers[i], delivery, SENDER_LIMITED));
+    if (!is_limited)
+        return c->now;
+
+    /* The last third of a share is left for the status to arrive. */
+    const uint64_t share_ms = SHARE_PERIOD_MS / order->peers_count;
+    const uint64_t elapsed_ms =
+        ((uint64_t)wire_time_to_ms(c->wall) - order->position * share_ms) % SHARE_PERIOD_MS;
+    if (elapsed_ms < share_ms * 2 / 3)
+        return c->now;
+    return mono_add(c->now, SHARE_PERIOD_MS - (int64_t)elapsed_ms);
 }

@@ -228,12 +228,14 @@ static void unresponsive_receiver_does_not_delay_others(void **state)
     notify_io_cancel(w.io, 1); /* The attempt has already finished. */
     attempt(&w, 3, never);
     buf_reset(&seen);
-    receive_until(&w, quick, &seen, "}\n");
+    int fresh = take_call(&w, listener); /* The last request has had no response. */
+    receive_until(&w, fresh, &seen, "}\n");
     end(&w); /* This reports the results of the remaining attempts. */
     assert_int_equal(w.outcomes[3].reason, SEND_REASON_CANCELED);
     buf_deinit(&seen);
     close(silent);
     close(quick);
+    close(fresh);
     close(listener);
 }
 

@@ -44,7 +44,7 @@ static void join_and_flush(struct fixture *w, const char *kinds)
 
 static uint64_t key_for(enum sender_state state)
 {
-    return sender_key(state == SENDER_QUEUE ? STR(":r/webhook/0") : STR("{}:{}:r/webhook/0"));
+    return sender_key(state >= SENDER_QUEUE ? STR(":r/webhook/0") : STR("{}:{}:r/webhook/0"));
 }
 
 /* Delivers a status with one item, or with none if state is 0. */
@@ -139,7 +139,18 @@ static void rate_limit_is_not_reported_as_a_failure(void **state)
     join_and_flush(w, "*tt");
     respond_because(w, 0, SEND_RETRY, SEND_REASON_RATE_LIMITED, "429");
     advance(w, 200);
-    assert_int_equal(w->status.items_count, 0);
+    assert_true(w->status.items_count == 1 && has_reported(w, SENDER_LIMITED));
+}
+
+static void replicas_use_a_rate_limited_receiver_at_different_times(void **state)
+{
+    struct fixture *w = *state;
+    join(w, "*tt");
+    peer_reports(w, 1, SENDER_LIMITED);
+    advance(w, 1500 - wire_time_to_ms(w->wall) % 1000);
+    assert_false(new_group_tries(w, 0));
+    advance(w, 500);
+    assert_int_equal(w->attempts_count, 1);
 }
 
 static void queue_is_reported_and_does_not_stall_while_it_advances(void **state)
@@ -366,6 +377,7 @@ int main(void)
         TEST(permanent_failure_is_reported_after_the_delivery_ends),
         TEST(failures_beyond_one_status_follow_in_the_next),
         TEST(rate_limit_is_not_reported_as_a_failure),
+        TEST(replicas_use_a_rate_limited_receiver_at_different_times),
         TEST(queue_is_reported_and_does_not_stall_while_it_advances),
         TEST(clock_lag_is_that_of_the_slowest_peer_beyond_5s),
         TEST(first_attempt_waits_for_the_last_member_that_may_send),

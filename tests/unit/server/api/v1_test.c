@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "lib/fake_memory.h"
 #include "longterm/remote/receive.h"
 #include "model/storage/memory.h"
 #include "server/api/v1.h"
@@ -56,6 +57,7 @@ static void finish(struct api_call *c)
     (void)c;
 }
 
+/* Checks a response. A body that ends with "..." is a prefix of the expected one. */
 static void check_as(struct api_v1 *v, const char *method, const char *path, const char *query,
                      int status, const char *body)
 {
@@ -77,7 +79,10 @@ static void check_as(struct api_v1 *v, const char *method, const char *path, con
     }
     if (res.pull_end)
         res.pull_end(res.pull_arg);
-    assert_string_equal(got.p ? got.p : "", body);
+    if (str_ends(str_c(body), STR("...")))
+        assert_true(str_starts(buf_view(&got), str_of(body, strlen(body) - 3)));
+    else
+        assert_string_equal(got.p ? got.p : "", body);
     buf_deinit(&got);
     buf_deinit(&piece);
     buf_deinit(&res.body);
@@ -361,7 +366,9 @@ static void api_lists_count_against_query_memory_until_sent(void **state)
     for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
-        struct api_v1 v = { .storage = st, .run = run_at_once, .budget.max_bytes = 30000000 };
+        struct api_v1 v = { .storage = st,
+                            .run = run_at_once,
+                            .memory = fake_memory_replace(48 << 20) };
         const struct http_request req = { .arena = &a,
                                           .method = STR("GET"),
                                           .query = STR("match[]={__name__!=\"\"}") };
@@ -371,16 +378,16 @@ static void api_lists_count_against_query_memory_until_sent(void **state)
         };
         http_request_params(&req, &c.params);
         api_v1_handle(&c, str_c(paths[i]));
-        size_t held = v.budget.used_bytes;
+        size_t held = memory_get_usage(v.memory).transient_bytes;
         assert_in_range(held, 17 << 20, 18 << 20);
         check_of(&v, paths[i], req.query.p, 422,
                  "{\"status\":\"error\",\"errorType\":\"execution\","
-                 "\"error\":\"all queries together need more than 30000000 bytes of memory\"}");
+                 "\"error\":\"not enough memory: the request needs at least ...");
         check_of(&v, paths[i], "match[]=small", 200,
                  i ? OK("[\"small\"]") : OK("[{\"__name__\":\"small\"}]"));
-        assert_int_equal(v.budget.used_bytes, held);
+        assert_int_equal(memory_get_usage(v.memory).transient_bytes, held);
         untaken.pull_end(untaken.pull_arg);
-        assert_int_equal(v.budget.used_bytes, 0);
+        assert_int_equal(memory_get_usage(v.memory).transient_bytes, 0);
         arena_deinit(&a);
     }
     buf_deinit(&name);
