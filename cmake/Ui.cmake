@@ -1,4 +1,4 @@
-# Bundles ui/ with esbuild, compresses it, and embeds it in tocsin_server_web. All build directories
+# Bundles ui/ with esbuild, compresses it, and embeds it in tocsin_api_web. All build directories
 # share the npm packages, which the lock file pins and which are downloaded while configuring. If a
 # tool is missing or the download fails, ON stops with an error. AUTO then builds without the web UI,
 # and the server shows a notice instead.
@@ -33,4 +33,4 @@ add_custom_command(OUTPUT ${UI_EMBEDDED}
   COMMAND python3 ${ui_tool} ${ui_arguments} ${ui_paths} --out ${PROJECT_BINARY_DIR}/ui
   DEPENDS ${ui_tool} ${ui_sources} ${PROJECT_SOURCE_DIR}/ui/package-lock.json
   COMMENT "Bundling the web UI" VERBATIM)
-target_sources(tocsin_server_web PRIVATE ${UI_EMBEDDED})
+target_sources(tocsin_api_web PRIVATE ${UI_EMBEDDED})

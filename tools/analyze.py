@@ -39,7 +39,7 @@ EXCUSED = [
     ),
     (
         "uninitvar",
-        "tsdb/block/ulid.c server/lifecycle/auto_reload.c model/histogram_math.c model/gotime.c",
+        "tsdb/block/ulid.c server/runtime/auto_reload.c model/histogram_math.c model/gotime.c",
         "filled through a pointer",
     ),
     ("ctuuninitvar", "base/crypto/hash.c", "only its address is taken"),

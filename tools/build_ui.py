@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Bundles ui/ into an assembler file with the compressed assets and a table of them.
 
-src/server/web/web_ui.h describes the table. With --none, the table is empty. With --download NPM,
+src/api/web/web_ui.h describes the table. With --none, the table is empty. With --download NPM,
 the script only installs the npm packages into --modules, which all build directories share.
 """
 

@@ -1,13 +1,13 @@
 /* Prints a reference page from the tables in the source. Without an argument it is the configuration,
  * with "web" the web configuration, and with "routes" the role of each HTTP route.
  * tools/gen_reference.py writes the output to docs/reference. */
+#include "api/web/web.h"
 #include "base/buf.h"
 #include "base/compiler.h"
 #include "base/mem.h"
 #include "base/yaml/bind.h"
+#include "config/config.h"
 #include "io/http/web_config.h"
-#include "server/config/config.h"
-#include "server/web/web.h"
 
 #include <stdio.h>
 

@@ -57,7 +57,8 @@ LIBRARY_HEADERS = {
     "zlib.h": "base/wire/",
     "isa-l/igzip_lib.h": "base/wire/",
 }
-PURE_MODULES = ("io/http", "io/auth", "io/smtp", "server/config", "server/api")
+IO_DIRECTORIES = ("io", "api", "server", "thanos", "cmd")
+PURE_MODULES = ("io/http", "io/auth", "io/smtp", "api")
 GENERATED_HEADERS = ("cmd/commit.h",)
 SOURCE_NAME = r"(?<![\w/<>*.-])(?:[\w/]+\.(?:c|cc|py)|\w+/[\w/]+\.h)\b"
 LONG_FUNCTION_LINES, LONG_FILE_LINES = 120, 1200
@@ -128,7 +129,7 @@ def module_of(path):
 
 def may_perform_io(path):
     module = module_of(path)
-    in_io_module = module.split("/")[0] in ("io", "server", "cmd") and module not in PURE_MODULES
+    in_io_module = module.split("/")[0] in IO_DIRECTORIES and module not in PURE_MODULES
     return in_io_module or bool(re.search(r"_io\.[ch]$", path))
 
 
@@ -231,7 +232,7 @@ def check_role_flags():
     own file. A shared flag must be read by the shared code, or else by each role that accepts it.
     """
     shared, shared_code = {}, strip(read("src/cmd/tocsin/roles.c"))
-    for path in tracked("src/server/thanos/role*.[ch]"):
+    for path in tracked("src/thanos/role*.[ch]"):
         text = read(path)
         shared_code += role_flags(text)[1]
         for macro in re.finditer(r"#define (ROLE_\w*FLAGS)\((?:.*\\\n)+.*", text):
@@ -240,7 +241,7 @@ def check_role_flags():
     def reads(code, field):
         return bool(re.search(rf"\b(?:o|options)->{re.escape(field)}\b", code))
 
-    for path in tracked("src/server/thanos/*_role.c"):
+    for path in tracked("src/thanos/*_role.c"):
         own, code = role_flags(read(path))
         if len(own) != len(re.findall(r"^ +F\(", read(path), re.M)):
             yield f"{path}: an entry of the flag table has an unexpected form"

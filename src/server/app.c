@@ -1,4 +1,4 @@
-/* Assembles the server from components and passes them to the runtime (lifecycle/runtime.h).
+/* Assembles the server from components and passes them to the runtime (runtime/runtime.h).
  *
  * The feature flags and the configuration are loaded first, because they select the components:
  *
@@ -14,6 +14,8 @@
  * DRAIN_MS for notification attempts, leaves the cluster and writes the snapshots. */
 #include "server/app.h"
 
+#include "api/web/web_access.h"
+#include "api/web/web_ui.h"
 #include "base/crypto/aead.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -28,13 +30,11 @@
 #include "server/app_int.h"
 #include "server/check.h"
 #include "server/data_dirs.h"
-#include "server/options/features.h"
-#include "server/options/flag_list.h"
+#include "server/runtime/features.h"
+#include "server/runtime/flag_list.h"
 #include "server/sandbox.h"
 #include "server/self_monitor.h"
 #include "server/supervisor/supervisor.h"
-#include "server/web/web_access.h"
-#include "server/web/web_ui.h"
 
 #include <limits.h>
 #include <stdio.h>

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/str.h"
 #include "base/version.h"
-#include "server/options/options.h"
+#include "server/runtime/options.h"
 
 /* Runs the server until a signal or POST /-/quit stops it, and returns the exit code. With
  * --config.check or --dry-run, it only prints what would run. `commit` is the revision for the

@@ -6,13 +6,13 @@
 #include "server/app_int.h"
 
 #include "base/log.h"
+#include "config/lint.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 #include "server/check.h"
-#include "server/config/lint.h"
-#include "server/lifecycle/auto_reload.h"
+#include "server/runtime/auto_reload.h"
 #include "server/sandbox.h"
 #include "server/supervisor/supervisor.h"
 

@@ -3,11 +3,11 @@
 #ifndef TOCSIN_SERVER_APP_INT_H
 #define TOCSIN_SERVER_APP_INT_H
 
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/runtime.h"
+#include "api/web/web.h"
 #include "server/memory_budget.h"
 #include "server/prometheus/prometheus.h"
-#include "server/web/web.h"
+#include "server/runtime/process.h"
+#include "server/runtime/runtime.h"
 
 /* How long each step of the shutdown waits for work in progress. */
 #define DRAIN_MS 5000

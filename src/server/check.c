@@ -2,25 +2,25 @@
  * that a configuration that passes the check does not fail on those files at startup. */
 #include "server/check.h"
 
+#include "api/web/web_access.h"
 #include "base/log.h"
 #include "base/num.h"
 #include "base/url/ip.h"
+#include "config/lint.h"
 #include "gossip/gossip.h"
 #include "io/os/fs_posix.h"
 #include "io/os/writable.h"
 #include "longterm/objstore/objstore_config.h"
 #include "longterm/remote/sender_io.h"
 #include "server/alertmanager/compiled_config.h"
-#include "server/config/lint.h"
-#include "server/gossip/gossip_options.h"
-#include "server/lifecycle/secret_files.h"
 #include "server/prometheus/prometheus.h"
 #include "server/prometheus/remote_storage.h"
 #include "server/prometheus/scrape_manager.h"
 #include "server/prometheus/shipper.h"
-#include "server/ruler/alert_delivery.h"
-#include "server/ruler/rules_load.h"
-#include "server/web/web_access.h"
+#include "server/runtime/gossip_options.h"
+#include "server/runtime/secret_files.h"
+#include "server/services/alert_delivery.h"
+#include "server/services/rules_load.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -4,9 +4,9 @@
 #define TOCSIN_SERVER_CHECK_H
 
 #include "base/err.h"
-#include "server/config/config.h"
-#include "server/options/features.h"
-#include "server/options/options.h"
+#include "config/config.h"
+#include "server/runtime/features.h"
+#include "server/runtime/options.h"
 
 #include <stdbool.h>
 

@@ -11,8 +11,8 @@
 #ifndef TOCSIN_SERVER_DATA_DIRS_H
 #define TOCSIN_SERVER_DATA_DIRS_H
 
-#include "server/config/config.h"
-#include "server/options/options.h"
+#include "config/config.h"
+#include "server/runtime/options.h"
 
 /* Sets o->storage_path or o->tsdb_path by the rule above. Inspects directories through `fs` and
  * creates nothing. Does nothing in agent mode, or if only one component runs. */

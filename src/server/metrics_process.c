@@ -21,7 +21,7 @@
 #include "longterm/objstore/objstore_config.h"
 #include "server/check.h"
 #include "server/prometheus/shipper.h"
-#include "server/ruler/rules_load.h"
+#include "server/services/rules_load.h"
 #include "server/supervisor/file_snapshot.h"
 #include "server/supervisor/parent_link.h"
 #include "server/supervisor/protocol.h"

@@ -1,4 +1,4 @@
-/* The policy of --sandbox for the server. The runtime (lifecycle/runtime.h) applies it.
+/* The policy of --sandbox for the server. The runtime (runtime/runtime.h) applies it.
  *
  * The server may write only to the directories that its flags name. Log files that the
  * configuration places elsewhere are opened by the broker (io/sandbox/broker.h). If the
@@ -8,8 +8,8 @@
 #ifndef TOCSIN_SERVER_SANDBOX_H
 #define TOCSIN_SERVER_SANDBOX_H
 
-#include "server/config/config.h"
-#include "server/options/options.h"
+#include "config/config.h"
+#include "server/runtime/options.h"
 
 /* Returns the directories that a process writes to, in the arena. The process runs either the
  * Alertmanager component or the Prometheus component, so neither can change the other's files unless

@@ -1,9 +1,9 @@
 /* Checks that the server prints a configuration exactly as Alertmanager 0.34 does
  * (alertmanager/configs/dumps.jsonl). For every valid file, the printed configuration must also
  * load and print identically. */
+#include "config/config.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
-#include "server/config/config.h"
 
 #include <stdio.h>
 

@@ -2,9 +2,9 @@
  * (alertmanager/configs). An error must contain the key phrase of the case. Template globs are
  * checked too, as in `amtool check-config`. */
 #include "base/glob.h"
+#include "config/config.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
-#include "server/config/config.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* Compares the output of /api/v1/status/config with a recording of a Prometheus that ran with the
  * configuration in live_setup.json. */
+#include "config/config.h"
 #include "lib/cases.h"
-#include "server/config/config.h"
 
 #include <stdlib.h>
 

@@ -1,12 +1,12 @@
 /* Compares query results with responses recorded from a real Prometheus. The data is loaded into an
  * in-memory store, and each query goes through the HTTP API handlers. Values must match within a
  * relative tolerance, and label sets and timestamps must match exactly. */
+#include "api/prometheus/v1.h"
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/wire/gzip.h"
 #include "lib/cases.h"
 #include "model/storage/memory.h"
-#include "server/api/v1.h"
 
 #include <math.h>
 #include <stdio.h>

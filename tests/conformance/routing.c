@@ -1,8 +1,8 @@
 /* Compares routing with amtool (alertmanager/routing): the receivers that a label set reaches, and
  * the printed tree. Label arguments that amtool rejects must be rejected too. */
+#include "config/config.h"
 #include "dispatch/route_print.h"
 #include "lib/cases.h"
-#include "server/config/config.h"
 
 #include <stdio.h>
 

@@ -192,7 +192,7 @@ def test_ignored_settings_are_documented_as_differences():
         re.escape(name).replace(r"\*", ".*")
         for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)
     ]
-    names = flags_marked("inactive", os.path.join(ROOT, "src", "server", "options", "flags.c"))
+    names = flags_marked("inactive", os.path.join(ROOT, "src", "server", "runtime", "flags.c"))
     roles = text_of(os.path.join(ROOT, "docs", "compatibility", "thanos.md")) + "".join(
         re.findall(
             r"^### Accepted for compatibility.*?^#",
@@ -200,7 +200,7 @@ def test_ignored_settings_are_documented_as_differences():
             re.M | re.S,
         )
     )
-    for path in glob.glob(os.path.join(ROOT, "src", "server", "thanos", "*_role.c")):
+    for path in glob.glob(os.path.join(ROOT, "src", "thanos", "*_role.c")):
         for name in flags_marked("inactive", path):
             assert re.search(rf"`--(\[no-\])?{re.escape(name)}[=`]", roles), (
                 f"{path}: {name} has no effect and is not listed"
@@ -390,7 +390,7 @@ def test_documented_flags_exist():
             name.replace("[no-]", "") for name in re.findall(r"--((?:\[no-\])?[a-z][\w.-]*)", text)
         }
     for path in glob.glob(
-        os.path.join(ROOT, "src", "server", "thanos", "*_role.c")
+        os.path.join(ROOT, "src", "thanos", "*_role.c")
     ):  # These older names are accepted but hidden.
         known |= set(flags_marked("hidden", path))
     assert "config.file" in known and "alertmanager.url" in known and len(known) > 80

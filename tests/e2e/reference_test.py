@@ -193,7 +193,9 @@ def check_value(spec, schema, value, where):
 
 
 def test_openapi_lists_the_routes_of_the_server():
-    routes = set(re.findall(r'\{ "([A-Z]+)", "/tocsin(/[^"]+)" \}', text_of("src/server/api/v2.c")))
+    routes = set(
+        re.findall(r'\{ "([A-Z]+)", "/tocsin(/[^"]+)" \}', text_of("src/api/alertmanager/v2.c"))
+    )
     routes = {(method, re.sub(r":(\w+)", r"{\1}", path)) for method, path in routes}
     paths = load_openapi()["paths"]
     assert routes == {(method.upper(), path) for path in paths for method in paths[path]}

@@ -1,10 +1,10 @@
 /* Fuzzes the request bodies of POST /api/v2/alerts, /api/v2/silences and /api/v2/tocsin, and
  * their timestamps. The first byte selects the decoder. */
-#include "server/api/alerts_decode.h"
-#include "server/api/silence_decode.h"
-#include "server/api/time_param.h"
-#include "server/api/v2/acks.h"
-#include "server/api/v2/test_notification.h"
+#include "api/alertmanager/acks.h"
+#include "api/alertmanager/alerts_decode.h"
+#include "api/alertmanager/silence_decode.h"
+#include "api/alertmanager/test_notification.h"
+#include "api/time_param.h"
 
 #include <stddef.h>
 #include <stdint.h>

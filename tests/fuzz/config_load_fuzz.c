@@ -1,8 +1,8 @@
 /* Fuzzes configuration loading in each matcher mode. Loading, dumping and freeing must not leak or
  * fail an assertion. The dump is loaded again, because masked secrets and filled-in defaults are
  * valid input. */
-#include "server/config/config.h"
-#include "server/config/lint.h"
+#include "config/config.h"
+#include "config/lint.h"
 
 #include <stdint.h>
 

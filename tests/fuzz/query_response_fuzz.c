@@ -1,9 +1,9 @@
 /* Fuzzes the query requests and responses between a ruler and a querier, over HTTP and gRPC. Also
  * fuzzes the ruler's files: rules with their strategies, Alertmanagers and queriers. */
 #include "rules/rule_file.h"
-#include "server/thanos/query_message.h"
-#include "server/thanos/query_response.h"
-#include "server/thanos/ruler_config.h"
+#include "thanos/query_message.h"
+#include "thanos/query_response.h"
+#include "thanos/ruler_config.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

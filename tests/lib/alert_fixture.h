@@ -15,8 +15,8 @@
 #ifndef TOCSIN_TESTS_LIB_ALERT_FIXTURE_H
 #define TOCSIN_TESTS_LIB_ALERT_FIXTURE_H
 
+#include "config/config.h"
 #include "dispatch/dispatch.h"
-#include "server/config/config.h"
 
 #define ALERT_FIXTURE_EPOCH 1767225600 /* 2026-01-01T00:00:00Z */
 #define ALERT_FIXTURE_START 1000

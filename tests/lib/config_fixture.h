@@ -2,8 +2,8 @@
 #ifndef TOCSIN_TESTS_LIB_CONFIG_FIXTURE_H
 #define TOCSIN_TESTS_LIB_CONFIG_FIXTURE_H
 
+#include "config/config.h"
 #include "lib/scenario.h"
-#include "server/config/config.h"
 
 /* Replaces *c, which may be NULL, with the configuration of the current step and releases the old
  * one. The caller releases the new one. An invalid configuration fails the test. */

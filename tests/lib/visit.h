@@ -13,7 +13,7 @@
 #ifndef TOCSIN_TESTS_LIB_VISIT_H
 #define TOCSIN_TESTS_LIB_VISIT_H
 
-#include "server/api/api.h"
+#include "api/api.h"
 
 struct visit {
     struct arena arena;

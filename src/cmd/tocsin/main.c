@@ -15,7 +15,7 @@
 #include "io/os/signals.h"
 #include "io/os/systemd.h"
 #include "server/app.h"
-#include "server/options/options.h"
+#include "server/runtime/options.h"
 
 #include <stdio.h>
 #include <stdlib.h>

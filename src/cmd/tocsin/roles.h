@@ -4,7 +4,7 @@
 #define TOCSIN_CMD_TOCSIN_ROLES_H
 
 #include "base/str.h"
-#include "server/thanos/role.h"
+#include "thanos/role.h"
 
 /* Returns the role that argv names, or NULL if it names none. Flags that all roles accept may
  * precede the name. Parsing allocates from the arena. */

@@ -3,6 +3,7 @@
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
 
+#include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/route.h"
 #include "dispatch/route_print.h"
@@ -10,7 +11,6 @@
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 #include "model/template/template.h"
-#include "server/config/template_files.h"
 
 #include <stdio.h>
 #include <unistd.h>

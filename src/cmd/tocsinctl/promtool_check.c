@@ -5,11 +5,11 @@
 
 #include "base/glob.h"
 #include "cmd/tocsinctl/config_int.h"
+#include "config/config.h"
 #include "io/http/web_config.h"
 #include "io/net/web_tls.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"
-#include "server/config/config.h"
 
 #include <stdio.h>
 

@@ -4,13 +4,13 @@
 #include "cmd/tocsinctl/promtool_rules_int.h"
 
 #include "cmd/tocsinctl/config_int.h"
+#include "config/config.h"
 #include "discovery/discovery.h"
 #include "discovery/target_address.h"
 #include "discovery/target_list.h"
 #include "io/os/fs_posix.h"
 #include "io/os/loop.h"
 #include "scrape/target.h"
-#include "server/config/config.h"
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
 

@@ -2,13 +2,13 @@
  * template files loaded, on sample data or on data from a JSON file. */
 #include "cmd/tocsinctl/ctl.h"
 
+#include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/render_data.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 #include "model/template/template.h"
-#include "server/config/template_files.h"
 
 static bool render(struct ctl *c, struct template_set *set)
 {

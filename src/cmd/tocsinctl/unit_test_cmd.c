@@ -12,13 +12,13 @@
 #include "base/num.h"
 #include "base/regex/regex.h"
 #include "base/utf8.h"
+#include "config/config.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"
 #include "model/storage/memory.h"
 #include "promql/testscript.h"
 #include "rules/rule_file.h"
-#include "server/config/config.h"
 
 #include <math.h>
 

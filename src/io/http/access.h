@@ -2,7 +2,7 @@
  *
  * A request passes two steps. The HTTP server first authenticates it, before it reads the body,
  * and stores the result in a struct access. The router then compares the identity's roles with the
- * role that the matched route declares (server/web/web.c).
+ * role that the matched route declares (api/web/web.c).
  *
  * Roles are opt-in. Without an `access_control` section, every authenticated client has all roles.
  * With it, an identity has only the roles that the section lists for it.
@@ -75,7 +75,7 @@ struct access_control {
     struct access_grpc grpc;
 };
 
-/* The restrictions on silences. server/api/silence_policy.h applies them. */
+/* The restrictions on silences. api/alertmanager/silence_policy.h applies them. */
 struct silence_policy {
     int64_t max_duration_ms;           /* 0 means no limit. */
     struct str_list required_matchers; /* Label names. */

@@ -1,7 +1,7 @@
 /* The alert thread runs the alert side of the replica (cluster/replica.h), which owns the alerts, the
  * silences, the notification log, inhibition and dispatch.
  *
- * Other threads communicate with it through messages: API requests (server/api/backend.h), results
+ * Other threads communicate with it through messages: API requests (api/backend.h), results
  * from the send thread, finished jobs from the disk thread, peer data from the gossip thread, and
  * new configurations from the main thread. The alert thread never waits for any of them.
  *
@@ -10,9 +10,9 @@
 #ifndef TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_H
 
+#include "api/backend.h"
 #include "cluster/replica.h"
-#include "server/api/backend.h"
-#include "server/lifecycle/process.h"
+#include "server/runtime/process.h"
 
 #include <stdbool.h>
 

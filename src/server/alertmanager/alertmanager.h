@@ -3,9 +3,9 @@
 #ifndef TOCSIN_SERVER_ALERTMANAGER_ALERTMANAGER_H
 #define TOCSIN_SERVER_ALERTMANAGER_ALERTMANAGER_H
 
+#include "api/api.h"
 #include "base/err.h"
 #include "server/alertmanager/gossip_thread.h"
-#include "server/api/api.h"
 
 struct alertmanager;
 

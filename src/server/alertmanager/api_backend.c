@@ -1,4 +1,4 @@
-/* Handles API requests (server/api/backend.h) on the alert thread. Reads are served from immutable
+/* Handles API requests (api/backend.h) on the alert thread. Reads are served from immutable
  * views. Writes are passed to the alert engine, which responds once they are persisted. */
 #include "server/alertmanager/alert_thread_int.h"
 

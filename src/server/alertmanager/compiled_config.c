@@ -6,13 +6,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
+#include "config/delivery_hash.h"
+#include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "io/net/tls.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
-#include "server/config/delivery_hash.h"
-#include "server/config/template_files.h"
 
 #define SECRET_FILE_BYTES_MAX (1024 * 1024)
 

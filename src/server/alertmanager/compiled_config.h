@@ -11,10 +11,10 @@
 
 #include "base/err.h"
 #include "base/fs.h"
+#include "config/config.h"
 #include "dispatch/dispatch.h"
 #include "dispatch/notify/pipeline.h"
 #include "model/template/template.h"
-#include "server/config/config.h"
 
 struct compiled_config {
     struct config *config;

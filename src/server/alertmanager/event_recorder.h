@@ -14,8 +14,8 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/metric.h"
-#include "server/config/config.h"
-#include "server/lifecycle/process.h"
+#include "config/config.h"
+#include "server/runtime/process.h"
 
 struct event_recorder;
 

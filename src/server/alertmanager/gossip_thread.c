@@ -8,7 +8,7 @@
 #include "base/url/ip.h"
 #include "gossip/gossip_io.h"
 #include "io/os/loop_thread.h"
-#include "server/gossip/gossip_options.h"
+#include "server/runtime/gossip_options.h"
 
 #include <stdatomic.h>
 

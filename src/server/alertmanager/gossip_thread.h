@@ -11,7 +11,7 @@
 
 #include "cluster/replica.h"
 #include "server/alertmanager/alert_thread.h"
-#include "server/lifecycle/process.h"
+#include "server/runtime/process.h"
 
 struct gossip_thread;
 struct gossip_thread_options {

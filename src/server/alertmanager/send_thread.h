@@ -7,7 +7,7 @@
 
 #include "dispatch/notify/pipeline.h"
 #include "server/alertmanager/alert_thread.h"
-#include "server/lifecycle/process.h"
+#include "server/runtime/process.h"
 
 struct send_thread;
 

@@ -19,7 +19,7 @@
 #include "server/backtest/overlay.h"
 #include "server/backtest/report.h"
 #include "server/backtest/simulation.h"
-#include "server/ruler/alert_delivery.h"
+#include "server/services/alert_delivery.h"
 
 #define RULES_MAX       5000
 #define EVALUATIONS_MAX 10000000

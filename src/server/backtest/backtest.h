@@ -4,9 +4,9 @@
 #ifndef TOCSIN_SERVER_BACKTEST_BACKTEST_H
 #define TOCSIN_SERVER_BACKTEST_BACKTEST_H
 
+#include "config/config.h"
 #include "rules/manager.h"
-#include "server/config/config.h"
-#include "server/lifecycle/process.h"
+#include "server/runtime/process.h"
 
 /* The inputs of a backtest, which it borrows. */
 struct backtest_input {

@@ -6,9 +6,9 @@
 #ifndef TOCSIN_SERVER_BACKTEST_SERVICE_H
 #define TOCSIN_SERVER_BACKTEST_SERVICE_H
 
-#include "server/api/v1.h"
-#include "server/lifecycle/process.h"
-#include "server/query/query_pool.h"
+#include "api/prometheus/v1.h"
+#include "server/runtime/process.h"
+#include "server/services/query_pool.h"
 
 struct backtest_service;
 

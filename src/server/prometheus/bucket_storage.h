@@ -12,7 +12,7 @@
 
 #include "longterm/storeapi/serve.h"
 #include "model/storage/storage.h"
-#include "server/lifecycle/reload.h"
+#include "server/runtime/reload.h"
 #include "tsdb/tsdb.h"
 
 /* Creates the storage in the arena. `reload` provides the external labels that identify this

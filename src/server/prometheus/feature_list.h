@@ -5,8 +5,8 @@
 #define TOCSIN_SERVER_PROMETHEUS_FEATURE_LIST_H
 
 #include "base/arena.h"
-#include "server/options/features.h"
-#include "server/options/options.h"
+#include "server/runtime/features.h"
+#include "server/runtime/options.h"
 
 /* Returns sorted JSON of the form {"api":{"admin":false,...},...}, allocated in the arena. `promql`
  * is a set of enum promql_features flags. May be called on any thread. */

@@ -13,7 +13,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
 #include "longterm/remote/ha_tracker.h"
-#include "server/gossip/gossip_options.h"
+#include "server/runtime/gossip_options.h"
 
 #define SAVE_MS        1000
 #define LEAVE_MS       5000

@@ -9,7 +9,7 @@
 #define TOCSIN_SERVER_PROMETHEUS_HA_TRACKER_H
 
 #include "longterm/remote/receive.h"
-#include "server/lifecycle/process.h"
+#include "server/runtime/process.h"
 
 #define HA_SERVICE_GOSSIP_KEY "tocsin.ha"
 

@@ -1,7 +1,7 @@
 /* Starts, connects and stops the parts of the Prometheus component, and fills in the state that
  * /api/v1 uses. Queries run in the query pools (query_pool.c). TSDB maintenance (head compaction,
  * checkpoints, block compaction and retention) runs on its own thread
- * (server/storage/maintenance.h). */
+ * (server/services/maintenance.h). */
 #include "server/prometheus/prometheus.h"
 
 #include "base/mem.h"
@@ -12,7 +12,6 @@
 #include "io/os/disk_space.h"
 #include "promql/result_cache.h"
 #include "server/backtest/service.h"
-#include "server/options/flag_list.h"
 #include "server/prometheus/bucket_storage.h"
 #include "server/prometheus/feature_list.h"
 #include "server/prometheus/ha_tracker.h"
@@ -21,13 +20,14 @@
 #include "server/prometheus/scrape_manager.h"
 #include "server/prometheus/shipper.h"
 #include "server/prometheus/store_api.h"
-#include "server/query/api_queries.h"
-#include "server/query/store_server.h"
-#include "server/remote_write/remote_write.h"
-#include "server/ruler/alert_delivery.h"
-#include "server/ruler/api_rules.h"
-#include "server/ruler/rules_thread.h"
-#include "server/storage/maintenance.h"
+#include "server/runtime/flag_list.h"
+#include "server/services/alert_delivery.h"
+#include "server/services/api_queries.h"
+#include "server/services/api_rules.h"
+#include "server/services/maintenance.h"
+#include "server/services/remote_write.h"
+#include "server/services/rules_thread.h"
+#include "server/services/store_server.h"
 #include "tsdb/tsdb.h"
 
 #include <malloc.h>

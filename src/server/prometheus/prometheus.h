@@ -6,15 +6,15 @@
 #define TOCSIN_SERVER_PROMETHEUS_PROMETHEUS_H
 
 #include "alert/builtin.h"
+#include "api/prometheus/v1.h"
 #include "base/err.h"
 #include "base/fs.h"
 #include "base/metric.h"
-#include "server/api/v1.h"
-#include "server/config/config.h"
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/reload.h"
-#include "server/options/features.h"
-#include "server/options/options.h"
+#include "config/config.h"
+#include "server/runtime/features.h"
+#include "server/runtime/options.h"
+#include "server/runtime/process.h"
+#include "server/runtime/reload.h"
 
 /* Converts the enabled features to a set of enum promql_features flags. */
 unsigned prometheus_promql_features(const struct features *f);

@@ -3,10 +3,10 @@
 #include "server/prometheus/remote_storage.h"
 
 #include "base/version.h"
+#include "config/config.h"
 #include "io/http_client/http_client.h"
 #include "io/net/tls.h"
 #include "io/os/fs_posix.h"
-#include "server/config/config.h"
 
 bool remote_storage_check(const struct config *c, struct err *err)
 {

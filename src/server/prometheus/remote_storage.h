@@ -4,8 +4,8 @@
 #define TOCSIN_SERVER_PROMETHEUS_REMOTE_STORAGE_H
 
 #include "longterm/remote/reader_io.h"
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/reload.h"
+#include "server/runtime/process.h"
+#include "server/runtime/reload.h"
 
 /* Fails if the TLS files of a remote_read entry are unusable. */
 MUST_CHECK bool remote_storage_check(const struct config *c, struct err *err);

@@ -14,7 +14,7 @@
 #define TOCSIN_SERVER_PROMETHEUS_REPLICA_STORAGE_H
 
 #include "model/storage/storage.h"
-#include "server/lifecycle/process.h"
+#include "server/runtime/process.h"
 
 struct replica_storage;
 struct replica_storage_options {

@@ -9,8 +9,8 @@
 #include "discovery/stats.h"
 #include "model/storage/storage.h"
 #include "scrape/scrape.h"
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/reload.h"
+#include "server/runtime/process.h"
+#include "server/runtime/reload.h"
 
 struct scrape_manager;
 

@@ -1,5 +1,5 @@
 /* Opens the server's bucket and the store that queries read it through, and passes both to the
- * uploader (server/storage/uploader.h). */
+ * uploader (server/services/uploader.h). */
 #include "server/prometheus/shipper.h"
 
 #include "base/mem.h"
@@ -8,7 +8,7 @@
 #include "longterm/objstore/objstore_config.h"
 #include "longterm/shipper/shipper.h"
 #include "longterm/store_gateway/bucketstore.h"
-#include "server/storage/uploader.h"
+#include "server/services/uploader.h"
 #include "tsdb/block/file.h"
 
 /* Reads are parallel, because a bucket may hold the blocks of hundreds of servers. */

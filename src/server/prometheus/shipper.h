@@ -7,9 +7,9 @@
 #define TOCSIN_SERVER_PROMETHEUS_SHIPPER_H
 
 #include "longterm/storeapi/serve.h"
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/reload.h"
-#include "server/options/options.h"
+#include "server/runtime/options.h"
+#include "server/runtime/process.h"
+#include "server/runtime/reload.h"
 #include "tsdb/tsdb.h"
 
 struct shipper_service;

@@ -2,8 +2,8 @@
  * source: local storage, with the external labels of the active configuration. */
 #include "server/prometheus/store_api.h"
 
-#include "server/query/local_api.h"
-#include "server/query/store_server.h"
+#include "server/services/local_api.h"
+#include "server/services/store_server.h"
 
 #define CONCURRENT 20
 

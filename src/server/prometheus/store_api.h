@@ -3,10 +3,10 @@
 #ifndef TOCSIN_SERVER_PROMETHEUS_STORE_API_H
 #define TOCSIN_SERVER_PROMETHEUS_STORE_API_H
 
+#include "api/prometheus/v1.h"
 #include "base/fs.h"
-#include "server/api/v1.h"
-#include "server/lifecycle/process.h"
-#include "server/options/options.h"
+#include "server/runtime/options.h"
+#include "server/runtime/process.h"
 
 /* If this is the only replica label of a request, series are returned as stored. Otherwise external
  * labels would replace series labels of the same name. */

@@ -6,8 +6,8 @@
 #ifndef TOCSIN_SERVER_SUPERVISOR_PARENT_LINK_H
 #define TOCSIN_SERVER_SUPERVISOR_PARENT_LINK_H
 
-#include "server/lifecycle/process.h"
-#include "server/lifecycle/runtime.h"
+#include "server/runtime/process.h"
+#include "server/runtime/runtime.h"
 #include "server/supervisor/file_snapshot.h"
 
 /* Prepares a process that the broker has just started, and reports its process ID to the parent.

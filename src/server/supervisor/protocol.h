@@ -11,7 +11,7 @@
 #define TOCSIN_SERVER_SUPERVISOR_PROTOCOL_H
 
 #include "base/arena.h"
-#include "server/lifecycle/alerting_link.h"
+#include "server/runtime/alerting_link.h"
 
 /* The sockets that a child is started with. */
 enum child_socket {

@@ -12,10 +12,10 @@
 #ifndef TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_H
 #define TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_H
 
+#include "api/web/web.h"
 #include "server/alertmanager/alertmanager.h"
-#include "server/lifecycle/runtime.h"
+#include "server/runtime/runtime.h"
 #include "server/supervisor/file_snapshot.h"
-#include "server/web/web.h"
 
 /* A starting replica uses this gossip key to find out whether another replica is ready. */
 #define SUPERVISOR_GOSSIP_KEY "tocsin.ready"

@@ -7,11 +7,11 @@
 
 #include "base/mem.h"
 #include "base/rng.h"
+#include "config/config.h"
 #include "dispatch/route_config.h"
 #include "dispatch/route_int.h"
 #include "dispatch/route_print.h"
 #include "lib/alloc_count.h"
-#include "server/config/config.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* Tests the inheritance and validation of scrape job settings. */
 #include "scrape/scrape_config.h"
 
-#include "server/config/config.h"
+#include "config/config.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

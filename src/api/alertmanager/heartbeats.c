@@ -1,0 +1,57 @@
+/* GET /api/v2/tocsin/heartbeats lists the configured heartbeats with their state.
+ *
+ * POST /api/v2/tocsin/heartbeats/<name> pings one. The body is ignored, so the URL can be the target
+ * of another server's webhook. A ping is persisted like a posted alert. */
+#include "api/api.h"
+
+static void on_heartbeats(struct api_op *op)
+{
+    struct api_call *call = op->user;
+    if (!api_op_ok(op, 500, NULL))
+        return;
+
+    struct json_writer writer;
+    api_body_begin(call, &writer);
+    jw_array(&writer);
+    for (size_t i = 0; i < op->heartbeats_count; i++) {
+        const struct heartbeat_status *h = &op->heartbeats[i];
+        jw_object(&writer);
+        jw_kv(&writer, STR("name"), h->name);
+        jw_kv(&writer, STR("state"),
+              h->missed        ? STR("missed")
+              : h->received_at ? STR("ok")
+                               : STR("waiting"));
+        jw_kv_u64(&writer, STR("timeoutSeconds"), (uint64_t)h->timeout_ms / 1000);
+        if (h->received_at)
+            api_write_time(&writer, STR("lastReceivedAt"), wire_time_from_ms(h->received_at));
+        if (h->due_at)
+            api_write_time(&writer, STR("dueAt"), wire_time_from_ms(h->due_at));
+        jw_object_end(&writer);
+    }
+    jw_array_end(&writer);
+    api_body_end(call);
+}
+
+void api_get_heartbeats(struct api_call *call)
+{
+    api_submit(call, API_HEARTBEATS, on_heartbeats);
+}
+
+static void on_ping_stored(struct api_op *op)
+{
+    if (api_op_ok(op, 500, NULL))
+        api_respond_empty(op->user, 200);
+}
+
+void api_post_heartbeat(struct api_call *call)
+{
+    const struct str name = http_route_param(&call->route, STR("name"));
+    if (!call->config ||
+        !heartbeat_config_find(call->config->heartbeats, call->config->heartbeats_count, name)) {
+        api_respond_string(call, 404, STR("name: no heartbeat with this name is configured"));
+        return;
+    }
+
+    call->op.heartbeat = name;
+    api_submit(call, API_PUT_ALERTS, on_ping_stored);
+}

@@ -1,0 +1,230 @@
+/* POST /api/v2/tocsin/receivers/test renders a notification with one made-up alert for a receiver of
+ * the loaded configuration, and optionally sends it.
+ *
+ * Each integration gets one attempt on the send thread, without retries. The attempts bypass the
+ * dispatcher, so they leave no trace in the alerts, the notification log or the history. */
+#include "api/alertmanager/test_notification.h"
+
+#include "api/api.h"
+#include "base/json/reader.h"
+#include "base/metric_global.h"
+#include "dispatch/notify/test_report.h"
+
+#define TESTS_RUNNING_MAX 4
+
+static struct counter tests_sent;
+METRIC_GLOBAL(COUNTER, tests_sent, "tocsin_receiver_tests_total",
+              "Number of requests to send a test notification, excluding previews.");
+
+struct test_call {
+    struct test_request request;
+    struct notify_receivers *receivers; /* Retained. */
+    const struct notify_receiver *receiver;
+    struct test_report *reports; /* One for each integration. */
+    atomic_size_t unfinished;
+};
+
+/* Reads an object of strings, whose members override the one that *set holds. */
+static void read_labels(struct json_reader *reader, struct labels *set)
+{
+    struct label *v = NULL;
+    size_t n = set->n, capacity = 0;
+    ARENA_RESERVE(reader->arena, v, capacity, n + 1);
+    for (size_t i = 0; i < n; i++)
+        v[i] = set->v[i];
+
+    struct label label;
+    jr_object(reader);
+    while (jr_member(reader, &label.name) && jr_str(reader, &label.value)) {
+        if (label.name.n == 0)
+            jr_fail(reader, "a name must not be empty");
+        ARENA_RESERVE(reader->arena, v, capacity, n + 1);
+        v[n++] = label;
+    }
+    *set = labels_normalize(v, n);
+}
+
+bool test_request_parse(struct arena *arena, struct str body, struct test_request *request,
+                        struct err *err)
+{
+    static const struct label name = { STR_INIT("alertname"), STR_INIT("TestNotification") };
+    static const struct label summary = { STR_INIT("summary"),
+                                          STR_INIT("This is a test. No action is needed.") };
+    *request = (struct test_request){ .labels = { &name, 1 }, .annotations = { &summary, 1 } };
+    if (body.n > TEST_REQUEST_BYTES_MAX)
+        return err_set(err, ERR_LIMIT, "the body exceeds %d bytes", TEST_REQUEST_BYTES_MAX);
+
+    struct json_reader reader;
+    struct str key;
+    json_reader_init(&reader, body, arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
+        if (str_eq(key, STR("receiver")))
+            jr_str(&reader, &request->receiver);
+        else if (str_eq(key, STR("labels")))
+            read_labels(&reader, &request->labels);
+        else if (str_eq(key, STR("annotations")))
+            read_labels(&reader, &request->annotations);
+        else if (str_eq(key, STR("resolved")))
+            jr_bool(&reader, &request->resolved);
+        else if (str_eq(key, STR("send")))
+            jr_bool(&reader, &request->send);
+        else if (jr_skip(&reader))
+            jr_fail(&reader, "unknown member");
+    }
+    if (!jr_finish(&reader, err))
+        return false;
+    if (request->labels.n == 0)
+        return err_set(err, ERR_INVALID, "labels: at least one must have a value");
+    return request->receiver.n || err_set(err, ERR_INVALID, "receiver: a name is required");
+}
+
+/* Returns the route that provides the grouping and the route labels. That is a route to the receiver,
+ * preferably one that matches the labels, or else the root. */
+static const struct route *route_for(struct arena *a, const struct route_tree *tree,
+                                     const struct test_request *request)
+{
+    const size_t count = route_tree_count(tree);
+    uint32_t *matched = arena_alloc_array(a, count, sizeof *matched);
+    const size_t matched_count = route_tree_match(tree, request->labels, matched, count);
+    for (size_t i = 0; i < matched_count + count; i++) {
+        const struct route *r =
+            route_tree_at(tree, i < matched_count ? matched[i] : i - matched_count);
+        if (str_eq(r->receiver, request->receiver))
+            return r;
+    }
+    return route_tree_at(tree, 0);
+}
+
+/* The group key differs from that of any real group. Services such as PagerDuty identify an incident
+ * by it, so a test could otherwise resolve a real incident. */
+static struct notification *notification_of(const struct test_request *request,
+                                            const struct dispatch_view *view, struct wire_time now)
+{
+    struct notification *n = notification_new();
+    const struct route *route = route_for(&n->arena, view->routes, request);
+    const struct alert_spec spec = { .labels = request->labels,
+                                     .annotations = request->annotations,
+                                     .generator_url = view->receivers->external_url,
+                                     .starts_at = wire_time_add_ms(now, -60 * 1000) };
+    struct notification_alert *alert = ARENA_NEW(&n->arena, struct notification_alert);
+    *alert = (struct notification_alert){ alert_new(NULL, &spec), now, request->resolved };
+
+    n->alerts = alert;
+    n->alerts_count = 1;
+    n->receiver = arena_str(&n->arena, request->receiver);
+    n->group_labels = labels_copy(&n->arena, route_group_labels(&n->arena, route, request->labels));
+    n->route_labels = labels_copy(&n->arena, route->labels);
+    n->reason = request->resolved ? NOTIFY_REASON_ALL_RESOLVED : NOTIFY_REASON_FIRST;
+    n->external_url = arena_str(&n->arena, view->receivers->external_url);
+    n->now = now;
+
+    struct buf key = { 0 };
+    buf_c(&key, "test/");
+    route_group_key_write(&key, route, n->group_labels);
+    n->group_key = arena_str_take(&n->arena, &key);
+    return n;
+}
+
+/* Counts one finished report, or the end of the submission, and responds after the last. */
+static void finish_part(struct api_call *call)
+{
+    struct test_call *state = call->op.state;
+    if (atomic_fetch_sub(&state->unfinished, 1) != 1)
+        return;
+
+    struct json_writer w;
+    api_body_begin(call, &w);
+    jw_object(&w);
+    jw_key_array(&w, STR("integrations"));
+    for (size_t i = 0; i < state->receiver->n; i++) {
+        const struct notify_integration *integration = &state->receiver->v[i];
+        jw_object(&w);
+        jw_kv(&w, STR("name"),
+              arena_printf(call->req->arena, "%s[%u]", integration->name, integration->idx));
+        jw_kv_bool(&w, STR("sendResolved"), integration->send_resolved);
+        test_report_write(&state->reports[i], &w);
+        jw_object_end(&w);
+    }
+    jw_array_end(&w);
+    jw_object_end(&w);
+
+    notify_receivers_release(state->receivers);
+    atomic_fetch_sub(&call->api->tests_running, 1);
+    api_body_end(call);
+}
+
+static void on_report(struct test_report *report)
+{
+    finish_part(report->arg);
+}
+
+static void submit_attempts(struct api_call *call, struct notification *n)
+{
+    struct test_call *state = call->op.state;
+    const size_t count = state->receiver->n;
+    state->reports = arena_alloc_array(call->req->arena, count, sizeof *state->reports);
+    atomic_init(&state->unfinished, count + 1);
+    if (state->request.send)
+        counter_add_shared(&tests_sent, 1);
+
+    for (size_t i = 0; i < count; i++) {
+        state->reports[i] = (struct test_report){ .arena = call->req->arena,
+                                                  .preview = !state->request.send,
+                                                  .done = on_report,
+                                                  .arg = call };
+        const struct notify_attempt attempt = { .n = notification_retain(n),
+                                                .receivers =
+                                                    notify_receivers_retain(state->receivers),
+                                                .receiver = state->receiver,
+                                                .integration = &state->receiver->v[i],
+                                                .number = 1 };
+        call->api->send_test(call->api->backend.arg, &attempt, &state->reports[i]);
+    }
+    notification_release(n);
+    finish_part(call);
+}
+
+static void on_view(struct api_op *op)
+{
+    struct api_call *call = op->user;
+    struct test_call *state = op->state;
+    struct dispatch_view *view = op->view;
+    const struct str name = state->request.receiver;
+    if (!api_op_ok(op, 500, NULL))
+        return;
+
+    for (size_t i = 0; view && i < view->receivers->n; i++)
+        if (str_eq(view->receivers->v[i].name, name))
+            state->receiver = &view->receivers->v[i];
+
+    if (!state->receiver) {
+        const bool is_defined = call->config && config_receiver_find(call->config, name);
+        api_respond_string(call, 404,
+                           arena_printf(call->req->arena, "receiver: \"%.*s\" %s", STR_ARG(name),
+                                        is_defined ? "is not loaded because no route uses it"
+                                                   : "is not in the loaded configuration"));
+    } else if (atomic_fetch_add(&call->api->tests_running, 1) >= TESTS_RUNNING_MAX) {
+        atomic_fetch_sub(&call->api->tests_running, 1);
+        api_respond_string(call, 429, STR("too many receiver tests are running"));
+    } else {
+        state->receivers = notify_receivers_retain(view->receivers);
+        submit_attempts(call, notification_of(&state->request, view, op->now));
+    }
+    dispatch_view_release(view);
+}
+
+void api_post_receiver_test(struct api_call *call)
+{
+    struct test_call *state = ARENA_NEW(call->req->arena, struct test_call);
+    struct err err = { 0 };
+    if (!test_request_parse(call->req->arena, call->req->body, &state->request, &err)) {
+        api_respond_bad(call, err_text(&err));
+        return;
+    }
+
+    api_audit_detail(call, "receiver", state->request.receiver);
+    api_audit_detail(call, "send", state->request.send ? STR("true") : STR("false"));
+    call->op.state = state;
+    api_submit(call, API_ALERTS, on_view);
+}

@@ -1,0 +1,152 @@
+/* The interface between the API handlers and the owners of alerts, silences and cluster state.
+ *
+ * A handler fills in an operation, which lives in the request's arena, and submits it. The backend
+ * passes it to the thread that owns the state and calls done exactly once, on any thread, possibly
+ * before the submit function returns. Tests complete operations synchronously.
+ *
+ * The handler must release the views and silences that a result retains. */
+#ifndef TOCSIN_API_BACKEND_H
+#define TOCSIN_API_BACKEND_H
+
+#include "alert/alert.h"
+#include "alert/history/history.h"
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "config/config.h"
+#include "dispatch/dispatch.h"
+#include "silence/silence.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* Operation types, with the fields of the operation that each one reads (in) and sets (out). */
+enum api_op_type {
+    API_PUT_ALERTS, /* in: specs, heartbeat */
+    API_ALERTS,   /* out: a retained view without groups, or NULL before the first configuration. */
+    API_GROUPS,   /* out: a retained view with groups, once the dispatcher has loaded. */
+    API_SILENCES, /* out: silences, retained */
+    API_SILENCE_GET,    /* in: id; out: the retained silence. Fails if it does not exist. */
+    API_SILENCE_SET,    /* in: silence_spec; out: id_out */
+    API_SILENCE_EXPIRE, /* in: id */
+    API_STATUS,         /* out: cluster */
+    /* out: cluster, and nodes with this replica and all live or failed peers, by name. */
+    API_NODES,
+    API_HISTORY,    /* out: history; in and out: alert_routes. */
+    API_HEARTBEATS, /* out: heartbeats */
+    API_NFLOG,      /* out: nflog */
+    API_COLLECT,    /* Updates the gauges that require a scan of the state. */
+    API_RELOAD,
+};
+
+struct api_peer {
+    struct str name, address;
+    struct str host; /* A readable name: the configured one, or the host name and address. */
+    const struct str *capabilities;
+    size_t capabilities_count;
+
+    /* "active" if this replica exchanges alerts with the peer, and otherwise "unsupported",
+     * "disabled" or "different-configuration". */
+    struct str alert_sharing;
+    bool tcp_fallback; /* The peer does not respond to UDP. */
+};
+struct api_cluster {              /* The cluster status, allocated in the request's arena. */
+    struct str name, status;      /* "ready", "settling", "disabled" */
+    const struct api_peer *peers; /* Sorted by name. */
+    size_t peers_count;
+
+    /* The number of addresses that are being retried: failed members and peers that were never
+     * reached. */
+    size_t failed_count;
+
+    const struct str *misconfigurations; /* Descriptions of those that this replica has observed. */
+    size_t misconfigurations_count;
+};
+
+struct api_node { /* The status of one replica. */
+    struct str name, address;
+    bool self, up; /* up is false for a former member that failed instead of leaving. */
+
+    /* True if the peer sends status messages. Otherwise all following fields are zero. */
+    bool tocsin;
+    int64_t last_seen_age_ms; /* The age of its last status message. */
+    struct str version;
+    uint64_t config;   /* A hash of its configuration. */
+    uint64_t silences; /* A hash of its unexpired silences. */
+    uint64_t silences_count, alerts_count;
+    uint64_t rules, rules_count; /* The hash is 0 if it does not evaluate rules. */
+    bool reload_failed;          /* It rejected the configuration at its last reload. */
+    uint64_t shard;              /* Its --cluster.shard. */
+
+    int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
+    struct str problem; /* The reason why it would reject a new silence, or empty. */
+    struct str phase;   /* "starting", "syncing" or "active", or empty if it is not reported. */
+};
+
+struct api_nflog_entry { /* The notification log entry for one integration of a group. */
+    struct str key;
+    wall_ms at;     /* out: the time of the last notification by any replica, or 0. */
+    bool has_alert; /* out: that notification included the alert as firing. */
+};
+struct api_alert_route { /* One alert on one of its matching routes. */
+    uint64_t alert;      /* labels_nflog_hash() */
+    fingerprint fp;
+    const struct route *route;
+    struct labels group;
+    wall_ms next_flush; /* out: 0 if the group does not exist. */
+    wall_ms due;        /* out: dispatch_derived_due(), if the route is a derived one. */
+    struct api_nflog_entry *logged;
+    size_t logged_count;
+};
+
+/* One backend operation with its inputs and results. */
+struct api_op {
+    enum api_op_type type;
+    void (*done)(struct api_op *q);
+
+    /* Set only if the operation belongs to a read request. Returns true once the result is not needed.
+     * The views of other requests may lack the latest matches of silences. */
+    bool (*read_cancelled)(const struct api_op *q);
+    void *user;
+    struct arena *arena; /* Holds the strings of the result. */
+    struct wire_time now;
+
+    /* Inputs. */
+    const struct alert_spec *specs;
+    size_t specs_count;
+    const struct alert_publication *publication; /* Set if specs come from a local rule group. */
+    struct str heartbeat;                        /* The name of a heartbeat to ping, or empty. */
+    struct str id;
+    struct silence_spec silence_spec;
+
+    /* Results. */
+    bool ok;
+    struct err err;
+    struct dispatch_view *view;
+    struct silence_view *silences;
+    const struct silence *silence;
+    char id_out[SILENCE_ID_TEXT];
+    struct api_cluster cluster;
+    const struct api_node *nodes;
+    size_t nodes_count;
+    const struct heartbeat_status *heartbeats;
+    size_t heartbeats_count;
+    struct history_view *history;
+    struct buf nflog; /* The log in the format of its snapshot. The handler always frees it. */
+    struct api_alert_route **alert_routes;
+    size_t alert_routes_count;
+
+    void *state; /* Private state of the handler. */
+};
+
+struct api_backend {
+    void *arg;
+    void (*submit)(void *arg, struct api_op *q);
+
+    /* Returns the active configuration. The caller releases it with config_release(). */
+    const struct config *(*config)(void *arg);
+    struct wire_time started;
+};
+
+#endif

@@ -1,0 +1,231 @@
+/* The backup endpoints, POST /api/v2/tocsin/backup and POST /api/v1/admin/backup. Each component
+ * responds with an archive of the data that it owns (backup/archive.h). In combined mode, the metrics
+ * process therefore reads its own files, and the main process forwards that response like any other.
+ *
+ * The alerting data is copied from memory, so a backup has every confirmed silence and does not
+ * depend on the state of the disk. The silences come from one immutable view. Encoding them in slices
+ * could miss both halves of an update that expires one silence and creates another.
+ *
+ * A backup holds a copy of the alerting data, or links to the TSDB blocks, until its response ends.
+ * Each component therefore limits the number of backups in progress. */
+#include "api/prometheus/v1_int.h"
+#include "backup/stream.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/metric_global.h"
+#include "base/num.h"
+
+enum { BACKUPS_MAX = 2 };
+
+static struct counter started, failed;
+METRIC_GLOBAL(COUNTER, started, "tocsin_backup_archives_total",
+              "Backup archives that a component began to produce. A backup of a server in combined "
+              "mode consists of two.");
+METRIC_GLOBAL(
+    COUNTER, failed, "tocsin_backup_archives_failed_total",
+    "Backup archives that ended early, because of an error or a client that disconnected.");
+
+/* A backup in progress. */
+struct backup {
+    struct backup_stream *stream;
+    atomic_int *running; /* The component's number of backups in progress. */
+    bool complete;
+};
+
+/* ---- The response ---- */
+
+/* Starts a backup. If too many are in progress, it responds with 503 and returns NULL. */
+static struct backup *backup_begin(struct api_call *c, atomic_int *running)
+{
+    if (atomic_fetch_add(running, 1) >= BACKUPS_MAX) {
+        atomic_fetch_sub(running, 1);
+        api_respond_error(c, 503, STR("too many backups are in progress"));
+        return NULL;
+    }
+
+    struct backup *b = MEM_NEW(struct backup);
+    b->stream = backup_stream_new(wire_time_to_ms(c->now), STR(TOCSIN_VERSION));
+    b->running = running;
+    counter_add_shared(&started, 1);
+    return b;
+}
+
+static void backup_end(void *arg)
+{
+    struct backup *b = arg;
+    if (!b->complete)
+        counter_add_shared(&failed, 1);
+    backup_stream_free(b->stream);
+    atomic_fetch_sub(b->running, 1);
+    mem_free(b);
+}
+
+static bool pull_archive(void *arg, struct buf *out, bool *done)
+{
+    struct backup *b = arg;
+    struct err err = { 0 };
+    if (!backup_stream_next(b->stream, out, done, &err)) {
+        log_error("Failed to stream a backup", LOG_ERR(&err));
+        return false;
+    }
+    b->complete = *done;
+    return true;
+}
+
+static void respond_with_archive(struct api_call *c, struct backup *b)
+{
+    http_response_set_header(c->res, STR("Content-Type"), STR("application/x-tar"));
+    api_respond_stream(c, pull_archive, b, backup_end);
+}
+
+static void respond_with_error(struct api_call *c, struct backup *b, const struct err *err)
+{
+    log_error("Failed to create a backup", LOG_ERR(err));
+    backup_end(b);
+    api_respond_error(c, err->code == ERR_UNAVAILABLE ? 503 : 500, err_text(err));
+}
+
+/* ---- The Alertmanager component ---- */
+
+static void reverse(char *bytes, size_t n)
+{
+    for (size_t i = 0; i < n / 2; i++) {
+        const char first = bytes[i];
+        bytes[i] = bytes[n - 1 - i];
+        bytes[n - 1 - i] = first;
+    }
+}
+
+/* Encodes the newest events that fit into a history file. The view yields the newest event first,
+ * and the file starts with the oldest. Reversing each event and then the whole buffer changes the
+ * order without a second copy. */
+static void encode_history(struct history_view *view, struct buf *out)
+{
+    struct arena arena;
+    struct history_event event;
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    for (; history_view_next(view, &arena, &event); arena_reset(&arena)) {
+        /* The encoder truncates to milliseconds, and a decoded value can be just below a whole one. */
+        event.seconds += 0.0005;
+
+        const size_t start = out->n;
+        history_write(out, &event);
+        if (out->n > HISTORY_BYTES_MAX) {
+            buf_truncate(out, start);
+            break;
+        }
+        reverse(out->p + start, out->n - start);
+    }
+
+    reverse(out->p, out->n);
+    arena_deinit(&arena);
+}
+
+/* Adds the result of an operation to the backup, and takes the bytes. If the operation or the
+ * addition failed, it responds and returns false. */
+static bool add_result(struct api_op *q, struct str name, struct buf *bytes)
+{
+    struct backup *b = q->state;
+    if (q->ok && backup_stream_add_bytes(b->stream, name, bytes, &q->err))
+        return true;
+    buf_deinit(bytes);
+    respond_with_error(q->user, b, &q->err);
+    return false;
+}
+
+static void on_silences(struct api_op *q)
+{
+    struct buf bytes = { 0 };
+    if (q->ok) {
+        for (size_t i = 0; i < q->silences->n; i++)
+            silence_record_append(&bytes, q->silences->v[i]);
+        silence_view_release(q->silences);
+    }
+    if (add_result(q, STR(BACKUP_SILENCES), &bytes))
+        respond_with_archive(q->user, q->state);
+}
+
+static void on_nflog(struct api_op *q)
+{
+    if (add_result(q, STR(BACKUP_NFLOG), &q->nflog))
+        api_submit(q->user, API_SILENCES, on_silences);
+}
+
+static void on_history(struct api_op *q)
+{
+    struct buf bytes = { 0 };
+    if (q->ok) {
+        encode_history(q->history, &bytes);
+        history_view_free(q->history);
+    }
+    if (add_result(q, STR(BACKUP_HISTORY), &bytes))
+        api_submit(q->user, API_NFLOG, on_nflog);
+}
+
+void api_post_backup(struct api_call *c)
+{
+    struct backup *b = backup_begin(c, &c->api->backups_running);
+    if (!b)
+        return;
+    c->op.state = b;
+    api_submit(c, API_HISTORY, on_history);
+}
+
+/* ---- The Prometheus component ---- */
+
+static bool add_rules(const struct api_v1 *v, struct backup *b, struct err *err)
+{
+    const struct api_v1_ruler_request request = { .what = RULER_EXPORT };
+    struct buf bytes = { 0 };
+    bool ok = v->client_rules(v->client_rules_arg, &request, &bytes, err) &&
+              backup_stream_add_bytes(b->stream, STR(BACKUP_RULES), &bytes, err);
+    buf_deinit(&bytes);
+    return ok;
+}
+
+static bool add_tsdb(const struct api_call *c, struct backup *b, struct err *err)
+{
+    struct fs *fs;
+    struct buf dir = { 0 };
+    bool ok = storage_temporary_snapshot(c->v1->local, wire_time_to_ms(c->now), &fs, &dir, err) &&
+              backup_stream_add_blocks(b->stream, fs, buf_view(&dir), err);
+    buf_deinit(&dir);
+    return ok;
+}
+
+/* Reads the parameter `tsdb`. Returns false if it is invalid. */
+static bool read_tsdb_param(const struct api_call *c, bool *with_tsdb)
+{
+    const struct str text = v1_param(c, "tsdb");
+    *with_tsdb = false;
+    return text.n == 0 || num_parse_bool(text, with_tsdb);
+}
+
+static void back_up_metrics(struct api_call *c)
+{
+    struct err err = { 0 };
+    bool with_tsdb;
+    (void)read_tsdb_param(c, &with_tsdb); /* v1_backup() has validated it. */
+
+    struct backup *b = backup_begin(c, &c->v1->backups_running);
+    if (!b)
+        return;
+    if ((!c->v1->client_rules || add_rules(c->v1, b, &err)) && (!with_tsdb || add_tsdb(c, b, &err)))
+        respond_with_archive(c, b);
+    else
+        respond_with_error(c, b, &err);
+}
+
+void v1_backup(struct api_call *c)
+{
+    bool with_tsdb;
+    if (!read_tsdb_param(c, &with_tsdb))
+        api_respond_error(c, 400, STR("invalid parameter \"tsdb\": expected true or false"));
+    else if (with_tsdb && c->v1->is_agent)
+        api_respond_error(c, 400, STR("a server in agent mode has no TSDB"));
+    else if (with_tsdb && !c->v1->admin_enabled)
+        api_respond_error(c, 403, STR("a backup of the TSDB needs --web.enable-admin-api"));
+    else
+        v1_run_on(c, API_V1_READS, back_up_metrics);
+}

@@ -1,0 +1,59 @@
+/* Endpoints that report the server's state to the web UI: WAL replay progress, notifications and
+ * supported features. */
+#include "api/prometheus/v1_int.h"
+
+void v1_status_replay(struct api_call *c)
+{
+    struct json_writer w;
+    v1_begin(c, &w);
+    jw_object(&w);
+    jw_kv_u64(&w, STR("min"), atomic_load(&c->v1->replay->first));
+    jw_kv_u64(&w, STR("max"), atomic_load(&c->v1->replay->last));
+    jw_kv_u64(&w, STR("current"), atomic_load(&c->v1->replay->current));
+    jw_object_end(&w);
+    v1_end(c, &w);
+}
+
+void v1_features(struct api_call *c)
+{
+    v1_respond(c, c->v1->features_json, NULL);
+}
+
+static void write_notification(struct json_writer *w, struct str text, struct wire_time since)
+{
+    jw_object(w);
+    jw_kv(w, STR("text"), text);
+    jw_time(w, STR("date"), since);
+    jw_kv_bool(w, STR("active"), true);
+    jw_object_end(w);
+}
+
+void v1_notifications(struct api_call *c)
+{
+    wall_ms failed = atomic_load(&c->v1->reload_failed_at);
+    struct json_writer w;
+
+    v1_begin(c, &w);
+    jw_array(&w);
+    if (c->v1->is_starting)
+        write_notification(&w,
+                           STR("Prometheus is starting and replaying the write-ahead log (WAL)."),
+                           c->v1->started);
+    if (failed)
+        write_notification(&w, STR("Configuration reload has failed."), wire_time_from_ms(failed));
+    jw_array_end(&w);
+    v1_end(c, &w);
+}
+
+/* Responds like Prometheus without --enable-feature=search-api. */
+void v1_search(struct api_call *c)
+{
+    v1_error(c, 500, "unavailable", "search API disabled");
+}
+
+/* Prometheus returns 204 when it has reached its subscriber limit. Clients then poll
+ * /notifications. */
+void v1_notifications_live(struct api_call *c)
+{
+    api_respond_empty(c, 204);
+}

@@ -1,0 +1,97 @@
+/* The OTLP metrics receiver. It uses the remote write thread pool, because decompression and disk
+ * writes can be slow. */
+#include "api/prometheus/v1_int.h"
+#include "base/wire/gzip.h"
+#include "config/config.h"
+
+static bool is_json(const struct api_call *c)
+{
+    return str_eq(http_request_header(c->req, STR("Content-Type")), STR("application/json"));
+}
+
+/* Decompresses the body into plain. Its size is not known in advance, so the reservation doubles until
+ * it is enough. On failure, it sets *result. */
+static bool decompress(struct api_call *c, struct memory_reservation *memory, struct buf *plain,
+                       struct write_response *result)
+{
+    enum { USUAL_RATIO = 16, FIRST_BYTES_MAX = 2 << 20 };
+    struct err err = { 0 };
+    size_t limit = (c->req->body.n + 1) * USUAL_RATIO;
+    if (limit > FIRST_BYTES_MAX)
+        limit = FIRST_BYTES_MAX;
+
+    while (v1_write_reserve(c, limit, memory, result)) {
+        buf_reset(plain);
+        if (gzip_decode(c->req->body, limit, plain, &err))
+            return true;
+        if (err.code != ERR_LIMIT || limit == REMOTE_WRITE_BYTES_MAX) {
+            result->text = arena_str(c->req->arena, err_text(&err));
+            break;
+        }
+        limit = limit < REMOTE_WRITE_BYTES_MAX / 2 ? limit * 2 : REMOTE_WRITE_BYTES_MAX;
+    }
+    return false;
+}
+
+static void handle_otlp(struct api_call *c)
+{
+    struct buf plain = { 0 }, message = { 0 };
+    struct err err = { 0 };
+    struct str bytes = c->req->body;
+    struct write_response result = { .status = 400 };
+    const struct otlp_settings s = { .config = &c->config->prometheus.otlp,
+                                     .lookback_ms = c->v1->lookback_ms,
+                                     .type_and_unit = c->v1->features & PROMQL_TYPE_AND_UNIT,
+                                     .delta = c->v1->otlp_delta };
+
+    struct memory_reservation memory = { 0 };
+    bool ok = true;
+    if (http_request_header(c->req, STR("Content-Encoding")).n) {
+        ok = decompress(c, &memory, &plain, &result);
+        bytes = buf_view(&plain);
+    }
+    ok = ok && v1_write_reserve(c, bytes.n, &memory, &result);
+
+    if (ok && is_json(c)) {
+        ok = otlp_from_json(c->req->arena, bytes, &message, &err);
+        result.text = err_text(&err);
+        bytes = buf_view(&message);
+    }
+    if (ok)
+        receiver_write_otlp(c->v1->receiver, &s, c->req->arena, bytes, wire_time_to_ms(c->now),
+                            &result);
+    memory_release(&memory, 0);
+    buf_deinit(&plain);
+    buf_deinit(&message);
+
+    if (result.status < 300)
+        api_respond_empty(c, 200);
+    else
+        api_respond_error(c, result.status, result.text);
+}
+
+void v1_otlp(struct api_call *c)
+{
+    struct arena *a = c->req->arena;
+    struct str type = http_request_header(c->req, STR("Content-Type")),
+               encoding = http_request_header(c->req, STR("Content-Encoding"));
+    if (!c->v1->otlp_enabled)
+        api_respond_error(
+            c, 404, STR("otlp write receiver needs to be enabled with --web.enable-otlp-receiver"));
+    else if (!is_json(c) && !str_eq(type, STR("application/x-protobuf")))
+        api_respond_error(c, 400,
+                          arena_printf(a,
+                                       "unsupported content type: %.*s, supported: "
+                                       "[application/json, application/x-protobuf]",
+                                       STR_ARG(type)));
+    else if (encoding.n && !str_eq(encoding, STR("gzip")))
+        api_respond_error(
+            c, 400,
+            arena_printf(a,
+                         "unsupported compression: %.*s. Only \"gzip\" or no compression supported",
+                         STR_ARG(encoding)));
+    else if (!(c->config = c->api->backend.config(c->api->backend.arg)))
+        api_respond_error(c, 503, STR("Service Unavailable"));
+    else
+        v1_run_on(c, API_V1_WRITES, handle_otlp);
+}

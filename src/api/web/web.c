@@ -1,0 +1,1001 @@
+/* Routes HTTP requests in upstream's order: the prefix, the route, and then the limit on concurrent
+ * GET requests to the API. A request holds its GET slot until the response is passed to the HTTP
+ * server, not until the client has read it, so slow clients cannot block others.
+ *
+ * Some paths exist in both Alertmanager and Prometheus. /-/healthy and /-/ready return
+ * Alertmanager's texts if that component runs. /api/v1 is the Prometheus API if that component
+ * runs; otherwise it returns Alertmanager's removal notice.
+ *
+ * In combined mode, both processes have a router. The main process's router forwards the requests
+ * for the Prometheus component unchanged, and the other router routes them again.
+ *
+ * Authorization precedes all of this, and takes place only in the process that has the listeners.
+ * It looks the request up in the route tables of all components, whether or not they run. No header
+ * carries an identity to the metrics process, so a client has none to forge. */
+#include "api/web/web.h"
+
+#include "api/prometheus/v1.h"
+#include "api/web/web_ui.h"
+#include "base/metric_global.h"
+#include "base/url/url.h"
+#include "io/http/compress.h"
+#include "io/http/router.h"
+#include "io/os/progress.h"
+#include "io/sandbox/broker.h"
+#include "model/expfmt/write.h"
+
+/* The metrics process serves its own metrics here, outside the route prefix. */
+#define OWN_METRICS_PATH "/tocsin-internal/metrics"
+
+static struct counter denied, cross_site;
+METRIC_GLOBAL(COUNTER, denied, "tocsin_http_server_denied_total",
+              "HTTP requests rejected because the client lacks the role of the route.");
+METRIC_GLOBAL(COUNTER, cross_site, "tocsin_http_server_cross_site_total",
+              "Writes rejected because a browser sent them for a page of another origin.");
+
+static const double duration_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
+static const double size_bounds[] = { 100, 1000, 10000, 100000, 1000000, 10000000, 100000000 };
+
+const struct metric_desc web_metrics[] = {
+    METRIC_HIST_VEC(struct web_stats, duration, "alertmanager_http_request_duration_seconds",
+                    "Time that the Alertmanager component took to handle an HTTP request.",
+                    "handler,method,code", duration_bounds),
+    METRIC_HIST_VEC(struct web_stats, size, "alertmanager_http_response_size_bytes",
+                    "Length of the response bodies of the Alertmanager component.",
+                    "handler,method", size_bounds),
+    METRIC(GAUGE, struct web_stats, in_flight, "alertmanager_http_requests_in_flight",
+           "GET requests in progress that count toward --web.get-concurrency.", "method=get"),
+    METRIC(COUNTER, struct web_stats, limit_exceeded,
+           "alertmanager_http_concurrency_limit_exceeded_total",
+           "GET requests rejected with 503 because of --web.get-concurrency.", "method=get"),
+};
+const size_t web_metrics_count = ARRAY_LEN(web_metrics);
+
+static const double prometheus_duration_bounds[] = { .1, .2, .4, 1, 3, 8, 20, 60, 120 };
+static const double prometheus_size_bounds[] = { 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9 };
+
+const struct metric_desc web_prometheus_metrics[] = {
+    METRIC_VEC(COUNTER, struct web_prometheus_stats, requests, "prometheus_http_requests_total",
+               "HTTP requests that the Prometheus component handled, by handler and status.",
+               "handler,code"),
+    METRIC_HIST_VEC(struct web_prometheus_stats, duration,
+                    "prometheus_http_request_duration_seconds",
+                    "Time that the Prometheus component took to handle an HTTP request.", "handler",
+                    prometheus_duration_bounds),
+    METRIC_HIST_VEC(struct web_prometheus_stats, size, "prometheus_http_response_size_bytes",
+                    "Length of the response bodies of the Prometheus component.", "handler",
+                    prometheus_size_bounds),
+    METRIC(GAUGE, struct web_prometheus_stats, ready, "prometheus_ready",
+           "1 while the Prometheus component can serve queries, 0 during startup and shutdown."),
+};
+const size_t web_prometheus_metrics_count = ARRAY_LEN(web_prometheus_metrics);
+
+/* ---- Finishing a request ---- */
+
+static struct str method_label(struct str method)
+{
+    static const struct str known[] = { STR_INIT("get"),     STR_INIT("post"),
+                                        STR_INIT("put"),     STR_INIT("head"),
+                                        STR_INIT("delete"),  STR_INIT("options"),
+                                        STR_INIT("connect"), STR_INIT("patch"),
+                                        STR_INIT("trace"),   STR_INIT("notify") };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (str_eq_nocase(method, known[i]))
+            return known[i];
+    return STR("unknown");
+}
+
+static struct web_call *web_call_of(struct api_call *c)
+{
+    return container_of(c, struct web_call, call);
+}
+
+/* Records the request metrics. body is NULL for a streamed response. */
+static void measure(struct web *w, const struct web_call *c, struct str handler,
+                    const struct buf *body)
+{
+    const struct str code = arena_printf(c->call.req->arena, "%d", c->call.res->status);
+    const struct str values[3] = { handler, method_label(c->call.req->method), code };
+    histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
+    if (body && !c->is_api)
+        histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
+    if (w->observe)
+        w->observe(w->observe_arg, values, stopwatch_seconds(c->watch));
+
+    if (!w->prometheus_stats.requests)
+        return;
+    counter_add_shared(
+        metric_vec_counter(w->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
+    histogram_observe(metric_vec_histogram(w->prometheus_stats.duration, values),
+                      stopwatch_seconds(c->watch));
+    if (body)
+        histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
+}
+
+/* Writes the audit record, records metrics, releases the GET slot and compresses API responses before calling the caller's
+ * finish callback. */
+static void measured_finish(struct api_call *call)
+{
+    struct web_call *c = web_call_of(call);
+    struct web *w = c->web;
+    if (call->audited_route.n)
+        audit_write(&w->audit, call, call->audited_route);
+
+    /* Only matched routes become label values, which bounds the cardinality. */
+    if (c->is_v1 && call->route.route)
+        c->handler = arena_printf(call->req->arena, "/api/v1%s", call->route.route->pattern);
+    if (c->handler.n)
+        measure(w, c, c->handler, call->res->pull ? NULL : &call->res->body);
+
+    if (c->counted) {
+        int left = atomic_fetch_sub(&w->gets, 1) - 1;
+        gauge_set(&w->stats.in_flight, left);
+    }
+
+    if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
+                                                STR("Content-Type")),
+                                STR("application/json")))
+        api_hold(call, http_response_compress(call->req, call->res));
+    c->finish(call);
+}
+
+static void respond(struct api_call *c, int status, struct str content_type, struct str body)
+{
+    http_response_text(c->res, status, content_type, body);
+    api_finish(c);
+}
+
+static void respond_text(struct api_call *c, int status, struct str body)
+{
+    respond(c, status, STR("text/plain; charset=utf-8"), body);
+}
+
+static void redirect(struct api_call *c, int status, struct str path)
+{
+    http_respond_moved(c->res, c->req, path, status);
+    api_finish(c);
+}
+
+/* ---- Forwarding to the metrics process ---- */
+
+static void respond_unavailable(struct web_call *c)
+{
+    respond_text(&c->call, 503, STR("Service Unavailable"));
+}
+
+/* Handles a request to /api/v1 while the Prometheus component is not ready. */
+static void handle_early_v1(struct web_call *c, struct str path)
+{
+    c->is_api = c->is_v1 = true;
+    c->call.v1 = c->web->early_v1;
+    api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+}
+
+static void forwarded(void *call, bool ok)
+{
+    struct web_call *c = web_call_of(call);
+    if (ok)
+        api_finish(&c->call);
+    else if (c->v1_path.n)
+        handle_early_v1(c, c->v1_path);
+    else
+        respond_unavailable(c);
+}
+
+/* Forwards the request and returns true if there is a metrics process. That process also measures
+ * the request and compresses the response.
+ *
+ * The metrics process checks no roles. A request without a route therefore stays in this process,
+ * because the other one might parse its target differently and find a route. OPTIONS is exempt: it
+ * matches no route, and its response needs the CORS settings of the Prometheus component. */
+static bool forward(struct web_call *c)
+{
+    const struct web_metrics_process *child = c->web->metrics_process;
+    if (!child || (!c->has_route && !str_eq(c->call.req->method, STR("OPTIONS"))))
+        return false;
+    c->handler = STR_EMPTY;
+    child->forward(child->arg, &c->call, forwarded);
+    return true;
+}
+
+/* ---- handlers ---- */
+
+/* The exposition is streamed so that it is not encoded on the alert thread, and a slow encoding
+ * does not delay other responses. */
+static bool pull_metrics(void *arg, struct buf *out, bool *done)
+{
+    const struct web_call *c = arg;
+    const struct web_metrics_process *child = c->web->metrics_process;
+    struct buf own = { 0 };
+    expfmt_write(child ? &own : out, c->web->registry);
+    if (child)
+        child->merge_metrics(child->arg, buf_view(&own), c->call.fetched, out);
+    buf_deinit(&own);
+
+    measure(c->web, c, STR("/metrics"), out);
+    *done = true;
+    return true;
+}
+
+static void metrics_done(struct api_op *q)
+{
+    struct api_call *c = q->user;
+    struct expfmt_choice choice = expfmt_negotiate(http_request_header(c->req, STR("Accept")));
+
+    c->res->status = 200;
+    http_response_set_header(c->res, STR("Content-Type"), choice.content_type);
+    c->res->pull = pull_metrics;
+    c->res->pull_arg = web_call_of(c);
+
+    /* pull_metrics() records the metrics after it has written the body. */
+    web_call_of(c)->handler = STR_EMPTY;
+    api_hold(c, http_response_compress(c->req, c->res));
+    api_finish(c);
+}
+
+static void child_metrics_fetched(void *call, struct str body)
+{
+    struct api_call *c = call;
+    c->fetched = body;
+    api_submit(c, API_COLLECT, metrics_done);
+}
+
+static void handle_metrics(struct api_call *c)
+{
+    const struct web_metrics_process *child = web_call_of(c)->web->metrics_process;
+    if (child)
+        child->fetch(child->arg, c, STR(OWN_METRICS_PATH), child_metrics_fetched);
+    else if (c->api)
+        api_submit(c, API_COLLECT, metrics_done);
+    else
+        metrics_done(&(struct api_op){ .user = c });
+}
+
+static void reload_done(struct api_op *q)
+{
+    struct api_call *c = q->user;
+    if (q->ok)
+        api_respond_empty(c, 200);
+    else
+        api_respond_error(c, 500,
+                          arena_printf(c->req->arena, "failed to reload config: %.*s",
+                                       STR_ARG(err_text(&q->err))));
+}
+
+static void handle_reload(struct api_call *c)
+{
+    const struct web *w = web_call_of(c)->web;
+    if (!w->lifecycle_open && !w->lifecycle_enabled) {
+        respond_text(c, 403, STR("Lifecycle API is not enabled."));
+        return;
+    }
+    c->api = w->control;
+    api_submit(c, API_RELOAD, reload_done);
+}
+
+static void handle_quit(struct api_call *c)
+{
+    struct web *w = web_call_of(c)->web;
+    if (!w->lifecycle_enabled) {
+        respond_text(c, 403, STR("Lifecycle API is not enabled."));
+        return;
+    }
+    respond_text(c, 200, STR("Requesting termination... Goodbye!"));
+    w->quit(w->arg);
+}
+
+static void reject_get(struct api_call *c)
+{
+    respond_text(c, 405, STR("Only POST or PUT requests allowed"));
+}
+
+static bool is_head_request(const struct api_call *c)
+{
+    return str_eq(c->req->method, STR("HEAD"));
+}
+
+static void handle_healthy(struct api_call *c)
+{
+    const char *stalled = progress_stalled();
+    const bool lacks_broker = broker_has_exited();
+    if (is_head_request(c))
+        api_respond_empty(c, stalled || lacks_broker ? 503 : 200);
+    else if (lacks_broker)
+        respond_text(c, 503, STR("The broker process has exited.\n"));
+    else if (stalled)
+        respond_text(
+            c, 503,
+            arena_printf(c->req->arena, "The %s thread is not making progress.\n", stalled));
+    else
+        respond_text(c, 200,
+                     web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
+}
+
+static void handle_ready(struct api_call *c)
+{
+    const struct web *w = web_call_of(c)->web;
+    struct buf why = { 0 };
+    bool ready = w->ready(w->arg, &why);
+    if (ready && w->metrics_process &&
+        w->metrics_process->blocks_readiness(w->metrics_process->arg, c)) {
+        ready = false;
+        buf_c(&why, "the metrics process is not ready");
+    }
+
+    if (is_head_request(c))
+        api_respond_empty(c, ready ? 200 : 503);
+    else if (!ready)
+        respond_text(c, 503,
+                     why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
+    else
+        respond_text(c, 200, c->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
+    buf_deinit(&why);
+}
+
+/* The front page of a build without the web UI. It links to the APIs. */
+static void respond_fallback_page(struct api_call *c)
+{
+    const struct web *w = web_call_of(c)->web;
+    respond(
+        c, 200, STR("text/html; charset=utf-8"),
+        arena_printf(c->req->arena,
+                     "<!doctype html>\n<html lang=\"en\"><head><meta "
+                     "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
+                     "<h1>tocsin %.*s</h1>\n<p>This program was built without its web UI (which "
+                     "needs npm and esbuild).</p>\n<ul>\n"
+                     "%s%s<li><a href=\"metrics\">metrics</a></li>\n</ul>\n</body></html>\n",
+                     STR_ARG(w->version),
+                     w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
+                              "href=\"api/v2/silences\">silences</a>, "
+                              "<a href=\"api/v2/status\">status</a></li>\n"
+                            : "",
+                     w->v1 ? "<li><a href=\"api/v1/status/tsdb\">TSDB status</a></li>\n" : ""));
+}
+
+static void handle_page(struct api_call *c)
+{
+    if (web_ui_serve_document(c->req, c->res))
+        api_finish(c);
+    else
+        respond_fallback_page(c);
+}
+
+static void handle_asset(struct api_call *c)
+{
+    web_ui_serve_asset(c->req, c->res, str_from(http_route_param(&c->route, STR("path")), 1));
+    api_finish(c);
+}
+
+/* Redirects a legacy page and keeps its parameters. The Location is relative, so it works with any
+ * prefix. */
+static void handle_old_page(struct api_call *c)
+{
+    struct str page = http_route_param(&c->route, STR("page"));
+    const struct http_request *req = c->req;
+    http_respond_redirect(c->res, req,
+                          arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
+                                       STR_ARG(page.n ? page : STR("query")),
+                                       req->query.n ? "?" : "", STR_ARG(req->query)),
+                          302);
+    api_finish(c);
+}
+
+/* Alertmanager's newer UI has paths below /ui/. tocsin's UI uses the same names in the URL
+ * fragment. */
+static void handle_ui_page(struct api_call *c)
+{
+    struct str page = http_route_param(&c->route, STR("path"));
+    struct buf to = { 0 };
+    page = str_from(page, page.n && page.p[0] == '/');
+
+    buf_c(&to, "../");
+    for (size_t i = 0; i < page.n; i++)
+        buf_c(&to, page.p[i] == '/' ? "../" : "");
+    buf_c(&to, "#/");
+    for (size_t i = 0; i < page.n && page.p[i] > ' ' && page.p[i] <= '~'; i++)
+        buf_byte(&to, page.p[i]);
+    if (c->req->query.n)
+        buf_printf(&to, "?%.*s", STR_ARG(c->req->query));
+
+    http_respond_redirect(c->res, c->req, arena_str_take(c->req->arena, &to), 302);
+    api_finish(c);
+}
+
+static void handle_version(struct api_call *c)
+{
+    struct buf body = { 0 };
+    struct json_writer w;
+    if (forward(web_call_of(c)))
+        return;
+
+    json_writer_init(&w, &body);
+    api_v1_write_build(&w, c->v1);
+    buf_byte(&body, '\n');
+
+    /* Prometheus serves this JSON as text/plain. */
+    respond(c, 200, STR("text/plain; charset=utf-8"), buf_view(&body));
+    buf_deinit(&body);
+}
+
+static void handle_federate(struct api_call *c)
+{
+    c->api = web_call_of(c)->web->control;
+    if (!forward(web_call_of(c)))
+        api_v1_federate(c);
+}
+
+static void handle_flags(struct api_call *c)
+{
+    c->api = web_call_of(c)->web->control;
+    api_get_flags(c);
+}
+
+static void handle_not_found(struct api_call *c)
+{
+    http_respond_not_found(c->res);
+    api_finish(c);
+}
+
+static void handle_v1_gone(struct api_call *c)
+{
+    respond(c, 410, STR("application/json"),
+            STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
+                "version 0.16.0 and "
+                "is removed as of version 0.27.0 - please use the equivalent route in the v2 "
+                "API\"}\n"));
+}
+
+/* ---- routes ---- */
+
+enum {
+    PROMETHEUS = 1,        /* Requires the Prometheus component. */
+    ALERTMANAGER_ONLY = 2, /* Only without the Prometheus component. */
+    LIFECYCLE = 4,         /* Requires the Prometheus component or --web.enable-lifecycle. */
+    EARLY = 8,             /* Also served while the storage is opening. */
+};
+static const struct api_route routes[] = {
+    { { "GET,HEAD", "/" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/query" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/alerts" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/rules" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/targets" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/service-discovery" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/alertmanager-discovery" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/status" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/tsdb-status" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/config" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/flags" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/assets/*path" }, handle_asset, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET", "/ui/*path" }, handle_ui_page, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/graph" }, handle_old_page, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/classic/:page" }, handle_old_page, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET", "/new/:page" }, handle_old_page, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    /* These two routes also work without the Alertmanager component. */
+    { { "GET", "/api/v2/tocsin/session" }, api_get_session, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/api/v2/tocsin/flags" }, handle_flags, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/favicon.ico" }, handle_not_found, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/metrics" }, handle_metrics, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET", "/version" }, handle_version, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET", "/federate" }, handle_federate, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "POST", "/-/reload" }, handle_reload, ACCESS_ADMIN, CLASS_WRITE, 0 },
+    { { "PUT", "/-/reload" }, handle_reload, ACCESS_ADMIN, CLASS_WRITE, LIFECYCLE },
+    { { "POST,PUT", "/-/quit" }, handle_quit, ACCESS_ADMIN, CLASS_WRITE, LIFECYCLE },
+    { { "GET", "/-/reload" }, reject_get, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET", "/-/quit" }, reject_get, ACCESS_READ, CLASS_READ, PROMETHEUS },
+    { { "GET,HEAD", "/-/healthy" }, handle_healthy, ACCESS_PROBE, CLASS_CRITICAL, EARLY },
+    { { "GET,HEAD", "/-/ready" }, handle_ready, ACCESS_PROBE, CLASS_CRITICAL, EARLY },
+    { { "GET,POST", "/debug/*path" }, handle_not_found, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/api/v1/status" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/alerts" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/alerts" }, handle_v1_gone, ACCESS_SEND, CLASS_WRITE, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/silences" }, handle_v1_gone, ACCESS_READ, CLASS_READ, ALERTMANAGER_ONLY },
+    { { "POST", "/api/v1/silences" },
+      handle_v1_gone,
+      ACCESS_SILENCE,
+      CLASS_WRITE,
+      ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/silence/:id" },
+      handle_v1_gone,
+      ACCESS_READ,
+      CLASS_READ,
+      ALERTMANAGER_ONLY },
+    { { "DELETE", "/api/v1/silence/:id" },
+      handle_v1_gone,
+      ACCESS_SILENCE,
+      CLASS_WRITE,
+      ALERTMANAGER_ONLY },
+};
+
+static bool route_is_enabled(const struct web *w, bool early, unsigned flags)
+{
+    if (early)
+        return (flags & EARLY) != 0;
+    if ((flags & PROMETHEUS) && !w->v1)
+        return false;
+    if ((flags & ALERTMANAGER_ONLY) && w->v1)
+        return false;
+    return !(flags & LIFECYCLE) || w->v1 || w->lifecycle_enabled;
+}
+
+/* Outside the APIs, an escaped slash separates path segments. */
+static struct str unescaped(struct arena *a, struct str path)
+{
+    struct buf decoded = { 0 };
+    struct err ignored = { 0 };
+    if (http_path_unescape(&decoded, path, &ignored))
+        path = arena_str(a, buf_view(&decoded));
+    buf_deinit(&decoded);
+    return path;
+}
+
+/* Looks up the path in the route table and calls its handler. Returns false, without responding, if
+ * no route matches. With early, only routes that work during startup are considered. */
+static bool dispatch_route(struct web_call *c, struct str path, bool early,
+                           enum http_route_result *found)
+{
+    struct api_route enabled[ARRAY_LEN(routes)];
+    struct http_routes table = HTTP_ROUTES(enabled);
+    struct api_call *call = &c->call;
+
+    table.count = 0;
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++)
+        if (route_is_enabled(c->web, early, routes[i].flags))
+            enabled[table.count++] = routes[i];
+
+    struct arena *a = call->req->arena;
+    *found = http_route(table, call->req->method, unescaped(a, path), a, &call->route);
+    if (*found != HTTP_ROUTE_FOUND)
+        return false;
+    c->handler = str_c(call->route.route->pattern);
+    api_call_dispatch(call);
+    return true;
+}
+
+/* ---- API entry points ---- */
+
+static struct str v2_handler_label(struct str path)
+{
+    static const char *const known[] = { "/api/v2/alerts", "/api/v2/alerts/groups",
+                                         "/api/v2/receivers", "/api/v2/silences",
+                                         "/api/v2/status" };
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (str_eq(path, str_c(known[i])))
+            return str_c(known[i]);
+    return str_starts(path, STR("/api/v2/silence/")) ? STR("/api/v2/silence/{silenceID}")
+                                                     : STR_EMPTY;
+}
+
+static bool acquire_get_slot(struct web_call *c)
+{
+    struct web *w = c->web;
+    int now = atomic_fetch_add(&w->gets, 1) + 1;
+    if (now > w->get_limit) {
+        atomic_fetch_sub(&w->gets, 1);
+        counter_add_shared(&w->stats.limit_exceeded, 1);
+        struct str text = arena_printf(
+            c->call.req->arena, "Limit of concurrent GET requests reached (%d), try again later.\n",
+            w->get_limit);
+        api_respond_error(&c->call, 503, text);
+        return false;
+    }
+
+    gauge_set(&w->stats.in_flight, now);
+    c->counted = true;
+    return true;
+}
+
+static void handle_v2(struct web_call *c, struct str path)
+{
+    c->is_api = true;
+    c->handler = v2_handler_label(path);
+    if (!str_eq(c->call.req->method, STR("GET")) || acquire_get_slot(c))
+        api_v2_handle(&c->call, str_from(path, strlen("/api/v2")));
+}
+
+static void handle_v1(struct web_call *c, struct str path)
+{
+    c->v1_path = path;
+    if (forward(c))
+        return;
+    c->is_api = c->is_v1 = true;
+
+    /* The control backend exists even without the Alertmanager component. */
+    c->call.api = c->web->control;
+    api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+}
+
+static void handle_ruler(struct web_call *c, struct str path)
+{
+    const struct str root = STR("/config/v1");
+    if (forward(c))
+        return;
+
+    c->is_api = true;
+    c->call.api = c->web->control;
+    api_v1_handle_ruler(&c->call, str_from(path, str_find(path, root) + root.n));
+}
+
+static bool runs_v1(const struct web *w)
+{
+    return w->v1 != NULL;
+}
+
+static bool runs_v2(const struct web *w)
+{
+    return w->api != NULL;
+}
+
+static bool runs_ruler(const struct web *w)
+{
+    return w->metrics_process ? w->metrics_process->has_ruler_api : w->v1 && w->v1->client_rules;
+}
+
+/* The APIs, each of which has its own route table below its path. */
+static const struct mounted_api {
+    struct str path;
+    void (*handle)(struct web_call *c, struct str path);
+    bool (*runs)(const struct web *w);
+    struct http_routes (*routes)(void);
+
+    /* Replaces the plain lookup in the table if the API has matching rules of its own. */
+    enum http_route_result (*find_route)(const struct http_request *req, struct str path,
+                                         struct http_route_match *match);
+} apis[] = {
+    { STR_INIT("/api/v1"), handle_v1, runs_v1, api_v1_routes, NULL },
+    { STR_INIT("/api/v2"), handle_v2, runs_v2, api_v2_routes, api_v2_find_route },
+    { STR_INIT("/config/v1"), handle_ruler, runs_ruler, api_v1_ruler_routes, NULL },
+    /* mimirtool uses Mimir's default prefix. */
+    { STR_INIT("/prometheus/config/v1"), handle_ruler, runs_ruler, api_v1_ruler_routes, NULL },
+};
+
+void web_visit_routes(void (*visit)(void *arg, struct str base, const struct api_route *route),
+                      void *arg)
+{
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++)
+        visit(arg, STR_EMPTY, &routes[i]);
+    for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
+        const struct http_routes table = apis[i].routes();
+        for (size_t k = 0; k < table.count; k++)
+            visit(arg, apis[i].path, (const struct api_route *)table.entries + k);
+    }
+}
+
+/* ---- Path normalization ---- */
+
+/* Returns true if the path continues with a slash after the prefix. */
+static bool is_below(struct str path, struct str prefix)
+{
+    return str_starts(path, prefix) && path.n > prefix.n && path.p[prefix.n] == '/';
+}
+
+/* Extracts the path from the request target, which may be an absolute URL. Returns false if it has
+ * no path. */
+static bool path_of_target(const struct http_request *req, struct str *path)
+{
+    struct http_url url;
+    struct err ignored;
+    struct buf escaped = { 0 };
+    *path = req->path;
+    if (str_starts(*path, STR("/")))
+        return true;
+
+    if (!http_url_parse_request(req->arena, *path, &url, &ignored) || url.scheme.n == 0 ||
+        url.opaque.n)
+        return false;
+    http_url_escaped_path(&escaped, &url);
+    *path = url.path.n ? arena_str_take(req->arena, &escaped) : STR("/");
+    buf_deinit(&escaped);
+    return true;
+}
+
+/* Removes empty, "." and ".." segments and keeps a trailing slash. Go's ServeMux redirects to this
+ * form. */
+static struct str cleaned(struct arena *a, struct str path)
+{
+    struct str clean = http_path_clean(a, path);
+    return clean.n > 1 && path.p[path.n - 1] == '/' ? arena_printf(a, "%.*s/", STR_ARG(clean))
+                                                    : clean;
+}
+
+/* Redirects "/" to the prefix. As upstream, this route exists only for GET. */
+static void redirect_to_prefix(struct web_call *c)
+{
+    static const struct api_route front[] = {
+        { { "GET", "/" }, NULL, ACCESS_READ, CLASS_READ, 0 }
+    };
+    struct api_call *call = &c->call;
+    enum http_route_result found =
+        http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
+    if (found == HTTP_ROUTE_FOUND) {
+        redirect(call, 302, c->web->prefix);
+        return;
+    }
+    http_respond_unrouted(call->res, call->req, found, &call->route, STR_EMPTY);
+    api_finish(call);
+}
+
+/* Removes the route prefix from *path. If the path is outside the prefix, responds and returns
+ * false. */
+static bool strip_prefix(struct web_call *c, struct str *path)
+{
+    struct str prefix = c->web->prefix;
+    if (prefix.n == 0)
+        return true;
+    if (is_below(*path, prefix)) {
+        *path = str_from(*path, prefix.n);
+        return true;
+    }
+
+    struct arena *a = c->call.req->arena;
+    if (str_eq(*path, STR("/")))
+        redirect_to_prefix(c);
+    else if (str_eq(*path, prefix) && str_eq(c->call.req->method, STR("GET")))
+        redirect(&c->call, 301, arena_printf(a, "%.*s/", STR_ARG(prefix)));
+    else
+        handle_not_found(&c->call);
+    return false;
+}
+
+/* Sets *path to the normalized path below the prefix. Returns false if it has responded with an
+ * error or a redirect. */
+static bool find_path(struct web_call *c, struct str *path)
+{
+    const struct http_request *req = c->call.req;
+    struct err err = { 0 };
+    struct str raw;
+    if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, path, &err)) {
+        if (str_eq(req->method, STR("OPTIONS")) && str_eq(req->path, STR("*")))
+            api_respond_empty(&c->call, 200);
+        else
+            respond_text(&c->call, 400, STR("400 Bad Request"));
+        return false;
+    }
+
+    struct str clean = cleaned(req->arena, raw);
+    if (!str_eq(clean, raw)) {
+        redirect(&c->call, 307, clean);
+        return false;
+    }
+    return strip_prefix(c, path);
+}
+
+/* Routes a request after startup has completed. */
+static void handle_open(struct web_call *c)
+{
+    struct web *w = c->web;
+    struct str path;
+    c->call.api = w->api;
+    c->call.v1 = w->v1;
+    if (!find_path(c, &path))
+        return;
+
+    for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
+        if (!apis[i].runs(w) || !str_starts(path, apis[i].path))
+            continue;
+        if (path.n == apis[i].path.n) {
+            redirect(
+                &c->call, 307,
+                arena_printf(c->call.req->arena, "%.*s%.*s/", STR_ARG(w->prefix), STR_ARG(path)));
+            return;
+        }
+        if (path.p[apis[i].path.n] == '/') {
+            c->call.base = arena_printf(c->call.req->arena, "%.*s%.*s", STR_ARG(w->prefix),
+                                        STR_ARG(apis[i].path));
+            apis[i].handle(c, path);
+            return;
+        }
+    }
+
+    enum http_route_result found;
+    if (!dispatch_route(c, path, false, &found)) {
+        http_respond_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
+        api_finish(&c->call);
+    }
+}
+
+/* ---- Authorization ---- */
+
+/* Returns the route that the request addresses and sets *base to the path of its API, or returns
+ * NULL. It reads no field of w that changes during startup. */
+static const struct api_route *find_declared_route(const struct web *w, struct api_call *call,
+                                                   struct str *base)
+{
+    const struct http_request *req = call->req;
+    struct err ignored = { 0 };
+    struct str raw, path;
+    if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, &path, &ignored) ||
+        !is_below(path, w->prefix))
+        return NULL;
+    path = str_from(path, w->prefix.n);
+
+    struct http_route_match match = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(apis) && !match.route; i++) {
+        if (!is_below(path, apis[i].path))
+            continue;
+        const struct str rest = str_from(path, apis[i].path.n);
+        *base = apis[i].path;
+        if (apis[i].find_route)
+            (void)apis[i].find_route(req, rest, &match);
+        else
+            (void)http_route_exact(apis[i].routes(), req->method, rest, req->arena, &match);
+    }
+    if (!match.route) {
+        *base = STR_EMPTY;
+        (void)http_route_exact(HTTP_ROUTES(routes), req->method, unescaped(req->arena, path),
+                               req->arena, &match);
+    }
+    return (const struct api_route *)(const void *)match.route;
+}
+
+/* Determines the author of the call and whether it is audited. Returns its route, or NULL. */
+static const struct api_route *classify(const struct web *w, struct api_call *call)
+{
+    struct str base = STR_EMPTY;
+    const struct api_route *route = find_declared_route(w, call, &base);
+    if (route && audit_is_required(&call->access, route->role))
+        call->audited_route =
+            arena_printf(call->req->arena, "%.*s%s", STR_ARG(base), route->at.pattern);
+
+    call->user = access_has_roles(&call->access) ? call->access.identity.name
+                                                 : proxy_auth_user(&w->login, call->req);
+    return route;
+}
+
+/* Returns true if the request may proceed, and otherwise fills in the response. A request without a
+ * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any role
+ * suffices. */
+static bool authorize(const struct web *w, struct api_call *call, const struct api_route *route)
+{
+    const unsigned roles = route ? route->role : ACCESS_ALL_ROLES;
+    if (!access_permits(&call->access, roles)) {
+        access_respond_denied(&call->access, roles, call->res);
+        counter_add_shared(&denied, call->res->status == 403);
+        return false;
+    }
+
+    const bool is_write = route && route->role != ACCESS_READ && route->role != ACCESS_PROBE;
+    if (is_write && access_is_cross_site(&call->access, call->req, w->origin)) {
+        counter_add_shared(&cross_site, 1);
+        http_respond_error(call->res, 403,
+                           STR("Cross-site requests are not allowed. To allow this origin, "
+                               "add it to allowed_origins in the web configuration."));
+        return false;
+    }
+    return true;
+}
+
+enum request_class web_admit(struct web *w, struct web_call *c, uint64_t body_bytes)
+{
+    const struct api_route *route = classify(w, &c->call);
+    c->has_route = route != NULL;
+    if (!w->is_metrics_process && !authorize(w, &c->call, route))
+        return CLASS_NONE;
+    if (!route)
+        return CLASS_READ;
+
+    /* No other role may compete with the senders of alerts for memory. */
+    ASSERT(route->class != CLASS_NONE);
+    if (route->class == CLASS_CRITICAL && route->role != ACCESS_SEND &&
+        body_bytes > ADMISSION_FREE_BYTES)
+        return CLASS_WRITE;
+    return route->class;
+}
+
+void web_audit_rejection(struct web *w, struct api_call *call)
+{
+    if (!call->access.policy || !call->access.policy->audit_log)
+        return;
+    (void)classify(w, call);
+    if (call->audited_route.n == 0)
+        return;
+    http_params_parse(call->req->arena, call->req->query, &call->params);
+    audit_write(&w->audit, call, call->audited_route);
+}
+
+/* ---- Startup ---- */
+
+/* Sentinel values of web->waiting for a completed and an aborted startup. */
+static struct web_call is_open, is_closed;
+
+static void route_request(void *web_call);
+
+/* Adds the call to the lock-free waiting list, or handles it now if startup has just ended. */
+static void wait_for_start(struct web_call *c)
+{
+    struct web_call *others = atomic_load(&c->web->waiting);
+    do {
+        if (others == &is_open || others == &is_closed) {
+            route_request(c);
+            return;
+        }
+        c->next = others;
+    } while (!atomic_compare_exchange_weak(&c->web->waiting, &others, c));
+}
+
+static void handle_early(struct web_call *c)
+{
+    enum http_route_result ignored;
+    struct str path;
+    if (!find_path(c, &path))
+        return;
+    if (str_starts(path, STR("/api/v1/")))
+        handle_early_v1(c, path);
+    else if (str_eq(path, STR("/federate")))
+        respond_unavailable(c);
+    else if (!dispatch_route(c, path, true, &ignored))
+        wait_for_start(c);
+}
+
+/* Serves a request that the main process makes for itself, and returns false for any other. A
+ * client cannot reach these paths, because the main process does not forward them. */
+static bool handle_internal(struct web_call *c, bool open)
+{
+    struct api_call *call = &c->call;
+    if (str_eq(call->req->path, STR(OWN_METRICS_PATH))) {
+        expfmt_write(&call->res->body, c->web->registry);
+        call->res->status = 200;
+        api_finish(call);
+    } else if (str_eq(call->req->path, STR(API_RULE_STATE_PATH))) {
+        call->api = c->web->control;
+        call->v1 = open ? c->web->v1 : NULL;
+        api_get_rule_state(call);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void route_request(void *web_call)
+{
+    struct web_call *c = web_call;
+    const struct web_call *waiting = atomic_load(&c->web->waiting);
+    if (c->web->is_metrics_process && handle_internal(c, waiting == &is_open))
+        return;
+
+    if (waiting == &is_open)
+        handle_open(c);
+    else if (waiting == &is_closed)
+        respond_unavailable(c);
+    else
+        handle_early(c);
+}
+
+static void end_waiting(struct web *w, struct web_call *state)
+{
+    struct web_call *c = atomic_exchange(&w->waiting, state);
+    while (c && c != &is_open && c != &is_closed) {
+        struct web_call *next = c->next;
+        api_defer(&c->call, route_request, c);
+        c = next;
+    }
+}
+
+struct str web_prefix(struct arena *a, struct str flag)
+{
+    struct str bare = str_trim_set(flag, STR("/"));
+    return bare.n ? arena_printf(a, "/%.*s", STR_ARG(bare)) : STR_EMPTY;
+}
+
+void web_open(struct web *w)
+{
+    /* In combined mode, /metrics adds the metrics process's value to this one. */
+    gauge_set(&w->prometheus_stats.ready, !w->metrics_process);
+    end_waiting(w, &is_open);
+}
+
+void web_close(struct web *w)
+{
+    end_waiting(w, &is_closed);
+}
+
+void web_handle(struct web *w, struct web_call *c)
+{
+    c->web = w;
+    c->watch = stopwatch_start();
+    c->finish = c->call.finish;
+    c->call.finish = measured_finish;
+
+    http_request_params(c->call.req, &c->call.params);
+    route_request(c);
+}

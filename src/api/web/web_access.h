@@ -1,0 +1,57 @@
+/* TLS and authentication for the listeners, configured by --web.config.file in the format of the
+ * Prometheus exporter-toolkit.
+ *
+ * The file is checked on every request and handshake and is reloaded when it changes, so users and
+ * certificates can change without a restart. If the file becomes invalid, every request fails with
+ * 500 until it is fixed. Once a file has enabled roles, a file without them counts as invalid, so
+ * that a truncated file cannot open the server.
+ *
+ * Open and close on the main thread. The other functions and the hooks may be called on any thread.
+ */
+#ifndef TOCSIN_API_WEB_WEB_ACCESS_H
+#define TOCSIN_API_WEB_WEB_ACCESS_H
+
+#include "base/err.h"
+#include "base/fs.h"
+#include "io/http_server/http_server.h"
+
+#include <stdbool.h>
+
+struct web_access;
+
+/* Loads the file. An empty path means plain HTTP without authentication. Returns NULL with
+ * ERR_INVALID or ERR_NOT_FOUND if the file is invalid or missing. Free the result with
+ * web_access_close(). */
+MUST_CHECK struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err);
+void web_access_close(struct web_access *a);
+
+/* Like web_access_open(), for the metrics process, which needs the file only for its gRPC port. An
+ * invalid file must not stop the rules, so this function logs the error instead of failing. */
+struct web_access *web_access_watch(struct fs *fs, struct str path);
+
+/* Returns true if the listeners use TLS. This is fixed at startup. */
+bool web_access_tls(const struct web_access *a);
+
+/* Returns true if the last loaded file requires credentials. */
+bool web_access_requires_auth(const struct web_access *a);
+
+/* Returns true if the file has enabled roles. They then stay enabled until the process exits. */
+bool web_access_has_roles(const struct web_access *a);
+
+/* Sets *roles to the roles of a gRPC client, and returns true unless it has failed to authenticate.
+ * Every client has all roles if roles are disabled. No client has any while the file is invalid,
+ * unless an earlier version of the file has shown that roles are disabled. */
+bool web_access_identify_grpc(struct web_access *a, const struct access_grpc_client *client,
+                              unsigned *roles);
+
+/* Returns the hooks through which the HTTP server obtains the current settings. */
+struct http_auth_hooks web_access_hooks(struct web_access *a);
+
+/* The `admit` and `handle` callbacks of an HTTP server. web is a struct web. */
+enum request_class web_access_admit(void *web, struct http_exchange *x);
+void web_access_serve(void *web, struct http_exchange *x);
+
+/* Passes a request that the HTTP server has rejected to the audit log of the same router. */
+void web_access_rejected(void *web, struct http_exchange *x);
+
+#endif

@@ -1,0 +1,728 @@
+/* Combines the binding tables of all modules into one table for the file, and performs the checks
+ * that involve several sections. Users see only the first error, so the checks run in upstream's
+ * order:
+ *
+ * 1. Decoding: all type errors together, or the first failed check of an object in document order.
+ * 2. Mutually exclusive keys of `global`.
+ * 3. Each receiver: its name is unique, and each integration inherits defaults and is valid.
+ * 4. The root route exists and is valid, and all routes name defined receivers.
+ * 5. Time interval names are unique, and all routes name defined intervals.
+ * 6. The root route does not set `continue`.
+ * 7. Heartbeat names are unique.
+ *
+ * The loader maintains these invariants:
+ *
+ * - C1: A snapshot is complete before it is returned. Afterwards only its reference count changes.
+ * - C2: All its data is in its arena or its documents. Other resources (regular expressions, time
+ *   zones) are registered in `cleanups`, which also run when a load fails.
+ * - C3: File names in http_config blocks are resolved once, before receivers share the global
+ *   block.
+ *
+ * The sections are first decoded into a separate struct, because the binder clears its target. */
+#include "config/config.h"
+
+#include "base/bytes.h"
+#include "base/crypto/hash.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "base/url/url.h"
+#include "config/locate.h"
+
+/* ---- receivers ---- */
+
+#define KIND(kind_, row_, built_, checked_, key_, go_type_, doc_)                                  \
+    { .kind = BIND_KIND_LIST,                                                                      \
+      .key = (key_),                                                                               \
+      .doc = (doc_),                                                                               \
+      .type = &(row_).bind,                                                                        \
+      .go_type = "[]*" go_type_,                                                                   \
+      .offset = offsetof(struct config_receiver, kinds[kind_].v),                                  \
+      .count_offset = offsetof(struct config_receiver, kinds[kind_].n) },
+
+static const struct bind receiver_fields[] = {
+    BIND_STR(struct config_receiver, name, "name", "Name by which routes refer to the receiver.",
+             .always = true, .required = "missing name in receiver"),
+    BIND_STR_MAP(struct config_receiver, labels_map, "labels",
+                 "Labels of the receiver. The label `name` is always added."),
+    BIND_POINTER(struct config_receiver, fallback, "fallback",
+                 "Another receiver to notify while delivery to this one fails.", &fallback_bind),
+    RECEIVERS(KIND)
+};
+
+/* Adds the `name` label and stores the sorted labels both as a map and as a label set. */
+static bool receiver_check(struct binding *b, void *object, struct err *err)
+{
+    struct config_receiver *r = object;
+    struct str_pair *pairs = arena_alloc_array(b->arena, r->labels_map.n + 1, sizeof *pairs);
+    struct label *labels = arena_alloc_array(b->arena, r->labels_map.n + 1, sizeof *labels);
+    size_t n = 0;
+
+    for (size_t i = 0; i < r->labels_map.n; i++) {
+        struct str_pair pair = r->labels_map.v[i];
+        if (str_eq(pair.key, STR("name")) && !str_eq(pair.value, r->name))
+            return err_set(err, ERR_INVALID,
+                           "receiver label \"name\" must match receiver name %s, got %s",
+                           bind_quote(r->name).text, bind_quote(pair.value).text);
+        if (!str_eq(pair.key, STR("name")))
+            pairs[n++] = pair;
+    }
+
+    pairs[n++] = (struct str_pair){ STR("name"), r->name };
+    str_map_sort(pairs, n);
+    for (size_t i = 0; i < n; i++)
+        labels[i] = (struct label){ pairs[i].key, pairs[i].value };
+    r->labels_map = (struct str_map){ pairs, n };
+    r->labels = (struct labels){ labels, n };
+    return true;
+}
+
+const struct bind_type config_receiver_bind =
+    BIND_TYPE("config.plain", struct config_receiver, receiver_fields, .title = "receivers",
+              .check = receiver_check, .line_offset = offsetof(struct config_receiver, line),
+              .null_offset = offsetof(struct config_receiver, is_null));
+
+/* ---- The file ---- */
+
+#define TRACING_FIELD                                                                              \
+    BIND_POINTER(struct config, tracing, "tracing", "Export of traces.", &tracing_config_bind,     \
+                 .replaces = true, .inactive = "accepted, but traces are not exported")
+#define ALERTMANAGER_FIELDS(global_)                                                               \
+    BIND_OBJECT(struct config, global, "global", "Defaults for other sections.", &(global_),       \
+                .always = true, .replaces = true),                                                 \
+        BIND_POINTER(struct config, route, "route", "The routing tree for notifications.",         \
+                     &route_config_bind),                                                          \
+        BIND_LIST(struct config, inhibit_rules, "inhibit_rules",                                   \
+                  "Rules by which alerts mute other alerts.", &inhibit_rule_config_bind,           \
+                  .go_type = "[]config.InhibitRule"),                                              \
+        BIND_LIST(struct config, receivers, "receivers", "Notification receivers.",                \
+                  &config_receiver_bind, .go_type = "[]config.Receiver"),                          \
+        BIND_STRS(struct config, templates, "templates", "Globs of template files.",               \
+                  .always = true),                                                                 \
+        BIND_LIST(struct config, mute_time_intervals, "mute_time_intervals",                       \
+                  "Deprecated form of time_intervals.", &mute_named_interval_bind,                 \
+                  .go_type = "[]config.MuteTimeInterval"),                                         \
+        BIND_LIST(struct config, time_intervals, "time_intervals", "Named intervals, for routes.", \
+                  &named_interval_bind, .go_type = "[]config.TimeInterval"),                       \
+        BIND_LIST(struct config, heartbeats, "heartbeats",                                         \
+                  "Signals whose absence raises an alert.", &heartbeat_config_bind,                \
+                  .go_type = "[]config.Heartbeat"),                                                \
+        TRACING_FIELD,                                                                             \
+        BIND_POINTER(struct config, event_recorder, "event_recorder",                              \
+                     "Record of events (feature event-recorder).", &event_recorder_config_bind)
+
+static const struct bind config_fields[] = {
+    ALERTMANAGER_FIELDS(global_config_bind),
+    BIND_INLINE(struct config, prometheus, &prometheus_sections_bind),
+    BIND_INLINE(struct config, prometheus, &prometheus_remote_bind),
+};
+static const struct bind alertmanager_config_fields[] = {
+    ALERTMANAGER_FIELDS(alertmanager_global_config_bind),
+};
+static const struct bind prometheus_config_fields[] = {
+    BIND_OBJECT(struct config, global, "global", "Defaults for other sections.",
+                &prometheus_global_config_bind, .always = true),
+    BIND_INLINE(struct config, prometheus, &prometheus_sections_bind),
+    TRACING_FIELD,
+    BIND_INLINE(struct config, prometheus, &prometheus_remote_bind),
+};
+const struct bind_type config_bind =
+    BIND_TYPE("config.plain", struct config, config_fields, .title = "configuration file");
+const struct bind_type alertmanager_config_bind =
+    BIND_TYPE("config.plain", struct config, alertmanager_config_fields);
+const struct bind_type prometheus_config_bind =
+    BIND_TYPE("config.plain", struct config, prometheus_config_fields);
+
+/* ---- Detecting the components ---- */
+
+static bool any_key(const struct yaml_node *root, const struct str *keys, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        if (yaml_get(root, keys[i]))
+            return true;
+    return false;
+}
+
+static bool has_alert_section(const struct yaml_node *root)
+{
+    static const struct str keys[] = {
+        STR_INIT("route"),          STR_INIT("receivers"),      STR_INIT("inhibit_rules"),
+        STR_INIT("templates"),      STR_INIT("time_intervals"), STR_INIT("mute_time_intervals"),
+        STR_INIT("event_recorder"), STR_INIT("heartbeats"),
+    };
+    return any_key(root, keys, ARRAY_LEN(keys));
+}
+
+static bool has_prometheus_section(const struct yaml_node *root)
+{
+    static const struct str keys[] = {
+        STR_INIT("scrape_configs"), STR_INIT("scrape_config_files"),
+        STR_INIT("rule_files"),     STR_INIT("alerting"),
+        STR_INIT("remote_write"),   STR_INIT("remote_read"),
+        STR_INIT("storage"),        STR_INIT("otlp"),
+        STR_INIT("runtime"),
+    };
+    return any_key(root, keys, ARRAY_LEN(keys)) ||
+           (!has_alert_section(root) &&
+            global_config_names_prometheus(yaml_get(root, STR("global"))));
+}
+
+/* ---- Checks across sections ---- */
+
+static bool finish_integrations(struct config *c, struct config_receiver *r,
+                                enum receiver_kind kind, struct str base, struct err *err)
+{
+    const struct receiver_type *type = receiver_types[kind];
+    for (size_t i = 0; i < r->kinds[kind].n; i++) {
+        void *integration = (char *)r->kinds[kind].v + i * type->bind.size;
+        struct receiver_common *common = integration;
+        uint32_t line = common->line;
+        if (common->is_null)
+            return err_set_at(err, ERR_INVALID, line, 0, "missing %s config", type->name);
+        if (common->http_config && !type->keeps_paths)
+            http_client_config_resolve(common->http_config, base, &c->arena);
+        if (!type->finish(integration, &c->global.receivers, &c->arena, err)) {
+            err->line = line;
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool finish_receivers(struct config *c, struct str base, struct err *err)
+{
+    for (size_t i = 0; i < c->receivers_count; i++) {
+        struct config_receiver *r = &c->receivers[i];
+        if (map_put(&c->receivers_by_name, r->name, r))
+            return err_set_at(err, ERR_INVALID, r->line, 0,
+                              "notification config name %s is not unique",
+                              bind_quote(r->name).text);
+        for (size_t k = 0; k < RECEIVER_KINDS; k++)
+            if (!finish_integrations(c, r, receiver_check_order[k], base, err))
+                return false;
+    }
+    return true;
+}
+
+/* Checks that each chain of fallbacks names defined receivers and comes to an end. */
+static bool check_fallbacks(const struct config *c, struct err *err)
+{
+    for (size_t k = 0; k < c->receivers_count; k++) {
+        const struct config_receiver *r = &c->receivers[k];
+        const struct config_receiver *chain[FALLBACK_CHAIN_MAX + 1] = { r };
+        for (size_t n = 1; chain[n - 1]->fallback; n++) {
+            const struct delayed_receiver *fallback = chain[n - 1]->fallback;
+            const struct config_receiver *next = config_receiver_find(c, fallback->receiver);
+            if (!next)
+                return err_set_at(err, ERR_INVALID, fallback->line, 0,
+                                  "undefined receiver %s used in fallback",
+                                  bind_quote(fallback->receiver).text);
+            for (size_t i = 0; i < n; i++)
+                if (chain[i] == next)
+                    return err_set_at(err, ERR_INVALID, fallback->line, 0,
+                                      "fallbacks form a cycle that leads back to receiver %s",
+                                      bind_quote(next->name).text);
+            if (n == ARRAY_LEN(chain))
+                return err_set_at(err, ERR_INVALID, r->fallback->line, 0,
+                                  "receiver %s has a chain of more than %d fallbacks",
+                                  bind_quote(r->name).text, FALLBACK_CHAIN_MAX);
+            chain[n] = next;
+        }
+    }
+    return true;
+}
+
+static bool unique_intervals(const struct named_interval_config *v, size_t n, const char *what,
+                             struct map *names, struct err *err)
+{
+    for (size_t i = 0; i < n; i++)
+        if (map_put(names, v[i].name, names))
+            return err_set_at(err, ERR_INVALID, v[i].line, 0, "%s %s is not unique", what,
+                              bind_quote(v[i].name).text);
+    return true;
+}
+
+static bool name_is_known(const void *arg, struct str name)
+{
+    return map_get(arg, name) != NULL;
+}
+
+static bool check_alertmanager_config(struct config *c, struct config_cursor *cursor,
+                                      struct map *intervals, struct err *err)
+{
+    config_cursor_set(cursor, NULL); /* The keys of `global` may come from several files. */
+    if (!receiver_defaults_check(&c->global.receivers, err) ||
+        !finish_receivers(c, config_cursor_section(cursor, "receivers"), err) ||
+        !check_fallbacks(c, err))
+        return false;
+
+    config_cursor_section(cursor, "route");
+    if (!c->route)
+        return err_set(err, ERR_INVALID, "no routes provided");
+    if (!route_config_check_root(c->route, err) ||
+        !route_config_check_receivers(c->route, name_is_known, &c->receivers_by_name, err))
+        return false;
+
+    config_cursor_section(cursor, "mute_time_intervals");
+    if (!unique_intervals(c->mute_time_intervals, c->mute_time_intervals_count,
+                          "mute time interval", intervals, err))
+        return false;
+    config_cursor_section(cursor, "time_intervals");
+    if (!unique_intervals(c->time_intervals, c->time_intervals_count, "time interval", intervals,
+                          err))
+        return false;
+
+    config_cursor_section(cursor, "route");
+    if (!route_config_check_intervals(c->route, name_is_known, intervals, err))
+        return false;
+    if (c->route->continues)
+        return err_set_at(err, ERR_INVALID, c->route->line, 0,
+                          "cannot have continue in root route");
+
+    config_cursor_section(cursor, "heartbeats");
+    return heartbeat_config_check_all(c->heartbeats, c->heartbeats_count, err);
+}
+
+/* ---- Finishing ---- */
+
+static void mark_receiver_used(struct str name, const struct map *receivers)
+{
+    struct config_receiver *r = map_get(receivers, name);
+    for (; r; r = r->fallback ? map_get(receivers, r->fallback->receiver) : NULL)
+        r->used = true;
+}
+
+static void mark_used(const struct route_config *route, const struct map *receivers)
+{
+    mark_receiver_used(route->receiver, receivers);
+    for (size_t i = 0; i < route->escalation_count; i++)
+        mark_receiver_used(route->escalation[i].receiver, receivers);
+    for (size_t i = 0; i < route->routes_count; i++)
+        mark_used(&route->routes[i], receivers);
+}
+
+static void use_integrations(struct config *c, struct config_receiver *r)
+{
+    for (size_t k = 0; k < RECEIVER_KINDS; k++) {
+        const struct receiver_type *type = receiver_types[k];
+        for (size_t i = 0; type->use && i < r->kinds[k].n; i++)
+            type->use((char *)r->kinds[k].v + i * type->bind.size, &c->arena);
+    }
+}
+
+static void notice_rule_names(const struct config *c, struct notices *notices)
+{
+    struct map seen = { 0 };
+    for (size_t i = 0; i < c->inhibit_rules_count; i++) {
+        const struct inhibit_rule_config *r = &c->inhibit_rules[i];
+        struct notice_field field = { "name", r->name };
+        if (r->name.n && map_put(&seen, r->name, &seen))
+            notice_add(notices, NOTICE_WARNING, r->line, &field, 1,
+                       "Inhibition rule name is not unique");
+    }
+    map_deinit(&seen);
+}
+
+static void resolve_paths(struct config *c, struct config_cursor *cursor)
+{
+    c->templates =
+        config_resolve_globs(&c->arena, config_cursor_section(cursor, "templates"), c->templates);
+
+    struct str base = config_cursor_section(cursor, "event_recorder");
+    if (c->event_recorder && bind_is_zero(&event_recorder_config_bind, c->event_recorder))
+        c->event_recorder = NULL;
+    struct event_recorder_config *events = c->event_recorder;
+    for (size_t i = 0; events && i < events->file_outputs_count; i++)
+        events->file_outputs[i].path = http_join_dir(&c->arena, base, events->file_outputs[i].path);
+    for (size_t i = 0; events && i < events->webhook_outputs_count; i++)
+        if (events->webhook_outputs[i].http_config)
+            http_client_config_resolve(events->webhook_outputs[i].http_config, base, &c->arena);
+    for (size_t i = 0; events && i < events->kafka_outputs_count; i++)
+        if (events->kafka_outputs[i].tls_config)
+            http_tls_config_resolve(events->kafka_outputs[i].tls_config, base, &c->arena);
+}
+
+/* Applies the global defaults that the checks across sections depend on. */
+static void prepare(struct config *c, const struct config_options *options,
+                    struct config_cursor *cursor)
+{
+    struct receiver_defaults *global = &c->global.receivers;
+    if (!global->http_config) {
+        global->http_config = ARENA_NEW(&c->arena, struct http_client_config);
+        http_client_config_init(global->http_config);
+    }
+    http_client_config_resolve(global->http_config, config_cursor_global(cursor, "http_config"),
+                               &c->arena);
+
+    struct scrape_settings *scrape = &c->global.prometheus.scrape;
+    if (scrape->extra_metrics == TRISTATE_ABSENT)
+        scrape->extra_metrics = options->extra_scrape_metrics ? TRISTATE_TRUE : TRISTATE_FALSE;
+    scrape->start_zeros = options->start_zeros;
+    if (scrape->start_zeros && !scrape->protocols.v)
+        scrape->protocols = scrape_protocols_from(SCRAPE_PROTO);
+    global_config_fill(&c->global);
+}
+
+static bool finish_alertmanager_config(struct config *c, struct config_cursor *cursor,
+                                       struct err *err)
+{
+    struct map intervals = { 0 };
+    bool ok = check_alertmanager_config(c, cursor, &intervals, err);
+    if (ok) {
+        mark_used(c->route, &c->receivers_by_name);
+        for (size_t i = 0; i < c->receivers_count; i++)
+            if (c->receivers[i].used)
+                use_integrations(c, &c->receivers[i]);
+        config_cursor_section(cursor, "inhibit_rules");
+        notice_rule_names(c, cursor->binding->notices);
+    }
+    map_deinit(&intervals);
+    return ok;
+}
+
+/* ---- Loading ---- */
+
+static void config_free(struct config *c)
+{
+    bind_cleanups_run(c->cleanups);
+    for (struct config_file *f = c->files; f; f = f->next)
+        yaml_doc_deinit(&f->doc);
+    map_deinit(&c->receivers_by_name);
+    for (size_t i = 0; i < c->sources_count; i++)
+        yaml_doc_deinit(&c->sources[i].doc);
+    arena_deinit(&c->arena);
+    mem_free(c);
+}
+
+/* Copies the decoded sections into c and preserves its arena and sources. */
+static void adopt_sections(struct config *c, const struct config *sections)
+{
+    struct config own = *c;
+    *c = *sections;
+    c->arena = own.arena;
+    c->sources = own.sources;
+    c->sources_count = own.sources_count;
+    atomic_init(&c->refs, 1);
+}
+
+static bool finish_prometheus_config(struct config *c, const struct yaml_node *root,
+                                     const struct config_options *options,
+                                     struct config_cursor *cursor, struct err *err)
+{
+    const struct yaml_node *global = yaml_get(root, STR("global"));
+    const struct prometheus_compose with = { .global = &c->global.prometheus,
+                                             .cursor = cursor,
+                                             .fs = options->fs,
+                                             .environment = options->environment,
+                                             .binding = cursor->binding,
+                                             .files = &c->files };
+
+    /* Prometheus sets the default escaping scheme only if `global` is absent. */
+    if (!global || bind_is_null(global))
+        c->global.prometheus.scrape.escaping = name_escaping_text(ESCAPE_ALLOW_UTF8);
+
+    if (c->tracing && c->tracing->tls_config)
+        http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"),
+                                &c->arena);
+    return prometheus_config_finish(&c->prometheus, &with, err);
+}
+
+static bool bind_sections(struct binding *b, const struct yaml_node *root, struct config *sections,
+                          struct err *err)
+{
+    bool ok = bind_document(b, &config_bind, root, sections, err);
+    if (!ok)
+        config_locate_error(b, STR_EMPTY, err);
+    return ok;
+}
+
+/* Binds the cursor's file on its own and discards the result. The binder's errors and notices carry only a line number, so this is
+ * how they are attributed to one of several files. */
+static bool check_source(const struct config_cursor *cursor, struct err *err)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct binding b = { .arena = &arena,
+                         .notices = cursor->binding->notices,
+                         .env = cursor->binding->env };
+    struct config sections = { 0 };
+    bool ok = bind_sections(&b, cursor->current->doc.root, &sections, err);
+
+    bind_cleanups_run(b.cleanups);
+    arena_deinit(&arena);
+    return ok;
+}
+
+/* Creates a configuration that has only its sources. Errors are recorded in the sources. */
+static struct config *parse_sources(const struct config_input *inputs, size_t count)
+{
+    struct config *c = MEM_NEW(struct config);
+    atomic_init(&c->refs, 1);
+    arena_init(&c->arena, ARENA_NO_LIMIT);
+    c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
+    c->sources_count = count;
+
+    bool has_route = false;
+    for (size_t i = 0; i < count; i++) {
+        struct config_source *source = &c->sources[i];
+        struct err *error = ARENA_NEW(&c->arena, struct err);
+        *source = (struct config_source){ .path = arena_str(&c->arena, inputs[i].path) };
+        source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
+
+        bool ok = yaml_parse(&source->doc, inputs[i].text, error);
+        if (inputs[i].read_error)
+            ok = err_copy(error, inputs[i].read_error);
+        if (ok) {
+            source->scope = config_scope_of_tree(source->doc.root);
+            has_route |= yaml_get(source->doc.root, STR("route")) != NULL;
+        } else {
+            source->scope = config_scope_of_text(inputs[i].text);
+            source->doc.root = NULL;
+            source->error = error;
+        }
+    }
+
+    for (size_t i = 0; i < count; i++)
+        if (c->sources[i].scope == CONFIG_NEITHER)
+            c->sources[i].scope = has_route ? CONFIG_PROMETHEUS : CONFIG_BOTH;
+    return c;
+}
+
+/* A component runs if any of the files would start it. */
+static enum config_scope components_of(const struct config *c, const struct config_options *options)
+{
+    enum config_scope components = options->tsdb_path_given ? CONFIG_PROMETHEUS : CONFIG_NEITHER;
+    for (size_t i = 0; i < c->sources_count; i++) {
+        const struct config_source *source = &c->sources[i];
+        if (source->error)
+            components |= source->scope;
+        if (has_prometheus_section(source->doc.root))
+            components |= CONFIG_PROMETHEUS;
+        if (has_alert_section(source->doc.root))
+            components |= CONFIG_ALERTMANAGER;
+    }
+    return components ? components : CONFIG_ALERTMANAGER;
+}
+
+enum config_scope config_find_components(const struct config_input *inputs, size_t count,
+                                         const struct config_options *options)
+{
+    struct config *c = parse_sources(inputs, count);
+    const enum config_scope components = components_of(c, options);
+    config_free(c);
+    return components;
+}
+
+/* Removes the parts of the excluded component from the sources, and sets *root to the tree that
+ * combines the rest. */
+static bool combine_sources(struct config *c, enum config_scope excluded,
+                            struct config_cursor *cursor, const struct yaml_node **root,
+                            struct err *err)
+{
+    for (size_t i = 0; i < cursor->count; i++) {
+        struct config_source *source = &c->sources[i];
+
+        /* The error of a failed read already names the file. */
+        config_cursor_set(cursor, cursor->inputs[i].read_error ? NULL : source);
+        if (source->error && source->scope != excluded) {
+            config_locate_error(cursor->binding, STR_EMPTY, source->error);
+            return err_copy(err, source->error);
+        }
+
+        if (excluded)
+            source->doc.root =
+                config_scope_exclude(source->doc.root, source->scope, excluded, &c->arena);
+        if (cursor->count > 1 && source->doc.root && !check_source(cursor, err))
+            return false;
+    }
+
+    *root = c->sources[0].doc.root;
+    if (cursor->count == 1)
+        return true;
+
+    config_cursor_set(cursor, NULL);
+    cursor->binding->notices = NULL; /* check_source() has already reported them. */
+    return config_sources_merge(c->sources, c->sources_count, &c->arena, root, err);
+}
+
+/* Computes config.hash, as described in config.h. */
+static double hash_inputs(const struct config_cursor *cursor)
+{
+    struct buf text = { 0 };
+    for (size_t i = 0; i < cursor->count; i++) {
+        const struct yaml_node *root = cursor->sources[i].doc.root;
+        if (cursor->count == 1 || has_alert_section(root) ||
+            global_config_names_alertmanager(yaml_get(root, STR("global"))))
+            buf_str(&text, cursor->inputs[i].text);
+    }
+
+    double hash = config_hash(buf_view(&text));
+    buf_deinit(&text);
+    return hash;
+}
+
+static bool load(struct config *c, const struct config_options *options,
+                 struct config_cursor *cursor, struct err *err)
+{
+    const struct yaml_node *root;
+    struct config sections = { 0 };
+    const enum config_scope components = components_of(c, options);
+    if (!combine_sources(c, options->excluded, cursor, &root, err) ||
+        !bind_sections(cursor->binding, root, &sections, err))
+        return false;
+    adopt_sections(c, &sections);
+    c->root = root;
+    c->hash = hash_inputs(cursor);
+
+    c->excluded = options->excluded;
+    c->has_alertmanager = components & CONFIG_ALERTMANAGER;
+    c->prometheus.present = components & CONFIG_PROMETHEUS;
+
+    const enum config_scope loaded = components & ~options->excluded;
+    if ((loaded & CONFIG_ALERTMANAGER) && (!root || bind_is_null(root)))
+        return err_set(err, ERR_INVALID, "no route provided in config");
+
+    prepare(c, options, cursor);
+    if (((loaded & CONFIG_ALERTMANAGER) && !finish_alertmanager_config(c, cursor, err)) ||
+        ((loaded & CONFIG_PROMETHEUS) &&
+         !finish_prometheus_config(c, root, options, cursor, err))) {
+        if (err->line)
+            notice_add(cursor->binding->notices, NOTICE_LOCATION, err->line, NULL, 0, "%s",
+                       err->text);
+        return false;
+    }
+    resolve_paths(c, cursor);
+    return true;
+}
+
+bool config_load_files(const struct config_input *inputs, size_t count,
+                       const struct config_options *options, struct config **out, struct err *err)
+{
+    ASSERT(count > 0);
+    struct config *c = parse_sources(inputs, count);
+
+    struct config_env env = { .matcher_mode = options->matcher_mode,
+                              .fs = options->fs,
+                              .local = options->local_zone };
+    struct binding b = { .arena = &c->arena, .env = &env };
+    struct config_cursor cursor = {
+        .inputs = inputs, .sources = c->sources, .count = count, .binding = &b
+    };
+    bool ok = load(c, options, &cursor, err);
+    c->cleanups = b.cleanups;
+    if (ok) {
+        *out = c;
+        return true;
+    }
+
+    if (count > 1 && cursor.current)
+        err_wrap(err, "%.*s", STR_ARG(cursor.current->path));
+    config_free(c);
+    return false;
+}
+
+bool config_load(struct str text, const struct config_options *options, struct config **out,
+                 struct notices *notices, struct err *err)
+{
+    const struct config_input input = { .path = options->path, .text = text, .notices = notices };
+    return config_load_files(&input, 1, options, out, err);
+}
+
+const struct config *config_retain(const struct config *c)
+{
+    struct config *counted = (struct config *)(uintptr_t)c;
+    if (counted)
+        atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
+    return c;
+}
+
+void config_release(const struct config *c)
+{
+    struct config *counted = (struct config *)(uintptr_t)c;
+    if (counted && atomic_fetch_sub_explicit(&counted->refs, 1, memory_order_acq_rel) == 1)
+        config_free(counted);
+}
+
+void config_owner_retain(void *config)
+{
+    config_retain(config);
+}
+
+void config_owner_release(void *config)
+{
+    config_release(config);
+}
+
+/* ---- Queries ---- */
+
+const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind,
+                                        size_t i)
+{
+    ASSERT(i < r->kinds[kind].n);
+    return (const char *)r->kinds[kind].v + i * receiver_types[kind]->bind.size;
+}
+
+const struct config_receiver *config_receiver_find(const struct config *c, struct str name)
+{
+    return map_get(&c->receivers_by_name, name);
+}
+
+/* Appends text and masks the passwords of URLs. Dozens of plain string fields may hold a URL, so
+ * the finished dump is scanned instead of each field. */
+static void append_without_passwords(struct buf *out, struct str text)
+{
+    for (size_t at; (at = str_find(text, STR("://"))) != STR_NPOS;) {
+        size_t begin = at + strlen("://"), end = begin;
+        while (end < text.n && !strchr("/?# \n", text.p[end]))
+            end++;
+
+        struct str authority = str_sub(text, begin, end - begin);
+        size_t colon = str_find_byte(authority, ':'), host = str_rfind_byte(authority, '@');
+        bool has_password = host != STR_NPOS && colon < host;
+        buf_append(out, text.p, has_password ? begin + colon : begin);
+        buf_c(out, has_password ? ":xxxxx" : "");
+        text = str_from(text, has_password ? begin + host : begin);
+    }
+    buf_str(out, text);
+}
+
+static void dump(const struct config *c, const struct bind_type *type, struct buf *out)
+{
+    struct buf text = { 0 };
+    struct yaml_emitter *e = yaml_emitter_new(&text);
+    bind_emit(e, type, c);
+    yaml_emit_finish(e);
+    yaml_emitter_free(e);
+    append_without_passwords(out, buf_view(&text));
+    buf_deinit(&text);
+}
+
+void config_dump(const struct config *c, struct buf *out)
+{
+    dump(c, &alertmanager_config_bind, out);
+}
+
+void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
+                            struct buf *out)
+{
+    /* Copy only the fields to dump, because other threads modify refs. */
+    struct config shown = { .global = c->global,
+                            .tracing = c->tracing,
+                            .prometheus = c->prometheus };
+    struct tsdb_config tsdb = { .out_of_order_time_window_ms = 0 };
+    struct tsdb_retention_config of_flags = *retention;
+
+    if (c->prometheus.storage.tsdb)
+        tsdb = *c->prometheus.storage.tsdb;
+    if (!tsdb.retention)
+        tsdb.retention = &of_flags;
+    shown.prometheus.storage.tsdb = &tsdb;
+    dump(&shown, &prometheus_config_bind, out);
+}
+
+double config_hash(struct str text)
+{
+    uint8_t sum[MD5_BYTES + 2];
+    hash_md5(text, sum);
+    sum[6] = sum[7] = 0; /* A float64 represents 48 bits exactly. */
+    return (double)get_le64(sum);
+}

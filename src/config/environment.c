@@ -1,0 +1,69 @@
+/* Substitutes environment variables in configuration values.
+ *
+ * The text is consumed from the left. Each dollar sign begins one of these forms:
+ *
+ *   ${name}   The name is everything up to the next closing brace. "${}" yields nothing.
+ *   ${        If no closing brace follows, these two bytes are dropped.
+ *   $1, $*    A digit or one of the shell's special parameters is a name of one byte.
+ *   $name     The name is the longest run of letters, digits and underscores.
+ *   $         Any other dollar sign is ordinary text.
+ *
+ * The name "$" always has the value "$", which makes "$$" the escape for a dollar sign. */
+#include "config/environment.h"
+
+#define NAME_MAX_BYTES 256 /* A name of this length or more counts as unset. */
+#define ONE_BYTE_NAMES STR("0123456789!#$*-?@")
+
+static void append_value(struct str name, struct str (*environment)(const char *name),
+                         struct notices *notices, struct buf *out)
+{
+    char text[NAME_MAX_BYTES];
+    if (str_eq(name, STR("$"))) {
+        buf_byte(out, '$');
+        return;
+    }
+    struct str value = STR_EMPTY;
+    if (environment && name.n < sizeof text) {
+        memcpy(text, name.p, name.n);
+        text[name.n] = '\0';
+        value = environment(text);
+    }
+    struct notice_field field = { "name", name };
+    if (value.n == 0)
+        notice_add(notices, NOTICE_WARNING, 0, &field, 1, "Empty environment variable");
+    buf_str(out, value);
+}
+
+void environment_expand(struct str text, struct str (*environment)(const char *name),
+                        struct notices *notices, struct buf *out)
+{
+    /* Knowing the last closing brace keeps the scan linear when many braces are left open. */
+    size_t last_brace = str_rfind_byte(text, '}');
+
+    for (size_t at = 0; at < text.n;) {
+        char byte = text.p[at++];
+        if (byte != '$' || at == text.n) {
+            buf_byte(out, byte);
+            continue;
+        }
+
+        struct str name = str_sub(text, at, 0);
+        if (text.p[at] == '{') {
+            at++;
+            if (last_brace != STR_NPOS && last_brace >= at) {
+                name = str_sub(text, at, str_find_byte(str_from(text, at), '}'));
+                at += name.n + 1;
+            }
+        } else if (str_find_byte(ONE_BYTE_NAMES, text.p[at]) != STR_NPOS) {
+            name = str_sub(text, at++, 1);
+        } else {
+            for (; at < text.n && (ascii_is_alnum(text.p[at]) || text.p[at] == '_'); at++)
+                name.n++;
+            if (name.n == 0)
+                buf_byte(out, '$');
+        }
+
+        if (name.n > 0)
+            append_value(name, environment, notices, out);
+    }
+}

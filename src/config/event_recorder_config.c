@@ -1,0 +1,134 @@
+/* The binding tables and validation of the `event_recorder` section. An omitted field stays 0 and
+ * is left out of the dump. Its description states the default. */
+#include "config/event_recorder_config.h"
+
+#include "io/http/config_types.h"
+#include "model/config_types.h"
+
+static const struct bind file_fields[] = {
+    BIND_STR(struct event_file_output, path, "path",
+             "File of JSON lines. It is reopened after it has been moved.",
+             .required = "event_recorder file output requires a path"),
+};
+static const struct bind_type file_bind =
+    BIND_TYPE("config.plain", struct event_file_output, file_fields, .title = "file_outputs");
+
+#define WEBHOOK(kind_, field_, ...) kind_(struct event_webhook_output, field_, #field_, __VA_ARGS__)
+#define DURATION(field_, ...)                                                                      \
+    BIND_SCALAR(struct event_webhook_output, field_##_ms, #field_, __VA_ARGS__)
+
+static const struct bind webhook_fields[] = {
+    WEBHOOK(BIND_SECRET, url, "URL that receives the events.",
+            .required = "event_recorder webhook output requires a url"),
+    WEBHOOK(BIND_POINTER, http_config, "HTTP client settings.", &http_client_config_bind,
+            .replaces = true),
+    DURATION(timeout, "Timeout of one request. Defaults to 10s.", &duration_scalar),
+    WEBHOOK(BIND_I64, workers, "Number of concurrent requests. Defaults to 4."),
+    WEBHOOK(BIND_I64, max_retries, "Number of retries after a failed request. Defaults to 3."),
+    DURATION(retry_backoff,
+             "Delay before the first retry, doubled for each further one. Defaults to 500ms.",
+             &duration_scalar),
+    WEBHOOK(BIND_BOOL, batch, "Send several events in one request."),
+    WEBHOOK(BIND_I64, batch_max_events, "Maximum number of events in a batch. Defaults to 100."),
+    WEBHOOK(BIND_I64, batch_max_bytes, "Maximum size of a batch in bytes. Defaults to 1 MiB."),
+    DURATION(batch_flush_interval, "Maximum time to wait for more events. Defaults to 100ms.",
+             &duration_scalar),
+};
+
+static bool webhook_check(struct binding *b, void *object, struct err *err)
+{
+    struct event_webhook_output *c = object;
+    struct err why = { 0 };
+    if (!str_eq(c->url, STR(BIND_SECRET_TEXT)) && !http_url_check(b->arena, c->url, &c->url, &why))
+        return err_set(err, ERR_INVALID,
+                       "event_recorder webhook output requires an absolute http(s) url");
+    if (c->batch_max_events < 0 || c->batch_max_bytes < 0 || c->batch_flush_interval_ms < 0)
+        return err_set(err, ERR_INVALID,
+                       "event_recorder webhook batch settings cannot be negative");
+    if (!c->batch && (c->batch_max_events || c->batch_max_bytes || c->batch_flush_interval_ms))
+        return err_set(err, ERR_INVALID,
+                       "event_recorder webhook batch settings require batch: true");
+    return true;
+}
+
+static const struct bind_type webhook_bind =
+    BIND_TYPE("config.plain", struct event_webhook_output, webhook_fields,
+              .title = "webhook_outputs", .check = webhook_check);
+
+#define KAFKA(kind_, field_, ...) kind_(struct event_kafka_output, field_, #field_, __VA_ARGS__)
+
+static const struct bind kafka_fields[] = {
+    KAFKA(BIND_STRS, brokers, "Brokers, host:port."),
+    KAFKA(BIND_STR, topic, "Topic.", .required = "event_recorder kafka output requires a topic"),
+    KAFKA(BIND_STR, client_id, "Client identifier. Defaults to alertmanager."),
+    KAFKA(BIND_STR, format, "Events are sent as json only.", .fallback = "json"),
+    KAFKA(BIND_STR, acks, "Acknowledgements to wait for: none, leader (if not given) or all."),
+    KAFKA(BIND_STR, compression, "none (if not given), gzip, snappy, lz4 or zstd."),
+    KAFKA(BIND_I64, buffer_size, "Maximum number of queued events. Defaults to 1024."),
+    KAFKA(BIND_POINTER, tls_config, "TLS settings. Without them, the connection is unencrypted.",
+          &http_tls_config_bind),
+};
+
+static bool is_one_of(struct str value, const struct str *known, size_t n)
+{
+    return value.n == 0 || str_among(known, n, value);
+}
+
+static bool kafka_check(struct binding *b, void *object, struct err *err)
+{
+    (void)b;
+    static const struct str acks[] = { STR_INIT("none"), STR_INIT("leader"), STR_INIT("all") };
+    static const struct str codecs[] = { STR_INIT("none"), STR_INIT("gzip"), STR_INIT("snappy"),
+                                         STR_INIT("lz4"), STR_INIT("zstd") };
+    struct event_kafka_output *c = object;
+
+    if (c->brokers.n == 0)
+        return err_set(err, ERR_INVALID, "event_recorder kafka: at least one broker is required");
+    for (size_t i = 0; i < c->brokers.n; i++)
+        if (c->brokers.v[i].n == 0)
+            return err_set(err, ERR_INVALID,
+                           "event_recorder kafka: broker entries must be non-empty");
+
+    if (!is_one_of(c->acks, acks, ARRAY_LEN(acks)))
+        return err_set(
+            err, ERR_INVALID,
+            "event_recorder kafka: unknown acks \"%.*s\", must be \"none\", \"leader\", or \"all\"",
+            STR_ARG(c->acks));
+    if (!is_one_of(c->compression, codecs, ARRAY_LEN(codecs)))
+        return err_set(err, ERR_INVALID, "event_recorder kafka: unknown compression \"%.*s\"",
+                       STR_ARG(c->compression));
+
+    if (c->format.n == 0)
+        c->format = STR("json");
+    if (!str_eq(c->format, STR("json")) && !str_eq(c->format, STR("protobuf")))
+        return err_set(
+            err, ERR_INVALID,
+            "event_recorder kafka: unknown format \"%.*s\", must be \"json\" or \"protobuf\"",
+            STR_ARG(c->format));
+    return true;
+}
+
+static const struct bind_type kafka_bind =
+    BIND_TYPE("config.plain", struct event_kafka_output, kafka_fields, .title = "kafka_outputs",
+              .check = kafka_check, .line_offset = offsetof(struct event_kafka_output, line));
+
+static const struct bind stdout_fields[] = {
+    BIND_BOOL(struct event_stdout_output, present, "", "No keys.", .never = true),
+};
+static const struct bind_type stdout_bind =
+    BIND_TYPE("config.plain", struct event_stdout_output, stdout_fields, .title = "stdout_outputs");
+
+static const struct bind fields[] = {
+    BIND_LIST(struct event_recorder_config, file_outputs, "file_outputs", "Files.", &file_bind,
+              .go_type = "[]*config.FileOutput"),
+    BIND_LIST(struct event_recorder_config, webhook_outputs, "webhook_outputs", "Webhooks.",
+              &webhook_bind, .go_type = "[]*config.WebhookOutput"),
+    BIND_LIST(struct event_recorder_config, kafka_outputs, "kafka_outputs", "Kafka topics.",
+              &kafka_bind, .go_type = "[]*config.KafkaOutput"),
+    BIND_LIST(struct event_recorder_config, stdout_outputs, "stdout_outputs", "Standard output.",
+              &stdout_bind, .go_type = "[]*config.StdoutOutput"),
+};
+
+const struct bind_type event_recorder_config_bind =
+    BIND_TYPE("config.plain", struct event_recorder_config, fields, .title = "event_recorder",
+              .line_offset = offsetof(struct event_recorder_config, line));

@@ -1,0 +1,182 @@
+/* The binding tables of `global`. The keys of both components share one mapping, and the binding
+ * type passed to the dump decides which of them it shows. */
+#include "config/global_config.h"
+
+#include "base/utf8.h"
+#include "config/environment.h"
+#include "model/relabel_config.h"
+#include "model/sizes.h"
+
+#define SCRAPE_INTERVAL_DEFAULT_MS (60 * 1000)
+#define SCRAPE_TIMEOUT_DEFAULT_MS  (10 * 1000)
+
+#define FIELD(kind_, field_, key_, ...)                                                            \
+    kind_(struct prometheus_global_config, field_, key_, __VA_ARGS__)
+#define PROMETHEUS_KEY(type_, member_, kind_, ...) FIELD(kind_, member_, __VA_ARGS__),
+#define LIMIT(field_, key_, doc_)                                                                  \
+    FIELD(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
+
+static const struct bind prometheus_fields[] = {
+    FIELD(BIND_SCALAR, scrape.interval_ms, "scrape_interval", "How often targets are scraped.",
+          &duration_scalar, .fallback = "1m"),
+    FIELD(BIND_SCALAR, scrape.timeout_ms, "scrape_timeout",
+          "Timeout of a scrape. Defaults to 10s and cannot exceed the interval.", &duration_scalar),
+    FIELD(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first.",
+          .go_type = "[]config.ScrapeProtocol"),
+    PROMETHEUS_GLOBAL_KEYS(PROMETHEUS_KEY)
+        FIELD(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file",
+              "File of the scrape failure log."),
+    FIELD(BIND_STR_MAP, external_labels, "external_labels",
+          "Labels added when talking to external systems. $NAME expands an environment variable.",
+          .replaces = true),
+    FIELD(BIND_SCALAR, scrape.limits.body_size_bytes, "body_size_limit",
+          "Maximum size of a scrape response. 0 means no limit.", &size_scalar),
+    LIMIT(samples, "sample_limit", "Maximum number of samples per scrape. 0 means no limit."),
+    LIMIT(targets, "target_limit",
+          "All scrapes of a job fail if it has more targets than this. 0 means no limit."),
+    LIMIT(labels, "label_limit", "Maximum number of labels per sample. 0 means no limit."),
+    LIMIT(label_name_length, "label_name_length_limit",
+          "Maximum length of a label name. 0 means no limit."),
+    LIMIT(label_value_length, "label_value_length_limit",
+          "Maximum length of a label value. 0 means no limit."),
+    LIMIT(keep_dropped_targets, "keep_dropped_targets",
+          "Maximum number of dropped targets to keep in memory. 0 means no limit."),
+    FIELD(BIND_SCALAR, scrape.validation, "metric_name_validation_scheme", "utf8 or legacy.",
+          &name_validation_scalar),
+    FIELD(BIND_STR, scrape.escaping, "metric_name_escaping_scheme",
+          "allow-utf-8, underscores, dots or values."),
+    FIELD(BIND_TRISTATE, scrape.native_histograms, "scrape_native_histograms",
+          "Whether native histograms are ingested."),
+    FIELD(BIND_TRISTATE, scrape.classic_to_nhcb, "convert_classic_histograms_to_nhcb",
+          "Store classic histograms as native ones."),
+    FIELD(BIND_TRISTATE, scrape.always_classic_histograms, "always_scrape_classic_histograms",
+          "Keep classic histograms beside native ones."),
+    FIELD(BIND_TRISTATE, scrape.extra_metrics, "extra_scrape_metrics",
+          "Report limits and timeouts of scrapes as series."),
+};
+static const struct bind_type prometheus_global_bind =
+    BIND_TYPE("config.plain", struct prometheus_global_config, prometheus_fields);
+
+#define ALERTMANAGER_KEY(type_, member_, kind_, ...)                                               \
+    kind_(struct global_config, member_, __VA_ARGS__),
+#define ALERTMANAGER_FIELDS                                                                        \
+    ALERTMANAGER_GLOBAL_KEYS(ALERTMANAGER_KEY)                                                     \
+    BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
+#define PROMETHEUS_FIELDS BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind)
+
+static const struct bind global_fields[] = { ALERTMANAGER_FIELDS, PROMETHEUS_FIELDS };
+static const struct bind alertmanager_fields[] = { ALERTMANAGER_FIELDS };
+static const struct bind prometheus_only_fields[] = { PROMETHEUS_FIELDS };
+
+static size_t count_prometheus_keys(const struct yaml_node *global)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
+        count += yaml_get(global, str_c(prometheus_fields[i].key)) != NULL;
+    return count;
+}
+
+bool global_config_is_prometheus_key(struct str key)
+{
+    for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
+        if (str_eq(key, str_c(prometheus_fields[i].key)))
+            return true;
+    return false;
+}
+
+bool global_config_names_prometheus(const struct yaml_node *global)
+{
+    return count_prometheus_keys(global) > 0;
+}
+
+bool global_config_names_alertmanager(const struct yaml_node *global)
+{
+    return global && global->n > count_prometheus_keys(global);
+}
+
+/* Normalizes the boolean options for the dump. Prometheus always shows scrape_native_histograms,
+ * and shows the others only if they are enabled. */
+static void fill_switches(struct scrape_settings *s)
+{
+    s->native_histograms = s->native_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
+    s->classic_to_nhcb = s->classic_to_nhcb == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
+    s->always_classic_histograms =
+        s->always_classic_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
+}
+
+void global_config_fill(struct global_config *g)
+{
+    struct scrape_settings *s = &g->prometheus.scrape;
+    if (s->interval_ms == 0)
+        s->interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
+    if (g->prometheus.evaluation_interval_ms == 0)
+        g->prometheus.evaluation_interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
+    if (s->timeout_ms == 0)
+        s->timeout_ms =
+            s->interval_ms < SCRAPE_TIMEOUT_DEFAULT_MS ? s->interval_ms : SCRAPE_TIMEOUT_DEFAULT_MS;
+    if (s->validation.n == 0)
+        s->validation = STR("utf8");
+    fill_switches(s);
+}
+
+static bool check_external_labels(const struct prometheus_global_config *g, struct err *err)
+{
+    bool legacy = str_eq(g->scrape.validation, STR("legacy"));
+    for (size_t i = 0; i < g->external_labels.n; i++) {
+        struct str_pair pair = g->external_labels.v[i];
+        if (!(legacy ? label_name_is_classic(pair.key) : label_name_is_utf8(pair.key)))
+            return err_set(err, ERR_INVALID, "%s is not a valid label name",
+                           bind_quote(pair.key).text);
+        if (!utf8_valid(pair.value))
+            return err_set(err, ERR_INVALID, "%s is not a valid label value",
+                           bind_quote(pair.value).text);
+    }
+    return true;
+}
+
+static bool global_check(struct binding *b, void *object, struct err *err)
+{
+    struct global_config *g = object;
+    const struct scrape_settings *s = &g->prometheus.scrape;
+    (void)b;
+
+    global_config_fill(g);
+    if (!check_external_labels(&g->prometheus, err))
+        return false;
+    if (s->timeout_ms > s->interval_ms)
+        return err_set(err, ERR_INVALID, "global scrape timeout greater than scrape interval");
+    struct err why;
+    if (s->protocols.v && !scrape_protocols_check(s->protocols, &why))
+        return err_set(err, ERR_INVALID, "%s for global config", why.text);
+    return true;
+}
+
+void prometheus_global_expand(struct prometheus_global_config *g,
+                              struct str (*environment)(const char *name), struct arena *a,
+                              struct notices *notices)
+{
+    size_t n = g->external_labels.n, kept = 0;
+    struct str_pair *pairs = arena_alloc_array(a, n, sizeof *pairs);
+    struct label *labels = arena_alloc_array(a, n, sizeof *labels);
+    struct buf value = { 0 };
+
+    for (size_t i = 0; i < n; i++) {
+        buf_reset(&value);
+        environment_expand(g->external_labels.v[i].value, environment, notices, &value);
+        pairs[i] = (struct str_pair){ g->external_labels.v[i].key, arena_str(a, buf_view(&value)) };
+        if (value.n)
+            labels[kept++] = (struct label){ pairs[i].key, pairs[i].value };
+    }
+    buf_deinit(&value);
+
+    g->external_labels = (struct str_map){ n ? pairs : NULL, n };
+    g->external = (struct labels){ labels, kept };
+}
+
+const struct bind_type global_config_bind =
+    BIND_TYPE("config.plain", struct global_config, global_fields, .title = "global",
+              .check = global_check, .null_defaults = true);
+const struct bind_type alertmanager_global_config_bind =
+    BIND_TYPE("config.plain", struct global_config, alertmanager_fields, .title = "global");
+const struct bind_type prometheus_global_config_bind =
+    BIND_TYPE("config.plain", struct global_config, prometheus_only_fields, .title = "global");

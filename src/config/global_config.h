@@ -1,0 +1,58 @@
+/* The `global` section. The Alertmanager and Prometheus components share one mapping in the file
+ * and one struct. Each has its own binding table, and their keys do not overlap. */
+#ifndef TOCSIN_CONFIG_GLOBAL_CONFIG_H
+#define TOCSIN_CONFIG_GLOBAL_CONFIG_H
+
+#include "base/yaml/bind.h"
+#include "dispatch/notify/receivers_config.h"
+#include "model/labels.h"
+#include "scrape/scrape_config.h"
+
+/* Each entry defines one key: the member's type and name, its binding kind (base/yaml/bind.h) and
+ * the arguments of that kind. The struct member, parsing, validation, dump and documentation all
+ * derive from the entry. */
+#define ALERTMANAGER_GLOBAL_KEYS(KEY)                                                              \
+    KEY(int64_t, resolve_timeout_ms, BIND_SCALAR, "resolve_timeout",                               \
+        "Time after which an alert without an end time is resolved unless it is resent.",          \
+        &duration_scalar, .fallback = "5m", .always = true)
+#define PROMETHEUS_GLOBAL_KEYS(KEY)                                                                \
+    KEY(int64_t, evaluation_interval_ms, BIND_SCALAR, "evaluation_interval",                       \
+        "How often rules are evaluated.", &duration_scalar, .fallback = "1m")                      \
+    KEY(int64_t, rule_query_offset_ms, BIND_SCALAR, "rule_query_offset",                           \
+        "How far in the past rules are evaluated.", &duration_scalar)                              \
+    KEY(struct str, query_log_file, BIND_STR, "query_log_file", "File of the query log.")
+#define GLOBAL_MEMBER(type_, member_, ...) type_ member_;
+
+/* The `global` keys of prometheus.yml. */
+struct prometheus_global_config {
+    struct scrape_settings scrape; /* Defaults that scrape jobs inherit. */
+    PROMETHEUS_GLOBAL_KEYS(GLOBAL_MEMBER)
+    /* Environment variables are expanded once loading has finished. */
+    struct str_map external_labels;
+    struct labels external; /* external_labels without the empty values. */
+};
+struct global_config {
+    ALERTMANAGER_GLOBAL_KEYS(GLOBAL_MEMBER)
+    struct receiver_defaults receivers;
+    struct prometheus_global_config prometheus;
+};
+
+/* Sets the defaults that depend on other keys. It is also needed for a file without `global`. */
+void global_config_fill(struct global_config *g);
+
+/* Returns true if the mapping has a key of the Prometheus component. `global` may be NULL. */
+bool global_config_names_prometheus(const struct yaml_node *global);
+/* Returns true if the mapping has a key that does not belong to the Prometheus component. `global` may be NULL. */
+bool global_config_names_alertmanager(const struct yaml_node *global);
+/* Returns true if this key of the mapping belongs to the Prometheus component. */
+bool global_config_is_prometheus_key(struct str key);
+/* Replaces variables in external labels (config/environment.h). */
+void prometheus_global_expand(struct prometheus_global_config *g,
+                              struct str (*environment)(const char *name), struct arena *a,
+                              struct notices *notices);
+extern const struct bind_type global_config_bind; /* The binding table with all keys. */
+
+/* The binding tables for the dump of each component. */
+extern const struct bind_type alertmanager_global_config_bind, prometheus_global_config_bind;
+
+#endif

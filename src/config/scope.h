@@ -1,0 +1,42 @@
+/* Decides which component a part of the configuration belongs to, so that each process of a combined
+ * server loads only its own part and is not affected by a mistake in the other.
+ *
+ * - A top-level section or a key of `global` belongs to the component that defines that name, or a
+ *   name of which it is a misspelling.
+ * - Everything else in a file, including a syntax error, belongs to the components that have a
+ *   section in that file.
+ * - A file without a recognizable section belongs to the Prometheus component, because it may have
+ *   held the retention settings. It also belongs to the Alertmanager component unless another file
+ *   has the route.
+ *
+ * The functions are pure and may be called on any thread. */
+#ifndef TOCSIN_CONFIG_SCOPE_H
+#define TOCSIN_CONFIG_SCOPE_H
+
+#include "base/arena.h"
+#include "base/yaml/doc.h"
+
+/* A set of components. */
+enum config_scope {
+    CONFIG_NEITHER = 0,
+    CONFIG_ALERTMANAGER = 1,
+    CONFIG_PROMETHEUS = 2,
+    CONFIG_BOTH = CONFIG_ALERTMANAGER | CONFIG_PROMETHEUS,
+};
+
+/* Returns "Alertmanager" or "Prometheus" for a single component. */
+const char *config_scope_name(enum config_scope component);
+
+/* Returns the components that have a section in a parsed file. root may be NULL. */
+enum config_scope config_scope_of_tree(const struct yaml_node *root);
+
+/* Returns the components that have a section in a file that is not valid YAML. A section is
+ * recognized by its name at the start of a line or, in JSON, in quotes. */
+enum config_scope config_scope_of_text(struct str text);
+
+/* Returns a file's tree without the parts that belong only to the component `excluded`. `file` is the
+ * scope of the whole file. The result is in the arena, borrows the nodes of root, and may be NULL. */
+const struct yaml_node *config_scope_exclude(const struct yaml_node *root, enum config_scope file,
+                                             enum config_scope excluded, struct arena *arena);
+
+#endif

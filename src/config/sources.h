@@ -1,0 +1,62 @@
+/* The files that make up one configuration, and the rule that combines them.
+ *
+ * Each top-level section is defined by one file. `global` is the exception: any file may have
+ * it, and each of its keys is defined by one file. A section or key whose value is null counts as
+ * absent. An unchanged prometheus.yml and an unchanged alertmanager.yml therefore combine, and the
+ * order of the files does not matter. Both formats also have `tracing`, which has no effect in
+ * tocsin; it never conflicts, and the last definition is kept.
+ *
+ * The functions are pure and may be called on any thread. */
+#ifndef TOCSIN_CONFIG_SOURCES_H
+#define TOCSIN_CONFIG_SOURCES_H
+
+#include "base/arena.h"
+#include "base/err.h"
+#include "base/yaml/bind.h"
+#include "config/scope.h"
+
+/* The contents of one configuration file, as the caller read them. */
+struct config_input {
+    struct str path; /* Its directory is the base of relative paths. Empty means ".". */
+    struct str text;
+    struct notices *notices;      /* Receives the warnings and hints for this file. May be NULL. */
+    const struct err *read_error; /* Why the file could not be read, or NULL. */
+};
+
+/* A parsed file. The configuration snapshot owns it and borrows strings from the document. */
+struct config_source {
+    struct str path;
+    struct str base; /* The directory that contains the file. */
+    struct yaml_doc doc;
+    const struct err *error; /* Why the file could not be read or parsed, or NULL. */
+    enum config_scope scope; /* The components that the file configures. */
+};
+
+/* Tracks the file that the loader is working on, so that relative paths, notices and errors are
+ * attributed to it. */
+struct config_cursor {
+    const struct config_input *inputs;
+    const struct config_source *sources; /* Parallel to inputs. */
+    size_t count;
+    struct binding *binding;
+    const struct config_source *current; /* NULL if the work concerns no single file. */
+};
+
+/* Moves the cursor to `source`, which is one of cursor->sources or NULL, and directs the binding's
+ * notices to that file. With a single file the cursor always stays on it. */
+void config_cursor_set(struct config_cursor *cursor, const struct config_source *source);
+
+/* Moves the cursor to the file that defines a top-level section, or a key of `global`. Returns the
+ * directory against which relative paths in that section or key are resolved. */
+struct str config_cursor_section(struct config_cursor *cursor, const char *section);
+struct str config_cursor_global(struct config_cursor *cursor, const char *key);
+
+/* Combines the documents into one mapping, which is allocated in `arena` and borrows their nodes.
+ *
+ * Each document must already have been bound successfully on its own. If two files define the same
+ * section or key, returns false with ERR_INVALID; the message names both files and lines. */
+MUST_CHECK bool config_sources_merge(const struct config_source *sources, size_t count,
+                                     struct arena *arena, const struct yaml_node **root,
+                                     struct err *err);
+
+#endif

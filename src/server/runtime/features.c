@@ -1,0 +1,145 @@
+/* The table of feature names. An entry with the feature NONE is accepted but has no effect. */
+#include "server/runtime/features.h"
+
+#include "base/compiler.h"
+#include "base/log.h"
+
+#define NONE FEATURES
+
+static const struct {
+    const char *name;
+    enum feature feature;
+    const char *warning;
+} known_features[] = {
+    { "alert-names-in-metrics", FEATURE_ALERT_NAMES_IN_METRICS,
+      "Alert metrics have an alertname label" },
+    { "receiver-name-in-metrics", FEATURE_RECEIVER_NAME_IN_METRICS,
+      "Notification metrics have a receiver_name label" },
+    { "group-key-in-metrics", FEATURE_GROUP_KEY_IN_METRICS,
+      "Alert metrics have a group_key label" },
+    { "classic-mode", FEATURE_CLASSIC_MODE, "Matchers are parsed with the classic syntax only" },
+    { "utf8-strict-mode", FEATURE_UTF8_STRICT_MODE,
+      "Matchers are parsed with the UTF-8 syntax only" },
+    { "auto-gomemlimit", FEATURE_AUTO_GOMEMLIMIT,
+      "The feature auto-gomemlimit has no effect; use --memory.limit" },
+    { "event-recorder", FEATURE_EVENT_RECORDER, "Event recorder enabled" },
+    { "exemplar-storage", FEATURE_EXEMPLAR_STORAGE, "Exemplars are kept in memory (experimental)" },
+    { "memory-snapshot-on-shutdown", FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN,
+      "The TSDB head is saved at shutdown to speed up the next start (experimental)" },
+    { "promql-experimental-functions", FEATURE_PROMQL_EXPERIMENTAL_FUNCTIONS,
+      "Queries may call experimental PromQL functions" },
+    { "promql-delayed-name-removal", FEATURE_PROMQL_DELAYED_NAME_REMOVAL,
+      "Queries keep metric names until their final result (experimental)" },
+    { "promql-extended-range-selectors", FEATURE_PROMQL_EXTENDED_RANGE_SELECTORS,
+      "Queries may use the anchored and smoothed modifiers (experimental)" },
+    { "promql-binop-fill-modifiers", FEATURE_PROMQL_BINOP_FILL_MODIFIERS,
+      "Binary operators may use the fill modifiers (experimental)" },
+    { "promql-per-step-stats", FEATURE_PROMQL_PER_STEP_STATS,
+      "Query statistics can include each step (experimental)" },
+    { "use-start-timestamps", FEATURE_USE_START_TIMESTAMPS,
+      "Counter functions take start timestamps into account (experimental)" },
+    { "type-and-unit-labels", FEATURE_TYPE_AND_UNIT_LABELS,
+      "Series get __type__ and __unit__ labels (experimental)" },
+    { "created-timestamp-zero-ingestion", FEATURE_START_ZEROS,
+      "The start time of a counter is stored as a sample of 0, and scrapes prefer protobuf" },
+    { "concurrent-rule-eval", FEATURE_CONCURRENT_RULE_EVAL,
+      "Independent rules of a group are evaluated in parallel (experimental)" },
+    { "otlp-native-delta-ingestion", FEATURE_OTLP_NATIVE_DELTA,
+      "OTLP metrics with delta temporality are stored as they arrive (experimental)" },
+    { "otlp-deltatocumulative", FEATURE_OTLP_DELTA_TO_CUMULATIVE,
+      "OTLP metrics with delta temporality are converted to cumulative ones (experimental)" },
+    { "auto-reload-config", FEATURE_AUTO_RELOAD,
+      "Replace --enable-feature=auto-reload-config with the flag --config.auto-reload" },
+    { "extra-scrape-metrics", FEATURE_EXTRA_SCRAPE_METRICS,
+      "extra_scrape_metrics defaults to true" },
+    { "agent", NONE, NULL },
+    { "auto-gomaxprocs", NONE, NULL },
+    { "delayed-compaction", NONE, NULL },
+    { "expand-external-labels", NONE, NULL },
+    { "fast-startup", NONE, NULL },
+    { "histograms-st-encoding", NONE, NULL },
+    { "metadata-wal-records", NONE, NULL },
+    { "native-histograms", NONE,
+      "This feature has no effect; the setting scrape_native_histograms has replaced it" },
+    { "new-service-discovery-manager", NONE, NULL },
+    { "no-default-scrape-port", NONE, NULL },
+    { "old-ui", NONE, NULL },
+    { "ooo-native-histograms", NONE, NULL },
+    { "promql-at-modifier", NONE, NULL },
+    { "promql-duration-expr", NONE, NULL },
+    { "promql-negative-offset", NONE, NULL },
+    { "remote-write-receiver", NONE, NULL },
+    { "search-api", NONE, NULL },
+    { "st-storage", NONE,
+      "This feature has no effect: start timestamps are neither stored nor sent by remote write; "
+      "created-timestamp-zero-ingestion stores them as samples" },
+    { "st-synthesis", NONE,
+      "This feature has no effect: counters are stored as scraped, including their first sample, "
+      "and get no start timestamp" },
+    { "use-uncached-io", NONE, NULL },
+    { "xor2-encoding", NONE, NULL },
+};
+
+static void parse_one(struct features *f, struct str name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(known_features); i++) {
+        if (!str_eq(name, str_c(known_features[i].name)))
+            continue;
+        if (known_features[i].feature != NONE)
+            f->on |= 1u << known_features[i].feature;
+        else
+            log_warn(known_features[i].warning
+                         ? known_features[i].warning
+                         : "Ignoring feature flag that has no effect in tocsin",
+                     LOG_STR("feature", name));
+        return;
+    }
+
+    if (name.n)
+        f->unknown = name;
+}
+
+bool features_parse(struct features *f, struct str_list lists, struct err *err)
+{
+    *f = (struct features){ 0 };
+    for (size_t i = 0; i < lists.n; i++) {
+        struct str rest = lists.v[i], name;
+        if (rest.n == 0)
+            continue;
+        while (str_split(&rest, ',', &name))
+            parse_one(f, name);
+    }
+
+    if (feature_on(f, FEATURE_CLASSIC_MODE) && feature_on(f, FEATURE_UTF8_STRICT_MODE))
+        return err_set(err, ERR_INVALID, "cannot have both classic and UTF-8 modes enabled");
+    if (feature_on(f, FEATURE_OTLP_NATIVE_DELTA) && feature_on(f, FEATURE_OTLP_DELTA_TO_CUMULATIVE))
+        return err_set(err, ERR_INVALID,
+                       "--enable-feature accepts only one of otlp-deltatocumulative and "
+                       "otlp-native-delta-ingestion");
+    return true;
+}
+
+bool features_check_names(const struct features *f, bool has_prometheus, struct err *err)
+{
+    if (f->unknown.n == 0)
+        return true;
+    if (!has_prometheus)
+        return err_set(err, ERR_INVALID, "unknown option '%.*s' for --enable-feature",
+                       STR_ARG(f->unknown));
+    log_warn("Unknown option for --enable-feature", LOG_STR("option", f->unknown));
+    return true;
+}
+
+enum matcher_mode features_matcher_mode(const struct features *f)
+{
+    if (feature_on(f, FEATURE_CLASSIC_MODE))
+        return MATCHER_CLASSIC;
+    return feature_on(f, FEATURE_UTF8_STRICT_MODE) ? MATCHER_UTF8 : MATCHER_FALLBACK;
+}
+
+void features_log(const struct features *f)
+{
+    for (size_t i = 0; i < ARRAY_LEN(known_features); i++)
+        if (known_features[i].feature != NONE && feature_on(f, known_features[i].feature))
+            log_warn(known_features[i].warning);
+}

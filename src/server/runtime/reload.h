@@ -1,0 +1,101 @@
+/* Applies the configuration of one process atomically, in two phases. Every module that uses it is a
+ * participant. First all participants prepare, which may fail and has no visible effect. Then all
+ * commit, which cannot fail. The first configuration is applied in the same way.
+ *
+ * Participants are called in the order in which they were added. They preserve what has not
+ * changed, such as scrape schedules, rule state and connections. A request that arrives during a
+ * reload is served by the next reload, which reads the files again.
+ *
+ * The functions must be called on the main thread unless documented otherwise. */
+#ifndef TOCSIN_SERVER_RUNTIME_RELOAD_H
+#define TOCSIN_SERVER_RUNTIME_RELOAD_H
+
+#include "api/backend.h"
+#include "config/config.h"
+#include "io/os/loop.h"
+
+#include <stdbool.h>
+
+struct reload;
+
+/* Identifies one participant's commit in progress. */
+struct reload_commit {
+    struct reload *reload;
+
+    /* The configuration being applied. Valid until reload_committed(). */
+    const struct config *config;
+    struct loop_call done;
+};
+
+/* The callbacks of a participant. Each of them may be NULL. */
+struct reload_participant {
+    void *arg;
+
+    /* Validates `c`. Returning false rejects it. */
+    bool (*check)(const struct config *c, struct err *err);
+
+    /* Builds what `c` requires without disturbing the active configuration. *prepared belongs to
+     * the participant and may be NULL. A participant that keeps strings of `c` must retain it. */
+    bool (*prepare)(void *arg, const struct config *c, void **prepared, struct err *err);
+
+    /* Activates the prepared state, now or later, and then calls reload_committed(commit) exactly
+     * once. */
+    void (*commit)(void *arg, void *prepared, struct reload_commit *commit);
+
+    /* Frees the prepared state because a later participant rejected the configuration. */
+    void (*drop)(void *arg, void *prepared);
+
+    /* Reports the result for metrics and status. `at` is the time of the last successful reload. */
+    void (*ended)(void *arg, bool ok, wall_ms at);
+};
+
+struct reload_options {
+    struct loop *loop; /* The main thread's loop. */
+
+    /* Reads and validates the configuration. On success, the caller owns one reference to *c. */
+    bool (*load)(void *arg, struct config **c, struct err *err);
+    void *arg;
+    struct str path; /* Used in log messages. */
+
+    /* Another process logs the reloads. */
+    bool is_silent;
+};
+struct reload *reload_new(const struct reload_options *options);
+
+/* Prevents further reloads. Pending and later requests fail with ERR_UNAVAILABLE, and the active
+ * configuration stays available. Must be called before any participant or the web server stops. r
+ * may be NULL. */
+void reload_stop(struct reload *r);
+
+/* Frees r, which may be NULL. No thread may use it afterwards. */
+void reload_free(struct reload *r);
+
+/* Registers a copy of a participant. Must be called before the first configuration is applied. */
+void reload_add(struct reload *r, const struct reload_participant *p);
+
+/* Applies the first configuration and takes over its reference. Runs the loop until all
+ * participants have committed. Returns false with err if one rejects it. */
+MUST_CHECK bool reload_first(struct reload *r, struct config *c, struct err *err);
+
+/* Requests a reload. If q is not NULL, it is completed when the reload has ended. May be called on
+ * any thread. */
+void reload_request(struct reload *r, struct api_op *q);
+
+/* Reports a reload that failed elsewhere to the participants' `ended` callbacks. */
+void reload_report_failure(struct reload *r);
+
+/* Returns the reason for a failure. Only an `ended` callback may call this. */
+const struct err *reload_error(const struct reload *r);
+
+/* Reports that a participant has finished its commit. May be called on any thread. */
+void reload_committed(struct reload_commit *commit);
+
+/* Returns the active configuration, which the caller must release, or NULL before the first. May be
+ * called on any thread. */
+const struct config *reload_config(struct reload *r);
+
+/* Copies the active external labels into the arena. Returns false if there is no configuration yet.
+ * May be called on any thread. */
+bool reload_external_labels(struct reload *r, struct arena *a, struct labels *out);
+
+#endif

@@ -1,0 +1,70 @@
+/* Delivers the alerts of the local rule engine.
+ *
+ * If the Alertmanager component runs, alerts go to its dispatcher, which shares them with all
+ * tocsin peers. They also go to the Alertmanagers in the configuration. The dispatcher gets the
+ * whole active set at each evaluation, and the others get what Prometheus sends. Both get them with external labels added and alerting.alert_relabel_configs applied. The labels that
+ * --query.replica-label names are removed after relabeling.
+ *
+ * The module is started and stopped on the main thread. The sink may be used on any thread. */
+#ifndef TOCSIN_SERVER_SERVICES_ALERT_DELIVERY_H
+#define TOCSIN_SERVER_SERVICES_ALERT_DELIVERY_H
+
+#include "alert/sink.h"
+#include "discovery/stats.h"
+#include "rules/manager.h"
+#include "rules/notifier/notifier.h"
+#include "server/runtime/process.h"
+#include "server/runtime/reload.h"
+
+struct alert_delivery;
+
+/* Checks that the TLS files of the configured Alertmanagers can be loaded. */
+MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
+
+/* Starts the notifier thread and registers for reloads. Returns NULL with err on failure. */
+MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p,
+                                                       struct discovery_stats *discovery,
+                                                       struct err *err);
+
+/* Returns the sink for the configured Alertmanagers, which is valid until alert_delivery_stop(). */
+const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
+
+/* The alerts of one evaluation of a rule group. The Alertmanager component receives them together.
+ */
+struct alert_evaluation {
+    struct alert_sink sink; /* Use this sink during the evaluation. */
+    struct alert_delivery *delivery;
+    uint64_t group;
+};
+
+/* Begin and end an evaluation, on any thread. *e must not move in between. `complete` is the result of
+ * rule_group_evaluate(). */
+void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
+                            struct str group);
+void alert_evaluation_end(struct alert_evaluation *e, bool complete);
+
+/* Reports all rule groups of the configuration, so that the Alertmanager component resolves the
+ * alerts of removed groups. May be called on any thread. */
+void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups);
+
+/* Reports a hash of the loaded rules and their number to the Alertmanager component, if there is one,
+ * so that replicas can be compared. The hash does not depend on the names or the order of the rule
+ * files. It may be called on any thread. */
+void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_list *groups);
+
+/* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
+ * thread. */
+void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out);
+
+/* Sends queued alerts for up to drain_ms, if draining is enabled, and frees d. Rule evaluation must
+ * have stopped. d may be NULL. */
+void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
+
+/* Adds the external labels to alerts of the rules, applies alert_relabel_configs and removes the
+ * replica labels. Writes the alerts that are not dropped to `relabeled`, which has room for n, and
+ * returns their number. New labels are allocated in `a`. It may be called on any thread. */
+size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
+                              const struct alert_spec *alerts, size_t n,
+                              struct alert_spec *relabeled);
+
+#endif

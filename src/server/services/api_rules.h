@@ -1,0 +1,48 @@
+/* Stores the rule groups that clients manage through the ruler API of Cortex and Mimir
+ * (--ruler.path), and replicates them to peers (rules/api_groups.h).
+ *
+ * Each namespace is written to the directory as a rule file, for operators to read. The file
+ * `groups` also holds the modification times and is the one that is loaded at startup.
+ *
+ * The start, join, stop and free functions must be called on the main thread. The others may be
+ * called on any thread, and all but api_rules_receive() may block on disk I/O. */
+#ifndef TOCSIN_SERVER_SERVICES_API_RULES_H
+#define TOCSIN_SERVER_SERVICES_API_RULES_H
+
+#include "api/prometheus/v1.h"
+#include "rules/api_groups.h"
+#include "server/runtime/process.h"
+
+#define API_RULES_GOSSIP_KEY "tocsin.rules"
+
+struct api_rules;
+
+/* Loads the stored groups, and creates the directory if necessary. `features` is a set of enum
+ * promql_features. *out is set even on failure, and the caller must free it. */
+MUST_CHECK bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out,
+                                struct err *err);
+
+/* Starts replication. From now on, changed() is called whenever the groups change. */
+MUST_CHECK bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg,
+                               struct err *err);
+
+/* Stops replication and its calls of changed(). r may be NULL. */
+void api_rules_stop(struct api_rules *r);
+
+/* r may be NULL. */
+void api_rules_free(struct api_rules *r);
+
+/* Queues a message from a peer. Does not block. */
+void api_rules_receive(struct api_rules *r, struct str bytes);
+
+/* Visits each existing group while the lock is held. */
+void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct api_group *g),
+                    void *arg);
+
+/* Serves a request of the ruler API; this is the api_v1.client_rules callback. A read appends YAML
+ * to out. A change is persisted before the call returns. ERR_IO means that it was applied but could
+ * not be persisted. */
+bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request *q,
+                              struct buf *out, struct err *err);
+
+#endif

@@ -1,0 +1,84 @@
+/* A thread pool for queries from the API, federation and rule evaluation. A job waits in a queue,
+ * runs on a query thread, and is signaled to stop when it times out or its result is no longer
+ * wanted. The timeout starts when the job begins to run.
+ *
+ * At most `concurrency` client jobs run at a time, and further ones wait in order of arrival. Rule
+ * jobs have priority and never wait for client jobs, because `rule_threads` threads are reserved
+ * for them. Threads are created on demand and then kept.
+ *
+ * A process has one pool for each class of work, so that no class can occupy the threads of
+ * another. All pools share one watchdog thread, which enforces timeouts and cancellation.
+ *
+ * The pool is started and stopped on the main thread. Jobs may be submitted on any thread. */
+#ifndef TOCSIN_SERVER_SERVICES_QUERY_POOL_H
+#define TOCSIN_SERVER_SERVICES_QUERY_POOL_H
+
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/metric.h"
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+#define QUERIES_RUNNING_MAX 1024 /* The upper bound for `concurrency`. */
+
+struct query_watchdog;
+
+/* Creates a watchdog. Its thread starts with the first pool. Call it on the main thread. */
+struct query_watchdog *query_watchdog_new(void);
+
+/* Ends the thread and frees w, which may be NULL. All its pools must have been stopped. */
+void query_watchdog_free(struct query_watchdog *w);
+
+struct query_pool;
+struct query_pool_options {
+    struct query_watchdog *watchdog; /* Required. */
+    size_t concurrency, rule_threads;
+    struct metric_registry *registry; /* NULL disables metrics. */
+    bool is_querier;                  /* Also export the metrics of a Thanos querier. */
+    const char *thread_name;          /* NULL means "query". */
+};
+
+/* Starts a pool. *out is set even on failure, and the caller must stop it. */
+MUST_CHECK bool query_pool_start(const struct query_pool_options *o, struct query_pool **out,
+                                 struct err *err);
+
+/* Rejects waiting jobs, cancels running ones, joins the threads and frees the pool. s may be NULL.
+ */
+void query_pool_stop(struct query_pool *s);
+
+/* A job, which the submitter embeds in its own struct. */
+struct query_job {
+    /* Runs on a query thread. It must call query_job_ended() once, and may then free the job. */
+    void (*run)(struct query_job *j);
+
+    /* Called instead of `run` for a rejected job, which then belongs to the submitter again. It
+     * must not block. */
+    void (*reject)(struct query_job *j, const char *why);
+
+    /* Polled by the watchdog, so it must not block. Returning false cancels the job. May be NULL. */
+    bool (*is_wanted)(struct query_job *j);
+    _Atomic int *stop; /* The pool stores an enum promql_stop here to interrupt the running job. */
+    int64_t timeout_ms;
+    bool is_rule;
+
+    /* The remaining fields are private to the pool. */
+    struct query_pool *pool;
+    struct query_job *next, *previous;
+    _Atomic int64_t deadline_ms;
+};
+
+/* Queues a job. If the pool is stopping, the job is rejected during this call. */
+void query_pool_submit(struct query_pool *s, struct query_job *j);
+
+/* Removes a job that has not started. If it returns true, none of the job's callbacks is called. */
+bool query_pool_withdraw(struct query_pool *s, struct query_job *j);
+
+/* Ends a running job. The pool does not access it afterwards. */
+void query_job_ended(struct query_job *j);
+
+/* Restarts the timeout, for a job that runs several queries. Must be called on the job's thread. */
+void query_job_renew(struct query_job *j);
+
+#endif

@@ -1,0 +1,59 @@
+/* The rules thread, which schedules rule groups (rules/manager.h) and takes part in reloads. Groups
+ * are evaluated concurrently as jobs of the query pool. Their results go to the storage and the
+ * alert sink.
+ *
+ * The thread is started and stopped on the main thread. */
+#ifndef TOCSIN_SERVER_SERVICES_RULES_THREAD_H
+#define TOCSIN_SERVER_SERVICES_RULES_THREAD_H
+
+#include "rules/manager.h"
+#include "server/runtime/options.h"
+#include "server/runtime/process.h"
+#include "server/services/api_queries.h"
+
+struct rules_thread;
+struct rules_thread_options {
+    const struct process *process;
+
+    /* The text around the expression in an alert's generator URL. */
+    struct str graph_before, graph_after;
+    unsigned features; /* A set of enum promql_features. */
+    bool concurrent;   /* The feature concurrent-rule-eval is enabled. */
+    struct storage *storage;
+
+    /* If not NULL, invalid rule files in the first configuration are skipped and counted here. A
+     * reload still fails for them, and a successful one resets the count. */
+    struct gauge *skipped_files;
+
+    /* Runs the queries of a Thanos ruler, whose rule files specify how partial responses are
+     * handled. If NULL, `storage` is queried. */
+    bool (*query)(void *query_arg, struct arena *a, const struct rule_remote_query *q,
+                  struct rule_elements *out, struct err *err);
+    void *query_arg;
+    struct str_list restore_ignored_labels; /* See struct rule_env. */
+    const struct api_queries *queries;
+    const struct alert_sink *sink;
+
+    /* If not NULL, the owner of `sink`. It is notified when each evaluation begins and ends. */
+    struct alert_delivery *delivery;
+
+    /* The groups of the ruler API, which run alongside those from files. May be NULL. */
+    struct api_rules *api;
+};
+
+/* Starts the thread and registers for reloads. Returns NULL with err on failure. */
+MUST_CHECK struct rules_thread *rules_thread_start(const struct rules_thread_options *options,
+                                                   struct err *err);
+
+/* Returns the active groups, which the caller must release, or NULL before the first configuration.
+ * May be called on any thread. */
+struct rule_list *rules_thread_list(void *rules_thread);
+
+/* Reports that the groups of the ruler API have changed. May be called on any thread. */
+void rules_thread_refresh(void *rules_thread);
+
+/* Cancels evaluations in progress and frees the thread. The query pool must still be running. t may
+ * be NULL. */
+void rules_thread_stop(struct rules_thread *t);
+
+#endif

@@ -1,0 +1,376 @@
+/* Implements `tocsin compact`, the replacement for `thanos compact`. It runs one round of the
+ * compactor, or repeats rounds with --wait.
+ *
+ * Rounds run on their own thread, so that they never delay signals, probes or /metrics. The exit
+ * code is 1 if an operation failed or a group was quarantined, and 0 otherwise. With --wait, the
+ * process continues after errors, and thanos_compact_halted shows that an operator must intervene.
+ */
+#include "thanos/role.h"
+
+#include "base/crypto/aead.h"
+#include "base/log.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "io/os/periodic_task.h"
+#include "io/os/writable.h"
+#include "longterm/compact/compactor.h"
+#include "longterm/compact/plan.h"
+#include "model/duration.h"
+#include "promql/promql.h"
+#include "thanos/role_bucket.h"
+#include "thanos/role_http.h"
+
+struct compact_options_given {
+    struct role_options common;
+    struct role_bucket_options bucket;
+    struct str data_dir;
+    int64_t consistency_delay_ns, wait_interval_ns, delete_delay_ms, cleanup_interval_ns,
+        progress_interval_ns;
+    int64_t retention_raw_ms, retention_5m_ms, retention_1h_ms;
+    bool wait, downsampling_disabled, vertical, halt_on_error, accept_malformed_index,
+        skip_out_of_order;
+    int64_t max_compaction_level, index_bytes_max;
+    int64_t concurrency, downsample_concurrency, fetch_concurrency, meta_concurrency,
+        files_concurrency;
+    struct str dedup_func, hash_func, discovery;
+    struct str_list replica_labels, series_retention;
+    struct str min_time, max_time;
+    struct str relabel, relabel_file;
+    struct role_no_web_options no_web;
+    struct str bucket_web_label;
+    int64_t viewer_interval_ns, viewer_timeout_ns;
+    bool web_disabled, admin_disabled;
+};
+
+#define F(kind, field, name, fallback, help, ...)                                                  \
+    ROLE_FLAG(struct compact_options_given, kind, field, name, fallback, help, __VA_ARGS__)
+static const struct flag flags[] = {
+    ROLE_BUCKET_FLAGS(struct compact_options_given, bucket),
+    F(STR, data_dir, "data-dir", "./data",
+      "Scratch directory. It needs room for the input and output blocks of the compactions that "
+      "run at once.",
+      .placeholder = "DIR"),
+    F(I64, meta_concurrency, "block-meta-fetch-concurrency", "32",
+      "Number of meta.json files to download in parallel."),
+    F(ENUM, hash_func, "hash-func", "",
+      "Set to SHA256 to record a checksum of each uploaded file in meta.json.",
+      .choices = ",SHA256"),
+
+    FLAGS_HEADING("Block selection"),
+    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z",
+      "Ignore blocks that end before this time. Give an RFC 3339 timestamp or an offset from now, "
+      "such as -1d.",
+      .placeholder = "TIME"),
+    F(STR, max_time, "max-time", "9999-12-31T23:59:59Z",
+      "Ignore blocks that start after this time. Give an RFC 3339 timestamp or an offset from now, "
+      "such as -1d.",
+      .placeholder = "TIME"),
+    F(GO_DURATION, consistency_delay_ns, "consistency-delay", "30m",
+      "Ignore an uncompacted block until it is this old, so that its upload has finished."),
+    F(STR, relabel_file, "selector.relabel-config-file", "",
+      "YAML file of relabeling rules that keep or drop blocks by their external labels and "
+      "__block_id.",
+      .placeholder = "FILE"),
+    F(STR, relabel, "selector.relabel-config", "", "Inline form of --selector.relabel-config-file.",
+      .placeholder = "YAML"),
+
+    FLAGS_HEADING("Compaction and downsampling"),
+    F(BOOL, wait, "wait", "false",
+      "Keep running, and process the bucket again after every --wait-interval. Without this flag "
+      "the compactor exits after one pass.",
+      .letter = 'w'),
+    F(GO_DURATION, wait_interval_ns, "wait-interval", "5m",
+      "Time from one pass over the bucket to the next, with --wait."),
+    F(I64, concurrency, "compact.concurrency", "1",
+      "Number of compaction or downsampling jobs to run in parallel."),
+    F(I64, downsample_concurrency, "downsample.concurrency", "1",
+      "Alias of --compact.concurrency. The larger of the two values applies."),
+    F(BOOL, downsampling_disabled, "downsampling.disable", "false",
+      "Do not create blocks with 5m and 1h resolution. Queries over long ranges then read raw "
+      "samples."),
+    F(STRS, replica_labels, "deduplication.replica-label", NULL,
+      "Merge blocks that differ only in this external label, and remove the label. This cannot be "
+      "undone. Repeatable; accepts a list separated by commas.",
+      .placeholder = "LABEL"),
+    F(ENUM, dedup_func, "deduplication.func", "",
+      "How to merge overlapping series. The empty default keeps every sample. \"penalty\" follows "
+      "one replica and switches to another at a gap.",
+      .choices = ",penalty"),
+    F(BOOL, vertical, "compact.enable-vertical-compaction", "false",
+      "Merge blocks whose time ranges overlap. This cannot be undone.", .hidden = true),
+    F(BYTES, index_bytes_max, "compact.block-max-index-size", "64GB",
+      "Do not plan a compaction whose index would exceed this size.", .hidden = true),
+    F(I64, max_compaction_level, "debug.max-compaction-level", "4",
+      "Longest block range to create: 0 is 1h, 1 is 2h, 2 is 8h, 3 is 2d and 4 is 14d.",
+      .hidden = true),
+
+    FLAGS_HEADING("Retention"),
+    F(PROM_DURATION, retention_raw_ms, "retention.resolution-raw", "0d",
+      "Delete blocks of raw samples that are older than this. 0d never deletes them."),
+    F(PROM_DURATION, retention_5m_ms, "retention.resolution-5m", "0d",
+      "Delete blocks with 5m resolution that are older than this. 0d never deletes them."),
+    F(PROM_DURATION, retention_1h_ms, "retention.resolution-1h", "0d",
+      "Delete blocks with 1h resolution that are older than this. 0d never deletes them."),
+    F(STRS, series_retention, "retention.series", NULL,
+      "Retention for selected series at every resolution, written as a duration and a selector: "
+      "'7d {__name__=~\"debug_.+\"}'. Older blocks are rewritten without those series. Repeatable.",
+      .placeholder = "RULE"),
+    F(PROM_DURATION, delete_delay_ms, "delete-delay", "48h",
+      "How long a block stays in the bucket after it gets a deletion mark. Store gateways need "
+      "this time to switch to its replacement; 0s can make running queries fail."),
+
+    ROLE_FLAGS(struct compact_options_given, common),
+    ROLE_NO_WEB_FLAGS(struct compact_options_given, no_web),
+
+    /* The help lists inactive flags under a heading of their own. */
+    F(ENUM, discovery, "block-discovery-strategy", "concurrent",
+      "The bucket is always read with one recursive listing.", .choices = "concurrent,recursive",
+      .inactive = true),
+    F(I64, files_concurrency, "block-files-concurrency", "1",
+      "Transfers of block files are not tunable.", .inactive = true),
+    F(I64, fetch_concurrency, "compact.blocks-fetch-concurrency", "1",
+      "Transfers of block files are not tunable.", .inactive = true),
+    F(GO_DURATION, cleanup_interval_ns, "compact.cleanup-interval", "5m",
+      "Marked blocks are deleted between compactions.", .inactive = true),
+    F(GO_DURATION, progress_interval_ns, "compact.progress-interval", "5m",
+      "The backlog metrics are updated during each pass.", .inactive = true),
+    F(BOOL, skip_out_of_order, "compact.skip-block-with-out-of-order-chunks", "false",
+      "Out-of-order chunks are sorted during compaction.", .hidden = true, .inactive = true),
+    F(BOOL, halt_on_error, "debug.halt-on-error", "true",
+      "A faulty group is quarantined and the others continue.", .hidden = true, .inactive = true),
+    F(BOOL, accept_malformed_index, "debug.accept-malformed-index", "false",
+      "A block with a corrupt index is quarantined.", .hidden = true, .inactive = true),
+    F(STR, bucket_web_label, "bucket-web-label", "", "There is no block viewer.", .inactive = true),
+    F(GO_DURATION, viewer_interval_ns, "block-viewer.global.sync-block-interval", "1m",
+      "There is no block viewer.", .inactive = true),
+    F(GO_DURATION, viewer_timeout_ns, "block-viewer.global.sync-block-timeout", "5m",
+      "There is no block viewer.", .inactive = true),
+    F(BOOL, web_disabled, "web.disable", "false", "There is no block viewer.", .inactive = true),
+    F(BOOL, admin_disabled, "disable-admin-operations", "false", "There is no block viewer.",
+      .inactive = true),
+};
+static const struct command command = {
+    .flags = flags,
+    .flags_count = ARRAY_LEN(flags),
+    .examples = "% --objstore.config-file=bucket.yml --wait --retention.resolution-raw=90d",
+};
+
+struct compact_role {
+    const struct compact_options_given *o;
+    struct role_context context;
+    struct role_http http;
+    struct role_bucket bucket;
+    struct role_selector selector;
+    struct str_list replica_labels;
+    struct series_retention *series_retention;
+    size_t series_retention_count;
+    struct compactor *compactor;
+    struct periodic_task rounds;
+    int64_t concurrency;
+};
+
+/* ---- rounds ---- */
+
+static int64_t run_round(void *arg)
+{
+    struct compact_role *r = arg;
+    struct err err = { 0 };
+    const bool ok = compactor_round(r->compactor, &err);
+    if (runtime_is_quitting(r->context.runtime)) /* Shutdown interrupted the round. */
+        return PERIODIC_SUSPEND;
+
+    if (!ok)
+        log_error("Compactor run failed", LOG_ERR(&err));
+    if (compactor_quarantined_count(r->compactor))
+        log_error("Compaction is halted for corrupt or overlapping blocks until they are repaired "
+                  "or deleted",
+                  LOG_INT("count", compactor_quarantined_count(r->compactor)));
+
+    if (r->o->wait)
+        return r->o->wait_interval_ns / 1000000;
+
+    if (!ok || compactor_quarantined_count(r->compactor))
+        runtime_fail(r->context.runtime);
+    else
+        runtime_quit(r->context.runtime);
+    return PERIODIC_SUSPEND;
+}
+
+static bool start_rounds(void *arg, struct err *err)
+{
+    struct compact_role *r = arg;
+    log_info("Starting the bucket compactor");
+    return periodic_task_start(&r->rounds, "compact", run_round, r, err);
+}
+
+static void stop_rounds(void *arg)
+{
+    struct compact_role *r = arg;
+    compactor_stop(r->compactor);
+    bucket_stop(r->bucket.bucket);
+    periodic_task_stop(&r->rounds);
+}
+
+/* ---- start ---- */
+
+#define LEAST_RAW_MS (40 * INT64_C(3600000))
+#define LEAST_5M_MS  (240 * INT64_C(3600000))
+
+static bool check_options(const struct compact_options_given *o, struct err *err)
+{
+    if (str_eq(o->dedup_func, STR("penalty")) && o->replica_labels.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "penalty based deduplication needs at least one replica label specified");
+    if (o->wait && o->wait_interval_ns <= 0)
+        return err_set(err, ERR_INVALID, "--wait-interval must be greater than 0");
+    if (o->max_compaction_level < 0 || o->max_compaction_level >= PLAN_LEVELS)
+        return err_set(err, ERR_INVALID, "level is bigger then default set of %d", PLAN_LEVELS);
+    if (!o->downsampling_disabled && o->retention_raw_ms && o->retention_raw_ms < LEAST_RAW_MS)
+        return err_set(err, ERR_INVALID,
+                       "raw resolution must be higher than the minimum block size after which 5m "
+                       "resolution downsampling will occur (40 hours)");
+    if (!o->downsampling_disabled && o->retention_5m_ms && o->retention_5m_ms < LEAST_5M_MS)
+        return err_set(err, ERR_INVALID,
+                       "5m resolution retention must be higher than the minimum block size after "
+                       "which 1h resolution downsampling will occur (10 days)");
+    return true;
+}
+
+/* Parses a --retention.series rule such as `7d up{job="x"}`. */
+static bool read_series_rule(struct arena *a, struct str text, struct series_retention *rule,
+                             struct err *err)
+{
+    struct str selector = str_trim(text), duration;
+    bool ok = str_split(&selector, ' ', &duration) && selector.n
+                  ? duration_parse(duration, &rule->keep_ms, err)
+                  : err_set(err, ERR_INVALID, "a duration and a selector are expected");
+    rule->text = text;
+    ok = ok && promql_parse_selector(a, selector, &rule->matchers, err);
+    if (ok && rule->matchers.n == 0) /* The --retention.resolution-* flags apply to all series. */
+        ok = err_set(err, ERR_INVALID, "the selector has no matcher");
+    return ok || err_wrap(err, "--retention.series=%.*s", STR_ARG(text));
+}
+
+static bool check_series_rule(const struct series_retention *rule,
+                              const struct str_list *replica_labels, struct err *err)
+{
+    for (size_t i = 0; i < rule->matchers.n; i++)
+        if (str_list_has(replica_labels, rule->matchers.v[i].name))
+            return err_set(err, ERR_INVALID,
+                           "--retention.series=%.*s names a label that deduplication takes away",
+                           STR_ARG(rule->text));
+    return true;
+}
+
+static bool read_series_rules(struct compact_role *r, struct err *err)
+{
+    const struct str_list *rules = &r->o->series_retention;
+    r->series_retention =
+        arena_alloc_array(r->context.arena, rules->n, sizeof *r->series_retention);
+    for (size_t i = 0; i < rules->n; i++) {
+        if (!read_series_rule(r->context.arena, rules->v[i], &r->series_retention[i], err))
+            return false;
+        r->series_retention_count++;
+        if (!check_series_rule(&r->series_retention[i], &r->replica_labels, err))
+            return false;
+    }
+    return true;
+}
+
+static bool make_compactor(struct compact_role *r, struct err *err)
+{
+    const struct compact_options_given *o = r->o;
+    uint64_t seed;
+    crypto_random(&seed, sizeof seed);
+    r->concurrency =
+        o->concurrency > o->downsample_concurrency ? o->concurrency : o->downsample_concurrency;
+    r->replica_labels = role_split_lists(r->context.arena, &o->replica_labels);
+
+    if (!read_series_rules(r, err) || !writable_dir(o->data_dir, err))
+        return false;
+    struct compactor_options c = {
+        .bucket = r->bucket.bucket,
+        .fs = fs_posix(),
+        .dir = o->data_dir,
+        .now = clock_wall_ms,
+        .seed = seed,
+        .parallel = role_bucket_parallel,
+        .parallel_arg = &r->bucket,
+        .workers = role_workers,
+        .workers_arg = &r->concurrency,
+        .replica_labels = r->replica_labels,
+        .vertical = o->vertical || r->replica_labels.n > 0,
+        .penalty = str_eq(o->dedup_func, STR("penalty")),
+        .downsamples = !o->downsampling_disabled,
+        .hashes = o->hash_func.n > 0,
+        .level_max = (int)o->max_compaction_level,
+        .index_bytes_max = (uint64_t)o->index_bytes_max,
+        .retention_ms = { o->retention_raw_ms, o->retention_5m_ms, o->retention_1h_ms },
+        .series_retention = r->series_retention,
+        .series_retention_count = r->series_retention_count,
+        .delete_delay_ms = o->delete_delay_ms,
+        .filter = { .delay_ms = o->consistency_delay_ns / 1000000 },
+    };
+
+    if (!role_time("min-time", o->min_time, &c.filter.mint, &c.filter.mint_moves, err) ||
+        !role_time("max-time", o->max_time, &c.filter.maxt, &c.filter.maxt_moves, err) ||
+        !role_selector_read(&r->selector, o->relabel, o->relabel_file, err))
+        return false;
+    c.filter.rules = r->selector.rules;
+    c.filter.rules_count = r->selector.count;
+
+    r->compactor = compactor_new(&c);
+    metric_registry_add(r->context.registry, compactor_metrics, compactor_metrics_count,
+                        compactor_stats(r->compactor), NULL, NULL);
+    return true;
+}
+
+static bool configure(struct compact_role *r, struct err *err)
+{
+    r->http.context = &r->context;
+    return check_options(r->o, err) &&
+           role_bucket_open(&r->bucket, &r->o->bucket, r->context.registry, "compact",
+                            (int)r->o->meta_concurrency, err) &&
+           make_compactor(r, err);
+}
+
+static int run_components(struct compact_role *r)
+{
+    const struct component components[] = {
+        role_http_component(&r->http),
+        role_ready_component(&r->context),
+        { r, .serve = start_rounds, .drain = stop_rounds },
+    };
+    const struct str dirs[] = { r->o->data_dir, role_bucket_dir(&r->bucket) };
+    return role_run(&r->context,
+                    (struct runtime_mode){ .components = components,
+                                           .components_count = ARRAY_LEN(components),
+                                           .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
+}
+
+static int run(const struct command_line *cl)
+{
+    struct compact_role r = { .o = cl->values };
+    struct err err = { 0 };
+    role_context_init(&r.context, cl, NULL);
+    const int code = configure(&r, &err) ? run_components(&r) : role_report_failure(&err);
+
+    compactor_free(r.compactor);
+    role_bucket_close(&r.bucket);
+    role_selector_release(&r.selector);
+    for (size_t i = 0; i < r.series_retention_count; i++)
+        matchers_deinit(&r.series_retention[i].matchers);
+    role_context_deinit(&r.context);
+    return code;
+}
+
+const struct role compact_role = {
+    .name = "compact",
+    .help = "Compact, downsample and expire the blocks in a bucket.\n\n"
+            "The compactor merges small blocks into larger ones, adds copies with 5m and 1h "
+            "resolution, and deletes data that has passed its retention. It accepts the flags of "
+            "\"thanos compact\".",
+    .flags = &command,
+    .options_bytes = sizeof(struct compact_options_given),
+    .run = run,
+};

@@ -1,0 +1,228 @@
+/* Tests the decoding and validation of posted silences. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "api/alertmanager/silence_decode.h"
+
+static struct arena arena;
+
+static int setup(void **state)
+{
+    (void)state;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    arena_deinit(&arena);
+    return 0;
+}
+
+static void assert_rejected(const char *body, int status, int code, const char *message)
+{
+    struct silence_spec spec;
+    struct api_rejection r = { 0 };
+    assert_false(silence_decode(&arena, str_c(body), &spec, &r));
+    assert_int_equal(r.status, status);
+    assert_int_equal(r.code, code);
+    if (message) {
+        assert_int_equal(r.message.n, strlen(message));
+        assert_memory_equal(r.message.p, message, r.message.n);
+    }
+}
+
+#define TIMES "\"startsAt\":\"2024-01-01T00:00:00Z\",\"endsAt\":\"2024-01-02T00:00:00Z\""
+
+static void missing_silence_fields_are_reported_in_upstream_order(void **state)
+{
+    (void)state;
+    assert_rejected("", 422, 602, "silence in body is required");
+    assert_rejected("{}", 422, 602, "comment in body is required");
+    assert_rejected("null", 422, 602, "comment in body is required");
+    assert_rejected("{\"comment\":\"\"}", 422, 602, "createdBy in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"}", 422, 602,
+                    "endsAt in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES "}", 422, 602,
+                    "matchers in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES ",\"matchers\":[]}", 422, 612,
+                    "matchers in body should have at least 1 items");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
+                    ",\"matchers\":[{\"name\":\"a\",\"value\":\"b\"}]}",
+                    422, 602, "matchers.0.isRegex in body is required");
+    assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
+                    ",\"matchers\":[{\"isRegex\":true,\"value\":\"b\"}]}",
+                    422, 602, "matchers.0.name in body is required");
+    assert_rejected("{", 400, 400, NULL);
+    assert_rejected("{\"comment\":1}", 400, 400, NULL);
+}
+
+static void complete_silence_is_decoded_with_operators(void **state)
+{
+    (void)state;
+    struct silence_spec spec;
+    struct api_rejection r = { 0 };
+    assert_true(
+        silence_decode(&arena,
+                       STR("{\"id\":\"x\",\"comment\":\"c\",\"createdBy\":\"me\"," TIMES
+                           ",\"annotations\":{\"b\":\"2\",\"a\":\"\"},"
+                           "\"matchers\":[{\"name\":\"a\",\"value\":\"b\",\"isRegex\":false},"
+                           "{\"name\":\"c\",\"value\":\"d\",\"isRegex\":true,\"isEqual\":false}]}"),
+                       &spec, &r));
+    assert_int_equal(spec.sets_count, 1);
+    assert_int_equal(spec.sets[0].n, 2);
+    assert_int_equal(spec.sets[0].v[0].op, MATCH_EQ);
+    assert_int_equal(spec.sets[0].v[1].op, MATCH_NRE);
+    assert_int_equal(spec.annotations.n, 2);
+    assert_int_equal(spec.annotations.v[0].name.p[0], 'a');
+}
+
+static void invalid_silence_time_range_is_rejected(void **state)
+{
+    (void)state;
+    struct err err = { 0 };
+    struct silence_spec spec = { .starts_at = { 10, 0 }, .ends_at = { 10, 0 } };
+    assert_false(silence_check_times(&spec, (struct wire_time){ 5, 0 }, &err));
+    assert_string_equal(err.text, "Failed to create silence: start time must be before end time");
+    spec.ends_at.s = 20;
+    assert_true(silence_check_times(&spec, (struct wire_time){ 5, 0 }, &err));
+    assert_false(silence_check_times(&spec, (struct wire_time){ 21, 0 }, &err));
+    assert_string_equal(err.text, "Failed to create silence: end time can't be in the past");
+}
+
+/* Decodes a body, in which ' stands for ", and describes the complete result. */
+static const char *describe_decoded(const char *text)
+{
+    static const char *const ops[] = {
+        [MATCH_EQ] = "=", [MATCH_NE] = "!=", [MATCH_RE] = "=~", [MATCH_NRE] = "!~"
+    };
+    struct silence_spec s;
+    struct api_rejection r = { 0 };
+    struct buf b = { 0 };
+    for (; *text; text++)
+        buf_byte(&b, *text == '\'' ? '"' : *text);
+    if (!silence_decode(&arena, arena_str_take(&arena, &b), &s, &r))
+        return arena_printf(&arena, "%d %d %.*s", r.status, r.code, STR_ARG(r.message)).p;
+    assert_int_equal(s.sets_count, 1);
+    buf_printf(&b, "[%.*s] %.*s by %.*s, %lld to %lld:", STR_ARG(s.id), STR_ARG(s.comment),
+               STR_ARG(s.created_by), (long long)s.starts_at.s, (long long)s.ends_at.s);
+    for (const struct matcher *m = s.sets->v; m < s.sets->v + s.sets->n; m++)
+        buf_printf(&b, " %.*s%s%.*s", STR_ARG(m->name), ops[m->op], STR_ARG(m->value));
+    for (size_t i = 0; i < s.annotations.n; i++)
+        buf_printf(&b, ", %.*s: %.*s", STR_ARG(s.annotations.v[i].name),
+                   STR_ARG(s.annotations.v[i].value));
+    return arena_str_take(&arena, &b).p;
+}
+
+#define A_IS_B "{'name':'a','value':'b','isRegex':false}"
+
+/* A complete silence, followed by additional members. */
+#define WITH(members)                                                                              \
+    "{'comment':'c','createdBy':'me','startsAt':'1970-01-01T00:01','endsAt':'1970-01-02','"        \
+    "matchers':[" A_IS_B "]," members "}"
+#define USUAL   "[] c by me, 60 to 86400:"
+#define NO_JSON "400 400 parsing silence body from \"\" failed, because "
+
+static void silence_fields_are_decoded_like_go_json(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { WITH("'ID':'x','COMMENT':'d','createdby':'you','StartsAt':'','ENDSAT':'1970-01-01T02:00:"
+               "00+01:00'"),
+          "[x] d by you, 0 to 3600: a=b" },
+        { WITH("'id':null,'status':{'comment':[1]},'comment':'d'"),
+          "[] d by me, 60 to 86400: a=b" },
+        { WITH("'Matchers':[{'NAME':'a','x':[{}],'VALUE':'1','isregex':false,'isequal':false},"
+               "{'name':'b','value':'2','isRegex':true},{'name':'c','value':'3','isRegex':true,'"
+               "isEqual':true},"
+               "{'name':'d','value':'4','isRegex':true,'isEqual':false},"
+               "{'name':'e','value':'','isRegex':false,'isEqual':false,'isEqual':null}]"),
+          USUAL " a!=1 b=~2 c=~3 d!~4 e=" },
+        { WITH("'Annotations':{'d':'1','b':'2','e':'3','a':'4','c':null,'d':'5','a':'6','e':'7'}"),
+          USUAL " a=b, a: 6, b: 2, c: , d: 5, e: 7" },
+        { WITH("'annotations':{'b':'1'},'annotations':{'a':'2'}"), USUAL " a=b, a: 2, b: 1" },
+        { WITH("'annotations':{'b':'1'},'annotations':null"), USUAL " a=b" },
+        { WITH("'annotations':{'b':'1'},'annotations':null,'annotations':{'c':'2'}"),
+          USUAL " a=b, c: 2" },
+        { WITH("'annotations':[]"), NO_JSON "annotations: expected an object, got an array" },
+        { WITH("'matchers':{}"), NO_JSON "matchers: expected an array, got an object" },
+        { WITH("'matchers':[{'isEqual':'no'}]"),
+          NO_JSON "matchers[0].isEqual: expected a boolean, got a string" },
+        { "1", NO_JSON "expected an object, got a number" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(describe_decoded(cases[i][0]), cases[i][1]);
+}
+
+static void null_silence_field_counts_as_missing(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { " \n", "silence" },
+        { WITH("'comment':null,'matchers':[]"), "comment" },
+        { WITH("'createdBy':null,'matchers':[]"), "createdBy" },
+        { WITH("'endsAt':null,'matchers':[]"), "endsAt" },
+        { WITH("'matchers':null,'startsAt':null"), "matchers" },
+        { WITH("'matchers':[" A_IS_B ",{'isRegex':null},{}]"), "matchers.1.isRegex" },
+        { WITH("'matchers':[{'isRegex':true,'name':null}]"), "matchers.0.name" },
+        { WITH("'matchers':[{'isRegex':true,'name':'a','value':null}],'startsAt':null"),
+          "matchers.0.value" },
+        { WITH("'startsAt':null"), "startsAt" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(describe_decoded(cases[i][0]),
+                            arena_printf(&arena, "422 602 %s in body is required", cases[i][1]).p);
+    assert_string_equal(describe_decoded(WITH("'startsAt':null,'matchers':[]")),
+                        "422 612 matchers in body should have at least 1 items");
+}
+
+static void silence_matchers_and_annotations_are_limited_to_1000(void **state)
+{
+    (void)state;
+    struct buf matchers = { 0 }, annotations = { 0 };
+    for (int i = 1; i <= 1001; i++) {
+        buf_printf(&matchers, "%s{'name':'n%d','value':'v','isRegex':false}", i > 1 ? "," : "", i);
+        buf_printf(&annotations, "%s'n%04d':'v'", i > 1 ? "," : "", i);
+        if (i < 1000)
+            continue;
+        assert_true(str_ends(
+            str_c(describe_decoded(arena_printf(&arena, WITH("'matchers':[%s]"), matchers.p).p)),
+            i == 1000 ? STR(" n999=v n1000=v") : STR("more than 1000 matchers")));
+        assert_true(
+            str_ends(str_c(describe_decoded(
+                         arena_printf(&arena, WITH("'annotations':{%s}"), annotations.p).p)),
+                     i == 1000 ? STR("n0999: v, n1000: v") : STR("more than 1000 annotations")));
+    }
+    buf_deinit(&matchers);
+    buf_deinit(&annotations);
+}
+
+static void silence_may_end_now_but_not_before_its_start(void **state)
+{
+    (void)state;
+    struct err err = { 0 };
+    struct silence_spec spec = { .starts_at = { 10, 0 }, .ends_at = { 10, 1 } };
+    assert_true(silence_check_times(&spec, (struct wire_time){ 10, 1 }, &err));
+    assert_false(silence_check_times(&spec, (struct wire_time){ 10, 2 }, &err));
+    spec.starts_at.ns = 2;
+    assert_false(silence_check_times(&spec, (struct wire_time){ 0, 0 }, &err));
+    assert_int_equal(err.code, ERR_INVALID);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(missing_silence_fields_are_reported_in_upstream_order),
+        cmocka_unit_test(complete_silence_is_decoded_with_operators),
+        cmocka_unit_test(invalid_silence_time_range_is_rejected),
+        cmocka_unit_test(silence_fields_are_decoded_like_go_json),
+        cmocka_unit_test(null_silence_field_counts_as_missing),
+        cmocka_unit_test(silence_matchers_and_annotations_are_limited_to_1000),
+        cmocka_unit_test(silence_may_end_now_but_not_before_its_start),
+    };
+    return cmocka_run_group_tests(tests, setup, teardown);
+}

@@ -1,0 +1,478 @@
+/* Runs the /api/v2 scenarios against a real dispatcher and silence store. Scenario steps supply the
+ * history, the notification log and the status of other replicas. Times count from the start of the
+ * fixture. <A> is the fingerprint of the alert whose label n is A. */
+#include "lib/scenario.h"
+
+#include "api/prometheus/v1.h"
+#include "base/mem.h"
+#include "base/num.h"
+#include "lib/alert_fixture.h"
+#include "lib/config_fixture.h"
+#include "lib/rules_fixture.h"
+#include "lib/spy_store.h"
+#include "lib/visit.h"
+#include "unit/api/long_steps.h"
+
+#define EPOCH_MS ((int64_t)ALERT_FIXTURE_EPOCH * 1000)
+
+static struct {
+    struct alert_fixture fixture;
+    struct api api;
+    struct api_v1 v1;
+    const struct config *config;
+    struct history *history;
+    struct rule_list *rules;
+    struct rng ids;
+    int silences;
+    int64_t ahead_ms; /* How far request times are ahead of the views. */
+    int64_t fails_in; /* The backend operation with this number fails. With 0, none fails. */
+    enum err_code failure;
+    struct api_nflog_entry logged[8]; /* Each key is a suffix of the full key. */
+    size_t logged_count;
+
+    /* Allocated at its exact size, so that the sanitizer detects reads past the end. */
+    struct api_node *nodes;
+    size_t nodes_count;
+    struct api_cluster cluster;
+} w;
+
+/* ---- the backend ---- */
+
+static void put_alert(const struct alert_spec *spec)
+{
+    struct dispatch_alert a = { .spec = spec };
+    alert_fixture_step(&w.fixture, &(struct dispatch_event){
+                                       .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+}
+
+static void put_alerts(const struct api_op *q)
+{
+    for (size_t i = 0; i < q->specs_count; i++) {
+        scenario_print("put %s until %llds", scenario_show(q->specs[i].labels),
+                       (long long)(q->specs[i].ends_at.s - ALERT_FIXTURE_EPOCH));
+        put_alert(&q->specs[i]);
+    }
+}
+
+static bool apply(bool planned, struct silence_changes *changes)
+{
+    if (planned) {
+        silence_store_apply(w.fixture.silences, changes);
+        silence_changes_deinit(changes);
+    }
+    return planned;
+}
+
+static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT], struct err *err)
+{
+    struct silence_changes changes;
+    if (!apply(silence_store_set(w.fixture.silences, alert_fixture_wall(&w.fixture), spec, &w.ids,
+                                 id, &changes, err),
+               &changes))
+        return false;
+    if (!str_eq(spec->id, str_of(id, SILENCE_ID_TEXT)))
+        scenario_alias(arena_printf(scenario_arena(), "<s%d>", ++w.silences),
+                       str_of(id, SILENCE_ID_TEXT));
+    return true;
+}
+
+/* Builds a view in which alerts with the label `held` are uncertain, as after a restart. */
+static struct dispatch_view *view(bool groups)
+{
+    struct dispatch_view *v = dispatch_view(w.fixture.d, alert_fixture_wall(&w.fixture), groups);
+    for (size_t i = 0; v && i < v->alerts_count; i++)
+        v->alerts[i].uncertain = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
+    return v;
+}
+
+static void look_up(struct api_alert_route *way)
+{
+    mono_ms next = dispatch_next_flush(w.fixture.d, way->route, labels_fingerprint(way->group));
+    way->next_flush = mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_FIXTURE_START : 0;
+    for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++)
+        for (size_t i = 0; i < w.logged_count; i++)
+            if (str_ends(l->key, w.logged[i].key))
+                *l = (struct api_nflog_entry){ l->key, w.logged[i].at, w.logged[i].has_alert };
+}
+
+static bool respond(struct api_op *q)
+{
+    struct silence_changes changes;
+    switch (q->type) {
+    case API_PUT_ALERTS:
+        put_alerts(q);
+        break;
+    case API_ALERTS:
+    case API_GROUPS:
+        q->view = view(q->type == API_GROUPS);
+        break;
+    case API_SILENCES:
+        q->silences = silence_store_view(w.fixture.silences);
+        break;
+    case API_SILENCE_GET:
+        q->silence = silence_store_get(w.fixture.silences, q->id);
+        return q->silence ? silence_retain(q->silence) != NULL
+                          : err_set(&q->err, ERR_NOT_FOUND, "silence not found");
+    case API_SILENCE_SET:
+        return set_silence(&q->silence_spec, q->id_out, &q->err);
+    case API_SILENCE_EXPIRE:
+        return apply(silence_store_expire(w.fixture.silences, q->now, q->id, &changes, &q->err),
+                     &changes);
+    case API_NODES:
+    case API_STATUS:
+        q->cluster = w.cluster;
+        q->nodes = w.nodes;
+        q->nodes_count = w.nodes_count;
+        break;
+    case API_HISTORY:
+        q->history = history_view(w.history);
+        for (size_t i = 0; i < q->alert_routes_count; i++)
+            look_up(q->alert_routes[i]);
+        break;
+    case API_NFLOG:
+    case API_HEARTBEATS:
+    case API_COLLECT:
+    case API_RELOAD:
+        fail();
+    }
+    return true;
+}
+
+static void submit(void *arg, struct api_op *q)
+{
+    const struct api_call *c = q->user;
+    (void)arg;
+    assert_int_equal(q->read_cancelled != NULL, str_eq_nocase(c->req->method, STR("GET")));
+    q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails")
+                                            : respond(q);
+    q->done(q);
+}
+
+static const struct config *running_config(void *arg)
+{
+    (void)arg;
+    return w.config ? config_retain(w.config) : NULL;
+}
+
+static struct rule_list *running_rules(void *arg)
+{
+    (void)arg;
+    return w.rules ? rule_list_retain(w.rules) : NULL;
+}
+
+static struct labels route_labels(void *arg, struct arena *a, const struct dispatch_view *v,
+                                  const struct dispatch_group_row *g)
+{
+    (void)arg, (void)v;
+    return scenario_labels(arena_printf(a, "alerts=%zu", g->alerts_count));
+}
+
+/* ---- Scenario steps ---- */
+
+static void configure(void)
+{
+    given_config(&w.config);
+    alert_fixture_configure(&w.fixture, scenario_more().p);
+}
+
+static struct labels named(struct str text)
+{
+    const struct labels ls = scenario_labels(text);
+    struct buf fp = { 0 };
+    fingerprint_write(&fp, labels_fingerprint(ls));
+    if (labels_has(ls, STR("n")))
+        scenario_alias(arena_printf(scenario_arena(), "<%.*s>", STR_ARG(labels_get(ls, STR("n")))),
+                       buf_view(&fp));
+    buf_deinit(&fp);
+    return ls;
+}
+
+static struct wire_time time_option(const char *name, int64_t from_now_ms)
+{
+    return scenario_has(name) ? wire_time_from_ms(EPOCH_MS + scenario_span(name, 0))
+                              : alert_fixture_at(&w.fixture, from_now_ms);
+}
+
+/* alert LABELS [--starts=] [--ends=] [--annotations=] [--url=] [--zone=seconds] [--count=N] */
+static void alert(void)
+{
+    struct alert_spec spec = { .annotations = scenario_labels(scenario_option("annotations")),
+                               .generator_url = scenario_option("url"),
+                               .starts_at = time_option("starts", 0),
+                               .ends_at = time_option("ends", 3600000),
+                               .updated_at = alert_fixture_wall(&w.fixture),
+                               .starts_offset_s = (int32_t)scenario_number("zone", 0) };
+    for (int64_t i = 0; i < scenario_number("count", 1); i++) {
+        struct str text = scenario_word(1);
+        spec.labels = named(scenario_has("count")
+                                ? arena_printf(scenario_arena(), "%s,i=%lld", text.p, (long long)i)
+                                : text);
+        put_alert(&spec);
+    }
+}
+
+/* silence MATCHERS.. [--starts=] [--ends=] [--count=N]: each argument is a matcher set. The IDs are
+ * <s1>, <s2> and so on. */
+static void silence(void)
+{
+    struct matchers sets[2];
+    struct err err = { 0 };
+    char id[SILENCE_ID_TEXT];
+    struct silence_spec spec = { .sets = sets,
+                                 .starts_at = time_option("starts", 0),
+                                 .ends_at = time_option("ends", 3600000),
+                                 .created_by = STR("ann"),
+                                 .comment = STR("why") };
+    for (; scenario_word(spec.sets_count + 1).n; spec.sets_count++)
+        assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8,
+                                   scenario_word(spec.sets_count + 1), &sets[spec.sets_count], NULL,
+                                   &err));
+    for (int64_t i = 0; i < scenario_number("count", 1); i++)
+        assert_true(set_silence(&spec, id, &err));
+    while (spec.sets_count)
+        matchers_deinit(&sets[--spec.sets_count]);
+}
+
+static void run(void)
+{
+    alert_fixture_run(&w.fixture, scenario_ms(scenario_word(1)));
+}
+
+static void later(void)
+{
+    w.ahead_ms = scenario_ms(scenario_word(1));
+}
+
+/* fail CODE [--operation=N] */
+static void fail_operation(void)
+{
+    w.failure = scenario_code(scenario_word(1));
+    w.fails_in = scenario_number("operation", 1);
+}
+
+/* event KIND AT [LABELS] [--to=RECEIVER] [--group=] [--list=<A>,<B>!] [--count=] [--cut=] [--text=]
+ * [--node=] [--took=] [--times=N]
+ *
+ * An exclamation mark marks an alert as sent resolved. With --numbered, repetition i goes to
+ * RECEIVER[i]. */
+static void event(void)
+{
+    static const char *const kinds[HISTORY_KINDS] = { "firing",  "resolved", "sent",
+                                                      "refused", "silenced", "silence-over",
+                                                      "joined",  "left",     "muted",
+                                                      "changed", "due" };
+    struct history_event e = { .at = EPOCH_MS + scenario_ms(scenario_word(2)),
+                               .labels = named(scenario_word(3)),
+                               .receiver = scenario_option("to"),
+                               .group = scenario_option("group"),
+                               .text = scenario_option("text"),
+                               .node = scenario_option("node"),
+                               .truncated = (uint64_t)scenario_number("cut", 0),
+                               .seconds = (double)scenario_span("took", 0) / 1000 };
+    struct buf list = { 0 };
+    while (!str_eq(scenario_word(1), str_c(kinds[e.kind])))
+        assert_true(++e.kind < HISTORY_KINDS);
+    for (struct str rest = scenario_option("list"), one; rest.n && str_split(&rest, ',', &one);
+         e.count++) {
+        uint64_t fp = 0;
+        assert_true(num_parse_u64(str_sub(one, 0, FINGERPRINT_TEXT), 16, &fp));
+        history_list_add(&list, fp, one.n > FINGERPRINT_TEXT);
+        e.resolved += one.n > FINGERPRINT_TEXT;
+    }
+    e.count = (uint64_t)scenario_number("count", (int64_t)e.count);
+    e.list = buf_view(&list);
+    if (e.receiver.n && !e.group.n)
+        e.group = STR("{}:{alertname=\"Down\"}");
+    for (int64_t i = 0; i < scenario_number("times", 1); i++) {
+        if (scenario_has("numbered"))
+            e.receiver =
+                arena_printf(scenario_arena(), "%s[%lld]", scenario_option("to").p, (long long)i);
+        history_add(w.history, &e);
+    }
+    buf_deinit(&list);
+}
+
+/* name LABELS: defines the fingerprint of an alert that appears only in event lists. */
+static void name(void)
+{
+    named(scenario_word(1));
+}
+
+/* logged KEY-SUFFIX AT [--without]: sets the last notification log entry, with or without the
+ * alert. */
+static void logged(void)
+{
+    w.logged[w.logged_count++] =
+        (struct api_nflog_entry){ scenario_word(1), EPOCH_MS + scenario_ms(scenario_word(2)),
+                                  !scenario_has("without") };
+}
+
+/* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=] [--problem=]
+ * [--rules=HASH] [--reload-failed] [--shard=N] */
+static void node(void)
+{
+    w.nodes = mem_realloc(w.nodes, (w.nodes_count + 1) * sizeof *w.nodes);
+    w.nodes[w.nodes_count++] =
+        (struct api_node){ .name = scenario_word(1),
+                           .address = arena_printf(scenario_arena(), "%s:9094", scenario_word(1).p),
+                           .self = scenario_has("self"),
+                           .up = !scenario_has("gone"),
+                           .tocsin = !scenario_has("upstream"),
+                           .last_seen_age_ms = scenario_span("last-seen", 1000),
+                           .version = STR("1.2"),
+                           .config = (uint64_t)scenario_number("config", 10),
+                           .silences = (uint64_t)scenario_number("silences", 20),
+                           .silences_count = 3,
+                           .alerts_count = 4,
+                           .rules = (uint64_t)scenario_number("rules", 0),
+                           .rules_count = 5,
+                           .reload_failed = scenario_has("reload-failed"),
+                           .shard = (uint64_t)scenario_number("shard", 0),
+                           .clock_ms = scenario_span("clock", 5),
+                           .problem = scenario_option("problem") };
+}
+
+/* cluster [--failed=N] [--misconfiguration=TEXT] [--sharing=STATE] [--tcp]: the members are a and b. The last two options apply to b. */
+static void cluster(void)
+{
+    static const struct str capabilities[] = { STR_INIT("alert-records") };
+    static struct api_peer peers[2];
+    static struct str misconfiguration;
+    peers[0] = (struct api_peer){
+        .name = STR("a"), .address = STR("a:9094"), .host = STR("a"), .alert_sharing = STR("active")
+    };
+    peers[1] =
+        (struct api_peer){ .name = STR("b"),
+                           .address = STR("b:9094"),
+                           .host = STR("b"),
+                           .capabilities = capabilities,
+                           .capabilities_count = 1,
+                           .alert_sharing =
+                               scenario_has("sharing") ? scenario_option("sharing") : STR("active"),
+                           .tcp_fallback = scenario_has("tcp") };
+    misconfiguration = scenario_option("misconfiguration");
+    w.cluster = (struct api_cluster){ .name = STR("a"),
+                                      .status = STR("ready"),
+                                      .peers = peers,
+                                      .peers_count = ARRAY_LEN(peers),
+                                      .failed_count = (size_t)scenario_number("failed", 0),
+                                      .misconfigurations = &misconfiguration,
+                                      .misconfigurations_count = misconfiguration.n > 0 };
+}
+
+/* set [--classic] [--route-labels] */
+static void set(void)
+{
+    w.api.mode = scenario_has("classic") ? MATCHER_CLASSIC : MATCHER_FALLBACK;
+    w.api.route_labels = scenario_has("route-labels") ? route_labels : NULL;
+}
+
+static void rules(void)
+{
+    w.rules = given_rules();
+}
+
+/* evaluate AT: evaluates the rules. AT counts from the Unix epoch, like the stored samples. */
+static void evaluate(void)
+{
+    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.storage },
+                         scenario_ms(scenario_word(1)));
+}
+
+static void counters(void)
+{
+    struct metric_registry *r = metric_registry_new();
+    metric_registry_add(r, api_metrics, api_metrics_count, &w.api.stats, NULL, NULL);
+    scenario_print_metrics(r, STR_EMPTY);
+    metric_registry_free(r);
+}
+
+/* GET PATH [--user=] [--pieces]. */
+static void request(void)
+{
+    struct visit v;
+    struct api_call c = visit_begin(&v);
+    c.api = &w.api;
+    c.v1 = w.rules ? &w.v1 : NULL;
+    c.user = scenario_option("user");
+    c.now = alert_fixture_at(&w.fixture, w.ahead_ms);
+    api_v2_handle(&c, v.req.path);
+    assert_null(c.config);
+    print_chunk_sizes(&v.res);
+    visit_end(&v);
+}
+
+static void begin(void)
+{
+    static const struct api_flag flags[] = { { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") },
+                                             { STR_INIT("b"), STR_INIT(""), STR_INIT("x") } };
+    memset(&w, 0, sizeof w);
+    alert_fixture_init(&w.fixture, 1);
+    rng_seed(&w.ids, 2);
+    w.history = history_new(0);
+    w.cluster.status = STR("disabled");
+    w.api = (struct api){ .backend = { .submit = submit,
+                                       .config = running_config,
+                                       .started = { ALERT_FIXTURE_EPOCH - 60, 0 } },
+                          .version = STR("0.34.0"),
+                          .revision = STR("abc"),
+                          .ack_max_age_ms = 600000,
+                          .flags = flags,
+                          .flags_count = ARRAY_LEN(flags) };
+    w.v1.storage = spy_store_begin();
+    w.v1.rules = running_rules;
+    scenario_alias(STR("<day>"), STR("2026-01-01T"));
+    scenario_alias(STR("<version>"), STR("\"" TOCSIN_VERSION "\""));
+}
+
+static void end(void)
+{
+    rule_list_release(w.rules);
+    spy_store_end();
+    history_free(w.history);
+    mem_free(w.nodes);
+    alert_fixture_deinit(&w.fixture);
+    if (w.config)
+        config_release(w.config);
+}
+
+int main(void)
+{
+    static const struct scenario_command commands[] = {
+        VISIT_VERBS(request),
+        { "get", request },
+        { "config", configure },
+        { "alert", alert },
+        { "silence", silence },
+        { "run", run },
+        { "later", later },
+        { "fail", fail_operation },
+        { "event", event },
+        { "name", name },
+        { "logged", logged },
+        { "node", node },
+        { "cluster", cluster },
+        { "set", set },
+        { "rules", rules },
+        { "evaluate", evaluate },
+        { "counters", counters },
+        { "series", spy_store_series },
+        { "store", spy_store_set },
+        { "repeat", repeat },
+        { 0 },
+    };
+    static const char *const paths[] = {
+        "tests/unit/api/alertmanager/v2.scn",
+        "tests/unit/api/alertmanager/alerts.scn",
+        "tests/unit/api/alertmanager/silences.scn",
+        "tests/unit/api/alertmanager/summary.scn",
+        "tests/unit/api/alertmanager/counts.scn",
+        "tests/unit/api/alertmanager/events.scn",
+        "tests/unit/api/alertmanager/cluster.scn",
+        "tests/unit/api/alertmanager/why.scn",
+        "tests/unit/api/alertmanager/why_rules.scn",
+        "tests/unit/api/alertmanager/acks.scn",
+        NULL,
+    };
+    return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
+}

@@ -1,0 +1,433 @@
+/* Tests the query API from request to response body, with in-memory storage. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "api/prometheus/v1.h"
+#include "lib/fake_memory.h"
+#include "longterm/remote/receive.h"
+#include "model/storage/memory.h"
+
+#define NOW INT64_C(1700000000000)
+
+static void put(struct appender *ap, const char *name, int64_t t, const struct series_metadata *m)
+{
+    struct label v[1] = { { STR("__name__"), str_c(name) } };
+    struct labels ls = { v, 1 };
+    series_ref ref = 0;
+    assert_int_equal(append_sample(ap, &ref, &ls, t, 1), APPEND_OK);
+    if (m)
+        assert_int_equal(append_metadata(ap, ref, m), APPEND_OK);
+}
+
+static struct storage *store(void)
+{
+    const struct series_metadata total = { SERIES_COUNTER, STR(""), STR("Requests.") },
+                                 seconds = { SERIES_TYPE_HISTOGRAM, STR("seconds"),
+                                             STR("Time \"it\" takes.") };
+    struct storage *st = memory_storage_new();
+    struct appender *ap;
+    struct err err = { 0 };
+    assert_true(storage_appender(st, NULL, &ap, &err));
+    put(ap, "x_total", NOW - 1000, &total);
+    put(ap, "y_seconds_bucket", NOW - 1000, &seconds);
+    put(ap, "y_seconds_sum", NOW - 1000, &seconds);
+    put(ap, "y_seconds_count", NOW - 1000, &seconds);
+    put(ap, "old_total", NOW - INT64_C(7200000), &total);
+    put(ap, "bare", NOW - 1000, NULL);
+    assert_true(append_commit(ap, &err));
+    return st;
+}
+
+static void run_at_once(void *arg, struct api_call *c)
+{
+    (void)arg;
+    api_v1_work(c);
+}
+
+static void run_never(void *arg, struct api_call *c)
+{
+    (void)arg, (void)c;
+}
+
+static void finish(struct api_call *c)
+{
+    (void)c;
+}
+
+/* Checks a response. A body that ends with "..." is a prefix of the expected one. */
+static void check_as(struct api_v1 *v, const char *method, const char *path, const char *query,
+                     int status, const char *body)
+{
+    struct arena a;
+    struct buf got = { 0 }, piece = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    const struct http_request req = { .arena = &a, .method = str_c(method), .query = str_c(query) };
+    struct http_response res = { 0 };
+    struct api_call c = {
+        .req = &req, .res = &res, .v1 = v, .now = wire_time_from_ms(NOW), .finish = finish
+    };
+    http_request_params(&req, &c.params);
+    api_v1_handle(&c, str_c(path));
+    assert_int_equal(res.status, status);
+    buf_str(&got, buf_view(&res.body));
+    for (bool done = !res.pull; !done; buf_reset(&piece)) {
+        assert_true(res.pull(res.pull_arg, &piece, &done));
+        buf_str(&got, buf_view(&piece));
+    }
+    if (res.pull_end)
+        res.pull_end(res.pull_arg);
+    if (str_ends(str_c(body), STR("...")))
+        assert_true(str_starts(buf_view(&got), str_of(body, strlen(body) - 3)));
+    else
+        assert_string_equal(got.p ? got.p : "", body);
+    buf_deinit(&got);
+    buf_deinit(&piece);
+    buf_deinit(&res.body);
+    arena_deinit(&a);
+}
+
+static void check_of(struct api_v1 *v, const char *path, const char *query, int status,
+                     const char *body)
+{
+    check_as(v, "GET", path, query, status, body);
+}
+
+static void check(struct storage *st, const char *path, const char *query, int status,
+                  const char *body)
+{
+    struct api_v1 v = { .storage = st, .local = st, .run = run_at_once };
+    check_of(&v, path, query, status, body);
+}
+
+#define X "\"x_total\":[{\"type\":\"counter\",\"unit\":\"\",\"help\":\"Requests.\"}]"
+#define Y                                                                                          \
+    "\"y_seconds\":[{\"type\":\"histogram\",\"unit\":\"seconds\",\"help\":\"Time \\\"it\\\" "      \
+    "takes.\"}]"
+#define OK(data) "{\"status\":\"success\",\"data\":" data "}"
+
+static void metadata_api_lists_recent_series_by_family(void **state)
+{
+    (void)state;
+    struct storage *st = store();
+    check(st, "/metadata", "", 200, OK("{" X "," Y "}"));
+    check(st, "/metadata", "metric=y_seconds", 200, OK("{" Y "}"));
+    check(st, "/metadata", "limit=1", 200, OK("{" X "}"));
+    check(st, "/metadata", "limit=0", 200, OK("{}"));
+    check(st, "/metadata", "metric=bare", 200, OK("{}"));
+    memory_storage_free(st);
+}
+
+static void ruler_serves_neither_targets_nor_wal_replay(void **state)
+{
+    (void)state;
+    struct storage *st = store(); /* A ruler has no scrape pools and no replay status. */
+    static const char *const paths[] = {
+        "/targets",      "/targets/metadata", "/targets/relabel_steps",
+        "/scrape_pools", "/status/walreplay", "/features"
+    };
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++)
+        check(st, paths[i], "scrapePool=a&labels={}", 404, "404 page not found\n");
+    struct api_v1 v = { .storage = st, .run = run_at_once };
+    check_as(&v, "POST", "/read", "", 404, "404 page not found\n");
+    memory_storage_free(st);
+}
+
+static void series_api_truncates_at_limit_with_warning(void **state)
+{
+    (void)state;
+    struct storage *st = store();
+    check(st, "/series", "match[]=x_total", 200, OK("[{\"__name__\":\"x_total\"}]"));
+    check(st, "/series", "match[]={__name__=~\".%2B_total\"}&limit=1", 200,
+          "{\"status\":\"success\",\"data\":[{\"__name__\":\"old_total\"}],\"warnings\":[\"results "
+          "truncated due to limit\"]}");
+    memory_storage_free(st);
+}
+
+#define BAD(text) "{\"status\":\"error\",\"errorType\":\"bad_data\",\"error\":\"" text "\"}"
+
+static void unusual_api_parameters_behave_as_in_prometheus(void **state)
+{
+    (void)state;
+    struct storage *st = store();
+    struct api_v1 admin = { .storage = st, .run = run_at_once, .admin_enabled = true };
+    check(st, "/query", "query=x_total&time=1700000000&lookback_delta=0", 200,
+          OK("{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"__name__\":\"x_total\"},"
+             "\"value\":[1700000000,\"1\"]}]}"));
+    check(st, "/query", "query=1&timeout=0", 503,
+          "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in query "
+          "execution\"}");
+    check(st, "/query_range", "query=1&start=0&end=2&step=1.025", 200,
+          OK("{\"resultType\":\"matrix\",\"result\":[{\"metric\":{},\"values\":[[0,\"1\"],[1.024,"
+             "\"1\"]]}]}"));
+    check(st, "/query", "query=1&time=1_0.5&timeout=1_0&lookback_delta=9.22e9", 200,
+          OK("{\"resultType\":\"scalar\",\"result\":[10.5,\"1\"]}"));
+    check(st, "/query", "query=1&time=1.0005", 200,
+          OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
+    check(st, "/query_range", "start=_1", 400,
+          BAD("invalid parameter \\\"start\\\": cannot parse \\\"_1\\\" to a valid timestamp"));
+    check(st, "/query", "query=1&time=1&lookback_delta=NaN", 200,
+          OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
+    check(st, "/query", "lookback_delta=x", 400,
+          BAD("error parsing lookback delta duration: cannot parse \\\"x\\\" to a valid duration"));
+    check(st, "/query_exemplars", "query=1", 204, "");
+    check(st, "/query_exemplars", "query=x_total", 200, OK("[]"));
+    check(st, "/query_exemplars", "query=x&start=2&end=1", 400,
+          BAD("end timestamp must not be before start timestamp"));
+    check(st, "/labels", "match[]={}", 400,
+          BAD("match[] must contain at least one non-empty matcher"));
+    check(st, "/series", "match[]={}", 400,
+          BAD("invalid parameter \\\"match[]\\\": match[] must contain at least one non-empty "
+              "matcher"));
+    check(st, "/rules", "type=\"a\"", 400,
+          BAD("invalid parameter \\\"type\\\": not supported value \\\"\\\\\\\"a\\\\\\\"\\\""));
+    check(st, "/rules", "type=alert&x=%zz", 400,
+          BAD("error parsing form values: invalid URL escape \\\"%zz\\\""));
+    check_as(&admin, "POST", "/admin/tsdb/snapshot", "skip_head=yes", 400,
+             BAD("invalid parameter \\\"skip_head\\\": unable to parse boolean: strconv.ParseBool: "
+                 "parsing \\\"yes\\\": invalid "
+                 "syntax"));
+    memory_storage_free(st);
+}
+
+static void no_stores(void *arg, struct json_writer *w)
+{
+    (void)arg, (void)w;
+}
+
+static bool no_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
+                     struct err *err)
+{
+    (void)arg, (void)q, (void)out;
+    return err_set(err, ERR_NOT_FOUND, "none");
+}
+
+static void openapi_lists_only_served_endpoints(void **state)
+{
+    (void)state;
+    static const struct {
+        bool over_stores, rules;
+        const char *has, *lacks;
+    } cases[] = {
+        { false, false,
+          "\n  /label/{name}/values:\n    get:\n      summary: Values of a label\n      "
+          "parameters:\n"
+          "        - {name: 'name', in: path, required: true, schema: {type: string}}\n"
+          "        - {name: 'match[]', in: query, required: false, schema: {type: array, items: "
+          "{type: string}}}\n",
+          "\n  /stores:" },
+        { false, true, "\n  /rules/{namespace}/{group}:\n    get:\n", "\n  /stores:" },
+        { true, false, "\n  /stores:", "\n  /scrape_pools:" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct api_v1 v = { .stores = cases[i].over_stores ? no_stores : NULL,
+                            .client_rules = cases[i].rules ? no_rules : NULL };
+        struct arena a;
+        arena_init(&a, ARENA_NO_LIMIT);
+        const struct http_request req = { .arena = &a, .method = STR("GET") };
+        struct http_response res = { 0 };
+        struct api_call c = {
+            .req = &req, .res = &res, .v1 = &v, .base = STR("/x/api/v1"), .finish = finish
+        };
+        api_v1_handle(&c, STR("/openapi.yaml"));
+        assert_true(str_contains(buf_view(&res.body), STR("servers: [{url: '/x/api/v1'}]")));
+        assert_true(str_contains(buf_view(&res.body), str_c(cases[i].has)));
+        assert_false(str_contains(buf_view(&res.body), str_c(cases[i].lacks)));
+        buf_deinit(&res.body);
+        arena_deinit(&a);
+    }
+}
+
+static void delete_series_accepts_match_all_selector(void **state)
+{
+    (void)state;
+    struct storage *st = store();
+    struct api_v1 admin = { .storage = st, .run = run_never, .admin_enabled = true };
+    check_as(&admin, "POST", "/admin/tsdb/delete_series", "match[]={}", 0, "");
+    memory_storage_free(st);
+}
+
+static bool corrupted_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+                              struct querier **q, struct err *err)
+{
+    (void)st, (void)a, (void)mint, (void)maxt, (void)q;
+    return err_set(err, ERR_CORRUPT, "block X: checksum mismatch");
+}
+
+static void corrupt_block_is_a_query_execution_error(void **state)
+{
+    (void)state;
+    static const struct storage_ops ops = { .querier = corrupted_querier };
+    struct storage corrupted = { &ops };
+    const char *response = "{\"status\":\"error\",\"errorType\":\"execution\",\"error\":\"block X: "
+                           "checksum mismatch\"}";
+    check(&corrupted, "/query", "query=x", 422, response);
+    check(&corrupted, "/series", "match[]=x", 422, response);
+    check(&corrupted, "/labels", "", 422, response);
+}
+
+/* The body has seven bytes and declares a decompressed size of 100 MB. */
+static void oversized_compressed_api_requests_are_rejected(void **state)
+{
+    (void)state;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct storage *st = memory_storage_new();
+    struct api_v1 v = { .storage = st,
+                        .run = run_at_once,
+                        .receive_enabled = true,
+                        .receiver = receiver_new(&(struct receiver_options){ .storage = st }) };
+    const struct http_request req = { .arena = &a,
+                                      .method = STR("POST"),
+                                      .body = STR("\x80\xc2\xd7\x2f\x04xx") };
+    struct http_response res = { 0 };
+    struct api_call c = {
+        .req = &req, .res = &res, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish
+    };
+    api_v1_handle(&c, STR("/write"));
+    assert_int_equal(res.status, 400);
+    assert_true(str_contains(buf_view(&res.body), STR("limit")));
+    buf_deinit(&res.body);
+    receiver_free(v.receiver);
+    memory_storage_free(st);
+    arena_deinit(&a);
+}
+
+static void failed_reload_is_shown_in_api_until_one_succeeds(void **state)
+{
+    (void)state;
+    struct api_v1 v = { 0 };
+    check_of(&v, "/notifications", "", 200, OK("[]"));
+    atomic_store(&v.reload_failed_at, NOW + 500);
+    check_of(&v, "/notifications", "", 200,
+             OK("[{\"text\":\"Configuration reload has "
+                "failed.\",\"date\":\"2023-11-14T22:13:20.5Z\",\"active\":true}]"));
+    check_of(&v, "/notifications/live", "", 204, "");
+}
+
+static void wal_replay_progress_is_reported_in_segments(void **state)
+{
+    (void)state;
+    const struct storage_opening replay = { 3, 9, 5 };
+    struct api_v1 v = { .replay = &replay, .is_starting = true };
+    check_of(&v, "/status/walreplay", "", 200, OK("{\"min\":3,\"max\":9,\"current\":5}"));
+    check_of(&v, "/query", "query=up", 503, "Service Unavailable");
+}
+
+static void self_metrics_use_protobuf_json_mapping(void **state)
+{
+    (void)state;
+    struct {
+        struct counter n;
+        struct histogram seconds;
+    } stats = { 0 };
+    static const double bounds[] = { 0.1, 1 };
+    static const struct metric_desc rows[] = {
+        { METRIC_COUNTER, 0, "x_total", "X.", "code=200", NULL, NULL, 0 },
+        { METRIC_HISTOGRAM, offsetof(__typeof__(stats), seconds), "y_seconds", "Y.", "", NULL, NULL,
+          0 },
+    };
+    struct api_v1 v = { .registry = metric_registry_new() };
+    histogram_init(&stats.seconds, bounds, ARRAY_LEN(bounds));
+    metric_registry_add(v.registry, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
+    counter_add(&stats.n, 7);
+    histogram_observe(&stats.seconds, 0.5);
+    histogram_observe(&stats.seconds, 2);
+    check_of(
+        &v, "/status/self_metrics", "metric_name_pattern=x.*", 200,
+        OK("[{\"name\":\"x_total\",\"help\":\"X.\",\"type\":\"COUNTER\",\"metric\":[{\"label\":"
+           "[{\"name\":\"code\",\"value\":\"200\"}],\"counter\":{\"value\":7}}]}]"));
+    check_of(&v, "/status/self_metrics", "metric_name_pattern=y_seconds", 200,
+             OK("[{\"name\":\"y_seconds\",\"help\":\"Y.\",\"type\":\"HISTOGRAM\",\"metric\":[{"
+                "\"histogram\":{"
+                "\"sampleCount\":\"2\",\"sampleSum\":2.5,\"bucket\":[{\"cumulativeCount\":\"0\","
+                "\"upperBound\":0.1},"
+                "{\"cumulativeCount\":\"1\",\"upperBound\":1}]}}]}]"));
+    metric_registry_free(v.registry);
+}
+
+static void api_lists_count_against_query_memory_until_sent(void **state)
+{
+    (void)state;
+    static const char *const paths[] = { "/series", "/label/__name__/values" };
+    struct storage *st = memory_storage_new();
+    struct appender *ap;
+    struct err err = { 0 };
+    struct buf name = { 0 };
+    assert_true(storage_appender(st, NULL, &ap, &err));
+    put(ap, "small", NOW, NULL);
+    for (int i = 0; i < 17; i++, buf_reset(&name)) {
+        buf_printf(&name, "%1048576d", i);
+        put(ap, name.p, NOW, NULL);
+    }
+    assert_true(append_commit(ap, &err));
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+        struct arena a;
+        arena_init(&a, ARENA_NO_LIMIT);
+        struct api_v1 v = { .storage = st,
+                            .run = run_at_once,
+                            .memory = fake_memory_replace(48 << 20) };
+        const struct http_request req = { .arena = &a,
+                                          .method = STR("GET"),
+                                          .query = STR("match[]={__name__!=\"\"}") };
+        struct http_response untaken = { 0 };
+        struct api_call c = {
+            .req = &req, .res = &untaken, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish
+        };
+        http_request_params(&req, &c.params);
+        api_v1_handle(&c, str_c(paths[i]));
+        size_t held = memory_get_usage(v.memory).transient_bytes;
+        assert_in_range(held, 17 << 20, 18 << 20);
+        check_of(&v, paths[i], req.query.p, 422,
+                 "{\"status\":\"error\",\"errorType\":\"execution\","
+                 "\"error\":\"not enough memory: the request needs at least ...");
+        check_of(&v, paths[i], "match[]=small", 200,
+                 i ? OK("[\"small\"]") : OK("[{\"__name__\":\"small\"}]"));
+        assert_int_equal(memory_get_usage(v.memory).transient_bytes, held);
+        untaken.pull_end(untaken.pull_arg);
+        assert_int_equal(memory_get_usage(v.memory).transient_bytes, 0);
+        arena_deinit(&a);
+    }
+    buf_deinit(&name);
+    memory_storage_free(st);
+}
+
+static void run_stopped(void *arg, struct api_call *c)
+{
+    c->job->stop = PROMQL_CANCELLED;
+    run_at_once(arg, c);
+}
+
+static void api_selects_without_results_stop_when_client_disconnects(void **state)
+{
+    (void)state;
+    static const char *const paths[] = { "/series", "/labels" };
+    struct api_v1 v = { .storage = store(), .run = run_stopped };
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++)
+        check_of(&v, paths[i], "match[]=none", 503,
+                 "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in "
+                 "query execution\"}");
+    memory_storage_free(v.storage);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(openapi_lists_only_served_endpoints),
+        cmocka_unit_test(metadata_api_lists_recent_series_by_family),
+        cmocka_unit_test(series_api_truncates_at_limit_with_warning),
+        cmocka_unit_test(ruler_serves_neither_targets_nor_wal_replay),
+        cmocka_unit_test(unusual_api_parameters_behave_as_in_prometheus),
+        cmocka_unit_test(delete_series_accepts_match_all_selector),
+        cmocka_unit_test(oversized_compressed_api_requests_are_rejected),
+        cmocka_unit_test(corrupt_block_is_a_query_execution_error),
+        cmocka_unit_test(failed_reload_is_shown_in_api_until_one_succeeds),
+        cmocka_unit_test(wal_replay_progress_is_reported_in_segments),
+        cmocka_unit_test(self_metrics_use_protobuf_json_mapping),
+        cmocka_unit_test(api_lists_count_against_query_memory_until_sent),
+        cmocka_unit_test(api_selects_without_results_stop_when_client_disconnects),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

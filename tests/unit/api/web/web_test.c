@@ -1,0 +1,235 @@
+/* Tests the HTTP router during startup, and its handling of prefixes and silence IDs. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "api/prometheus/v1.h"
+#include "api/web/web.h"
+
+struct visit {
+    struct arena arena;
+    struct http_request req;
+    struct http_response res;
+    struct web_call call;
+    int finished;
+};
+
+static void finish(struct api_call *c)
+{
+    ((struct visit *)c->carrier)->finished++;
+}
+
+static void begin(struct visit *v, struct web *w, const char *method, const char *path)
+{
+    *v = (struct visit){ 0 };
+    arena_init(&v->arena, ARENA_NO_LIMIT);
+    v->req = (struct http_request){
+        .arena = &v->arena, .method = str_c(method), .target = str_c(path), .path = str_c(path)
+    };
+    v->call.call =
+        (struct api_call){ .req = &v->req, .res = &v->res, .carrier = v, .finish = finish };
+    assert_int_not_equal(web_admit(w, &v->call, 0), CLASS_NONE);
+    web_handle(w, &v->call);
+}
+
+static void end(struct visit *v)
+{
+    buf_deinit(&v->res.body);
+    arena_deinit(&v->arena);
+}
+
+static void check(struct web *w, const char *path, int status, const char *body)
+{
+    struct visit v;
+    begin(&v, w, "GET", path);
+    assert_int_equal(v.finished, 1);
+    assert_int_equal(v.res.status, status);
+    assert_true(str_eq(buf_view(&v.res.body), str_c(body)));
+    end(&v);
+}
+
+static bool not_ready(void *arg, struct buf *why)
+{
+    (void)arg;
+    (void)why;
+    return false;
+}
+
+struct fixture {
+    struct web web;
+    struct storage_opening replay;
+    struct api_v1 early, whole;
+};
+
+static void init(struct fixture *f)
+{
+    *f = (struct fixture){ .replay = { 1, 5, 2 } };
+    f->early = (struct api_v1){ .is_starting = true, .replay = &f->replay };
+    f->whole = (struct api_v1){ .replay = &f->replay };
+    f->web = (struct web){ .early_v1 = &f->early, .ready = not_ready, .get_limit = 1 };
+    metric_stats_init(web_metrics, web_metrics_count, &f->web.stats);
+}
+
+static void deinit(struct fixture *f)
+{
+    metric_stats_deinit(web_metrics, web_metrics_count, &f->web.stats);
+}
+
+static void starting_server_is_healthy_but_not_ready(void **state)
+{
+    (void)state;
+    struct fixture f;
+    init(&f);
+    check(&f.web, "/-/healthy", 200, "Prometheus Server is Healthy.\n");
+    check(&f.web, "/-/ready", 503, "Service Unavailable");
+    check(&f.web, "/api/v1/status/walreplay", 200,
+          "{\"status\":\"success\",\"data\":{\"min\":1,\"max\":5,\"current\":2}}");
+    check(&f.web, "/api/v1/query", 503, "Service Unavailable");
+    check(&f.web, "/federate", 503, "Service Unavailable");
+    deinit(&f);
+}
+
+static void early_http_requests_wait_for_startup(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct visit waits, too;
+    init(&f);
+    begin(&waits, &f.web, "GET", "/version");
+    begin(&too, &f.web, "GET", "/nothing");
+    assert_int_equal(waits.finished + too.finished, 0);
+    f.web.v1 = &f.whole;
+    web_open(&f.web);
+    assert_int_equal(waits.finished, 1);
+    assert_int_equal(waits.res.status, 200);
+    assert_int_equal(too.finished, 1);
+    assert_int_equal(too.res.status, 404);
+    end(&waits);
+    end(&too);
+    deinit(&f);
+}
+
+static void failed_startup_rejects_waiting_http_requests(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct visit waits;
+    init(&f);
+    begin(&waits, &f.web, "GET", "/version");
+    web_close(&f.web);
+    assert_int_equal(waits.finished, 1);
+    assert_int_equal(waits.res.status, 503);
+    check(&f.web, "/-/healthy", 503, "Service Unavailable");
+    end(&waits);
+    deinit(&f);
+}
+
+static void root_url_redirects_to_route_prefix_only_for_get(void **state)
+{
+    (void)state;
+    const struct {
+        const char *method, *path;
+        int status;
+    } rows[] = { { "GET", "/", 302 },     { "POST", "/", 405 },
+                 { "HEAD", "/", 405 },    { "OPTIONS", "/", 200 },
+                 { "GET", "/ops", 301 },  { "POST", "/ops", 404 },
+                 { "GET", "/opsy", 404 }, { "GET", "/ops/-/healthy", 200 } };
+    struct fixture f;
+    struct visit v;
+    init(&f);
+    f.web.prefix = STR("/ops");
+    f.web.v1 = &f.whole;
+    web_open(&f.web);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        begin(&v, &f.web, rows[i].method, rows[i].path);
+        assert_int_equal(v.finished, 1);
+        assert_int_equal(v.res.status, rows[i].status);
+        end(&v);
+    }
+    deinit(&f);
+}
+
+/* ---- The Alertmanager API ---- */
+
+static void knows_no_silence(void *arg, struct api_op *q)
+{
+    (void)arg;
+    q->ok = err_set(&q->err, ERR_NOT_FOUND, "silence not found");
+    q->done(q);
+}
+
+static const struct config *no_config(void *arg)
+{
+    (void)arg;
+    return NULL;
+}
+
+static void silence_id_accepts_every_uuid_form(void **state)
+{
+    (void)state;
+#define ID "11111111-2222-3333-4444-55555555555f"
+    const struct {
+        const char *path;
+        int status;
+    } rows[] = { { "/api/v2/silence/" ID, 404 },
+                 { "/api/v2/silence/1111111122223333444455555555555F", 404 },
+                 { "/api/v2/silence/{" ID "}", 404 },
+                 { "/api/v2/silence/URN:uuid:" ID, 404 },
+                 { "/api/v2/silence/urn:guid:" ID, 422 },
+                 { "/api/v2/silence/" ID "0", 422 },
+                 { "/api/v2/silence/11111111-222203333-4444-55555555555f", 422 } };
+    struct fixture f;
+    struct visit v;
+    struct api api = { .backend = { .submit = knows_no_silence, .config = no_config } };
+    init(&f);
+    f.web.api = &api;
+    web_open(&f.web);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        begin(&v, &f.web, "DELETE", rows[i].path);
+        assert_int_equal(v.res.status, rows[i].status);
+        end(&v);
+    }
+    deinit(&f);
+}
+
+static void route_prefix_is_empty_or_has_one_leading_slash(void **state)
+{
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(str_eq(web_prefix(&a, STR("a/b//")), STR("/a/b")));
+    assert_int_equal(web_prefix(&a, STR("/")).n, 0);
+    arena_deinit(&a);
+}
+
+static void check_role_and_class(void *arg, struct str base, const struct api_route *route)
+{
+    (void)arg, (void)base;
+    assert_int_not_equal(route->role, 0);
+    assert_in_range(route->class, CLASS_READ, CLASS_CRITICAL);
+
+    /* A reader must not get a higher priority, and a write must not be cancelled. */
+    assert_int_equal(route->class == CLASS_READ, route->role == ACCESS_READ);
+}
+
+static void every_route_has_a_role_and_a_class(void **state)
+{
+    (void)state;
+    web_visit_routes(check_role_and_class, NULL);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(starting_server_is_healthy_but_not_ready),
+        cmocka_unit_test(early_http_requests_wait_for_startup),
+        cmocka_unit_test(failed_startup_rejects_waiting_http_requests),
+        cmocka_unit_test(root_url_redirects_to_route_prefix_only_for_get),
+        cmocka_unit_test(silence_id_accepts_every_uuid_form),
+        cmocka_unit_test(route_prefix_is_empty_or_has_one_leading_slash),
+        cmocka_unit_test(every_route_has_a_role_and_a_class),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

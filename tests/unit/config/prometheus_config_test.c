@@ -1,0 +1,270 @@
+/* Tests loading, validating and dumping the Prometheus configuration. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "config/config.h"
+#include "lib/memfs.h"
+
+#include <string.h>
+
+static struct str environment(const char *name)
+{
+    return strcmp(name, "ZONE") == 0 ? STR("north") : STR_EMPTY;
+}
+
+static struct config *load_from(struct fs *fs, const char *text, struct err *err)
+{
+    const struct config_options options = { .path = STR("/etc/prom/prometheus.yml"),
+                                            .fs = fs,
+                                            .environment = environment };
+    struct config *c = NULL;
+    return config_load(str_c(text), &options, &c, NULL, err) ? c : NULL;
+}
+
+static struct config *load(const char *text)
+{
+    struct err err = { 0 };
+    struct config *c = load_from(NULL, text, &err);
+    if (!c)
+        fail_msg("%s", err.text);
+    return c;
+}
+
+static void rejects(const char *text, uint32_t line, const char *want)
+{
+    struct err err = { 0 };
+    if (load_from(NULL, text, &err))
+        fail_msg("`%s` was taken", text);
+    assert_string_equal(err.text, want);
+    assert_int_equal(err.line, line);
+}
+
+static void scrape_job_inherits_unset_fields_from_global(void **state)
+{
+    (void)state;
+    struct config *c = load(
+        "global: {scrape_interval: 30s, scrape_timeout: 20s, sample_limit: 7, label_limit: 9,\n"
+        "         scrape_native_histograms: true, scrape_failure_log_file: f.log}\n"
+        "scrape_configs:\n"
+        "- {job_name: a}\n"
+        "- {job_name: b, scrape_interval: 5s, sample_limit: 8, scrape_native_histograms: false,\n"
+        "   scrape_protocols: [PrometheusText0.0.4], metric_name_validation_scheme: legacy}\n");
+    assert_int_equal(c->prometheus.jobs_count, 2);
+    const struct scrape_config *a = c->prometheus.jobs[0], *b = c->prometheus.jobs[1];
+    assert_int_equal(a->interval_ms, 30000);
+    assert_int_equal(a->timeout_ms, 20000);
+    assert_int_equal(b->timeout_ms, 5000);
+    assert_int_equal(a->limits.samples, 7);
+    assert_int_equal(b->limits.samples, 8);
+    assert_int_equal(b->limits.labels, 9);
+    assert_true(a->native_histograms && !b->native_histograms);
+    assert_int_equal(a->protocols_count, SCRAPE_PROTOCOLS);
+    assert_int_equal(a->protocols[0], SCRAPE_PROTO);
+    assert_int_equal(b->protocols_count, 1);
+    assert_true(a->escaping == ESCAPE_ALLOW_UTF8 && b->escaping == ESCAPE_UNDERSCORES);
+    assert_true(str_eq(a->failure_log_file, STR("/etc/prom/f.log")));
+    assert_true(a->honor_timestamps && a->enable_compression && a->http.follow_redirects);
+    config_release(c);
+}
+
+static void external_labels_expand_environment_variables(void **state)
+{
+    (void)state;
+    struct config *c = load("global: {external_labels: {a: '$ZONE-${ZONE}s', b: '$$5 $(x) ${', c: "
+                            "'$NONE', d: plain$}}\n"
+                            "scrape_configs: []\n");
+    const struct prometheus_global_config *g = &c->global.prometheus;
+    assert_true(str_eq(labels_get(g->external, STR("a")), STR("north-norths")));
+    assert_true(str_eq(labels_get(g->external, STR("b")), STR("$5 $(x) ")));
+    assert_true(str_eq(labels_get(g->external, STR("d")), STR("plain$")));
+    assert_int_equal(g->external.n, 3);
+    assert_int_equal(g->external_labels.n, 4);
+    config_release(c);
+}
+
+static void scrape_config_files_add_jobs(void **state)
+{
+    (void)state;
+    struct memfs *m = memfs_new();
+    struct err err = { 0 };
+    memfs_put(m, STR("/etc/prom/jobs/1.yml"),
+              STR("scrape_configs: [{job_name: b, tls_config: {ca_file: ca.pem}}]\n"));
+    memfs_put(m, STR("/etc/prom/jobs/2.yml"), STR("scrape_configs: [{job_name: c}]\n"));
+    const char *text = "global: {scrape_interval: 7s}\nscrape_configs: [{job_name: "
+                       "a}]\nscrape_config_files: [jobs/*.yml]\n";
+    struct config *c = load_from(memfs_fs(m), text, &err);
+    assert_non_null(c);
+    assert_int_equal(c->prometheus.jobs_count, 3);
+    assert_true(str_eq(c->prometheus.jobs[2]->job_name, STR("c")));
+    assert_int_equal(c->prometheus.jobs[1]->interval_ms, 7000);
+    assert_true(
+        str_eq(c->prometheus.jobs[1]->http.tls_config.ca_file, STR("/etc/prom/jobs/ca.pem")));
+    config_release(c);
+    memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("scrape_configs:\n- {job_name: a}\n"));
+    assert_null(load_from(memfs_fs(m), text, &err));
+    assert_string_equal(err.text, "\"/etc/prom/jobs/3.yml\": found multiple scrape configs with "
+                                  "job name \"a\", first found in "
+                                  "main config file");
+
+    /* The partly parsed file must be freed. */
+    memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("[x\n"));
+    assert_null(load_from(memfs_fs(m), text, &err));
+    memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("- x\n"));
+    assert_null(load_from(memfs_fs(m), text, &err));
+    memfs_free(m);
+}
+
+static void invalid_prometheus_configs_fail_with_upstream_errors(void **state)
+{
+    (void)state;
+    rejects("scrape_configs:\n- {job_name: a}\n- {job_name: a}\n", 3,
+            "found multiple scrape configs with job name \"a\"");
+    rejects("scrape_configs:\n-\n", 2, "empty or null scrape config section");
+    rejects("scrape_configs:\n- {job_name: a, scrape_interval: 5s, scrape_timeout: 6s}\n", 2,
+            "scrape timeout greater than scrape interval for scrape config with job name \"a\"");
+    rejects("rule_files: ['a/*/b.yml']\n", 0, "invalid rule file path \"a/*/b.yml\"");
+    rejects(
+        "scrape_configs:\n- job_name: a\n  relabel_configs:\n  - {action: keepequal, regex: (.*), "
+        "target_label: b}\n",
+        4,
+        "keepequal action requires only 'source_labels' and `target_label`, and no other fields");
+    rejects("scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['http://x']}]\n", 3,
+            "\"http://x\" is not a valid hostname");
+    rejects("remote_write:\n- {url: 'http://a', name: x}\n- {url: 'http://a', name: x}\n", 3,
+            "found multiple remote write configs with job name \"x\"");
+    rejects("alerting:\n  alertmanagers:\n  - {api_version: v1}\n", 3,
+            "expected Alertmanager api version to be one of [v2] but got v1");
+}
+
+static void remote_write_disables_http2_by_default(void **state)
+{
+    (void)state;
+    struct config *c =
+        load("remote_write: [{url: 'http://a'}, {url: 'http://b', enable_http2: true}]\n"
+             "remote_read: [{url: 'http://a'}]\n");
+    assert_true(!c->prometheus.remote_write[0].http.enable_http2 &&
+                c->prometheus.remote_write[1].http.enable_http2);
+    assert_true(c->prometheus.remote_read[0].http.enable_http2);
+    assert_int_equal(c->prometheus.remote_write[0].queue.max_shards, 50);
+    config_release(c);
+}
+
+/* Asserts that the dump of text contains part and can be loaded again. */
+static void shows(const char *text, const char *part)
+{
+    struct config *c = load(text);
+    struct buf shown = { 0 };
+    config_prometheus_dump(c, &(struct tsdb_retention_config){ 0 }, &shown);
+    buf_byte(&shown, '\0');
+    const char *all = buf_view(&shown).p;
+    if (!strstr(all, part))
+        fail_msg("no `%s` in:\n%s", part, all);
+    config_release(load(all));
+    buf_deinit(&shown);
+    config_release(c);
+}
+
+static void prometheus_config_key_beside_yaml_merge_extends_value(void **state)
+{
+    (void)state;
+    const char *jobs = "scrape_configs:\n"
+                       "- &a {job_name: a, params: {module: [m]}, basic_auth: {username: u, "
+                       "password: p}, tls_config: {ca_file: /ca}}\n"
+                       "- {<<: *a, job_name: b, params: {target: [t]}, basic_auth: {username: v}, "
+                       "tls_config: {server_name: s}}\n";
+    shows(jobs, "  params:\n    module:\n    - m\n    target:\n    - t\n");
+    shows(jobs, "    username: v\n    password: <secret>\n  tls_config:\n    ca_file: /ca\n    "
+                "server_name: s\n");
+    shows("remote_write: [{url: 'http://a', <<: {queue_config: {capacity: 5}}, queue_config: "
+          "{max_shards: 2}}]\n",
+          "    capacity: 5\n    max_shards: 2\n");
+    shows("global: {<<: {external_labels: {a: b}}, external_labels: {a: c}}\n",
+          "  external_labels:\n    a: c\n");
+}
+
+static void config_host_may_contain_colons(void **state)
+{
+    (void)state;
+    shows("remote_write: [{url: 'http://fd00::1:9090/w'}]\n", "- url: http://fd00::1:9090/w\n");
+}
+
+#define JOB(rest) "scrape_configs: [{job_name: j, " rest "}]\n"
+
+static void discovery_configs_are_dumped_like_upstream(void **state)
+{
+    (void)state;
+    shows(JOB("digitalocean_sd_configs: [{httpclient: null}]"),
+          "    role: droplets\n    httpclient: null\n");
+    shows(JOB("aws_sd_configs: [{role: ec2}]"),
+          "  - role: ec2\n    follow_redirects: false\n    enable_http2: false\n");
+    shows(JOB("ec2_sd_configs: [{region: r}]"),
+          "  - endpoint: \"\"\n    region: r\n    refresh_interval: 1m\n    port: 80\n    filters: "
+          "[]\n");
+    shows(JOB("ecs_sd_configs: [{clusters: [c]}]"),
+          "    - c\n    port: 80\n    refresh_interval: 1m\n    request_concurrency: 20\n");
+    shows(JOB("vultr_sd_configs: [{refresh_interval: 0s}]"), "    refresh_interval: 0s\n");
+    shows(JOB("azure_sd_configs: [{subscription_id: s, authentication_method: SDK, tls_config: "
+              "{ca_file: ca}}]"),
+          "ca_file: ca\n");
+    shows(JOB("static_configs: [{labels: {a10: x, a2: ''}}]"),
+          "    labels:\n      a2: \"\"\n      a10: x\n");
+}
+
+static void empty_config_values_are_dumped_like_upstream(void **state)
+{
+    (void)state;
+    shows(JOB("proxy_url: '', http_headers: {}"), "  proxy_url: \"\"\n  http_headers: {}\n");
+    shows(JOB("http_headers: {a: {secrets: ['']}}"), "      secrets:\n      - null\n");
+    shows(JOB("params: {a10: [], a2: []}"), "    a2: []\n    a10: []\n");
+    shows("runtime: {gogc: 0}\n", "  gogc: 75\n");
+    shows("storage: {exemplars: {max_exemplars: 0}}\n", "  exemplars: {}\n");
+    shows("rule_files: []\ntracing: {endpoint: e, tls_config: {ca_file: ca}}\n",
+          "ca_file: /etc/prom/ca\n");
+    rejects(JOB("tls_config: {min_version: ''}"), 1, "unknown TLS version: ");
+    rejects("remote_read: [{url: 'http://a', required_matchers: {'': a}}]\n", 1,
+            "\"\" is not a valid label name");
+}
+
+static void consul_sd_config_dump_with_password_can_be_loaded(void **state)
+{
+    (void)state;
+    shows(JOB("consul_sd_configs: [{username: u, password: p}]"),
+          "    basic_auth:\n      username: u\n      password: <secret>\n");
+}
+
+static void feature_flags_set_config_defaults_with_explicit_global(void **state)
+{
+    (void)state;
+    const struct config_options options = { .extra_scrape_metrics = true, .start_zeros = true };
+    struct config *c = NULL;
+    struct err err = { 0 };
+    assert_true(config_load(
+        STR("global: {scrape_interval: 5s}\n"
+            "scrape_configs: [{job_name: a}, {job_name: b, extra_scrape_metrics: false}]\n"),
+        &options, &c, NULL, &err));
+    assert_true(c->prometheus.jobs[0]->extra_metrics && !c->prometheus.jobs[1]->extra_metrics);
+    assert_int_equal(c->global.prometheus.scrape.protocols.n, SCRAPE_PROTOCOLS);
+    assert_int_equal(c->prometheus.jobs[0]->protocols[0], SCRAPE_PROTO);
+    config_release(c);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(scrape_job_inherits_unset_fields_from_global),
+        cmocka_unit_test(external_labels_expand_environment_variables),
+        cmocka_unit_test(scrape_config_files_add_jobs),
+        cmocka_unit_test(invalid_prometheus_configs_fail_with_upstream_errors),
+        cmocka_unit_test(remote_write_disables_http2_by_default),
+        cmocka_unit_test(prometheus_config_key_beside_yaml_merge_extends_value),
+        cmocka_unit_test(config_host_may_contain_colons),
+        cmocka_unit_test(discovery_configs_are_dumped_like_upstream),
+        cmocka_unit_test(empty_config_values_are_dumped_like_upstream),
+        cmocka_unit_test(consul_sd_config_dump_with_password_can_be_loaded),
+        cmocka_unit_test(feature_flags_set_config_defaults_with_explicit_global),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

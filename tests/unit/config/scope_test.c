@@ -1,0 +1,84 @@
+/* Tests which component a mistake affects. The expected results are those of Alertmanager and
+ * Prometheus as separate programs, each of which reads only its own sections. */
+#include "config/config.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#define ROUTE "route: {receiver: r}\nreceivers: [{name: r}]\n"
+#define JOBS  "scrape_configs: [{job_name: a}]\n"
+
+/* Returns the components that cannot load the two files. NULL stands for a missing file. */
+static enum config_scope failing(const char *first, const char *second)
+{
+    const struct err missing = { .code = ERR_NOT_FOUND, .text = "no such file" };
+    const struct config_input inputs[] = {
+        { .path = STR("1.yml"), .text = str_c(first) },
+        { .path = STR("2.yml"),
+          .text = str_c(second ? second : ""),
+          .read_error = second ? NULL : &missing },
+    };
+    assert_int_equal(config_find_components(inputs, 2, &(struct config_options){ 0 }), CONFIG_BOTH);
+
+    enum config_scope failed = CONFIG_NEITHER;
+    for (enum config_scope component = CONFIG_ALERTMANAGER; component < CONFIG_BOTH; component++) {
+        const struct config_options options = { .excluded = CONFIG_BOTH ^ component };
+        struct config *c = NULL;
+        struct err err = { 0 };
+        if (!config_load_files(inputs, 2, &options, &c, &err))
+            failed |= component;
+        else if (component == CONFIG_ALERTMANAGER)
+            assert_true(c->route && c->prometheus.jobs_count == 0);
+        else
+            assert_true(!c->route && c->prometheus.jobs_count == 1);
+        config_release(c);
+    }
+    return failed;
+}
+
+static void mistake_in_a_section_affects_its_component(void **state)
+{
+    (void)state;
+    assert_int_equal(failing(ROUTE JOBS, ""), CONFIG_NEITHER);
+    assert_int_equal(failing(ROUTE JOBS "rule_files: 7", ""), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE JOBS "inhibit_rules: 7", ""), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE JOBS "global: {scrape_interval: x}", ""), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE JOBS "global: {slack_api_url: x}", ""), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE JOBS, JOBS), CONFIG_PROMETHEUS);
+}
+
+static void unknown_key_is_never_ignored(void **state)
+{
+    (void)state;
+    assert_int_equal(failing(ROUTE JOBS "rule_file: []", ""), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE JOBS "global: {resolve_timout: 1m}", ""), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE JOBS "colour: red", ""), CONFIG_BOTH);
+    assert_int_equal(failing(ROUTE, JOBS "colour: red"), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE "global: 7", JOBS), CONFIG_ALERTMANAGER);
+}
+
+static void unusable_file_affects_the_components_it_configures(void **state)
+{
+    (void)state;
+    assert_int_equal(failing(ROUTE JOBS "[", ""), CONFIG_BOTH);
+    assert_int_equal(failing(ROUTE, JOBS "  route: [\n#route:"), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE "[", JOBS), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE JOBS, "inhibit_rules: ["), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(JOBS, "{\"route\": {"), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE, NULL), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(JOBS, NULL), CONFIG_BOTH);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(mistake_in_a_section_affects_its_component),
+        cmocka_unit_test(unknown_key_is_never_ignored),
+        cmocka_unit_test(unusable_file_affects_the_components_it_configures),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
