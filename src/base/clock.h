@@ -48,6 +48,11 @@ static inline mono_ms mono_min(mono_ms a, mono_ms b)
     return a.ms < b.ms ? a : b;
 }
 
+static inline mono_ms mono_max(mono_ms a, mono_ms b)
+{
+    return a.ms > b.ms ? a : b;
+}
+
 /* Returns -1, 0 or 1 if a is earlier than, equal to or later than b. */
 static inline int wire_time_cmp(struct wire_time a, struct wire_time b)
 {
