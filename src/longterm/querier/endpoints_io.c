@@ -1,4 +1,4 @@
-/* Runs the thread that resolves and probes the endpoints. Each refresh publishes a new immutable
+/* Resolves and probes the endpoints in a periodic task. Each refresh publishes a new immutable
  * snapshot. */
 #include "longterm/querier/endpoints_io.h"
 
@@ -6,10 +6,10 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/os/clock_io.h"
-#include "io/os/thread.h"
+#include "io/os/cond.h"
+#include "io/os/periodic_task.h"
 #include "longterm/querier/resolver_io.h"
 
-#include <pthread.h>
 #include <time.h>
 
 #define INFO_MS  5000
@@ -22,18 +22,19 @@ struct configured { /* The endpoints from options and files. */
 };
 struct endpoints {
     struct endpoints_options o;
-    struct thread thread;
+    struct periodic_task task;
     struct mutex lock; /* Protects `view` and `published`. Rank: 30. */
-    pthread_cond_t wake;
+    struct cond on_publish;
     struct endpoints_view *view;
     bool published;
-    _Atomic bool stop;
+    _Atomic bool stop; /* Interrupts the probes that are in progress. */
     atomic_size_t rotation;
 
     /* Only the background thread uses the remaining fields. */
     struct names names;
     struct configured configured;
     bool files_are_broken;
+    uint64_t refreshes;
 };
 
 /* ---- probing ---- */
@@ -148,7 +149,7 @@ static struct endpoints_view *list_endpoints(const struct endpoints *e)
 {
     struct endpoints_view *view = MEM_NEW(struct endpoints_view);
     size_t capacity = 0;
-    atomic_store(&view->count, 1);
+    refcount_init(&view->refs);
     arena_init(&view->arena, ARENA_NO_LIMIT);
 
     for (size_t i = 0; i < e->configured.specs.n; i++) {
@@ -178,7 +179,7 @@ static void publish(struct endpoints *e, struct endpoints_view *fresh)
     struct endpoints_view *old = e->view;
     e->view = fresh;
     e->published = true;
-    pthread_cond_broadcast(&e->wake);
+    cond_broadcast(&e->on_publish);
     mutex_unlock(&e->lock);
     endpoints_release(old);
 }
@@ -363,24 +364,18 @@ static void refresh_addresses(struct endpoints *e)
 
 /* ---- thread and public functions ---- */
 
-static void run(void *arg)
+/* Refreshes the set once, and returns the milliseconds until the next refresh. */
+static int64_t refresh_endpoints(void *arg)
 {
     struct endpoints *e = arg;
-    for (uint64_t round = 0; !atomic_load(&e->stop); round++) {
-        refresh_addresses(e);
+    refresh_addresses(e);
+    const bool all_respond = probe_all(e);
+    e->refreshes++;
 
-        /* A discovered address may not be a store, so its failure does not shorten the interval.
+    /* A discovered address may not be a store, so its failure does not shorten the interval.
          * The first rounds are short instead, because the addresses arrive just after the start. */
-        const bool all_respond = probe_all(e);
-        const bool is_waiting = e->o.find ? round < INFO_MS / RETRY_MS : !all_respond;
-        const int64_t pause = is_waiting ? RETRY_MS : INFO_MS;
-        const struct wire_time t = wire_time_add_ms(clock_wall(), pause);
-        mutex_lock(&e->lock);
-        while (!atomic_load(&e->stop) &&
-               pthread_cond_timedwait(&e->wake, &e->lock.m, &(struct timespec){ t.s, t.ns }) == 0)
-            continue;
-        mutex_unlock(&e->lock);
-    }
+    const bool is_waiting = e->o.find ? e->refreshes <= INFO_MS / RETRY_MS : !all_respond;
+    return is_waiting ? RETRY_MS : INFO_MS;
 }
 
 struct endpoints *endpoints_start(const struct endpoints_options *o, struct err *err)
@@ -389,13 +384,14 @@ struct endpoints *endpoints_start(const struct endpoints_options *o, struct err 
     e->o = *o;
     e->names = (struct names){ .lookups = o->dns_lookups, .failures = o->dns_failures };
     e->view = MEM_NEW(struct endpoints_view);
-    atomic_store(&e->view->count, 1);
+    refcount_init(&e->view->refs);
     arena_init(&e->view->arena, ARENA_NO_LIMIT);
 
     mutex_init(&e->lock);
-    pthread_cond_init(&e->wake, NULL);
+    cond_init(&e->on_publish);
     arena_init(&e->configured.arena, ARENA_NO_LIMIT);
-    if ((o->find || load_configured(e, err)) && thread_start(&e->thread, "endpoints", run, e, err))
+    if ((o->find || load_configured(e, err)) &&
+        periodic_task_start(&e->task, "endpoints", refresh_endpoints, e, err))
         return e;
     endpoints_stop(e);
     return NULL;
@@ -406,14 +402,11 @@ void endpoints_stop(struct endpoints *e)
     if (!e)
         return;
     atomic_store(&e->stop, true);
-    mutex_lock(&e->lock);
-    pthread_cond_signal(&e->wake);
-    mutex_unlock(&e->lock);
-    thread_join(&e->thread);
+    periodic_task_stop(&e->task);
     endpoints_release(e->view);
     names_deinit(&e->names);
     configured_deinit(&e->configured);
-    pthread_cond_destroy(&e->wake);
+    cond_deinit(&e->on_publish);
     mutex_deinit(&e->lock);
     mem_free(e);
 }
@@ -422,7 +415,7 @@ void endpoints_wait(struct endpoints *e)
 {
     mutex_lock(&e->lock);
     while (!e->published)
-        pthread_cond_wait(&e->wake, &e->lock.m);
+        cond_wait(&e->on_publish, &e->lock);
     mutex_unlock(&e->lock);
 }
 
@@ -430,14 +423,14 @@ struct endpoints_view *endpoints_acquire(struct endpoints *e)
 {
     mutex_lock(&e->lock);
     struct endpoints_view *v = e->view;
-    atomic_fetch_add(&v->count, 1);
+    refcount_retain(&v->refs);
     mutex_unlock(&e->lock);
     return v;
 }
 
 void endpoints_release(struct endpoints_view *v)
 {
-    if (!v || atomic_fetch_sub(&v->count, 1) != 1)
+    if (!v || !refcount_release(&v->refs))
         return;
     for (size_t i = 0; i < v->n; i++)
         tls_client_release(v->v[i].tls);

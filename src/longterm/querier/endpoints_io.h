@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/metric.h"
+#include "base/refcount.h"
 #include "io/grpc/grpc_client.h"
 #include "longterm/querier/file_sd.h"
 #include "longterm/querier/selectors.h"
@@ -69,7 +70,7 @@ struct endpoint {
     struct matchers selected; /* The result of selector_filter_spans(). */
 };
 struct endpoints_view { /* An immutable, reference-counted snapshot of the set. */
-    _Atomic uint32_t count;
+    struct refcount refs;
     struct arena arena;
     struct endpoint *v;
     size_t n;
