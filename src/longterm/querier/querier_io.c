@@ -564,8 +564,10 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
         const Thanos__ExemplarsRequest request = exemplars_request(q, &ms);
         struct view_api_result t;
         if (!view_api_request(q->from->view, &q->fanout, METADATA_API_EXEMPLARS, &request.base, &t,
-                              err))
+                              err)) {
+            mem_free(all.v);
             return false;
+        }
         for (size_t k = 0; k < t.n; k++)
             view_exemplars_add(&all, (const Thanos__ExemplarData *)t.v[k], &ms);
         for (size_t k = 0; k < t.warnings.n; k++)
