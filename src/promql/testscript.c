@@ -10,9 +10,9 @@
 #include "base/num.h"
 #include "base/utf8.h"
 #include "model/duration.h"
+#include "model/storage/memory.h"
 #include "promql/eval_int.h"
 #include "promql/parse_int.h"
-#include "promql/testscript_int.h"
 
 #include <math.h>
 
@@ -28,7 +28,7 @@ struct script {
     struct str text; /* The unread input. */
     size_t line_number;
     struct arena arena; /* Reset after each command. */
-    struct script_store *store;
+    struct storage *store;
     struct buf *report;
     struct testscript_counts *counts;
     struct err *err;
@@ -129,7 +129,6 @@ static bool append_line(struct script *s, const struct loaded *loaded, int64_t g
 {
     const struct script_line *l = &loaded->line,
                              *starts = loaded->starts.is_start_times ? &loaded->starts : NULL;
-    struct script_series *series = NULL;
     if (starts && starts->n != l->n)
         return script_fail(s, "%zu start times for %zu samples", starts->n, l->n);
 
@@ -138,10 +137,11 @@ static bool append_line(struct script *s, const struct loaded *loaded, int64_t g
         struct err err = { 0 };
         if (l->v[i].omitted)
             continue;
-        if (!series)
-            series = script_store_series(s->store, l->labels);
         int64_t start = starts && starts->has_start[i] ? t + starts->starts[i] : 0;
-        if (!script_series_add(s->store, series, t, l->v[i].v, l->v[i].h, start, &err))
+        const struct memory_sample sample = {
+            .t = t, .start_ms = start, .v = l->v[i].v, .h = l->v[i].h
+        };
+        if (!memory_storage_load(s->store, l->labels, &sample, &err))
             return script_fail(s, "cannot load: %s", err.text);
     }
     return true;
@@ -306,7 +306,6 @@ static bool load_classic(struct script *s, const struct loaded *lines, size_t n,
             if (c->buckets[b].line->n > steps)
                 steps = c->buckets[b].line->n;
 
-        struct script_series *series = NULL;
         for (size_t i = 0; i < steps; i++) {
             bool any;
             struct float_histogram h;
@@ -315,9 +314,8 @@ static bool load_classic(struct script *s, const struct loaded *lines, size_t n,
                 return false;
             if (!any)
                 continue;
-            if (!series)
-                series = script_store_series(s->store, c->labels);
-            if (!script_series_add(s->store, series, (int64_t)i * gap, 0, &h, 0, &err))
+            const struct memory_sample sample = { .t = (int64_t)i * gap, .h = &h };
+            if (!memory_storage_load(s->store, c->labels, &sample, &err))
                 return script_fail(s, "cannot load: %s", err.text);
         }
     }
@@ -753,7 +751,7 @@ static void run_query(struct script *s, struct str query, int64_t from, int64_t 
     if (!e)
         return;
 
-    const struct promql_run run = { .storage = script_store_storage(s->store),
+    const struct promql_run run = { .storage = s->store,
                                     .start_ms = from,
                                     .end_ms = to,
                                     .step_ms = step,
@@ -950,8 +948,8 @@ static bool run_command(struct script *s, struct str line)
 {
     struct str rest = line, word = next_word(&rest);
     if (str_eq_nocase(word, STR("clear"))) {
-        script_store_free(s->store);
-        s->store = script_store_new();
+        memory_storage_free(s->store);
+        s->store = memory_storage_new();
         return true;
     }
     if (str_eq_nocase(word, STR("load")))
@@ -972,7 +970,7 @@ bool testscript_run(struct str text, struct buf *report, struct testscript_count
                     struct err *err)
 {
     struct script s = {
-        .text = text, .store = script_store_new(), .report = report, .counts = counts, .err = err
+        .text = text, .store = memory_storage_new(), .report = report, .counts = counts, .err = err
     };
     struct str line;
     bool ok = true;
@@ -986,6 +984,6 @@ bool testscript_run(struct str text, struct buf *report, struct testscript_count
     }
 
     arena_deinit(&s.arena);
-    script_store_free(s.store);
+    memory_storage_free(s.store);
     return ok;
 }

@@ -1,6 +1,6 @@
 /* Parses and writes the series notation of test scripts: a metric followed by a sequence of
  * samples. */
-#include "promql/testscript_int.h"
+#include "promql/testscript.h"
 
 #include "base/mem.h"
 #include "base/num.h"

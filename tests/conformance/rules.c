@@ -4,7 +4,8 @@
 #include "lib/cases.h"
 #include "model/duration.h"
 #include "model/storage/memory.h"
-#include "promql/testscript_int.h"
+#include "promql/promql.h"
+#include "promql/testscript.h"
 
 #define GROUPS_MAX 16
 #define STEP_MS    60000

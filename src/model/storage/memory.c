@@ -11,10 +11,17 @@
 #include "base/mem.h"
 #include "model/storage/merge.h"
 
+/* The start timestamps of the first n floats or histograms of a series. Later samples have none. */
+struct start_times {
+    int64_t *v;
+    size_t n, capacity;
+};
+
 struct memory_series {
     size_t number;
     struct labels labels;
     struct columns samples;
+    struct start_times float_starts, histogram_starts;
     bool has_last; /* The last_* fields cover committed and pending samples. */
     int64_t last_t;
     bool last_is_histogram;
@@ -51,9 +58,10 @@ struct memory_appender {
     size_t n, capacity;
 };
 
-enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
-                                              const struct float_histogram *h,
-                                              const struct float_histogram *prev)
+/* Returns the counter reset hint with which the TSDB would read h back: RESET_GAUGE for a gauge, RESET_NO if h continues `prev`, and RESET_UNKNOWN otherwise. `prev` is NULL if the previous histogram is absent, stale or a gauge. */
+static enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
+                                                     const struct float_histogram *h,
+                                                     const struct float_histogram *prev)
 {
     if (h->hint == RESET_GAUGE)
         return RESET_GAUGE;
@@ -159,6 +167,16 @@ static enum append_status check_order(struct appender *a, struct memory_series *
     return APPEND_OK;
 }
 
+static void set_last_sample(struct memory_series *s, int64_t t, double v,
+                            const struct float_histogram *h)
+{
+    s->has_last = true;
+    s->last_t = t;
+    s->last_v = v;
+    s->last_is_histogram = h != NULL;
+    s->last_h = h && h->hint != RESET_GAUGE && !float_histogram_is_stale(h) ? h : NULL;
+}
+
 static void add_pending(struct memory_appender *a, struct memory_series *s, int64_t t, double v,
                         struct float_histogram *h)
 {
@@ -168,21 +186,32 @@ static void add_pending(struct memory_appender *a, struct memory_series *s, int6
     MEM_RESERVE(a->v, a->capacity, a->n + 1);
     a->v[a->n++] = (struct pending_sample){ .series = s, .t = t, .v = v, .h = h };
 
-    s->has_last = true;
-    s->last_t = t;
-    s->last_v = v;
-    s->last_is_histogram = h != NULL;
-    s->last_h = h && h->hint != RESET_GAUGE && !float_histogram_is_stale(h) ? h : NULL;
+    set_last_sample(s, t, v, h);
 }
 
-static enum append_status memory_sample(struct appender *a, series_ref *ref,
-                                        const struct labels *ls, int64_t t, double v)
+static enum append_status append_float(struct appender *a, series_ref *ref, const struct labels *ls,
+                                       int64_t t, double v)
 {
     enum append_status status;
     struct memory_series *s = resolve_series(a, ref, ls, &status);
     if (s && (status = check_order(a, s, t, false, v)) == APPEND_OK)
         add_pending(appender_of(a), s, t, v, NULL);
     return status;
+}
+
+/* Copies h or fh into the arena of the series, with the hint that it has as the next sample. */
+static struct float_histogram *copy_histogram(struct memory_series *s,
+                                              const struct int_histogram *h,
+                                              const struct float_histogram *fh)
+{
+    struct arena *memory = columns_arena(&s->samples);
+    struct float_histogram *copy = ARENA_NEW(memory, struct float_histogram);
+    if (h)
+        float_histogram_from_int(memory, h, copy);
+    else
+        float_histogram_copy(memory, fh, copy);
+    copy->hint = stored_histogram_hint(memory, copy, s->last_h);
+    return copy;
 }
 
 static enum append_status memory_histogram(struct appender *a, series_ref *ref,
@@ -195,15 +224,7 @@ static enum append_status memory_histogram(struct appender *a, series_ref *ref,
     if (!s || (status = check_order(a, s, t, true, 0)) != APPEND_OK)
         return status;
 
-    struct arena *memory = columns_arena(&s->samples);
-    struct float_histogram *copy = ARENA_NEW(memory, struct float_histogram);
-    if (h)
-        float_histogram_from_int(memory, h, copy);
-    else
-        float_histogram_copy(memory, fh, copy);
-    copy->hint = stored_histogram_hint(memory, copy, s->last_h);
-
-    add_pending(appender_of(a), s, t, 0, copy);
+    add_pending(appender_of(a), s, t, 0, copy_histogram(s, h, fh));
     return APPEND_OK;
 }
 
@@ -282,7 +303,7 @@ static series_ref memory_find(struct appender *base, const struct labels *ls)
 }
 
 static const struct appender_ops memory_appender_ops = {
-    .sample = memory_sample,
+    .sample = append_float,
     .histogram = memory_histogram,
     .exemplar = memory_exemplar,
     .find = memory_find,
@@ -303,6 +324,38 @@ static bool memory_appender(struct storage *st, const struct append_options *o,
     return true;
 }
 
+/* Records the start timestamp of the newest sample, which has the given index. */
+static void record_start(struct start_times *starts, size_t index, int64_t start_ms)
+{
+    if (start_ms == 0)
+        return;
+    MEM_RESERVE(starts->v, starts->capacity, index + 1);
+    while (starts->n < index)
+        starts->v[starts->n++] = 0;
+    starts->v[starts->n++] = start_ms;
+}
+
+bool memory_storage_load(struct storage *storage, struct labels labels,
+                         const struct memory_sample *sample, struct err *err)
+{
+    series_ref unused;
+    struct memory_series *s =
+        series_get(container_of(storage, struct memory_storage, base), labels, &unused);
+    if (s->has_last && sample->t <= s->last_t)
+        return err_set(err, ERR_INVALID, "out of order sample");
+
+    struct float_histogram *h = sample->h ? copy_histogram(s, NULL, sample->h) : NULL;
+    if (h) {
+        record_start(&s->histogram_starts, s->samples.hn, sample->start_ms);
+        columns_push_histogram(&s->samples, sample->t, h);
+    } else {
+        record_start(&s->float_starts, s->samples.n, sample->start_ms);
+        columns_push(&s->samples, sample->t, sample->v);
+    }
+    set_last_sample(s, sample->t, sample->v, h);
+    return true;
+}
+
 /* ---- reading ---- */
 
 struct view_series {
@@ -319,19 +372,40 @@ struct memory_querier {
     struct memory_storage *st;
 };
 
+/* Returns an array of `end` start timestamps. The elements from `begin` on belong to the stored samples from index `first` on, and the others are 0. */
+static const int64_t *read_starts(struct arena *arena, const struct start_times *starts,
+                                  size_t first, size_t begin, size_t end)
+{
+    int64_t *out = arena_alloc_array(arena, end + 1, sizeof *out);
+    for (size_t i = 0; begin + i < end && first + i < starts->n; i++)
+        out[begin + i] = starts->v[first + i];
+    return out;
+}
+
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                       struct err *err)
 {
     (void)err;
-    const struct view_series *v = container_of(base, struct view_series, base);
-    const struct columns *c = &v->s->samples;
-    for (size_t i = times_find_from(c->t, 0, c->n, mint); i < c->n && c->t[i] <= maxt; i++)
+    const struct memory_series *s = container_of(base, struct view_series, base)->s;
+    const struct columns *c = &s->samples;
+    const size_t first_float = times_find_from(c->t, 0, c->n, mint);
+    const size_t first_histogram = times_find_from(c->ht, 0, c->hn, mint);
+    const size_t floats_before = out->n, histograms_before = out->hn;
+
+    for (size_t i = first_float; i < c->n && c->t[i] <= maxt; i++)
         columns_push(out, c->t[i], c->v[i]);
 
-    for (size_t i = times_find_from(c->ht, 0, c->hn, mint); i < c->hn && c->ht[i] <= maxt; i++) {
+    for (size_t i = first_histogram; i < c->hn && c->ht[i] <= maxt; i++) {
         struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
         float_histogram_copy(columns_arena(out), c->h[i], h);
         columns_push_histogram(out, c->ht[i], h);
+    }
+
+    if (s->float_starts.n > 0 || s->histogram_starts.n > 0) {
+        struct arena *arena = columns_arena(out);
+        out->st = read_starts(arena, &s->float_starts, first_float, floats_before, out->n);
+        out->hst =
+            read_starts(arena, &s->histogram_starts, first_histogram, histograms_before, out->hn);
     }
     return true;
 }
@@ -525,6 +599,8 @@ void memory_storage_free(struct storage *base)
     for (size_t i = 0; i < st->n; i++) {
         columns_deinit(&st->series[i]->samples);
         mem_free(st->series[i]->exemplars);
+        mem_free(st->series[i]->float_starts.v);
+        mem_free(st->series[i]->histogram_starts.v);
     }
 
     mem_free(st->series);

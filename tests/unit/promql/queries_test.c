@@ -18,7 +18,9 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "promql/testscript_int.h"
+#include "model/storage/memory.h"
+#include "promql/promql.h"
+#include "promql/testscript.h"
 
 #include <math.h>
 
@@ -26,7 +28,7 @@
 
 static struct {
     struct storage base;
-    struct script_store *samples;
+    struct storage *samples;
     struct map texts;
     bool reports;
     size_t calls, fails_at, stops_at; /* Calls are numbered from 1. */
@@ -152,8 +154,7 @@ static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, in
     struct strict_querier *q = MEM_NEW(struct strict_querier);
     q->base = (struct querier){ .ops = &ops, .arena = a, .mint = mint, .maxt = maxt };
     *out = &q->base;
-    return storage_querier(script_store_storage(store.samples), scenario_arena(), mint, maxt,
-                           &q->inner, err);
+    return storage_querier(store.samples, scenario_arena(), mint, maxt, &q->inner, err);
 }
 
 static void load(void)
@@ -167,12 +168,13 @@ static void load(void)
         for (size_t i = 0; i < l.n && !l.is_start_times; i++) {
             int64_t t = scenario_span("from", 0) + (int64_t)i * scenario_ms(scenario_word(1));
             int64_t start = starts.is_start_times && starts.has_start[i] ? t + starts.starts[i] : 0;
-            struct script_series *s = script_store_series(store.samples, l.labels);
             const struct float_histogram marker = { .sum = stale_nan() };
             bool marks = scenario_has("stale-histograms") && is_stale_nan(l.v[i].v);
+            const struct memory_sample sample = {
+                .t = t, .start_ms = start, .v = l.v[i].v, .h = marks ? &marker : l.v[i].h
+            };
             if (!l.v[i].omitted)
-                assert_true(script_series_add(store.samples, s, t, l.v[i].v,
-                                              marks ? &marker : l.v[i].h, start, &err));
+                assert_true(memory_storage_load(store.samples, l.labels, &sample, &err));
         }
     }
 }
@@ -387,7 +389,7 @@ static void begin(void)
 {
     static const struct storage_ops ops = { .querier = strict_querier };
     store.base.ops = &ops;
-    store.samples = script_store_new();
+    store.samples = memory_storage_new();
     store.fails_at = store.stops_at = 0;
 }
 
@@ -395,7 +397,7 @@ static void end(void)
 {
     map_deinit(&store.texts);
     store.texts = (struct map){ 0 };
-    script_store_free(store.samples);
+    memory_storage_free(store.samples);
 }
 
 int main(void)

@@ -306,6 +306,38 @@ static void memory_storage_range_is_inclusive_and_stale_clears_hint(void **state
     assert_string_equal(read_all(f, 0, 1, 0), "");
 }
 
+static void memory_storage_load_keeps_start_timestamps(void **state)
+{
+    struct fixture *f = *state;
+    const struct labels none = { 0 };
+    const struct float_histogram h = { 0 };
+    const struct memory_sample samples[] = {
+        { .t = 10 },
+        { .t = 20, .h = &h, .start_ms = 15 },
+        { .t = 30 },
+        { .t = 40, .start_ms = 35 },
+        { .t = 50, .h = &h, .start_ms = 45 },
+        { .t = 60 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(samples); i++) {
+        assert_true(memory_storage_load(f->st, none, &samples[i], &f->err));
+        assert_false(memory_storage_load(f->st, none, &samples[i], &(struct err){ 0 }));
+    }
+
+    struct querier *querier;
+    struct series_set *set;
+    struct series *series;
+    struct columns c = { 0 };
+    assert_true(storage_querier(f->st, &f->arena, 0, 60, &querier, &f->err));
+    assert_true(querier_select(querier, &(struct matchers){ 0 }, NULL, &set, &f->err));
+    assert_true(series_set_next(set, &series, &f->err));
+    assert_true(series_read(series, 30, 60, &c, &f->err));
+    assert_true(c.n == 3 && c.st[0] == 0 && c.st[1] == 35 && c.st[2] == 0);
+    assert_true(c.hn == 1 && c.hst[0] == 45);
+    columns_deinit(&c);
+    querier_close(querier);
+}
+
 #define FIXTURE_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -318,6 +350,7 @@ int main(void)
         FIXTURE_TEST(memory_storage_series_and_labels_are_sorted_and_limited),
         FIXTURE_TEST(memory_storage_exemplars_are_filtered_by_range_and_matchers),
         FIXTURE_TEST(memory_storage_copies_appended_data),
+        FIXTURE_TEST(memory_storage_load_keeps_start_timestamps),
         FIXTURE_TEST(memory_storage_series_keys_are_unambiguous),
         FIXTURE_TEST(memory_storage_range_is_inclusive_and_stale_clears_hint),
     };
