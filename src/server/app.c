@@ -425,7 +425,7 @@ void app_prepare_web(struct app *a)
     a->api.ack_max_age_ms = a->o->ack_max_age_ms;
     a->api.route_labels = alertmanager_route_labels;
     a->api.send_test = send_test;
-    a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, &a->api.flags_count);
+    a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, sizeof *a->o, &a->api.flags_count);
 
     a->web.api = a->has_alerts ? &a->api : NULL;
     a->web.control = &a->api;

@@ -6,8 +6,8 @@
  *                           |--series--> TSDB --> StoreAPI, shipper
  *                           \--alerts--> notifier --> Alertmanagers
  *
- * Except for the queries, it reuses the components of the server. Its flags are converted to server
- * options and a configuration (see ruler_config.h). */
+ * Except for the queries, it uses the same services as the server. Their configuration is built
+ * from the flags (see ruler_config.h). */
 #include "thanos/role.h"
 
 #include "base/log.h"
@@ -16,7 +16,6 @@
 #include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
-#include "server/runtime/process.h"
 #include "server/services/alert_delivery.h"
 #include "server/services/local_api.h"
 #include "server/services/maintenance.h"
@@ -30,9 +29,11 @@
 
 #include <unistd.h>
 
-#define SERIES_CONCURRENT 20
-#define QUERY_TIMEOUT_MS  120000
-#define DRAIN_MS          10000
+#define SERIES_CONCURRENT    20
+#define QUERY_TIMEOUT_MS     120000
+#define ALERT_QUEUE_CAPACITY 10000
+#define ALERT_BATCH_SIZE     100
+#define DRAIN_MS             10000
 
 struct rule_options_given {
     struct role_options common;
@@ -232,8 +233,6 @@ struct rule_role {
     struct role_context context;
     struct role_http http;
     struct role_bucket bucket;
-    struct options server_options; /* The equivalent options of a server. */
-    struct process server;
     struct yaml_doc queriers_doc, alertmanagers_doc, relabel_doc, write_doc;
     struct labels labels;
     struct buf config; /* The generated prometheus.yml. */
@@ -279,14 +278,14 @@ static void count_rules(void *stats, void *arg)
 
 static const struct config *config_now(void *arg)
 {
-    return reload_config(((struct rule_role *)arg)->server.reload);
+    return reload_config(runtime_reload(((struct rule_role *)arg)->context.runtime));
 }
 
 static void handle_control(void *arg, struct api_op *q)
 {
     struct rule_role *r = arg;
     if (q->type == API_RELOAD) {
-        reload_request(r->server.reload, q);
+        reload_request(runtime_reload(r->context.runtime), q);
         return;
     }
     q->ok = err_set(&q->err, ERR_UNAVAILABLE, "this operation is not supported by a ruler");
@@ -465,32 +464,6 @@ static void reloaded(void *arg, bool ok, wall_ms at)
     gauge_set(&r->stats.reload_time, (double)at / 1000);
 }
 
-static void init_server_options(struct rule_role *r)
-{
-    const struct rule_options_given *o = r->o;
-    r->server_options = (struct options){
-        .rules_resend_delay_ms = o->resend_ns / 1000000,
-        .rules_for_outage_tolerance_ms = o->outage_ns / 1000000,
-        .rules_for_grace_period_ms = o->grace_ns / 1000000,
-        .rules_max_concurrent_evals = o->concurrency,
-        .query_timeout_ms = QUERY_TIMEOUT_MS,
-        .alertmanager_queue_capacity = 10000,
-        .alertmanager_batch_size = 100,
-        .alertmanager_drain_on_shutdown = true,
-        .tsdb_path = o->data_dir,
-        .remote_flush_deadline_ms = DRAIN_MS,
-    };
-
-    r->server = (struct process){ .options = &r->server_options,
-                                  .is_ruler = true,
-                                  .external_url = o->alert_url,
-                                  .fs = fs_posix(),
-                                  .seed = (uint64_t)clock_wall().ns,
-                                  .loop = runtime_loop(r->context.runtime),
-                                  .reload = runtime_reload(r->context.runtime),
-                                  .registry = r->context.registry };
-}
-
 /* ---- storage ---- */
 
 static bool external_labels(void *arg, struct arena *a, struct labels *out)
@@ -545,7 +518,18 @@ static bool open_storage(void *arg, struct err *err)
     if (!fs_mkdir_all(fs_posix(), o->data_dir, err) || !tsdb_open(&t, clock_wall_ms(), &r->db, err))
         return err_wrap(err, "open TSDB");
     tsdb_register_metrics(r->db, r->context.registry);
-    return !r->is_stateless || remote_write_start(&r->server, r->db, &r->sending, err);
+    if (!r->is_stateless)
+        return true;
+
+    const struct remote_write_options remote_write = {
+        .fs = fs_posix(),
+        .reload = runtime_reload(r->context.runtime),
+        .registry = r->context.registry,
+        .db = r->db,
+        .tsdb_dir = o->data_dir,
+        .flush_deadline_ms = DRAIN_MS,
+    };
+    return remote_write_start(&remote_write, &r->sending, err);
 }
 
 static bool start_storage_tasks(void *arg, struct err *err)
@@ -606,9 +590,18 @@ static void stop_queries(void *arg)
 static bool start_rules(void *arg, struct err *err)
 {
     struct rule_role *r = arg;
-    struct rules_thread_options rules = { .process = &r->server,
+    struct rules_thread_options rules = { .fs = fs_posix(),
+                                          .reload = runtime_reload(r->context.runtime),
+                                          .registry = r->context.registry,
+                                          .seed = (uint64_t)clock_wall().ns,
+                                          .resend_ms = r->o->resend_ns / 1000000,
+                                          .outage_tolerance_ms = r->o->outage_ns / 1000000,
+                                          .grace_ms = r->o->grace_ns / 1000000,
+                                          .query_timeout_ms = QUERY_TIMEOUT_MS,
+                                          .external_url = r->o->alert_url,
                                           .features = r->web.api.features,
                                           .concurrent = r->o->concurrency > 1,
+                                          .concurrent_max = r->o->concurrency,
                                           .storage = tsdb_storage(r->db),
                                           .query = queriers_query,
                                           .query_arg = r->queriers,
@@ -620,7 +613,17 @@ static bool start_rules(void *arg, struct err *err)
     r->discovery = discovery_stats_new(r->context.registry);
     metric_registry_add(r->context.registry, discovery_descs, ARRAY_LEN(discovery_descs),
                         r->discovery, NULL, NULL);
-    r->delivery = alert_delivery_start(&r->server, r->discovery, err);
+    const struct alert_delivery_options delivery = {
+        .fs = fs_posix(),
+        .reload = runtime_reload(r->context.runtime),
+        .registry = r->context.registry,
+        .discovery = r->discovery,
+        .is_ruler = true,
+        .queue_capacity = ALERT_QUEUE_CAPACITY,
+        .batch_size = ALERT_BATCH_SIZE,
+        .drain_on_shutdown = true,
+    };
+    r->delivery = alert_delivery_start(&delivery, err);
     if (!r->delivery)
         return false;
     rules.sink = alert_delivery_sink(r->delivery);
@@ -659,11 +662,11 @@ static bool connect_api(void *arg, struct err *err)
 /* Reads the flags. On success, the caller owns a reference to the first configuration, *c. */
 static bool configure(struct rule_role *r, struct config **c, struct err *err)
 {
-    init_server_options(r);
     role_web_init(&r->web, &r->context, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
                   &r->o->features);
     r->web.api.features |= r->o->x_functions ? PROMQL_X_FUNCTIONS : 0;
-    reload_add(r->server.reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
+    reload_add(runtime_reload(r->context.runtime),
+               &(struct reload_participant){ .arg = r, .ended = reloaded });
     metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
 
     return ruler_labels_parse(r->context.arena, &r->o->labels, &r->labels, err) &&

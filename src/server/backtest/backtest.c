@@ -139,7 +139,8 @@ static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
     const struct task *t = arg;
     struct backtest *b = t->backtest;
     struct alert_spec *kept = arena_alloc_array(&b->scratch, n, sizeof *kept);
-    n = alert_delivery_relabel(b->in->process, b->in->config, &b->scratch, alerts, n, kept);
+    n = alert_delivery_relabel(&b->in->process->options->query_replica_labels, b->in->config,
+                               &b->scratch, alerts, n, kept);
 
     for (size_t i = 0; i < n; i++)
         for (size_t side = 0; side < SIDES; side++)

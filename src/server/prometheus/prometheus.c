@@ -36,6 +36,7 @@
 /* The block duration in agent mode. The head holds up to one and a half times this range. */
 #define AGENT_KEEP_MS        (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
+#define ALERT_BATCH_DEFAULT  256
 #define EXEMPLARS_DEFAULT    100000
 #define STALLED_BYTES_MAX    ((size_t)256 << 20)
 
@@ -461,24 +462,70 @@ static bool open_api_rules(struct prometheus *p, struct err *err)
 {
     if (p->process->options->ruler_path.n == 0 || p->process->options->agent)
         return true;
-    if (!api_rules_start(p->process, p->api.features, &p->api_rules, err))
+
+    const struct api_rules_options options = {
+        .fs = p->process->fs,
+        .dir = p->process->options->ruler_path,
+        .features = p->api.features,
+        .reload = p->process->reload,
+        .alerting = p->process->alerting,
+    };
+    if (!api_rules_start(&options, &p->api_rules, err))
         return false;
     p->api.client_rules = api_rules_handle_request;
     p->api.client_rules_arg = p->api_rules;
     return true;
 }
 
+static bool start_alert_delivery(struct prometheus *p, struct err *err)
+{
+    const struct process *process = p->process;
+    const struct options *flags = process->options;
+    const struct alert_delivery_options options = {
+        .fs = process->fs,
+        .reload = process->reload,
+        .registry = process->registry,
+        .discovery = p->discovery,
+        .queue_capacity =
+            flags->alertmanager_queue_capacity > 0 ? (size_t)flags->alertmanager_queue_capacity : 1,
+        .batch_size = flags->alertmanager_batch_size > 0 ? (size_t)flags->alertmanager_batch_size
+                                                         : ALERT_BATCH_DEFAULT,
+        .drain_on_shutdown = flags->alertmanager_drain_on_shutdown,
+        .replica_labels = flags->query_replica_labels,
+        .alerting = process->alerting,
+        .hostname = process->hostname,
+        .listen_addresses = process->listen_addresses,
+    };
+    p->delivery = alert_delivery_start(&options, err);
+    return p->delivery != NULL;
+}
+
 static bool start_rules(struct prometheus *p, struct err *err)
 {
-    p->discovery = discovery_stats_new(p->process->registry);
-    p->delivery = alert_delivery_start(p->process, p->discovery, err);
-    if (!p->delivery || !open_api_rules(p, err))
+    const struct process *process = p->process;
+    const struct options *flags = process->options;
+    p->discovery = discovery_stats_new(process->registry);
+    if (!start_alert_delivery(p, err) || !open_api_rules(p, err))
         return false;
 
     const struct rules_thread_options rules = {
-        .process = p->process,
+        .fs = process->config_fs ? process->config_fs : process->fs,
+        .reload = process->reload,
+        .registry = process->registry,
+        .seed = process->seed,
+        .is_monitored = process->alerting != NULL,
+        .has_replicas = flags->cluster_peers.n > 0,
+        .resend_ms = flags->rules_resend_delay_ms,
+        .outage_tolerance_ms = flags->rules_for_outage_tolerance_ms,
+        .grace_ms = flags->rules_for_grace_period_ms,
+        .query_timeout_ms = flags->query_timeout_ms,
+        .lookback_ms = flags->query_lookback_delta_ms,
+        .samples_max = p->api.samples_max,
+        .memory = process->memory,
+        .external_url = process->external_url,
         .features = p->api.features,
         .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
+        .concurrent_max = flags->rules_max_concurrent_evals,
         .storage = remote_reader_storage(p->reader),
         .skipped_files = tolerates_bad_files(p) ? &p->stats.rule_files_skipped : NULL,
         .queries = &p->queries,
@@ -523,6 +570,19 @@ static bool start_scraping(struct prometheus *p, struct err *err)
     remote_write_set_scrape_pools(p->sending, scrape_manager_pools(p->scraping));
     describe_external_url(p);
     return true;
+}
+
+static bool start_remote_write(struct prometheus *p, struct err *err)
+{
+    const struct remote_write_options options = {
+        .fs = p->process->fs,
+        .reload = p->process->reload,
+        .registry = p->process->registry,
+        .db = p->db,
+        .tsdb_dir = p->process->options->tsdb_path,
+        .flush_deadline_ms = p->process->options->remote_flush_deadline_ms,
+    };
+    return remote_write_start(&options, &p->sending, err);
 }
 
 static bool is_on_disk(void *db, struct err *err)
@@ -660,9 +720,9 @@ static bool start(struct prometheus *p, struct err *err)
     reload_add(p->process->reload,
                &(struct reload_participant){
                    .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
-    return start_receiving(p, err) && remote_write_start(p->process, p->db, &p->sending, err) &&
-           start_rules(p, err) && start_scraping(p, err) &&
-           shipper_service_start(p->shipping, err) && start_store_api(p, err);
+    return start_receiving(p, err) && start_remote_write(p, err) && start_rules(p, err) &&
+           start_scraping(p, err) && shipper_service_start(p->shipping, err) &&
+           start_store_api(p, err);
 }
 
 bool prometheus_start(const struct prometheus_options *options, struct prometheus **out,

@@ -67,18 +67,18 @@ const struct http_param *flag_values(struct arena *a, const struct command *c, c
     return v;
 }
 
-const struct api_flag *flag_list(struct arena *a, const struct command *c, const struct options *o,
-                                 size_t *count)
+const struct api_flag *flag_list(struct arena *a, const struct command *c, const void *values,
+                                 size_t values_bytes, size_t *count)
 {
     char name[] = "tocsin", *argv[] = { name, NULL };
-    struct options defaults = { 0 };
+    void *defaults = arena_alloc(a, values_bytes);
     struct err err = { 0 };
-    bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = &defaults }, c, 1,
+    bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = defaults }, c, 1,
                                  argv, &err);
     ASSERT(ok); /* Parsing cannot fail, because no flag is required. */
 
-    const struct http_param *given = flag_values(a, c, o, count),
-                            *default_values = flag_values(a, c, &defaults, count);
+    const struct http_param *given = flag_values(a, c, values, count),
+                            *default_values = flag_values(a, c, defaults, count);
     struct api_flag *v = arena_alloc_array(a, *count, sizeof *v);
     for (size_t i = 0; i < *count; i++)
         v[i] = (struct api_flag){ given[i].name, given[i].value, default_values[i].value };

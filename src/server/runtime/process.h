@@ -1,4 +1,4 @@
-/* The context that all components of a server or a ruler share. A component keeps the pointer that
+/* The context that all components of a server share. A component keeps the pointer that
  * it was started with. If it uses the configuration, it registers with `reload` at startup.
  *
  * The main thread fills in the struct before the components start. After that, any thread may read
@@ -20,18 +20,16 @@
 struct process {
     const struct options *options;
     struct features features;
-    bool is_ruler; /* The process runs as a Thanos ruler. */
     struct str hostname, external_url;
-    struct str_list
-        listen_addresses; /* The bound addresses of the web server, as "ip:port". A ruler has none. */
+    struct str_list listen_addresses; /* The bound addresses of the web server, as "ip:port". */
     uint64_t seed;
     struct fs *fs;
     struct loop *loop; /* The main thread's loop. */
     struct reload *reload;
-    struct load_status *load_status; /* NULL in a ruler and in the metrics process. */
-    struct web_access *web;          /* The web configuration. NULL in a ruler. */
+    struct load_status *load_status; /* NULL in the metrics process. */
+    struct web_access *web;          /* The web configuration. */
     struct metric_registry *registry;
-    struct memory_policy *memory; /* NULL in a ruler. */
+    struct memory_policy *memory;
 
     /* The size from which the limits of the queues and the history of alerts are derived. */
     size_t alerts_bytes_max;

@@ -16,13 +16,14 @@
 #include "io/net/tls.h"
 #include "io/os/fs_posix.h"
 #include "io/os/loop_thread.h"
+#include "io/os/mailbox.h"
 #include "rules/notifier/notifier_io.h"
 #include "server/services/own_address.h"
 
 #define INBOX_MAX 10000
 
 struct alert_delivery {
-    const struct process *process;
+    struct alert_delivery_options options;
     struct alert_sink sink;
     struct loop *loop;
     struct loop_thread thread;
@@ -116,8 +117,8 @@ static struct labels drop_replica_labels(struct arena *a, struct labels ls, stru
     return (struct labels){ v, n };
 }
 
-size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
-                              const struct alert_spec *alerts, size_t n,
+size_t alert_delivery_relabel(const struct str_list *replica_labels, const struct config *c,
+                              struct arena *a, const struct alert_spec *alerts, size_t n,
                               struct alert_spec *relabeled)
 {
     const struct alerting_config *alerting = &c->prometheus.alerting;
@@ -127,8 +128,7 @@ size_t alert_delivery_relabel(const struct process *p, const struct config *c, s
         if (!notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
                               c->global.prometheus.external, a, &alerts[i], 1, out))
             continue;
-        out->labels = drop_replica_labels(a, out->labels, alerts[i].labels,
-                                          &p->options->query_replica_labels);
+        out->labels = drop_replica_labels(a, out->labels, alerts[i].labels, replica_labels);
         out->starts_at = to_ms(out->starts_at);
         out->ends_at = to_ms(out->ends_at);
         kept++;
@@ -141,7 +141,7 @@ size_t alert_delivery_relabel(const struct process *p, const struct config *c, s
 static void route_batch(struct alert_delivery *d, uint64_t group, const struct alert_spec *alerts,
                         size_t n)
 {
-    const struct alerting_link *link = d->process->alerting;
+    const struct alerting_link *link = d->options.alerting;
     struct arena a;
     mutex_lock(&d->lock);
     const struct config *c = config_retain(d->config);
@@ -158,7 +158,7 @@ static void route_batch(struct alert_delivery *d, uint64_t group, const struct a
 
     arena_init_recycled(&a, ARENA_NO_LIMIT);
     struct alert_spec *relabeled = arena_alloc_array(&a, n, sizeof *relabeled);
-    size_t kept = alert_delivery_relabel(d->process, c, &a, alerts, n, relabeled);
+    size_t kept = alert_delivery_relabel(&d->options.replica_labels, c, &a, alerts, n, relabeled);
 
     if (group && self) {
         struct alert_spec *local = arena_alloc_array(&a, kept, sizeof *local);
@@ -207,25 +207,24 @@ static uint64_t group_id(struct str file, struct str name)
 void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
                             struct str group)
 {
-    *e = (struct alert_evaluation){
-        .sink = { .arg = e,
-                  .send = send_of_evaluation,
-                  .publish = d->process->alerting ? publish_of_evaluation : NULL },
-        .delivery = d,
-        .group = group_id(file, group)
-    };
+    *e = (struct alert_evaluation){ .sink = { .arg = e,
+                                              .send = send_of_evaluation,
+                                              .publish = d->options.alerting ? publish_of_evaluation
+                                                                             : NULL },
+                                    .delivery = d,
+                                    .group = group_id(file, group) };
 }
 
 void alert_evaluation_end(struct alert_evaluation *e, bool complete)
 {
-    const struct alerting_link *link = e->delivery->process->alerting;
+    const struct alerting_link *link = e->delivery->options.alerting;
     if (link)
         link->evaluated(link->arg, e->group, complete);
 }
 
 void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups)
 {
-    const struct alerting_link *link = d->process->alerting;
+    const struct alerting_link *link = d->options.alerting;
     if (!link)
         return;
 
@@ -268,7 +267,7 @@ static void digest_rule(void *arg, const struct rule_view *r)
 
 void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_list *groups)
 {
-    const struct alerting_link *link = d->process->alerting;
+    const struct alerting_link *link = d->options.alerting;
     if (!link)
         return;
 
@@ -325,7 +324,8 @@ bool alert_delivery_check(const struct config *c, struct err *err)
     return true;
 }
 
-static bool names_this_server(const struct process *p, const struct alertmanager_config *entry)
+static bool names_this_server(const struct alert_delivery_options *options,
+                              const struct alertmanager_config *entry)
 {
     if (entry->relabel_count) /* These rules may replace or drop the addresses. */
         return false;
@@ -333,7 +333,7 @@ static bool names_this_server(const struct process *p, const struct alertmanager
     for (size_t i = 0; i < entry->discovery.statics_count; i++) {
         const struct str_list *targets = &entry->discovery.statics[i].targets;
         for (size_t k = 0; k < targets->n; k++)
-            if (own_address_matches(targets->v[k], p->listen_addresses, p->hostname))
+            if (own_address_matches(targets->v[k], options->listen_addresses, options->hostname))
                 return true;
     }
     return false;
@@ -343,14 +343,14 @@ static bool names_this_server(const struct process *p, const struct alertmanager
  *
  * With such an entry the dispatcher receives each alert twice, directly and over HTTP. The two copies are one alert as long as their
  * labels are equal, so the entry's own alert_relabel_configs must be applied to the direct copy as well. */
-static const struct alertmanager_config *find_self(const struct process *p,
+static const struct alertmanager_config *find_self(const struct alert_delivery_options *options,
                                                    const struct alerting_config *alerting)
 {
-    if (!p->alerting)
+    if (!options->alerting)
         return NULL;
 
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
-        if (names_this_server(p, &alerting->alertmanagers[i]))
+        if (names_this_server(options, &alerting->alertmanagers[i]))
             return &alerting->alertmanagers[i];
 
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
@@ -368,7 +368,7 @@ static void apply(void *arg)
 {
     struct alert_delivery *d = arg;
     const struct config *c = config_retain(d->commit->config);
-    const struct alertmanager_config *self = find_self(d->process, &c->prometheus.alerting);
+    const struct alertmanager_config *self = find_self(&d->options, &c->prometheus.alerting);
     notifier_io_apply(d->io, &c->prometheus.alerting, (void *)(uintptr_t)c);
 
     mutex_lock(&d->lock);
@@ -391,12 +391,11 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 
 /* ---- life cycle ---- */
 
-struct alert_delivery *alert_delivery_start(const struct process *p,
-                                            struct discovery_stats *discovery, struct err *err)
+struct alert_delivery *alert_delivery_start(const struct alert_delivery_options *options,
+                                            struct err *err)
 {
-    const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
-    d->process = p;
+    d->options = *options;
     d->sink = (struct alert_sink){ .arg = d, .send = receive };
     mutex_init(&d->lock);
     arena_init(&d->targets_arena, ARENA_NO_LIMIT);
@@ -404,23 +403,22 @@ struct alert_delivery *alert_delivery_start(const struct process *p,
 
     d->loop = loop_new_timed("notifier");
     d->inbox = mailbox_new(d->loop, "notifier", INBOX_MAX, deliver, d);
-    d->io = notifier_io_new(&(struct notifier_io_options){
-        .loop = d->loop,
-        .fs = p->fs,
-        .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .queue_capacity =
-            o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,
-        .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size : 256,
-        .discovery_stats = discovery,
-        .registry = p->registry,
-        .is_ruler = p->is_ruler,
-        .moved = on_targets_changed,
-        .arg = d,
-        .retain = config_owner_retain,
-        .release = config_owner_release });
+    d->io = notifier_io_new(
+        &(struct notifier_io_options){ .loop = d->loop,
+                                       .fs = options->fs,
+                                       .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+                                       .queue_capacity = options->queue_capacity,
+                                       .batch = options->batch_size,
+                                       .discovery_stats = options->discovery,
+                                       .registry = options->registry,
+                                       .is_ruler = options->is_ruler,
+                                       .moved = on_targets_changed,
+                                       .arg = d,
+                                       .retain = config_owner_retain,
+                                       .release = config_owner_release });
 
-    reload_add(p->reload, &(struct reload_participant){
-                              .arg = d, .check = alert_delivery_check, .commit = commit });
+    reload_add(options->reload, &(struct reload_participant){
+                                    .arg = d, .check = alert_delivery_check, .commit = commit });
     if (loop_thread_start(&d->thread, "notifier", d->loop, err))
         return d;
     alert_delivery_stop(d, 0);
@@ -436,9 +434,7 @@ void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
 {
     if (!d)
         return;
-    loop_thread_drain(&d->thread,
-                      d->process->options->alertmanager_drain_on_shutdown ? drain_ms : 0, is_idle,
-                      d->io);
+    loop_thread_drain(&d->thread, d->options.drain_on_shutdown ? drain_ms : 0, is_idle, d->io);
     mailbox_free(d->inbox); /* This delivers the messages that are still queued. */
     notifier_io_free(d->io);
     loop_free(d->loop);

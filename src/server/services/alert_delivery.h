@@ -13,17 +13,36 @@
 #include "discovery/stats.h"
 #include "rules/manager.h"
 #include "rules/notifier/notifier.h"
-#include "server/runtime/process.h"
+#include "server/runtime/alerting_link.h"
 #include "server/runtime/reload.h"
 
 struct alert_delivery;
+
+/* Everything that the options point to must outlive the service. */
+struct alert_delivery_options {
+    struct fs *fs;
+    struct reload *reload;
+    struct metric_registry *registry;
+    struct discovery_stats *discovery;
+    bool is_ruler; /* Also export the metrics under the names of the Thanos ruler. */
+
+    size_t queue_capacity; /* Alerts that may wait to be sent. Must be positive. */
+    size_t batch_size;     /* Alerts in one request. Must be positive. */
+    bool drain_on_shutdown;
+    struct str_list replica_labels; /* The external labels to remove from alerts. */
+
+    /* The Alertmanager component of this server, or NULL. The host name and the bound "ip:port"
+ * addresses identify it among the configured Alertmanagers. */
+    const struct alerting_link *alerting;
+    struct str hostname;
+    struct str_list listen_addresses;
+};
 
 /* Checks that the TLS files of the configured Alertmanagers can be loaded. */
 MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
 
 /* Starts the notifier thread and registers for reloads. Returns NULL with err on failure. */
-MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p,
-                                                       struct discovery_stats *discovery,
+MUST_CHECK struct alert_delivery *alert_delivery_start(const struct alert_delivery_options *options,
                                                        struct err *err);
 
 /* Returns the sink for the configured Alertmanagers, which is valid until alert_delivery_stop(). */
@@ -63,8 +82,8 @@ void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
 /* Adds the external labels to alerts of the rules, applies alert_relabel_configs and removes the
  * replica labels. Writes the alerts that are not dropped to `relabeled`, which has room for n, and
  * returns their number. New labels are allocated in `a`. It may be called on any thread. */
-size_t alert_delivery_relabel(const struct process *p, const struct config *c, struct arena *a,
-                              const struct alert_spec *alerts, size_t n,
+size_t alert_delivery_relabel(const struct str_list *replica_labels, const struct config *c,
+                              struct arena *a, const struct alert_spec *alerts, size_t n,
                               struct alert_spec *relabeled);
 
 #endif

@@ -4,7 +4,6 @@
 #define TOCSIN_SERVER_SERVICES_API_QUERIES_H
 
 #include "api/prometheus/v1.h"
-#include "server/runtime/process.h"
 #include "server/services/query_log.h"
 #include "server/services/query_pool.h"
 

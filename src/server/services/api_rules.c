@@ -20,8 +20,7 @@
 #define FILE_BYTES_MAX  ((size_t)128 << 20)
 
 struct api_rules {
-    const struct process *process;
-    unsigned features;
+    struct api_rules_options options;
     struct mutex lock; /* Protects `groups` and its files. Rank: 1. */
     struct api_groups groups;
     bool save_failed; /* The last save failed, so the file `groups` is outdated. */
@@ -49,14 +48,14 @@ static bool write_namespace(struct api_rules *r, struct str space, struct err *e
 {
     struct buf path = { 0 }, text = { 0 };
     struct err missing = { 0 };
-    buf_printf(&path, "%.*s/", STR_ARG(r->process->options->ruler_path));
+    buf_printf(&path, "%.*s/", STR_ARG(r->options.dir));
     api_groups_file_name(space, &path);
     buf_c(&path, ".yaml");
 
     bool ok = true;
     if (api_groups_write_yaml(&r->groups, space, STR("groups"), &text))
-        ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&text), err);
-    else if (!r->process->fs->remove(r->process->fs, buf_view(&path), &missing) &&
+        ok = fs_replace_file(r->options.fs, buf_view(&path), buf_view(&text), err);
+    else if (!r->options.fs->remove(r->options.fs, buf_view(&path), &missing) &&
              missing.code != ERR_NOT_FOUND)
         ok = err_copy(err, &missing);
     buf_deinit(&path);
@@ -101,9 +100,9 @@ static bool save(struct api_rules *r, bool *any, struct err *err)
 
     /* A restart loads only the file `groups`, so it is written even if a rule file was not. */
     if (*any || r->save_failed) {
-        buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
+        buf_printf(&path, "%.*s/groups", STR_ARG(r->options.dir));
         api_groups_write(&r->groups, &all);
-        r->save_failed = !fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all),
+        r->save_failed = !fs_replace_file(r->options.fs, buf_view(&path), buf_view(&all),
                                           ok ? err : &(struct err){ 0 });
     }
 
@@ -123,7 +122,7 @@ static void keep_damaged_file(struct api_rules *r, struct str path, struct str b
               LOG_STR("file", path), LOG_ERR(cause));
 
     buf_printf(&copy, "%.*s.damaged", STR_ARG(path));
-    if (!fs_replace_file(r->process->fs, buf_view(&copy), bytes, &err))
+    if (!fs_replace_file(r->options.fs, buf_view(&copy), bytes, &err))
         log_warn("Failed to keep a copy of a corrupt file", LOG_ERR(&err));
     buf_deinit(&copy);
 }
@@ -134,9 +133,9 @@ static bool load(struct api_rules *r, struct err *err)
     struct buf path = { 0 }, all = { 0 };
     struct err cause = { 0 };
     bool any;
-    buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
-    bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
-    if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &cause))
+    buf_printf(&path, "%.*s/groups", STR_ARG(r->options.dir));
+    bool ok = fs_mkdir_all(r->options.fs, r->options.dir, err);
+    if (ok && !fs_read_file(r->options.fs, buf_view(&path), FILE_BYTES_MAX, &all, &cause))
         ok = cause.code == ERR_NOT_FOUND || err_copy(err, &cause);
     else if (ok && !api_groups_read(&r->groups, buf_view(&all), clock_wall_ms(), &cause))
         keep_damaged_file(r, buf_view(&path), buf_view(&all), &cause);
@@ -158,9 +157,9 @@ static bool load(struct api_rules *r, struct err *err)
 /* Broadcasts the updates, if there are any, and frees the buffer. */
 static void broadcast_updates(struct api_rules *r, struct buf *updates)
 {
-    if (updates->n && r->process->alerting)
-        r->process->alerting->broadcast(r->process->alerting->arg, STR(API_RULES_GOSSIP_KEY),
-                                        buf_view(updates));
+    if (updates->n && r->options.alerting)
+        r->options.alerting->broadcast(r->options.alerting->arg, STR(API_RULES_GOSSIP_KEY),
+                                       buf_view(updates));
     buf_deinit(updates);
 }
 
@@ -252,10 +251,10 @@ static bool read_groups(struct api_rules *r, const struct api_v1_ruler_request *
 static bool set_group(struct api_rules *r, const struct api_v1_ruler_request *q,
                       struct buf *updates, struct err *err)
 {
-    const struct config *c = reload_config(r->process->reload);
+    const struct config *c = reload_config(r->options.reload);
     const bool legacy = c && str_eq(c->global.prometheus.scrape.validation, STR("legacy"));
     const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8,
-                                               .features = r->features,
+                                               .features = r->options.features,
                                                .is_group = true };
     struct rule_file f;
     struct buf text = { 0 };
@@ -330,13 +329,12 @@ bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request
 
 /* ---- life cycle ---- */
 
-bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out,
+bool api_rules_start(const struct api_rules_options *options, struct api_rules **out,
                      struct err *err)
 {
     struct api_rules *r = MEM_NEW(struct api_rules);
     *out = r;
-    r->process = p;
-    r->features = features;
+    r->options = *options;
     mutex_init(&r->lock);
     mutex_init(&r->inbox_lock);
     r->loop = loop_new_timed("ruler");
@@ -349,7 +347,7 @@ bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg, 
 {
     r->changed = changed;
     r->changed_arg = arg;
-    if (r->process->alerting)
+    if (r->options.alerting)
         loop_timer_every(r->loop, &r->timer, SUMMARY_MS);
     if (!loop_thread_start(&r->thread, "ruler", r->loop, err))
         return false;

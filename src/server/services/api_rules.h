@@ -11,15 +11,25 @@
 
 #include "api/prometheus/v1.h"
 #include "rules/api_groups.h"
-#include "server/runtime/process.h"
+#include "server/runtime/alerting_link.h"
+#include "server/runtime/reload.h"
 
 #define API_RULES_GOSSIP_KEY "tocsin.rules"
 
 struct api_rules;
 
-/* Loads the stored groups, and creates the directory if necessary. `features` is a set of enum
- * promql_features. *out is set even on failure, and the caller must free it. */
-MUST_CHECK bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out,
+/* Everything that the options point to must outlive the service. */
+struct api_rules_options {
+    struct fs *fs;
+    struct str dir;
+    unsigned features;                    /* A set of enum promql_features. */
+    struct reload *reload;                /* Provides the name validation scheme for new groups. */
+    const struct alerting_link *alerting; /* Reaches the peers. NULL disables replication. */
+};
+
+/* Loads the stored groups, and creates the directory if necessary. *out is set even on failure,
+ * and the caller must free it. */
+MUST_CHECK bool api_rules_start(const struct api_rules_options *options, struct api_rules **out,
                                 struct err *err);
 
 /* Starts replication. From now on, changed() is called whenever the groups change. */

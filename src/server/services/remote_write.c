@@ -10,7 +10,7 @@
 #include "longterm/remote/sender_io.h"
 
 struct remote_write_service {
-    const struct process *process;
+    int64_t flush_deadline_ms;
     struct tsdb *db;
     struct buf dir;
     struct loop *loop;
@@ -124,23 +124,23 @@ static bool is_drained(void *sender)
     return remote_sender_is_drained(sender);
 }
 
-bool remote_write_start(const struct process *p, struct tsdb *db, struct remote_write_service **out,
-                        struct err *err)
+bool remote_write_start(const struct remote_write_options *options,
+                        struct remote_write_service **out, struct err *err)
 {
     struct remote_write_service *r = MEM_NEW(struct remote_write_service);
-    r->process = p;
-    r->db = db;
-    buf_printf(&r->dir, "%.*s/remote_write", STR_ARG(p->options->tsdb_path));
+    r->flush_deadline_ms = options->flush_deadline_ms;
+    r->db = options->db;
+    buf_printf(&r->dir, "%.*s/remote_write", STR_ARG(options->tsdb_dir));
     mutex_init(&r->lock);
     r->loop = loop_new_timed("remote");
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
 
     const struct remote_sender_options sender = {
         .loop = r->loop,
-        .fs = p->fs,
+        .fs = options->fs,
         .dir = buf_view(&r->dir),
         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .registry = p->registry,
+        .registry = options->registry,
         .open_tail = open_tail,
         .log_end = wal_start_position,
         .need_log = retain_wal,
@@ -151,8 +151,8 @@ bool remote_write_start(const struct process *p, struct tsdb *db, struct remote_
     };
     r->sender = remote_sender_new(&sender);
 
-    tsdb_on_commit(db, committed, r);
-    reload_add(p->reload,
+    tsdb_on_commit(r->db, committed, r);
+    reload_add(options->reload,
                &(struct reload_participant){ .arg = r, .check = check, .commit = commit });
     *out = r;
     return loop_thread_start(&r->thread, "remote", r->loop, err);
@@ -164,8 +164,7 @@ void remote_write_stop(struct remote_write_service *r)
         return;
     r->flush_call = (struct loop_call){ .run = flush, .arg = r->sender };
     loop_post(r->loop, &r->flush_call);
-    loop_thread_drain(&r->thread, r->process->options->remote_flush_deadline_ms, is_drained,
-                      r->sender);
+    loop_thread_drain(&r->thread, r->flush_deadline_ms, is_drained, r->sender);
 
     tsdb_on_commit(r->db, NULL, NULL);
     remote_sender_free(r->sender);

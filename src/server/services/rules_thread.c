@@ -261,7 +261,6 @@ static void evaluation_done(void *arg);
 
 static void submit(struct rules_thread *r, const struct rule_work *work)
 {
-    const struct options *o = r->o.process->options;
     const struct prometheus_global_config *global = &r->config->global.prometheus;
     struct evaluation *t = MEM_NEW(struct evaluation);
     t->rules = r;
@@ -275,19 +274,19 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
         .remote_query_arg = r->o.query_arg,
         .restore_ignored_labels = r->o.restore_ignored_labels,
         .sink = r->o.sink,
-        .external_url = r->o.process->external_url,
+        .external_url = r->o.external_url,
         .path_prefix = r->path_prefix,
         .graph_before = r->o.graph_before,
         .graph_after = r->o.graph_after,
         .external_labels = global->external,
         .query_offset_ms = global->rule_query_offset_ms,
-        .resend_ms = o->rules_resend_delay_ms,
-        .outage_tolerance_ms = o->rules_for_outage_tolerance_ms,
-        .grace_ms = o->rules_for_grace_period_ms,
-        .query = { .lookback_ms = o->query_lookback_delta_ms,
+        .resend_ms = r->o.resend_ms,
+        .outage_tolerance_ms = r->o.outage_tolerance_ms,
+        .grace_ms = r->o.grace_ms,
+        .query = { .lookback_ms = r->o.lookback_ms,
                    .subquery_step_ms = global->evaluation_interval_ms,
-                   .samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0,
-                   .memory = r->o.process->memory,
+                   .samples_max = r->o.samples_max,
+                   .memory = r->o.memory,
                    .memory_class = MEMORY_RULES,
                    .features = r->o.features,
                    .stop = &t->stop },
@@ -301,7 +300,7 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
                                  .reject = reject,
                                  .is_wanted = is_wanted,
                                  .stop = &t->stop,
-                                 .timeout_ms = o->query_timeout_ms,
+                                 .timeout_ms = r->o.query_timeout_ms,
                                  .is_rule = true };
 
     r->working++;
@@ -355,10 +354,9 @@ static void evaluation_done(void *arg)
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct rules_thread *r = arg;
-    const struct process *p = r->o.process;
-    const struct rules_load_options options = { .fs = p->config_fs ? p->config_fs : p->fs,
+    const struct rules_load_options options = { .fs = r->o.fs,
                                                 .features = r->o.features,
-                                                .seed = r->o.process->seed,
+                                                .seed = r->o.seed,
                                                 .restores = !r->loaded,
                                                 .skip_invalid = !r->loaded && r->o.skipped_files,
                                                 .of_ruler = r->o.query != NULL };
@@ -378,7 +376,7 @@ static void apply_groups(struct rules_thread *r)
 {
     const struct config *before = r->config;
     const struct rules_load_options options = { .features = r->o.features,
-                                                .seed = r->o.process->seed,
+                                                .seed = r->o.seed,
                                                 .restores = !before };
     struct rules_loaded *next = r->incoming ? r->incoming : rules_load_from_active(before, r->list);
     if (r->incoming)
@@ -466,7 +464,6 @@ struct rule_list *rules_thread_list(void *rules_thread)
 
 struct rules_thread *rules_thread_start(const struct rules_thread_options *options, struct err *err)
 {
-    const struct process *p = options->process;
     struct rules_thread *r = MEM_NEW(struct rules_thread);
     struct http_url url;
     struct err ignored;
@@ -474,21 +471,19 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     arena_init(&r->arena, ARENA_NO_LIMIT);
     mutex_init(&r->lock);
     r->path_prefix =
-        http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
+        http_url_parse(&r->arena, options->external_url, &url, &ignored) ? url.path : STR_EMPTY;
 
-    /* The heartbeat of a metrics process reports the progress of this loop. */
-    r->loop = p->alerting ? loop_new_monitored("rules") : loop_new_timed("rules");
-    atomic_init(&r->slots, p->options->rules_max_concurrent_evals < HELPERS_MAX
-                               ? (int)p->options->rules_max_concurrent_evals
-                               : HELPERS_MAX);
+    r->loop = options->is_monitored ? loop_new_monitored("rules") : loop_new_timed("rules");
+    atomic_init(&r->slots,
+                options->concurrent_max < HELPERS_MAX ? (int)options->concurrent_max : HELPERS_MAX);
     r->timer = (struct loop_timer){ .fire = advance, .arg = r };
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     r->refresh_call = (struct loop_call){ .run = refresh, .arg = r };
 
-    r->stats = rule_stats_new(p->registry);
-    r->manager = rule_manager_new(r->stats, p->options->cluster_peers.n > 0);
-    reload_add(p->reload, &(struct reload_participant){
-                              .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
+    r->stats = rule_stats_new(options->registry);
+    r->manager = rule_manager_new(r->stats, options->has_replicas);
+    reload_add(options->reload, &(struct reload_participant){
+                                    .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
     if (loop_thread_start(&r->thread, "rules", r->loop, err))
         return r;
     rules_thread_stop(r);

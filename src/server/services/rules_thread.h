@@ -7,18 +7,30 @@
 #define TOCSIN_SERVER_SERVICES_RULES_THREAD_H
 
 #include "rules/manager.h"
-#include "server/runtime/options.h"
-#include "server/runtime/process.h"
+#include "server/runtime/reload.h"
 #include "server/services/api_queries.h"
 
 struct rules_thread;
 struct rules_thread_options {
-    const struct process *process;
+    struct fs *fs; /* Reads the rule files, on the main thread. */
+    struct reload *reload;
+    struct metric_registry *registry;
+    uint64_t seed;
+    bool is_monitored; /* The heartbeat of the process reports the progress of this thread. */
+    bool has_replicas; /* Other servers evaluate the same rules. */
 
-    /* The text around the expression in an alert's generator URL. */
-    struct str graph_before, graph_after;
-    unsigned features; /* A set of enum promql_features. */
-    bool concurrent;   /* The feature concurrent-rule-eval is enabled. */
+    int64_t resend_ms, outage_tolerance_ms, grace_ms; /* See struct rule_env. */
+
+    /* Limits of one query. All but the timeout apply only to `storage`, and 0 selects a default. */
+    int64_t query_timeout_ms, lookback_ms;
+    size_t samples_max;
+    struct memory_policy *memory; /* May be NULL. */
+
+    /* An alert's generator URL consists of these, with the expression before the last. */
+    struct str external_url, graph_before, graph_after;
+    unsigned features;      /* A set of enum promql_features. */
+    bool concurrent;        /* The feature concurrent-rule-eval is enabled. */
+    int64_t concurrent_max; /* The additional rules that may then be evaluated at once. */
     struct storage *storage;
 
     /* If not NULL, invalid rule files in the first configuration are skipped and counted here. A
