@@ -20,7 +20,6 @@
 
 struct peer {
     const struct ruler_peers *given;
-    struct role_client client;
     struct names names, grpc_names;
 };
 struct queriers_stats {
@@ -98,7 +97,7 @@ static bool query_http(struct queriers *s, const struct peer *p, struct str addr
                               .headers = &form_type,
                               .headers_count = 1,
                               .body = buf_view(&form),
-                              .config = &p->client.http,
+                              .config = &p->given->client.http,
                               .timeout_ms = s->o.timeout_ms,
                               .fail_if_truncated = true,
                               .response_bytes_max = RESPONSE_BYTES_MAX,
@@ -243,22 +242,13 @@ bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_qu
 /* ---- creation and destruction ---- */
 
 static bool peer_init(struct peer *p, const struct ruler_peers *given, struct queriers_stats *stats,
-                      struct arena *a, struct err *err)
+                      struct err *err)
 {
-    struct binding b = { .arena = a };
     p->given = given;
     p->names.lookups = p->grpc_names.lookups = &stats->lookups;
     p->names.failures = p->grpc_names.failures = &stats->lookup_failures;
-    if (!bind_document(&b, &role_client_bind, given->http, &p->client, err))
-        return false;
-    role_client_warn(&p->client);
-    if (given->user.n) {
-        p->client.http.basic_auth = ARENA_NEW(a, struct http_basic_auth);
-        p->client.http.basic_auth->username = given->user;
-        p->client.http.basic_auth->password = given->password;
-    }
-    return http_client_config_check(&b, &p->client.http, err) &&
-           http_client_config_check_build(&p->client.http, err);
+    role_client_warn(&given->client);
+    return http_client_config_check_build(&given->client.http, err);
 }
 
 struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
@@ -277,7 +267,7 @@ struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
 
     s->peers = arena_alloc_array(&s->arena, o->peers.n, sizeof *s->peers);
     for (size_t i = 0; i < o->peers.n; i++) {
-        if (!peer_init(&s->peers[i], &o->peers.v[i], &s->stats, &s->arena, err)) {
+        if (!peer_init(&s->peers[i], &o->peers.v[i], &s->stats, err)) {
             queriers_free(s);
             return NULL;
         }

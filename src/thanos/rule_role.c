@@ -233,9 +233,9 @@ struct rule_role {
     struct role_context context;
     struct role_http http;
     struct role_bucket bucket;
-    struct yaml_doc queriers_doc, alertmanagers_doc, relabel_doc, write_doc;
+    struct yaml_doc queriers_doc;
     struct labels labels;
-    struct buf config; /* The generated prometheus.yml. */
+    struct config *config; /* Built once. A reload reads only the rule files again. */
     struct http_blocking *http_client;
     struct queriers *queriers;
     struct uploader *uploader; /* NULL if blocks are not uploaded. */
@@ -338,21 +338,30 @@ static bool get_local_api(void *arg, struct arena *a, struct str path, struct st
 
 /* ---- flags ---- */
 
+/* Reads the YAML that is given in --FLAG or --FLAG-file. */
+static bool read_input(struct arena *a, const char *flag, struct str text, struct str file,
+                       struct ruler_input *out, struct err *err)
+{
+    out->name = file.n ? arena_printf(a, "--%s-file: %.*s", flag, STR_ARG(file))
+                       : arena_printf(a, "--%s", flag);
+    return role_text_expanded(a, flag, text, file, &out->yaml, err);
+}
+
 static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, struct err *err)
 {
     const struct rule_options_given *o = r->o;
-    struct str yaml;
-    if (!role_text_expanded(r->context.arena, "query.config", o->query_config, o->query_config_file,
-                            &yaml, err))
+    struct ruler_input input;
+    if (!read_input(r->context.arena, "query.config", o->query_config, o->query_config_file, &input,
+                    err))
         return false;
 
-    if (yaml.n && (o->queries.n || o->query_files.n || o->grpc_queries.n))
+    if (input.yaml.n && (o->queries.n || o->query_files.n || o->grpc_queries.n))
         return err_set(err, ERR_INVALID,
                        "--query/--query.sd-files/--grpc-query-endpoint and --query.config* "
                        "parameters cannot be defined at the same time");
-    if (yaml.n)
-        return ruler_queriers_read(r->context.arena, &r->queriers_doc, yaml, out, err) ||
-               err_wrap(err, "query configuration");
+    if (input.yaml.n)
+        return ruler_queriers_read(r->context.arena, &r->queriers_doc, input.yaml, out, err) ||
+               ruler_input_error(&input, err);
     if (o->queries.n == 0 && o->query_files.n == 0 && o->grpc_queries.n == 0)
         return err_set(err, ERR_INVALID, "no query configuration parameter was given");
 
@@ -368,92 +377,50 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
     if (o->query_files.n) {
         struct ruler_files *files = ARENA_NEW(r->context.arena, struct ruler_files);
         files->files = o->query_files;
-        out->v[out->n++] =
-            (struct ruler_peers){ .scheme = STR("http"), .files = files, .files_count = 1 };
+        struct ruler_peers *peers = &out->v[out->n++];
+        *peers = (struct ruler_peers){ .scheme = STR("http"), .files = files, .files_count = 1 };
+        http_client_config_init(&peers->client.http);
     }
     if (o->grpc_queries.n)
         out->v[out->n++] = (struct ruler_peers){ .grpc.addresses = o->grpc_queries };
     return true;
 }
 
-static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out, struct err *err)
+static bool build_config(struct rule_role *r, struct err *err)
 {
     const struct rule_options_given *o = r->o;
-    struct str yaml;
-    if (!role_text_expanded(r->context.arena, "alertmanagers.config", o->alert_config,
-                            o->alert_config_file, &yaml, err))
+    struct arena *a = r->context.arena;
+    struct ruler_config ruler = {
+        .labels = r->labels,
+        .rule_files = o->rule_files,
+        .interval_ms = o->interval_ns / 1000000,
+        .query_offset_ms = o->offset_ns / 1000000,
+        .alertmanager_urls = o->alertmanagers,
+        .send_timeout_ms = o->alert_timeout_ns / 1000000,
+        .dns_ms = o->alert_dns_ns / 1000000,
+        .dropped = o->label_drop,
+    };
+    if (!read_input(a, "alertmanagers.config", o->alert_config, o->alert_config_file,
+                    &ruler.alertmanagers, err) ||
+        !read_input(a, "alert.relabel-config", o->relabel, o->relabel_file, &ruler.alert_relabel,
+                    err) ||
+        !read_input(a, "remote-write.config", o->write_config, o->write_config_file,
+                    &ruler.remote_write, err))
         return false;
 
-    if (yaml.n && o->alertmanagers.n)
-        return err_set(err, ERR_INVALID,
-                       "--alertmanagers.url and --alertmanagers.config* parameters cannot be "
-                       "defined at the same time");
-    if (yaml.n)
-        return ruler_alertmanagers_read(r->context.arena, &r->alertmanagers_doc, yaml, out, err) ||
-               err_wrap(err, "--alertmanagers.config");
-
-    out->v = arena_alloc_array(r->context.arena, o->alertmanagers.n, sizeof *out->v);
-    for (; out->n < o->alertmanagers.n; out->n++)
-        if (!ruler_alertmanager_parse(r->context.arena, o->alertmanagers.v[out->n],
-                                      o->alert_timeout_ns / 1000000, &out->v[out->n], err))
-            return false;
-    if (out->n == 0)
+    if (ruler.alertmanagers.yaml.n == 0 && ruler.alertmanager_urls.n == 0)
         log_warn("No Alertmanager is configured, so alerts from rules are not sent");
-    return true;
+    r->is_stateless = str_trim(ruler.remote_write.yaml).n > 0;
+    r->config = ruler_config_build(&ruler, err);
+    return r->config != NULL;
 }
 
-static bool read_remote_write(struct rule_role *r, const struct yaml_node **out, struct err *err)
-{
-    struct str yaml;
-    if (!role_text_expanded(r->context.arena, "remote-write.config", r->o->write_config,
-                            r->o->write_config_file, &yaml, err))
-        return false;
-    if (str_trim(yaml).n == 0)
-        return true;
-    if (!yaml_parse(&r->write_doc, yaml, err))
-        return err_wrap(err, "--remote-write.config");
-    *out = yaml_get(r->write_doc.root, STR("remote_write"));
-    r->is_stateless = *out != NULL;
-    return *out ||
-           err_set(err, ERR_INVALID, "--remote-write.config: a section `remote_write` is expected");
-}
-
-static bool write_config(struct rule_role *r, struct err *err)
-{
-    const struct rule_options_given *o = r->o;
-    struct ruler_config c = { .labels = r->labels,
-                              .dropped = o->label_drop,
-                              .dns_ms = o->alert_dns_ns / 1000000,
-                              .interval_ms = o->interval_ns / 1000000,
-                              .query_offset_ms = o->offset_ns / 1000000 };
-    struct str relabel;
-    if (!read_alertmanagers(r, &c.alertmanagers, err) ||
-        !role_text_expanded(r->context.arena, "alert.relabel-config", o->relabel, o->relabel_file,
-                            &relabel, err))
-        return false;
-
-    if (relabel.n && !yaml_parse(&r->relabel_doc, relabel, err))
-        return err_wrap(err, "--alert.relabel-config");
-    c.relabel = r->relabel_doc.root;
-    if (c.relabel && !bind_is_null(c.relabel) && c.relabel->kind != YAML_SEQUENCE)
-        return err_set(err, ERR_INVALID, "--alert.relabel-config: a list of rules is expected");
-
-    if (!read_remote_write(r, &c.remote_write, err))
-        return false;
-    ruler_config_write(&c, &r->config);
-    return true;
-}
-
-static bool load(void *arg, struct config **c, struct err *err)
+static bool load(void *arg, struct config **config, struct err *err)
 {
     struct rule_role *r = arg;
-    const struct config_options options = { .fs = fs_posix(), .tsdb_path_given = true };
-    if (!config_load(buf_view(&r->config), &options, c, NULL, err))
-        return false;
-
-    /* These patterns bypass the generated text, because they may also have wildcards in directory
-     * names. */
-    (*c)->prometheus.rule_files = r->o->rule_files;
+    (void)err;
+    config_retain(r->config);
+    *config = r->config;
     return true;
 }
 
@@ -670,7 +637,7 @@ static bool configure(struct rule_role *r, struct config **c, struct err *err)
     metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
 
     return ruler_labels_parse(r->context.arena, &r->o->labels, &r->labels, err) &&
-           write_config(r, err) && open_bucket(r, err) && load(r, c, err);
+           build_config(r, err) && open_bucket(r, err) && load(r, c, err);
 }
 
 static int run_components(struct rule_role *r, struct config *c)
@@ -721,11 +688,8 @@ static int run(const struct command_line *cl)
     metric_stats_deinit(descs, ARRAY_LEN(descs), &r->stats);
     role_context_deinit(&r->context);
 
-    struct yaml_doc *const docs[] = { &r->queriers_doc, &r->alertmanagers_doc, &r->relabel_doc,
-                                      &r->write_doc };
-    for (size_t i = 0; i < ARRAY_LEN(docs); i++)
-        yaml_doc_deinit(docs[i]);
-    buf_deinit(&r->config);
+    yaml_doc_deinit(&r->queriers_doc);
+    config_release(r->config);
     mem_free(r);
     return code;
 }

@@ -1,14 +1,18 @@
-/* Parses the querier and Alertmanager settings of a ruler, and generates its prometheus.yml. */
+/* Parses the querier and Alertmanager settings of a ruler, and builds its configuration. */
 #include "thanos/ruler_config.h"
 
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
-#include "base/yaml/emit.h"
+#include "discovery/target_address.h"
 #include "model/config_types.h"
 #include "model/duration.h"
+#include "model/relabel_config.h"
 
 #define ALERTMANAGER_PORT "9093"
+
+/* Relative paths in the inputs start here, and not at the file that contains them. */
+#define WORKING_DIR STR(".")
 
 /* ---- reading ---- */
 
@@ -22,9 +26,8 @@ static const struct bind_type files_bind =
     BIND_TYPE("clientconfig.HTTPFileSDConfig", struct ruler_files, files_fields);
 
 #define PEERS_ROWS                                                                                 \
-    BIND_TREE(struct ruler_peers, http, "http_config",                                             \
-              "HTTP client settings: credentials, TLS and proxy.",                                 \
-              .go_type = "clientconfig.HTTPClientConfig"),                                         \
+    BIND_OBJECT(struct ruler_peers, client, "http_config",                                         \
+                "HTTP client settings: credentials, TLS and proxy.", &role_client_bind),           \
         BIND_STRS(struct ruler_peers, addresses, "static_configs", "Addresses."),                  \
         BIND_LIST(struct ruler_peers, files, "file_sd_configs", "Files of addresses.",             \
                   &files_bind, .go_type = "[]clientconfig.HTTPFileSDConfig"),                      \
@@ -63,9 +66,17 @@ static bool read_list(struct arena *a, const struct bind_type *type, const struc
         return err_set_at(err, ERR_INVALID, list->line, 0, "line %u: a list is expected",
                           list->line);
     out->v = arena_alloc_array(a, list->n, sizeof *out->v);
-    for (; out->n < list->n; out->n++)
-        if (!bind_document(&b, type, list->items[out->n], &out->v[out->n], err))
+    for (; out->n < list->n; out->n++) {
+        struct ruler_peers *peers = &out->v[out->n];
+        if (!bind_document(&b, type, list->items[out->n], peers, err))
             return false;
+
+        peers->source = list->items[out->n];
+        if (!http_client_config_check(&b, &peers->client.http, err)) {
+            err->line = peers->source->line;
+            return false;
+        }
+    }
     return true;
 }
 
@@ -75,28 +86,25 @@ bool ruler_queriers_read(struct arena *a, struct yaml_doc *doc, struct str yaml,
     return yaml_parse(doc, yaml, err) && read_list(a, &querier_bind, doc->root, out, err);
 }
 
-bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str yaml,
-                              struct ruler_peers_list *out, struct err *err)
+static bool read_alertmanagers(struct arena *a, const struct yaml_node *root,
+                               struct ruler_peers_list *out, struct err *err)
 {
-    if (!yaml_parse(doc, yaml, err))
-        return false;
-
-    const struct yaml_node *root = doc->root;
     if (root && !bind_is_null(root) && root->kind != YAML_MAPPING)
         return err_set_at(err, ERR_INVALID, root->line, 0,
                           "line %u: a section `alertmanagers` is expected", root->line);
     for (size_t i = 0; root && i < root->n; i++)
         if (!str_eq(root->pairs[i].key->text, STR("alertmanagers")))
             return err_set_at(err, ERR_INVALID, root->pairs[i].key->line, 0,
-                              "line %u: field %.*s not found in type alert.AlertingConfig",
+                              "line %u: unknown key %.*s, expected alertmanagers",
                               root->pairs[i].key->line, STR_ARG(root->pairs[i].key->text));
 
     if (!read_list(a, &alertmanager_bind, yaml_get(root, STR("alertmanagers")), out, err))
         return false;
     for (size_t i = 0; i < out->n; i++)
         if (!str_eq(out->v[i].api_version, STR("v2")))
-            return err_set(err, ERR_INVALID, "api_version %.*s: Alertmanager has only v2",
-                           STR_ARG(out->v[i].api_version));
+            return err_set_at(err, ERR_INVALID, out->v[i].source->line, 0,
+                              "api_version %.*s: Alertmanager has only v2",
+                              STR_ARG(out->v[i].api_version));
     return true;
 }
 
@@ -107,9 +115,13 @@ static void peers_from_url(struct arena *a, const struct http_url *u, struct str
     *address = host;
     *out = (struct ruler_peers){ .addresses = { address, 1 },
                                  .scheme = scheme,
-                                 .path_prefix = u->path,
-                                 .user = u->user,
-                                 .password = u->password };
+                                 .path_prefix = u->path };
+    http_client_config_init(&out->client.http);
+    if (u->user.n) {
+        out->client.http.basic_auth = ARENA_NEW(a, struct http_basic_auth);
+        out->client.http.basic_auth->username = u->user;
+        out->client.http.basic_auth->password = u->password;
+    }
 }
 
 bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers *out,
@@ -131,15 +143,14 @@ bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers
     return true;
 }
 
-bool ruler_alertmanager_parse(struct arena *a, struct str url, int64_t timeout_ms,
-                              struct ruler_peers *out, struct err *err)
+static bool parse_alertmanager_url(struct arena *a, struct str url, int64_t timeout_ms,
+                                   struct ruler_peers *out, struct err *err)
 {
     struct http_url u;
     if (!http_url_parse(a, url, &u, err))
-        return err_wrap(err, "--alertmanagers.url");
+        return false;
     if (u.scheme.n == 0 || u.host.n == 0)
-        return err_set(err, ERR_INVALID, "alertmanagers.url contains empty %s",
-                       u.scheme.n ? "host" : "scheme");
+        return err_set(err, ERR_INVALID, "the URL has no %s", u.scheme.n ? "host" : "scheme");
 
     size_t plus = str_find_byte(u.scheme, '+');
     struct str scheme = u.scheme, host = u.host;
@@ -197,204 +208,325 @@ bool ruler_template_split(struct str text, struct str *before, struct str *after
                    STR_ARG(text));
 }
 
-/* ---- writing ---- */
+/* ---- YAML inputs ---- */
 
-static void key(struct yaml_emitter *e, const char *k)
+bool ruler_input_error(const struct ruler_input *input, struct err *err)
 {
-    yaml_emit_str(e, str_c(k));
+    /* Syntax and type errors state their lines themselves. */
+    if (err->line && !str_contains(err_text(err), STR("line ")))
+        err_wrap(err, "line %u", err->line);
+    return err_wrap(err, "%.*s", STR_ARG(input->name));
 }
 
-static void pair(struct yaml_emitter *e, const char *k, struct str v)
+/* Parses an input into a document that the configuration owns. */
+static bool parse_input(struct config *config, struct str yaml, const struct yaml_node **root,
+                        struct err *err)
 {
-    key(e, k);
-    yaml_emit_str(e, v);
+    struct config_file *file = ARENA_NEW(&config->arena, struct config_file);
+    file->next = config->files;
+    config->files = file;
+    if (!yaml_parse(&file->doc, yaml, err))
+        return false;
+    *root = file->doc.root;
+    return true;
 }
 
-static void key_list(struct yaml_emitter *e, const char *k)
+static struct yaml_node *new_string(struct arena *a, struct str text)
 {
-    key(e, k);
-    yaml_emit_list(e, false);
+    struct yaml_node *node = ARENA_NEW(a, struct yaml_node);
+    *node = (struct yaml_node){ .kind = YAML_STRING, .text = text };
+    return node;
 }
 
-static void duration(struct yaml_emitter *e, const char *k, int64_t ms)
+static struct yaml_node *new_sequence(struct arena *a, size_t capacity)
 {
-    struct buf b = { 0 };
-    duration_write(&b, ms);
-    pair(e, k, buf_view(&b));
-    buf_deinit(&b);
+    struct yaml_node *node = ARENA_NEW(a, struct yaml_node);
+    node->kind = YAML_SEQUENCE;
+    node->items = arena_alloc_array(a, capacity, sizeof(struct yaml_node *));
+    return node;
 }
 
-/* Emits a string with the escape character `before` inserted before each byte in `special`. */
-static void escaped(struct yaml_emitter *e, struct str v, struct str special, char before)
+struct member {
+    const char *key;
+    const struct yaml_node *value; /* NULL omits the member. */
+};
+
+static struct yaml_node *new_mapping(struct arena *a, const struct member *members, size_t count)
 {
-    struct buf b = { 0 };
-    for (size_t i = 0; i < v.n; i++) {
-        if (str_find_byte(special, v.p[i]) != STR_NPOS)
-            buf_byte(&b, before);
-        buf_byte(&b, v.p[i]);
+    struct yaml_node *node = ARENA_NEW(a, struct yaml_node);
+    struct yaml_pair *pairs = arena_alloc_array(a, count, sizeof *pairs);
+    *node = (struct yaml_node){ .kind = YAML_MAPPING, .pairs = pairs };
+    for (size_t i = 0; i < count; i++)
+        if (members[i].value)
+            pairs[node->n++] = (struct yaml_pair){ .key = new_string(a, str_c(members[i].key)),
+                                                   .value = members[i].value };
+    return node;
+}
+
+/* ---- alert relabeling ---- */
+
+/* Returns the text with `escape` inserted before each of the bytes in `special`. */
+static struct str escape_bytes(struct arena *a, struct str text, struct str special, char escape)
+{
+    struct buf escaped = { 0 };
+    for (size_t i = 0; i < text.n; i++) {
+        if (str_find_byte(special, text.p[i]) != STR_NPOS)
+            buf_byte(&escaped, escape);
+        buf_byte(&escaped, text.p[i]);
     }
-    yaml_emit_str(e, buf_view(&b));
-    buf_deinit(&b);
+    return arena_str_take(a, &escaped);
 }
 
-static void write_global(struct yaml_emitter *e, const struct ruler_config *c)
+static bool bind_alert_relabeling(struct config *config, struct binding *b, struct str yaml,
+                                  struct err *err)
 {
-    key(e, "global");
-    yaml_emit_map(e);
-    duration(e, "evaluation_interval", c->interval_ms);
-    if (c->query_offset_ms)
-        duration(e, "rule_query_offset", c->query_offset_ms);
-
-    key(e, "external_labels");
-    yaml_emit_map(e);
-    for (size_t i = 0; i < c->labels.n; i++) {
-        yaml_emit_str(e, c->labels.v[i].name);
-        escaped(e, c->labels.v[i].value, STR("$"), '$');
-    }
-    yaml_emit_map_end(e);
-    yaml_emit_map_end(e);
+    struct alerting_config *alerting = &config->prometheus.alerting;
+    struct member rules = { .key = "alert_relabel_configs" };
+    return parse_input(config, yaml, &rules.value, err) &&
+           bind_document(b, &alerting_config_bind, new_mapping(b->arena, &rules, 1), alerting,
+                         err) &&
+           relabel_rules_finish(alerting->alert_relabel, alerting->alert_relabel_count, NAMES_UTF8,
+                                err);
 }
 
-/* Writes the alert relabeling rules. Unlike in Prometheus, the external labels of a ruler override
- * those of an alert. */
-static void write_relabeling(struct yaml_emitter *e, const struct ruler_config *c)
+/* Inserts the rules for --alert.label-drop and --label before those of --alert.relabel-config.
+ * Unlike in Prometheus, the external labels of a ruler override those of an alert. */
+static bool prepend_label_rules(struct alerting_config *alerting, struct binding *b,
+                                const struct ruler_config *ruler, struct err *err)
 {
-    key_list(e, "alert_relabel_configs");
-    for (size_t i = 0; i < c->dropped.n; i++) {
-        yaml_emit_map(e);
-        pair(e, "action", STR("labeldrop"));
-        key(e, "regex");
-        escaped(e, c->dropped.v[i], STR("\\.+*?()|[]{}^$"), '\\');
-        yaml_emit_map_end(e);
+    const size_t capacity = ruler->dropped.n + ruler->labels.n + alerting->alert_relabel_count;
+    struct relabel_rule *rules = arena_alloc_array(b->arena, capacity, sizeof *rules);
+    size_t count = 0;
+    for (size_t i = 0; i < ruler->dropped.n; i++) {
+        struct relabel_rule *rule = &rules[count++];
+        bind_defaults(b, &relabel_rule_bind, rule);
+        rule->action_text = STR("labeldrop");
+        rule->regex_text =
+            escape_bytes(b->arena, ruler->dropped.v[i], STR("\\.+*?()|[]{}^$"), '\\');
     }
-
-    for (size_t i = 0; i < c->labels.n; i++) {
-        if (str_list_has(&c->dropped, c->labels.v[i].name))
+    for (size_t i = 0; i < ruler->labels.n; i++) {
+        if (str_list_has(&ruler->dropped, ruler->labels.v[i].name))
             continue;
-        yaml_emit_map(e);
-        pair(e, "target_label", c->labels.v[i].name);
-        key(e, "replacement");
-        escaped(e, c->labels.v[i].value, STR("$"), '$');
-        yaml_emit_map_end(e);
+        struct relabel_rule *rule = &rules[count++];
+        bind_defaults(b, &relabel_rule_bind, rule);
+        rule->target_label = ruler->labels.v[i].name;
+        rule->replacement = escape_bytes(b->arena, ruler->labels.v[i].value, STR("$"), '$');
     }
 
-    for (size_t i = 0; c->relabel && i < c->relabel->n; i++)
-        yaml_emit_tree(e, c->relabel->items[i]);
-    yaml_emit_list_end(e);
+    /* The check compiles the regular expression, which the binding then owns. */
+    for (size_t i = 0; i < count; i++)
+        if (!relabel_rule_bind.check(b, &rules[i], err) ||
+            !relabel_rule_prepare(&rules[i], NAMES_UTF8, err))
+            return err_wrap(err, "--label or --alert.label-drop");
+
+    for (size_t i = 0; i < alerting->alert_relabel_count; i++)
+        rules[count++] = alerting->alert_relabel[i];
+    alerting->alert_relabel = rules;
+    alerting->alert_relabel_count = count;
+    return true;
 }
 
-static void write_access(struct yaml_emitter *e, const struct ruler_peers *p)
-{
-    for (size_t i = 0; p->http && i < p->http->n; i++) {
-        const struct yaml_pair *member = &p->http->pairs[i];
-        if (str_eq(member->key->text, STR("transport_config")))
-            continue;
-        yaml_emit_str(e, member->key->text);
-        yaml_emit_tree(e, member->value);
-    }
+/* ---- Alertmanagers ---- */
 
-    if (p->user.n == 0)
-        return;
-    key(e, "basic_auth");
-    yaml_emit_map(e);
-    pair(e, "username", p->user);
-    pair(e, "password", p->password);
-    yaml_emit_map_end(e);
-}
-
-static bool is_service(struct str address)
+static bool is_srv_name(struct str address)
 {
     return str_starts(address, STR("dnssrv+")) || str_starts(address, STR("dnssrvnoa+"));
 }
 
-static bool needs_lookup(struct str address)
+/* Converts an address such as "dns+host:9093" to an entry of dns_sd_configs. Service discovery
+ * identifies a provider by its YAML node, so the entry cannot be created as a struct. */
+static struct yaml_node *new_dns_entry(struct arena *a, struct str address, int64_t refresh_ms)
 {
-    return is_service(address) || str_starts(address, STR("dns+"));
-}
+    const struct str name = str_from(address, str_find_byte(address, '+') + 1);
+    const size_t colon = is_srv_name(address) ? STR_NPOS : str_rfind_byte(name, ':');
+    struct yaml_node *names = new_sequence(a, 1);
+    names->items[names->n++] = new_string(a, str_sub(name, 0, colon));
 
-static void write_name(struct yaml_emitter *e, struct str address, int64_t dns_ms)
-{
-    struct str name = str_from(address, str_find_byte(address, '+') + 1);
-    size_t colon = is_service(address) ? STR_NPOS : str_rfind_byte(name, ':');
-    yaml_emit_map(e);
-    key_list(e, "names");
-    yaml_emit_str(e, str_sub(name, 0, colon));
-    yaml_emit_list_end(e);
-    if (dns_ms > 0)
-        duration(e, "refresh_interval", dns_ms);
-    pair(e, "type", is_service(address) ? STR("SRV") : STR("A"));
-    if (colon != STR_NPOS) {
-        int64_t port;
-        key(e, "port");
-
-        /* An invalid port becomes 0, which the configuration loader rejects. */
-        yaml_emit_i64(e, num_parse_i64(str_from(name, colon + 1), 10, &port) ? port : 0);
+    /* An invalid port is omitted, and the provider then reports that it is required. */
+    struct yaml_node *port = NULL;
+    int64_t number;
+    if (colon != STR_NPOS && num_parse_i64(str_from(name, colon + 1), 10, &number)) {
+        port = new_string(a, arena_printf(a, "%lld", (long long)number));
+        yaml_resolve(port->text, port);
     }
-    yaml_emit_map_end(e);
+
+    struct yaml_node *interval = NULL;
+    if (refresh_ms > 0)
+        interval = new_string(a, arena_printf(a, "%lldms", (long long)refresh_ms));
+
+    const struct member members[] = {
+        { "names", names },
+        { "type", new_string(a, is_srv_name(address) ? STR("SRV") : STR("A")) },
+        { "port", port },
+        { "refresh_interval", interval },
+    };
+    return new_mapping(a, members, ARRAY_LEN(members));
 }
 
-static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p, int64_t dns_ms)
+/* Divides the addresses into static targets and DNS names, and adds the discovery files. */
+static bool bind_discovery(struct binding *b, const struct ruler_peers *peers, int64_t dns_ms,
+                           struct discovery_configs *out, struct err *err)
 {
-    key_list(e, "static_configs");
-    yaml_emit_map(e);
-    key_list(e, "targets");
-    for (size_t i = 0; i < p->addresses.n; i++)
-        if (!needs_lookup(p->addresses.v[i]))
-            yaml_emit_str(e, p->addresses.v[i]);
-    yaml_emit_list_end(e);
-    yaml_emit_map_end(e);
-    yaml_emit_list_end(e);
-
-    key_list(e, "dns_sd_configs");
-    for (size_t i = 0; i < p->addresses.n; i++)
-        if (needs_lookup(p->addresses.v[i]))
-            write_name(e, p->addresses.v[i], dns_ms);
-    yaml_emit_list_end(e);
-
-    key_list(e, "file_sd_configs");
-    for (size_t i = 0; i < p->files_count; i++) {
-        yaml_emit_map(e);
-        key_list(e, "files");
-        for (size_t k = 0; k < p->files[i].files.n; k++)
-            yaml_emit_str(e, p->files[i].files.v[k]);
-        yaml_emit_list_end(e);
-        duration(e, "refresh_interval", p->files[i].refresh_ms);
-        yaml_emit_map_end(e);
+    const uint32_t line = peers->source ? peers->source->line : 0;
+    struct yaml_node *dns_entries = new_sequence(b->arena, peers->addresses.n);
+    struct str *targets = arena_alloc_array(b->arena, peers->addresses.n, sizeof *targets);
+    size_t targets_count = 0;
+    for (size_t i = 0; i < peers->addresses.n; i++) {
+        const struct str address = peers->addresses.v[i];
+        if (is_srv_name(address) || str_starts(address, STR("dns+"))) {
+            struct yaml_node *entry = new_dns_entry(b->arena, address, dns_ms);
+            entry->line = line;
+            dns_entries->items[dns_entries->n++] = entry;
+        } else {
+            targets[targets_count++] = address;
+        }
     }
-    yaml_emit_list_end(e);
+
+    const struct member providers[] = {
+        { "dns_sd_configs", dns_entries },
+        { "file_sd_configs", yaml_get(peers->source, STR("file_sd_configs")) },
+    };
+    if (!bind_document(b, &discovery_configs_bind,
+                       new_mapping(b->arena, providers, ARRAY_LEN(providers)), out, err))
+        return false;
+
+    out->statics = ARENA_NEW(b->arena, struct static_config);
+    *out->statics = (struct static_config){ .targets = { targets, targets_count }, .line = line };
+    out->statics_count = 1;
+    return discovery_configs_check(out, err) && static_targets_check(out, err);
 }
 
-static void write_alertmanager(struct yaml_emitter *e, const struct ruler_peers *p, int64_t dns_ms)
+static bool set_alertmanagers(struct config *config, struct binding *b,
+                              struct ruler_peers_list list, int64_t dns_ms, struct err *err)
 {
-    yaml_emit_map(e);
-    pair(e, "scheme", p->scheme);
-    pair(e, "path_prefix", p->path_prefix);
-    duration(e, "timeout", p->timeout_ms);
-    write_access(e, p);
-    write_addresses(e, p, dns_ms);
-    yaml_emit_map_end(e);
-}
+    struct alerting_config *alerting = &config->prometheus.alerting;
+    alerting->alertmanagers = arena_alloc_array(b->arena, list.n, sizeof *alerting->alertmanagers);
+    alerting->alertmanagers_count = list.n;
+    for (size_t i = 0; i < list.n; i++) {
+        const struct ruler_peers *peers = &list.v[i];
+        struct alertmanager_config *entry = &alerting->alertmanagers[i];
+        *entry = (struct alertmanager_config){
+            .scheme = peers->scheme,
+            .path_prefix = peers->path_prefix,
+            .api_version = STR("v2"),
+            .timeout_ms = peers->timeout_ms,
+            .http = peers->client.http,
+        };
+        if (!bind_discovery(b, peers, dns_ms, &entry->discovery, err))
+            return false;
 
-void ruler_config_write(const struct ruler_config *c, struct buf *out)
-{
-    struct yaml_emitter *e = yaml_emitter_new(out);
-    yaml_emit_map(e);
-    write_global(e, c);
-
-    key(e, "alerting");
-    yaml_emit_map(e);
-    write_relabeling(e, c);
-    key_list(e, "alertmanagers");
-    for (size_t i = 0; i < c->alertmanagers.n; i++)
-        write_alertmanager(e, &c->alertmanagers.v[i], c->dns_ms);
-    yaml_emit_list_end(e);
-    yaml_emit_map_end(e);
-
-    if (c->remote_write) {
-        key(e, "remote_write");
-        yaml_emit_tree(e, c->remote_write);
+        http_client_config_resolve(&entry->http, WORKING_DIR, b->arena);
+        discovery_configs_resolve(&entry->discovery, WORKING_DIR, b->arena);
     }
-    yaml_emit_map_end(e);
-    yaml_emit_finish(e);
-    yaml_emitter_free(e);
+    return true;
+}
+
+static bool bind_alertmanagers(struct config *config, struct binding *b,
+                               const struct ruler_config *ruler, struct err *err)
+{
+    const struct str_list urls = ruler->alertmanager_urls;
+    struct ruler_peers_list list = { 0 };
+    if (ruler->alertmanagers.yaml.n) {
+        const struct yaml_node *root;
+        if (urls.n)
+            return err_set(err, ERR_INVALID,
+                           "--alertmanagers.url and --alertmanagers.config* parameters cannot be "
+                           "defined at the same time");
+        if (!parse_input(config, ruler->alertmanagers.yaml, &root, err) ||
+            !read_alertmanagers(b->arena, root, &list, err) ||
+            !set_alertmanagers(config, b, list, ruler->dns_ms, err))
+            return ruler_input_error(&ruler->alertmanagers, err);
+        return true;
+    }
+
+    if (urls.n && ruler->send_timeout_ms < 0)
+        return err_set(err, ERR_INVALID, "--alertmanagers.send-timeout may not be negative");
+    list.v = arena_alloc_array(b->arena, urls.n, sizeof *list.v);
+    list.n = urls.n;
+    for (size_t i = 0; i < urls.n; i++)
+        if (!parse_alertmanager_url(b->arena, urls.v[i], ruler->send_timeout_ms, &list.v[i], err))
+            return err_wrap(err, "--alertmanagers.url");
+    return set_alertmanagers(config, b, list, ruler->dns_ms, err) ||
+           err_wrap(err, "--alertmanagers.url");
+}
+
+/* ---- the configuration ---- */
+
+/* Binds the remote_write section. Other sections are ignored, so the input may be a whole
+ * Prometheus configuration. */
+static bool bind_remote_write(struct config *config, struct binding *b, struct str yaml,
+                              struct err *err)
+{
+    const struct yaml_node *root;
+    if (str_trim(yaml).n == 0)
+        return true;
+    if (!parse_input(config, yaml, &root, err))
+        return false;
+
+    const struct member section = { "remote_write", yaml_get(root, STR("remote_write")) };
+    if (!section.value)
+        return err_set(err, ERR_INVALID, "a section `remote_write` is expected");
+
+    struct prometheus_config bound = { 0 };
+    if (!bind_document(b, &prometheus_remote_bind, new_mapping(b->arena, &section, 1), &bound, err))
+        return false;
+    config->prometheus.remote_write = bound.remote_write;
+    config->prometheus.remote_write_count = bound.remote_write_count;
+    return remote_writes_finish(bound.remote_write, bound.remote_write_count, NAMES_UTF8,
+                                WORKING_DIR, b->arena, err);
+}
+
+static bool set_global(struct config *config, const struct ruler_config *ruler, struct err *err)
+{
+    struct prometheus_global_config *global = &config->global.prometheus;
+    if (ruler->interval_ms < 0 || ruler->query_offset_ms < 0)
+        return err_set(err, ERR_INVALID,
+                       "--eval-interval and --rule-query-offset may not be negative");
+    if (ruler->interval_ms)
+        global->evaluation_interval_ms = ruler->interval_ms;
+    global->rule_query_offset_ms = ruler->query_offset_ms;
+
+    struct str_pair *pairs = arena_alloc_array(&config->arena, ruler->labels.n, sizeof *pairs);
+    for (size_t i = 0; i < ruler->labels.n; i++) {
+        const struct label label = ruler->labels.v[i];
+        if (!utf8_valid(label.value))
+            return err_set(err, ERR_INVALID, "--label: the value of %.*s is not valid UTF-8",
+                           STR_ARG(label.name));
+        pairs[i] = (struct str_pair){ label.name, label.value };
+    }
+    global->external_labels = (struct str_map){ pairs, ruler->labels.n };
+    global->external = ruler->labels;
+    return true;
+}
+
+static bool fill_config(struct config *config, struct binding *b, const struct ruler_config *ruler,
+                        struct err *err)
+{
+    config->prometheus.rule_files = ruler->rule_files;
+    if (!bind_remote_write(config, b, ruler->remote_write.yaml, err))
+        return ruler_input_error(&ruler->remote_write, err);
+
+    /* This step resets the alerting section, so it precedes those that add to it. */
+    if (!bind_alert_relabeling(config, b, ruler->alert_relabel.yaml, err))
+        return ruler_input_error(&ruler->alert_relabel, err);
+    return set_global(config, ruler, err) &&
+           prepend_label_rules(&config->prometheus.alerting, b, ruler, err) &&
+           bind_alertmanagers(config, b, ruler, err);
+}
+
+struct config *ruler_config_build(const struct ruler_config *ruler, struct err *err)
+{
+    /* An empty configuration supplies the defaults. */
+    const struct config_options options = { .tsdb_path_given = true };
+    struct config *config;
+    if (!config_load(STR_EMPTY, &options, &config, NULL, err))
+        return NULL;
+
+    struct binding binding = { .arena = &config->arena, .cleanups = config->cleanups };
+    const bool ok = fill_config(config, &binding, ruler, err);
+    config->cleanups = binding.cleanups;
+    if (ok)
+        return config;
+    config_release(config);
+    return NULL;
 }

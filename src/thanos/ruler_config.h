@@ -1,6 +1,5 @@
-/* Parses the flags of a ruler that describe queriers, Alertmanagers and labels. The settings for
- * rules and alerts are written as a prometheus.yml, so that the ruler can reuse the components of
- * the server.
+/* Parses the flags and YAML inputs of a ruler. The settings for rules, alerts and remote write
+ * become a struct config, which the ruler passes to the services that it shares with the server.
  *
  * The functions do no I/O and may be called on any thread. Upstream: thanos pkg/clientconfig,
  * pkg/alert/config.go. */
@@ -8,11 +7,12 @@
 #define TOCSIN_THANOS_RULER_CONFIG_H
 
 #include "base/arena.h"
-#include "base/buf.h"
 #include "base/err.h"
 #include "base/yaml/bind.h"
 #include "base/yaml/doc.h"
+#include "config/config.h"
 #include "model/labels.h"
+#include "thanos/role.h"
 
 struct ruler_grpc { /* grpc_config */
     struct str_list addresses;
@@ -30,8 +30,8 @@ struct ruler_peers {
     struct ruler_files *files;
     size_t files_count;
     struct str scheme, path_prefix;
-    const struct yaml_node *http; /* http_config; NULL: the defaults */
-    struct str user, password;    /* Credentials from a URL. `user` is empty if there are none. */
+    struct role_client client;
+    const struct yaml_node *source; /* The YAML entry, or NULL for a flag. */
     int64_t timeout_ms;
     struct str api_version;
     struct ruler_grpc grpc; /* Queriers that are called over gRPC, without TLS. */
@@ -45,17 +45,10 @@ struct ruler_peers_list {
  * the flags. */
 MUST_CHECK bool ruler_queriers_read(struct arena *a, struct yaml_doc *doc, struct str yaml,
                                     struct ruler_peers_list *out, struct err *err);
-MUST_CHECK bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str yaml,
-                                         struct ruler_peers_list *out, struct err *err);
 
 /* Parses a --query value: "host:port", "dns+host:port" or "https://host/prefix". */
 MUST_CHECK bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers *out,
                                     struct err *err);
-
-/* Parses a URL such as "http://host:port/prefix" or "dns+http://host". A dns+ name without a port
- * gets port 9093. */
-MUST_CHECK bool ruler_alertmanager_parse(struct arena *a, struct str url, int64_t timeout_ms,
-                                         struct ruler_peers *out, struct err *err);
 
 /* Parses flags of the form name="value", with Go quoting, into sorted labels. */
 MUST_CHECK bool ruler_labels_parse(struct arena *a, const struct str_list *flags,
@@ -66,15 +59,32 @@ MUST_CHECK bool ruler_labels_parse(struct arena *a, const struct str_list *flags
 MUST_CHECK bool ruler_template_split(struct str text, struct str *before, struct str *after,
                                      struct err *err);
 
+/* The value of a flag such as --remote-write.config, or the contents of its file. */
+struct ruler_input {
+    struct str name; /* The flag and the file, for error messages. */
+    struct str yaml; /* Empty if neither is given. */
+};
+
+/* Adds the name of the input and, if it is known, the line to an error. Returns false. */
+bool ruler_input_error(const struct ruler_input *input, struct err *err);
+
 struct ruler_config {
     struct labels labels;
-    struct str_list dropped;         /* --alert.label-drop */
-    const struct yaml_node *relabel; /* --alert.relabel-config; NULL: none */
-    int64_t interval_ms, query_offset_ms;
-    struct ruler_peers_list alertmanagers;
+    struct str_list rule_files;
+    int64_t interval_ms; /* 0 selects one minute. */
+    int64_t query_offset_ms;
+
+    /* URLs such as "http://host:port/prefix" or "dns+http://host", which gets port 9093. */
+    struct str_list alertmanager_urls;
+    int64_t send_timeout_ms; /* Applies to these URLs only. */
     int64_t dns_ms; /* The interval between lookups of Alertmanager names, or 0 for the default. */
-    const struct yaml_node *remote_write; /* of --remote-write.config; NULL: none */
+    struct str_list dropped; /* --alert.label-drop */
+
+    struct ruler_input alertmanagers, alert_relabel, remote_write;
 };
-void ruler_config_write(const struct ruler_config *c, struct buf *out);
+
+/* Builds the configuration of a ruler. It borrows the labels and string lists of `ruler`, and the
+ * caller releases it. On failure, returns NULL with an error that names the input and its line. */
+MUST_CHECK struct config *ruler_config_build(const struct ruler_config *ruler, struct err *err);
 
 #endif

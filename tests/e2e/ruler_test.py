@@ -2,34 +2,30 @@
 stores its own series. A fake querier records the queries that it receives.
 """
 
-import http.server
 import json
 import os
+import re
 import signal
-import threading
 import time
 import urllib.parse
 
+import pytest
 from compact_test import metas
 from harness import TOCSIN, Process, Sink, call, free_port, get_json, samples, scratch, wait_for
+from http_lib import HttpHandler, HttpServer
 from shipping_test import make_data, ready, server
 
 
 class Querier:
     def __init__(self):
-        self.requested, self.since, querier = (
-            [],
-            None,
-            self,
-        )  # since is the time at which a replica first saw the pending alert.
-
+        querier = self
+        self.requested = []
+        self.since = None  # The time at which a replica first saw the pending alert.
         self.added_labels = {}  # The storage adds these to the replica's ALERTS_FOR_STATE series.
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             def do_POST(self):
-                form = urllib.parse.parse_qs(
-                    self.rfile.read(int(self.headers["Content-Length"])).decode()
-                )
+                form = urllib.parse.parse_qs(self.read_body().decode())
                 querier.requested.append({k: v[0] for k, v in form.items()})
                 found = (
                     []
@@ -62,18 +58,10 @@ class Querier:
                 body = json.dumps(
                     {"status": "success", "data": {"resultType": "vector", "result": found}}
                 ).encode()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
+                self.respond(200, body)
 
-            def log_message(self, *_):
-                pass
-
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.server.daemon_threads = True
-        self.address = f"127.0.0.1:{self.server.server_address[1]}"
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        self.server = HttpServer(Handler)
+        self.address = self.server.address
 
 
 RULES = """groups:
@@ -367,3 +355,26 @@ def test_invalid_ruler_flags_exit_with_error():
         )
         wait_for("its end", lambda r=ruler: not r.alive())
         assert why in ruler.output(), (flags, ruler.output())
+
+
+@pytest.mark.parametrize(
+    "flag, text",
+    [
+        ("remote-write.config", "remote_write:\n- url: http://a/write\n  colour: red\n"),
+        ("remote-write.config", "remote_write:\n- url: http://a/write\n- name: without-url\n"),
+        ("alertmanagers.config", "alertmanagers:\n- http_config:\n    colour: red\n"),
+        ("alertmanagers.config", "alertmanagers:\n- scheme: http\n- static_configs: [dns+a]\n"),
+        ("alert.relabel-config", "- action: labeldrop\n  regex: a\n- action: hashmod\n"),
+        ("query.config", "- static_configs: ['a:1']\n  http_config:\n    colour: red\n"),
+    ],
+    ids=["write-key", "write-url", "client-key", "dns-port", "relabel-rule", "query-key"],
+)
+def test_error_in_ruler_input_names_its_file_and_line(tmp_path, flag, text):
+    path = tmp_path / "input.yml"
+    path.write_text(text)
+    flags = [f"--data-dir={scratch()}", f"--{flag}-file={path}"]
+    if flag != "query.config":
+        flags.append("--query=a:1")
+    ruler = Process([TOCSIN, "rule", *flags], name="ruler")
+    wait_for("its end", lambda: not ruler.alive())
+    assert re.search(rf"{re.escape(str(path))}(:|.*\bline )3\b", ruler.output()), ruler.output()

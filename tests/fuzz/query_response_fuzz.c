@@ -1,5 +1,5 @@
 /* Fuzzes the query requests and responses between a ruler and a querier, over HTTP and gRPC. Also
- * fuzzes the ruler's files: rules with their strategies, Alertmanagers and queriers. */
+ * fuzzes the ruler's files: rules with their strategies, and its YAML inputs. */
 #include "rules/rule_file.h"
 #include "thanos/query_message.h"
 #include "thanos/query_response.h"
@@ -7,16 +7,20 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
-static void read_peers(struct arena *a, struct str text, bool alertmanagers)
+static void read_ruler_inputs(struct arena *a, struct str text)
 {
+    const struct ruler_input input = { STR("input"), text };
+    const struct ruler_config rulers[] = {
+        { .alertmanagers = input },
+        { .alert_relabel = input },
+        { .remote_write = input },
+    };
     struct yaml_doc doc = { 0 };
-    struct ruler_config c = { 0 };
-    struct buf out = { 0 };
-    struct err err;
-    if ((alertmanagers ? ruler_alertmanagers_read : ruler_queriers_read)(a, &doc, text,
-                                                                         &c.alertmanagers, &err))
-        ruler_config_write(&c, &out);
-    buf_deinit(&out);
+    struct ruler_peers_list queriers;
+    struct err err = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(rulers); i++)
+        config_release(ruler_config_build(&rulers[i], &err));
+    (void)!ruler_queriers_read(a, &doc, text, &queriers, &err);
     yaml_doc_deinit(&doc);
 }
 
@@ -35,8 +39,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     (void)!query_response_read(&a, text, &found, &warnings, &err);
     (void)!query_found_read(&a, text, &by_grpc, &err);
     (void)!query_request_read(&a, n & 1, text, &request, &err);
-    read_peers(&a, text, true);
-    read_peers(&a, text, false);
+    read_ruler_inputs(&a, text);
     (void)!rule_file_parse(&f, text, &options);
     rule_file_deinit(&f);
     arena_deinit(&a);

@@ -1,4 +1,4 @@
-/* Converts ruler flags to a server configuration and checks it with the server's loader. */
+/* Builds the configuration of a ruler from its flags and YAML inputs. */
 #include "thanos/ruler_config.h"
 
 #include "config/config.h"
@@ -14,7 +14,6 @@
 
 struct fixture {
     struct arena arena;
-    struct yaml_doc doc;
     struct ruler_config ruler;
     struct buf text;
     struct config *config;
@@ -31,19 +30,17 @@ static struct str_list list(struct arena *a, const char *one, const char *two)
 
 static void load(struct fixture *f)
 {
-    const struct config_options options = { .tsdb_path_given = true };
     f->ruler.interval_ms = 90000;
-    ruler_config_write(&f->ruler, &f->text);
-    if (!config_load(buf_view(&f->text), &options, &f->config, NULL, &f->err))
-        fail_msg("%s in\n%.*s", f->err.text, STR_ARG(buf_view(&f->text)));
+    f->config = ruler_config_build(&f->ruler, &f->err);
+    if (!f->config)
+        fail_msg("%s", f->err.text);
+    config_prometheus_dump(f->config, &(struct tsdb_retention_config){ 0 }, &f->text);
 }
 
 static void teardown(struct fixture *f)
 {
     config_release(f->config);
     buf_deinit(&f->text);
-    if (f->doc.arena.head)
-        yaml_doc_deinit(&f->doc);
     arena_deinit(&f->arena);
 }
 
@@ -101,17 +98,13 @@ static void invalid_ruler_label_flags_are_rejected(void **state)
 
 static void alertmanager_url_flags_are_parsed(void **state)
 {
-    static const char *const urls[] = { "http://user:pw@am:9093/prefix", "dns+https://am",
-                                        "dnssrv+http://_web._tcp.am" };
+    const struct str urls[] = { STR("http://user:pw@am:9093/prefix"), STR("dns+https://am"),
+                                STR("dnssrv+http://_web._tcp.am") };
     struct fixture f = { 0 };
     (void)state;
     arena_init(&f.arena, ARENA_NO_LIMIT);
-    f.ruler.alertmanagers.v =
-        arena_alloc_array(&f.arena, ARRAY_LEN(urls), sizeof(struct ruler_peers));
-    for (; f.ruler.alertmanagers.n < ARRAY_LEN(urls); f.ruler.alertmanagers.n++)
-        assert_true(ruler_alertmanager_parse(&f.arena, str_c(urls[f.ruler.alertmanagers.n]), 10000,
-                                             &f.ruler.alertmanagers.v[f.ruler.alertmanagers.n],
-                                             &f.err));
+    f.ruler.alertmanager_urls = (struct str_list){ urls, ARRAY_LEN(urls) };
+    f.ruler.send_timeout_ms = 10000;
     load(&f);
     const struct alertmanager_config *c = f.config->prometheus.alerting.alertmanagers;
     assert_int_equal(f.config->prometheus.alerting.alertmanagers_count, 3);
@@ -119,9 +112,10 @@ static void alertmanager_url_flags_are_parsed(void **state)
                 str_eq(c[0].http.basic_auth->password, STR("pw")));
     assert_true(str_eq(c[1].scheme, STR("https")));
     assert_non_null(strstr(arena_cstr(&f.arena, buf_view(&f.text)), "port: 9093"));
-    struct ruler_peers ignored;
-    assert_false(ruler_alertmanager_parse(&f.arena, STR("am:9093"), 1, &ignored, &f.err));
-    assert_false(ruler_alertmanager_parse(&f.arena, STR("/am"), 1, &ignored, &f.err));
+    f.ruler.alertmanager_urls = (struct str_list){ &STR("am:9093"), 1 };
+    assert_null(ruler_config_build(&f.ruler, &f.err));
+    f.ruler.alertmanager_urls = (struct str_list){ &STR("/am"), 1 };
+    assert_null(ruler_config_build(&f.ruler, &f.err));
     teardown(&f);
 }
 
@@ -130,13 +124,11 @@ static void alertmanagers_config_file_is_parsed(void **state)
     struct fixture f = { 0 };
     (void)state;
     arena_init(&f.arena, ARENA_NO_LIMIT);
-    assert_true(ruler_alertmanagers_read(
-        &f.arena, &f.doc,
+    f.ruler.alertmanagers.yaml =
         STR("alertmanagers:\n- http_config: {bearer_token: secret, tls_config: "
             "{insecure_skip_verify: true}, transport_config: {max_idle_conns: 1}}\n"
             "  static_configs: ['am:9093', 'dns+b:1']\n  file_sd_configs: [{files: ['*.json'], "
-            "refresh_interval: 1m}]\n  scheme: https\n  timeout: 3s\n"),
-        &f.ruler.alertmanagers, &f.err));
+            "refresh_interval: 1m}]\n  scheme: https\n  timeout: 3s\n");
     load(&f);
     const struct alertmanager_config *c = f.config->prometheus.alerting.alertmanagers;
     assert_true(c->timeout_ms == 3000 && c->http.tls_config.insecure_skip_verify &&
@@ -151,12 +143,9 @@ static void invalid_ruler_config_files_are_rejected(void **state)
                                        "alertmanagers: [{port: 1}]" };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        struct fixture f = { 0 };
-        arena_init(&f.arena, ARENA_NO_LIMIT);
-        assert_false(ruler_alertmanagers_read(&f.arena, &f.doc, str_c(bad[i]),
-                                              &f.ruler.alertmanagers, &f.err));
-        yaml_doc_deinit(&f.doc);
-        arena_deinit(&f.arena);
+        const struct ruler_config ruler = { .alertmanagers = { STR("am.yml"), str_c(bad[i]) } };
+        struct err err = { 0 };
+        assert_null(ruler_config_build(&ruler, &err));
     }
 }
 
