@@ -178,7 +178,7 @@ static bool add_rules(const struct api_v1 *v, struct backup *b, struct err *err)
 {
     const struct api_v1_ruler_request request = { .what = RULER_EXPORT };
     struct buf bytes = { 0 };
-    bool ok = v->client_rules(v->client_rules_arg, &request, &bytes, err) &&
+    bool ok = v->rules.configure(v->rules.configure_arg, &request, &bytes, err) &&
               backup_stream_add_bytes(b->stream, STR(BACKUP_RULES), &bytes, err);
     buf_deinit(&bytes);
     return ok;
@@ -188,8 +188,9 @@ static bool add_tsdb(const struct api_call *c, struct backup *b, struct err *err
 {
     struct fs *fs;
     struct buf dir = { 0 };
-    bool ok = storage_temporary_snapshot(c->v1->local, wire_time_to_ms(c->now), &fs, &dir, err) &&
-              backup_stream_add_blocks(b->stream, fs, buf_view(&dir), err);
+    bool ok =
+        storage_temporary_snapshot(c->v1->tsdb.storage, wire_time_to_ms(c->now), &fs, &dir, err) &&
+        backup_stream_add_blocks(b->stream, fs, buf_view(&dir), err);
     buf_deinit(&dir);
     return ok;
 }
@@ -208,10 +209,11 @@ static void back_up_metrics(struct api_call *c)
     bool with_tsdb;
     (void)read_tsdb_param(c, &with_tsdb); /* v1_backup() has validated it. */
 
-    struct backup *b = backup_begin(c, &c->v1->backups_running);
+    struct backup *b = backup_begin(c, &c->v1->tsdb.backups_running);
     if (!b)
         return;
-    if ((!c->v1->client_rules || add_rules(c->v1, b, &err)) && (!with_tsdb || add_tsdb(c, b, &err)))
+    if ((!c->v1->rules.configure || add_rules(c->v1, b, &err)) &&
+        (!with_tsdb || add_tsdb(c, b, &err)))
         respond_with_archive(c, b);
     else
         respond_with_error(c, b, &err);
@@ -224,7 +226,7 @@ void v1_backup(struct api_call *c)
         api_respond_error(c, 400, STR("invalid parameter \"tsdb\": expected true or false"));
     else if (with_tsdb && c->v1->is_agent)
         api_respond_error(c, 400, STR("a server in agent mode has no TSDB"));
-    else if (with_tsdb && !c->v1->admin_enabled)
+    else if (with_tsdb && !c->v1->tsdb.admin_enabled)
         api_respond_error(c, 403, STR("a backup of the TSDB needs --web.enable-admin-api"));
     else
         v1_run_on(c, API_V1_READS, back_up_metrics);

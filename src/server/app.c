@@ -430,9 +430,10 @@ void app_prepare_web(struct app *a)
     a->web.api = a->has_alerts ? &a->api : NULL;
     a->web.control = &a->api;
     a->web.get_limit = get_request_limit(a->o);
-    a->early_v1 = (struct api_v1){ .is_starting = true,
-                                   .replay = &a->replay,
-                                   .started = a->api.backend.started };
+    a->early_v1 = (struct api_v1){ .route_groups = API_V1_GROUP_STATUS | API_V1_GROUP_SERVER_STATUS,
+                                   .is_starting = true,
+                                   .status.replay = &a->replay,
+                                   .status.started = a->api.backend.started };
     a->web.early_v1 = &a->early_v1;
     a->web.registry = a->process.registry;
     a->web.lifecycle_open = a->has_alerts && !a->has_prometheus;

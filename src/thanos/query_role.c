@@ -551,9 +551,10 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
         .storage = view_storage(&r->view, a, &o),
         .start_ms = q->start_s ? q->start_s * 1000 : now_ms,
         .is_range = q->is_range,
-        .lookback_ms = query_lookback(q->lookback_s ? q->lookback_s * 1000 : r->web.api.lookback_ms,
-                                      resolution_ms),
-        .subquery_step_ms = atomic_load_explicit(&r->web.api.interval_ms, memory_order_relaxed),
+        .lookback_ms = query_lookback(
+            q->lookback_s ? q->lookback_s * 1000 : r->web.api.query.lookback_ms, resolution_ms),
+        .subquery_step_ms =
+            atomic_load_explicit(&r->web.api.query.interval_ms, memory_order_relaxed),
         .stop = stop
     };
     run.end_ms = q->is_range ? q->end_s * 1000 : run.start_ms;
@@ -562,7 +563,7 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
         return err_set(err, ERR_INVALID, "a range from %lld to %lld by steps of %lld s",
                        (long long)q->start_s, (long long)q->end_s, (long long)q->step_s);
 
-    struct promql_expr *e = promql_parse(q->query, r->web.api.features, err);
+    struct promql_expr *e = promql_parse(q->query, r->web.api.query.features, err);
     bool ok = e && promql_run(e, &run, out, err);
     promql_expr_free(e);
     return ok;
@@ -718,16 +719,18 @@ static bool start_queries(void *arg, struct err *err)
                   o->web.route_prefix.n ? o->web.route_prefix : o->external_prefix,
                   o->web.cors_disabled, &o->features);
 
-    api->lookback_ms = o->lookback_ns / 1000000;
-    api->timeout_ms = o->timeout_ms;
-    api->min_step_ms = o->step_ms > 1000 ? o->step_ms : 1000;
-    api->metadata_range_ms = o->metadata_range_ns / 1000000;
-    api->features |= o->x_functions ? PROMQL_X_FUNCTIONS : 0;
-    atomic_store(&api->interval_ms, o->interval_ms);
-    api->view = choose_view;
-    api->stores = write_stores;
-    api->others = write_others;
-    api->view_arg = api->stores_arg = r;
+    api->route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_ACTIVE_QUERIES | API_V1_GROUP_STORES |
+                        API_V1_GROUP_RULES | API_V1_GROUP_STATUS;
+    api->query.lookback_ms = o->lookback_ns / 1000000;
+    api->query.timeout_ms = o->timeout_ms;
+    api->query.min_step_ms = o->step_ms > 1000 ? o->step_ms : 1000;
+    api->query.metadata_range_ms = o->metadata_range_ns / 1000000;
+    api->query.features |= o->x_functions ? PROMQL_X_FUNCTIONS : 0;
+    atomic_store(&api->query.interval_ms, o->interval_ms);
+    api->stores.select_view = choose_view;
+    api->stores.write_list = write_stores;
+    api->stores.write_merged = write_others;
+    api->stores.arg = r;
     r->web.control.backend.config = no_config;
     return query_pool_start(&q, &r->web.queries.pools[API_V1_QUERIES], err);
 }

@@ -189,23 +189,23 @@ void role_web_init(struct role_web *w, struct role_context *context, const struc
                    struct str prefix, bool no_cors, const struct str_list *features)
 {
     const struct str_list names = role_split_lists(context->arena, features);
-    w->api = (struct api_v1){ .registry = context->registry,
+    w->api = (struct api_v1){ .status.registry = context->registry,
                               .run = api_queries_run,
                               .run_arg = &w->queries,
                               .no_cors = no_cors,
-                              .version = STR(VERSION_OF_PROMETHEUS),
-                              .started = clock_wall(),
-                              .features_json = STR("{}") };
+                              .status.version = STR(VERSION_OF_PROMETHEUS),
+                              .status.started = clock_wall() };
     for (size_t i = 0; i < names.n; i++) {
         if (!promql_feature(names.v[i]))
             log_warn("Ignoring feature that has no effect in this component",
                      LOG_STR("feature", names.v[i]));
-        w->api.features |= promql_feature(names.v[i]);
+        w->api.query.features |= promql_feature(names.v[i]);
     }
 
-    w->api.flags = flag_values(context->arena, flags, context->options, &w->api.flags_count);
+    w->api.status.flags =
+        flag_values(context->arena, flags, context->options, &w->api.status.flags_count);
     w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);
-    w->api.monitor = query_log_monitor(w->queries.log);
+    w->api.query.monitor = query_log_monitor(w->queries.log);
 
     w->router = (struct web){ .v1 = &w->api,
                               .control = &w->control,

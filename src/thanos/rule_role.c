@@ -303,7 +303,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
     part->external = r->labels;
     *v = part;
     *n = 1;
-    return storage_querier(r->web.api.local, a, q->mint, q->maxt, &part->querier, err);
+    return storage_querier(r->web.api.tsdb.storage, a, q->mint, q->maxt, &part->querier, err);
 }
 
 static void get_info(void *arg, struct arena *a, struct store_info *out)
@@ -315,7 +315,7 @@ static void get_info(void *arg, struct arena *a, struct store_info *out)
         return;
     }
     *span = (struct store_span){ .labels = r->labels, .maxt = INT64_MAX };
-    if (!storage_start_time(r->web.api.local, &span->mint))
+    if (!storage_start_time(r->web.api.tsdb.storage, &span->mint))
         span->mint = INT64_MIN;
     *out = (struct store_info){ .component = STR("rule"),
                                 .spans = span,
@@ -566,7 +566,7 @@ static bool start_rules(void *arg, struct err *err)
                                           .grace_ms = r->o->grace_ns / 1000000,
                                           .query_timeout_ms = QUERY_TIMEOUT_MS,
                                           .external_url = r->o->alert_url,
-                                          .features = r->web.api.features,
+                                          .features = r->web.api.query.features,
                                           .concurrent = r->o->concurrency > 1,
                                           .concurrent_max = r->o->concurrency,
                                           .storage = tsdb_storage(r->db),
@@ -614,12 +614,16 @@ static bool connect_api(void *arg, struct err *err)
     struct rule_role *r = arg;
     struct api_v1 *api = &r->web.api;
     (void)err;
-    api->storage = api->local = tsdb_storage(r->db);
-    api->ruler = &r->labels;
-    api->rules = rules_thread_list;
-    api->rules_arg = r->rules;
-    api->alertmanagers = alert_delivery_targets;
-    api->alertmanagers_arg = r->delivery;
+    api->route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_ACTIVE_QUERIES | API_V1_GROUP_TSDB |
+                        API_V1_GROUP_INGESTION | API_V1_GROUP_RULES | API_V1_GROUP_ALERTMANAGERS |
+                        API_V1_GROUP_STATUS;
+    api->query.storage = tsdb_storage(r->db);
+    api->tsdb.storage = tsdb_storage(r->db);
+    api->rules.ruler_labels = &r->labels;
+    api->rules.list = rules_thread_list;
+    api->rules.list_arg = r->rules;
+    api->rules.alertmanagers = alert_delivery_targets;
+    api->rules.alertmanagers_arg = r->delivery;
     r->web.control.backend =
         (struct api_backend){ .arg = r, .submit = handle_control, .config = config_now };
     r->web.router.lifecycle_open = true;
@@ -631,7 +635,7 @@ static bool configure(struct rule_role *r, struct config **c, struct err *err)
 {
     role_web_init(&r->web, &r->context, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
                   &r->o->features);
-    r->web.api.features |= r->o->x_functions ? PROMQL_X_FUNCTIONS : 0;
+    r->web.api.query.features |= r->o->x_functions ? PROMQL_X_FUNCTIONS : 0;
     reload_add(runtime_reload(r->context.runtime),
                &(struct reload_participant){ .arg = r, .ended = reloaded });
     metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);

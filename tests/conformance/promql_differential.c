@@ -219,11 +219,12 @@ static void run_case(const json_t *record, size_t line, void *arg)
 int main(void)
 {
     cases_begin("promql_differential");
-    struct api_v1 v = { .run = run_at_once,
-                        .storage = memory_storage_new(),
-                        .features = PROMQL_EXPERIMENTAL_FUNCTIONS };
-    if (load(v.storage))
+    struct api_v1 v = { .route_groups = API_V1_GROUP_QUERY,
+                        .run = run_at_once,
+                        .query.storage = memory_storage_new(),
+                        .query.features = PROMQL_EXPERIMENTAL_FUNCTIONS };
+    if (load(v.query.storage))
         cases_jsonl("promql/differential/queries.jsonl", run_case, &v);
-    memory_storage_free(v.storage);
+    memory_storage_free(v.query.storage);
     return cases_finish();
 }

@@ -134,9 +134,9 @@ struct why_rule why_rule_find(const struct api_call *c, struct listing *l)
         return decode_rule_state(l->arena, c->fetched);
 
     struct search s = { .l = l, .requested = listing_filter_labels(l) };
-    const bool searchable = c->v1 && c->v1->rules && l->config &&
+    const bool searchable = c->v1 && c->v1->rules.list && l->config &&
                             api_check_cheap_matchers(&l->filters, 1, &(struct err){ 0 });
-    struct rule_list *groups = searchable ? c->v1->rules(c->v1->rules_arg) : NULL;
+    struct rule_list *groups = searchable ? c->v1->rules.list(c->v1->rules.list_arg) : NULL;
     for (size_t i = 0; groups && i < groups->n; i++)
         rule_group_read(groups->v[i], &(struct rule_reader){ .arg = &s, .rule = on_rule });
     rule_list_release(groups);

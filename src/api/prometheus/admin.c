@@ -6,7 +6,7 @@
 
 static bool check_admin_enabled(struct api_call *c)
 {
-    return c->v1->admin_enabled || v1_error(c, 500, "unavailable", "admin APIs disabled");
+    return c->v1->tsdb.admin_enabled || v1_error(c, 500, "unavailable", "admin APIs disabled");
 }
 
 static void respond_with_outcome(struct api_call *c, bool ok, const struct err *err)
@@ -20,8 +20,8 @@ static void respond_with_outcome(struct api_call *c, bool ok, const struct err *
 static void work_clean(struct api_call *c)
 {
     struct err err = { 0 };
-    respond_with_outcome(c, storage_clean_tombstones(c->v1->local, wire_time_to_ms(c->now), &err),
-                         &err);
+    respond_with_outcome(
+        c, storage_clean_tombstones(c->v1->tsdb.storage, wire_time_to_ms(c->now), &err), &err);
 }
 
 void v1_clean_tombstones(struct api_call *c)
@@ -35,7 +35,8 @@ static void work_delete(struct api_call *c)
     const struct api_v1_job *j = c->job;
     struct err err = { 0 };
     respond_with_outcome(
-        c, storage_delete(c->v1->local, j->sets, j->sets_count, j->mint, j->maxt, &err), &err);
+        c, storage_delete(c->v1->tsdb.storage, j->sets, j->sets_count, j->mint, j->maxt, &err),
+        &err);
 }
 
 void v1_delete_series(struct api_call *c)
@@ -54,7 +55,7 @@ static void work_snapshot(struct api_call *c)
     bool skip = false; /* v1_snapshot() has already validated the parameter. */
     (void)!num_parse_bool(v1_param(c, "skip_head"), &skip);
 
-    if (!storage_snapshot(c->v1->local, wire_time_to_ms(c->now), skip, &name, &err)) {
+    if (!storage_snapshot(c->v1->tsdb.storage, wire_time_to_ms(c->now), skip, &name, &err)) {
         respond_with_outcome(c, false, &err);
     } else {
         v1_begin(c, &w);

@@ -16,8 +16,8 @@ void v1_alertmanagers(struct api_call *c)
 {
     struct notifier_targets targets = { 0 };
     struct json_writer w;
-    if (c->v1->alertmanagers)
-        c->v1->alertmanagers(c->v1->alertmanagers_arg, c->req->arena, &targets);
+    if (c->v1->rules.alertmanagers)
+        c->v1->rules.alertmanagers(c->v1->rules.alertmanagers_arg, c->req->arena, &targets);
 
     v1_begin(c, &w);
     jw_object(&w);

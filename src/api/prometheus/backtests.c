@@ -1,5 +1,5 @@
 /* The endpoints that start, poll and cancel a backtest. They check the parameters, and
- * api_v1.backtest does the work. */
+ * api_v1.rules.backtest does the work. */
 #include "api/prometheus/v1_int.h"
 
 #define TEXT_BYTES_MAX (1024 * 1024)
@@ -10,7 +10,7 @@ static void respond(struct api_call *c, const struct api_v1_backtest_request *q)
 {
     struct buf status = { 0 };
     struct err err = { 0 };
-    if (c->v1->backtest(c->v1->backtest_arg, c, q, &status, &err))
+    if (c->v1->rules.backtest(c->v1->rules.backtest_arg, c, q, &status, &err))
         v1_respond(c, buf_view(&status), NULL);
     else if (err.code == ERR_NOT_FOUND)
         v1_error(c, 404, "not_found", "%s", err.text);

@@ -144,7 +144,7 @@ static void work_federate(struct api_call *c)
     struct err err = { 0 };
     struct newest_list all = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    bool ok = storage_querier(c->v1->local, &arena, c->job->mint, c->job->maxt, &q, &err);
+    bool ok = storage_querier(c->v1->tsdb.storage, &arena, c->job->mint, c->job->maxt, &q, &err);
     if (ok) {
         ok = collect_samples(c, q, &all, &err);
         if (ok)
@@ -169,7 +169,7 @@ void api_v1_federate(struct api_call *c)
         api_respond_error(c, 500, STR("unsupported operation with WAL-only storage"));
         return;
     }
-    if (!c->v1->local) { /* A querier has no samples of its own. */
+    if (!api_v1_serves(c->v1, API_V1_GROUP_TSDB)) { /* A querier has no samples of its own. */
         http_respond_not_found(c->res);
         api_finish(c);
         return;
@@ -193,7 +193,7 @@ void api_v1_federate(struct api_call *c)
     }
 
     j->maxt = wire_time_to_ms(c->now);
-    j->mint = j->maxt - (c->v1->lookback_ms ? c->v1->lookback_ms : PROMQL_LOOKBACK_MS);
+    j->mint = j->maxt - (c->v1->query.lookback_ms ? c->v1->query.lookback_ms : PROMQL_LOOKBACK_MS);
     c->config = c->api->backend.config(c->api->backend.arg);
     v1_run(c, work_federate);
 }

@@ -70,7 +70,7 @@ static void work_labels(struct api_call *c)
 static bool metadata_params(struct api_call *c)
 {
     struct api_v1_job *j = v1_job(c);
-    const int64_t range_ms = c->v1->metadata_range_ms, now_ms = wire_time_to_ms(c->now);
+    const int64_t range_ms = c->v1->query.metadata_range_ms, now_ms = wire_time_to_ms(c->now);
     return v1_limit_param(c, &j->limit) &&
            v1_time_param(c, "start", range_ms ? now_ms - range_ms : API_TIME_MIN, &j->mint) &&
            v1_time_param(c, "end", range_ms ? now_ms : API_TIME_MAX, &j->maxt);

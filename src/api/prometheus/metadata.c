@@ -85,8 +85,8 @@ static bool collect_families(struct families *f, struct err *err)
     const struct matchers ms = { &named, 1 };
     const wall_ms now = wire_time_to_ms(c->now);
 
-    if (!storage_querier(c->v1->local, f->arena, now - METADATA_AGE_MS, now + METADATA_AGE_MS, &q,
-                         err))
+    if (!storage_querier(c->v1->tsdb.storage, f->arena, now - METADATA_AGE_MS,
+                         now + METADATA_AGE_MS, &q, err))
         return false;
 
     bool ok = querier_select(q, &ms, NULL, &set, err);
@@ -137,8 +137,8 @@ static void work_metadata(struct api_call *c)
     arena_init(&arena, ARENA_NO_LIMIT);
     struct families f = { .c = c, .arena = &arena };
 
-    if (c->v1->pools)
-        scrape_pools_read(c->v1->pools, collect_pool, &f);
+    if (c->v1->targets.pools)
+        scrape_pools_read(c->v1->targets.pools, collect_pool, &f);
     bool ok = collect_families(&f, &err);
     mem_sort(f.order, f.n, sizeof(struct family *), family_order);
 

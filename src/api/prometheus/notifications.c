@@ -7,16 +7,16 @@ void v1_status_replay(struct api_call *c)
     struct json_writer w;
     v1_begin(c, &w);
     jw_object(&w);
-    jw_kv_u64(&w, STR("min"), atomic_load(&c->v1->replay->first));
-    jw_kv_u64(&w, STR("max"), atomic_load(&c->v1->replay->last));
-    jw_kv_u64(&w, STR("current"), atomic_load(&c->v1->replay->current));
+    jw_kv_u64(&w, STR("min"), atomic_load(&c->v1->status.replay->first));
+    jw_kv_u64(&w, STR("max"), atomic_load(&c->v1->status.replay->last));
+    jw_kv_u64(&w, STR("current"), atomic_load(&c->v1->status.replay->current));
     jw_object_end(&w);
     v1_end(c, &w);
 }
 
 void v1_features(struct api_call *c)
 {
-    v1_respond(c, c->v1->features_json, NULL);
+    v1_respond(c, c->v1->status.features_json, NULL);
 }
 
 static void write_notification(struct json_writer *w, struct str text, struct wire_time since)
@@ -30,7 +30,7 @@ static void write_notification(struct json_writer *w, struct str text, struct wi
 
 void v1_notifications(struct api_call *c)
 {
-    wall_ms failed = atomic_load(&c->v1->reload_failed_at);
+    wall_ms failed = atomic_load(&c->v1->status.reload_failed_at);
     struct json_writer w;
 
     v1_begin(c, &w);
@@ -38,7 +38,7 @@ void v1_notifications(struct api_call *c)
     if (c->v1->is_starting)
         write_notification(&w,
                            STR("Prometheus is starting and replaying the write-ahead log (WAL)."),
-                           c->v1->started);
+                           c->v1->status.started);
     if (failed)
         write_notification(&w, STR("Configuration reload has failed."), wire_time_from_ms(failed));
     jw_array_end(&w);

@@ -2,11 +2,11 @@
  * generators. */
 #include "api/prometheus/v1_int.h"
 
-#define ROUTE_DOC(methods, path, handler, role, class, flags, summary, params)                     \
-    { { (methods), (path) }, (flags), (summary), (params) },
+#define ROUTE_DOC(group, methods, path, handler, role, class, flags, summary, params)              \
+    { { (methods), (path) }, API_V1_GROUP_##group, (summary), (params) },
 static const struct route_doc {
     struct http_route at;
-    unsigned flags;
+    enum api_v1_route_group group;
     const char *summary, *params;
 } route_docs[] = { V1_ROUTES(ROUTE_DOC) };
 
@@ -101,7 +101,7 @@ void v1_openapi(struct api_call *c)
                TOCSIN_VERSION, STR_ARG(c->base));
 
     for (size_t i = 0; i < ARRAY_LEN(route_docs); i++)
-        if (v1_is_served(c->v1, route_docs[i].flags))
+        if (api_v1_serves(c->v1, route_docs[i].group))
             write_route(&out, &route_docs[i]);
 
     buf_c(&out, "components:\n  responses:\n    result:\n      description: The result or an "

@@ -40,9 +40,9 @@ static void handle_otlp(struct api_call *c)
     struct str bytes = c->req->body;
     struct write_response result = { .status = 400 };
     const struct otlp_settings s = { .config = &c->config->prometheus.otlp,
-                                     .lookback_ms = c->v1->lookback_ms,
-                                     .type_and_unit = c->v1->features & PROMQL_TYPE_AND_UNIT,
-                                     .delta = c->v1->otlp_delta };
+                                     .lookback_ms = c->v1->query.lookback_ms,
+                                     .type_and_unit = c->v1->query.features & PROMQL_TYPE_AND_UNIT,
+                                     .delta = c->v1->ingestion.otlp_delta };
 
     struct memory_reservation memory = { 0 };
     bool ok = true;
@@ -58,8 +58,8 @@ static void handle_otlp(struct api_call *c)
         bytes = buf_view(&message);
     }
     if (ok)
-        receiver_write_otlp(c->v1->receiver, &s, c->req->arena, bytes, wire_time_to_ms(c->now),
-                            &result);
+        receiver_write_otlp(c->v1->ingestion.receiver, &s, c->req->arena, bytes,
+                            wire_time_to_ms(c->now), &result);
     memory_release(&memory, 0);
     buf_deinit(&plain);
     buf_deinit(&message);
@@ -75,7 +75,7 @@ void v1_otlp(struct api_call *c)
     struct arena *a = c->req->arena;
     struct str type = http_request_header(c->req, STR("Content-Type")),
                encoding = http_request_header(c->req, STR("Content-Encoding"));
-    if (!c->v1->otlp_enabled)
+    if (!c->v1->ingestion.otlp_enabled)
         api_respond_error(
             c, 404, STR("otlp write receiver needs to be enabled with --web.enable-otlp-receiver"));
     else if (!is_json(c) && !str_eq(type, STR("application/x-protobuf")))

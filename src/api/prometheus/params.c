@@ -106,8 +106,8 @@ struct api_v1_job *v1_job(struct api_call *c)
 {
     if (!c->job) {
         c->job = ARENA_NEW(c->req->arena, struct api_v1_job);
-        c->job->storage = c->v1->storage;
-        c->job->timeout_ms = c->v1->timeout_ms ? c->v1->timeout_ms : TIMEOUT_DEFAULT_MS;
+        c->job->storage = c->v1->query.storage;
+        c->job->timeout_ms = c->v1->query.timeout_ms ? c->v1->query.timeout_ms : TIMEOUT_DEFAULT_MS;
     }
     return c->job;
 }
@@ -120,7 +120,7 @@ void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(str
 
 size_t v1_memory_max(const struct api_call *c)
 {
-    return c->v1->memory_max_bytes ? c->v1->memory_max_bytes : PROMQL_MEMORY_MAX;
+    return c->v1->query.memory_max_bytes ? c->v1->query.memory_max_bytes : PROMQL_MEMORY_MAX;
 }
 
 void v1_run(struct api_call *c, void (*work)(struct api_call *c))
@@ -133,7 +133,8 @@ void v1_run(struct api_call *c, void (*work)(struct api_call *c))
         api_hold(c, promql_expr_bytes(c->job->expr));
     if (api_cancelled(c))
         api_v1_reject(c, "the request was cancelled");
-    else if (c->v1->view && !c->v1->view(c->v1->view_arg, c, &err))
+    else if (api_v1_serves(c->v1, API_V1_GROUP_STORES) &&
+             !c->v1->stores.select_view(c->v1->stores.arg, c, &err))
         v1_bad(c, "%s", err.text);
     else
         c->v1->run(c->v1->run_arg, c);

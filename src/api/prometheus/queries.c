@@ -8,14 +8,14 @@ void v1_status_queries(struct api_call *c)
     struct buf data = { 0 };
     struct json_writer w;
     json_writer_init(&w, &data);
-    query_monitor_write(c->v1->monitor, wire_time_to_ms(c->now), &w);
+    query_monitor_write(c->v1->query.monitor, wire_time_to_ms(c->now), &w);
     v1_respond(c, buf_view(&data), NULL);
     buf_deinit(&data);
 }
 
 void v1_cancel_query(struct api_call *c)
 {
-    if (query_monitor_cancel(c->v1->monitor, http_route_param(&c->route, STR("id"))))
+    if (query_monitor_cancel(c->v1->query.monitor, http_route_param(&c->route, STR("id"))))
         api_respond_empty(c, 204);
     else
         v1_error(c, 404, "not_found", "no active query has this ID on this server");

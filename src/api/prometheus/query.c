@@ -20,7 +20,7 @@ static bool query_options(struct api_call *c)
             j->timeout_ms = ms;
     }
 
-    j->run.lookback_ms = c->v1->lookback_ms;
+    j->run.lookback_ms = c->v1->query.lookback_ms;
     if (v1_param(c, "lookback_delta").n) {
         struct err err = { 0 };
         if (!api_duration_parse(v1_param(c, "lookback_delta"), &ms, &err))
@@ -30,14 +30,14 @@ static bool query_options(struct api_call *c)
     }
 
     j->stats = v1_param(c, "stats");
-    j->run.features = c->v1->features;
-    j->run.samples_max = c->v1->samples_max;
-    j->run.memory_max_bytes = c->v1->memory_max_bytes;
+    j->run.features = c->v1->query.features;
+    j->run.samples_max = c->v1->query.samples_max;
+    j->run.memory_max_bytes = c->v1->query.memory_max_bytes;
     j->run.memory = c->v1->memory;
     j->run.memory_class = MEMORY_QUERIES;
-    j->run.subquery_step_ms = atomic_load_explicit(&c->v1->interval_ms, memory_order_relaxed);
+    j->run.subquery_step_ms = atomic_load_explicit(&c->v1->query.interval_ms, memory_order_relaxed);
     j->run.stop = &j->stop;
-    j->run.cache = j->stats.n ? NULL : c->v1->cache; /* Statistics must cover every step. */
+    j->run.cache = j->stats.n ? NULL : c->v1->query.cache; /* Statistics must cover every step. */
     j->is_query = true;
     return true;
 }
@@ -46,7 +46,7 @@ bool v1_query_param(struct api_call *c, const char *before_errors)
 {
     struct err err = { 0 };
     struct api_v1_job *j = v1_job(c);
-    j->expr = promql_parse(v1_param(c, "query"), c->v1->features, &err);
+    j->expr = promql_parse(v1_param(c, "query"), c->v1->query.features, &err);
     return j->expr || v1_bad(c, "%s%s", before_errors, err.text);
 }
 
@@ -94,9 +94,9 @@ static bool range_params(struct api_call *c)
         return v1_bad(c, "invalid parameter \"end\": end timestamp must not be before start time");
 
     /* As in Thanos, the default step is a whole number of seconds that yields about 250 points. */
-    if (c->v1->min_step_ms && v1_param(c, "step").n == 0) {
+    if (c->v1->query.min_step_ms && v1_param(c, "step").n == 0) {
         const int64_t step_ms = (r->end_ms - r->start_ms) / 250 / 1000 * 1000;
-        r->step_ms = step_ms > c->v1->min_step_ms ? step_ms : c->v1->min_step_ms;
+        r->step_ms = step_ms > c->v1->query.min_step_ms ? step_ms : c->v1->query.min_step_ms;
     } else if (!v1_duration_param(c, "step", &r->step_ms)) {
         return false;
     }

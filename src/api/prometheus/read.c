@@ -86,7 +86,7 @@ static void respond_samples(struct api_call *c, struct read_request *q,
     watched.check_continue = check_progress;
     watched.arg = w;
 
-    bool ok = read_samples(q, &watched, c->v1->read_samples_max, &message, &err);
+    bool ok = read_samples(q, &watched, c->v1->tsdb.read_samples_max, &message, &err);
     if (ok)
         snappy_encode(buf_view(&message), &w->body);
     buf_deinit(&message);
@@ -109,7 +109,7 @@ static void handle_read(struct api_call *c)
     struct buf message = { 0 };
     struct err err = { 0 };
     struct read_request q;
-    const struct read_source from = { .storage = c->v1->local,
+    const struct read_source from = { .storage = c->v1->tsdb.storage,
                                       .external = c->config->global.prometheus.external };
 
     arena_init(&s->arena, ARENA_NO_LIMIT);
@@ -118,7 +118,7 @@ static void handle_read(struct api_call *c)
     buf_deinit(&message);
 
     if (ok && q.streamed && !c->v1->is_agent) {
-        s->stream = read_stream_new(&q, &from, c->v1->read_frame_bytes);
+        s->stream = read_stream_new(&q, &from, c->v1->tsdb.read_frame_bytes);
         s->config = config_retain(c->config);
         http_response_set_header(
             c->res, STR("Content-Type"),

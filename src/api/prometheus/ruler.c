@@ -32,7 +32,7 @@ static void handle_ruler_request(struct api_call *c)
              : str_eq(c->req->method, STR("DELETE")) ? RULER_DELETE
                                                      : RULER_READ;
 
-    if (!c->v1->client_rules(c->v1->client_rules_arg, &q, &yaml, &err)) {
+    if (!c->v1->rules.configure(c->v1->rules.configure_arg, &q, &yaml, &err)) {
         api_respond_error(c,
                           err.code == ERR_NOT_FOUND                          ? 404
                           : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400

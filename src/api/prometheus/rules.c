@@ -33,7 +33,7 @@ struct rules_body {
     size_t rules; /* The number of rules written for the current group. */
     struct json_writer w;
 
-    const struct labels *ruler; /* A copy of api_v1.ruler. */
+    const struct labels *ruler; /* A copy of api_v1.rules.ruler_labels. */
     bool keeps_empty;           /* Whether groups without matching rules are listed. */
 
     /* State of the current group. */
@@ -328,13 +328,13 @@ static void end_rules(void *arg)
 static struct rules_body *body_new(const struct api_call *c)
 {
     struct rules_body *b = ARENA_NEW(c->req->arena, struct rules_body);
-    b->ruler = c->v1->ruler;
+    b->ruler = c->v1->rules.ruler_labels;
     return b;
 }
 
 static struct rule_list *groups_now(const struct api_call *c)
 {
-    return c->v1->rules ? c->v1->rules(c->v1->rules_arg) : NULL;
+    return c->v1->rules.list ? c->v1->rules.list(c->v1->rules.list_arg) : NULL;
 }
 
 void v1_alerts(struct api_call *c)
@@ -350,7 +350,7 @@ void v1_alerts(struct api_call *c)
 static bool type_param(struct api_call *c, unsigned *types)
 {
     struct str s = arena_lower(c->req->arena, v1_param(c, "type"));
-    if (c->v1->ruler && str_eq(s, STR("all")))
+    if (c->v1->rules.ruler_labels && str_eq(s, STR("all")))
         s = STR_EMPTY;
     *types = str_eq(s, STR("alert"))    ? SHOW_ALERTING
              : str_eq(s, STR("record")) ? SHOW_RECORDING

@@ -146,7 +146,7 @@ void v1_self_metrics(struct api_call *c)
 
     v1_begin(c, &f.w);
     jw_array(&f.w);
-    metric_registry_walk(c->v1->registry, visit, &f);
+    metric_registry_walk(c->v1->status.registry, visit, &f);
     end_family(&f);
     jw_array_end(&f.w);
     v1_end(c, &f.w);

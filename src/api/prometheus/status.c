@@ -13,13 +13,14 @@
 void api_v1_write_build(struct json_writer *w, const struct api_v1 *v)
 {
     jw_object(w);
-    jw_kv(w, STR("version"), v->version);
-    jw_kv(w, STR("revision"), v->revision);
+    jw_kv(w, STR("version"), v->status.version);
+    jw_kv(w, STR("revision"), v->status.revision);
     jw_kv(w, STR("branch"), STR("HEAD"));
     jw_kv(w, STR("buildUser"), STR_EMPTY);
     jw_kv(w, STR("buildDate"), STR_EMPTY);
     jw_kv(w, STR("goVersion"), STR_EMPTY);
-    if (v->client_rules) { /* Grafana enables rule editing if this feature is present. */
+    if (api_v1_serves(v, API_V1_GROUP_RULER_CONFIG)) {
+        /* Grafana enables rule editing if this feature is present. */
         jw_key_object(w, STR("features"));
         jw_kv(w, STR("ruler_config_api"), STR("true"));
         jw_object_end(w);
@@ -37,11 +38,12 @@ void v1_status_buildinfo(struct api_call *c)
 
 void v1_status_config(struct api_call *c)
 {
-    int64_t ms = atomic_load(&c->v1->retention_ms), bytes = atomic_load(&c->v1->retention_bytes);
+    int64_t ms = atomic_load(&c->v1->status.retention_ms),
+            bytes = atomic_load(&c->v1->status.retention_bytes);
     const struct tsdb_retention_config retention = { .time_ms = { ms != 0, ms },
                                                      .size_bytes = { bytes != 0, bytes },
                                                      .percentage = atomic_load(
-                                                         &c->v1->retention_percentage) };
+                                                         &c->v1->status.retention_percentage) };
     struct json_writer w;
     struct buf text = { 0 };
 
@@ -62,8 +64,8 @@ void v1_status_flags(struct api_call *c)
     struct json_writer w;
     v1_begin(c, &w);
     jw_object(&w);
-    for (size_t i = 0; i < c->v1->flags_count; i++)
-        jw_kv(&w, c->v1->flags[i].name, c->v1->flags[i].value);
+    for (size_t i = 0; i < c->v1->status.flags_count; i++)
+        jw_kv(&w, c->v1->status.flags[i].name, c->v1->status.flags[i].value);
     jw_object_end(&w);
     v1_end(c, &w);
 }
@@ -71,8 +73,9 @@ void v1_status_flags(struct api_call *c)
 /* Writes the retention limits, such as "10d or 1GiB or 80%". */
 static void write_retention(struct json_writer *w, const struct api_v1 *v)
 {
-    int64_t ms = atomic_load(&v->retention_ms), bytes = atomic_load(&v->retention_bytes);
-    const double percentage = atomic_load(&v->retention_percentage);
+    int64_t ms = atomic_load(&v->status.retention_ms),
+            bytes = atomic_load(&v->status.retention_bytes);
+    const double percentage = atomic_load(&v->status.retention_percentage);
     struct buf text = { 0 };
 
     if (ms)
@@ -96,13 +99,13 @@ void v1_status_runtimeinfo(struct api_call *c)
     struct json_writer w;
     v1_begin(c, &w);
     jw_object(&w);
-    jw_time(&w, STR("startTime"), c->v1->started);
-    jw_kv(&w, STR("CWD"), c->v1->cwd);
-    jw_kv(&w, STR("hostname"), c->v1->hostname);
+    jw_time(&w, STR("startTime"), c->v1->status.started);
+    jw_kv(&w, STR("CWD"), c->v1->status.cwd);
+    jw_kv(&w, STR("hostname"), c->v1->status.hostname);
     jw_time(&w, STR("serverTime"), c->now);
-    jw_kv_bool(&w, STR("reloadConfigSuccess"), atomic_load(&c->v1->reload_ok));
+    jw_kv_bool(&w, STR("reloadConfigSuccess"), atomic_load(&c->v1->status.reload_ok));
     jw_time(&w, STR("lastConfigTime"),
-            (struct wire_time){ .s = atomic_load(&c->v1->reloaded_at) / 1000 });
+            (struct wire_time){ .s = atomic_load(&c->v1->status.reloaded_at) / 1000 });
     jw_kv_i64(&w, STR("corruptionCount"), 0);
     jw_kv_i64(&w, STR("goroutineCount"), 0);
     jw_kv_i64(&w, STR("GOMAXPROCS"), 0);
@@ -155,8 +158,8 @@ static void count_dropped_series(void *arg, const struct scrape_pool_view *v)
 static void write_dropped_series(struct api_call *c, struct json_writer *w)
 {
     struct dropped_series l = { .arena = c->req->arena };
-    if (c->v1->pools)
-        scrape_pools_read(c->v1->pools, count_dropped_series, &l);
+    if (c->v1->targets.pools)
+        scrape_pools_read(c->v1->targets.pools, count_dropped_series, &l);
     if (l.n)
         write_counts(w, "seriesDroppedByScrapePool", l.v, l.n);
 }
@@ -166,7 +169,7 @@ static void work_status_tsdb(struct api_call *c)
 {
     struct storage_status st = { 0 };
     struct json_writer w;
-    storage_status(c->v1->local, c->job->limit, c->req->arena, &st);
+    storage_status(c->v1->tsdb.storage, c->job->limit, c->req->arena, &st);
 
     v1_begin(c, &w);
     jw_object(&w);
@@ -204,7 +207,7 @@ void v1_status_tsdb(struct api_call *c)
 void v1_status_blocks(struct api_call *c)
 {
     struct json_writer w;
-    struct strs metas = storage_block_metas(c->v1->local, c->req->arena);
+    struct strs metas = storage_block_metas(c->v1->tsdb.storage, c->req->arena);
     v1_begin(c, &w);
     jw_object(&w);
     jw_key_array(&w, STR("blocks"));
@@ -219,6 +222,6 @@ void v1_stores(struct api_call *c)
 {
     struct json_writer w;
     v1_begin(c, &w);
-    c->v1->stores(c->v1->stores_arg, &w);
+    c->v1->stores.write_list(c->v1->stores.arg, &w);
     v1_end(c, &w);
 }

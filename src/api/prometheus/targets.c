@@ -54,11 +54,11 @@ static void write_global_url(struct targets_response *c, struct str url)
                    str_from(u.host, port_at(u.host) == STR_NPOS ? u.host.n : port_at(u.host) + 1);
     for (size_t i = 0; i < ARRAY_LEN(local); i++)
         is_local |= str_eq(host, local[i]);
-    if (is_local && str_eq(port, t->own_port)) {
-        u.scheme = t->external_scheme;
-        u.host = t->external_host;
+    if (is_local && str_eq(port, t->targets.own_port)) {
+        u.scheme = t->targets.external_scheme;
+        u.host = t->targets.external_host;
     } else if (is_local) {
-        struct str external = host_without_port(t->external_host);
+        struct str external = host_without_port(t->targets.external_host);
         bool v6 = str_find_byte(external, ':') != STR_NPOS;
         u.host = port.n == 0 ? external
                  : v6        ? arena_printf(a, "[%.*s]:%.*s", STR_ARG(external), STR_ARG(port))
@@ -147,7 +147,7 @@ void v1_targets(struct api_call *call)
 {
     struct targets_response c = { .call = call, .pool = v1_param(call, "scrapePool") };
     struct str state = v1_param(call, "state");
-    struct scrape_pools *pools = call->v1->pools;
+    struct scrape_pools *pools = call->v1->targets.pools;
     bool dropped = shows(state, STR("dropped"));
 
     v1_begin(call, &c.w);
@@ -186,7 +186,7 @@ void v1_scrape_pools(struct api_call *call)
     v1_begin(call, &c.w);
     jw_object(&c.w);
     jw_key_array(&c.w, STR("scrapePools"));
-    scrape_pools_read(call->v1->pools, name_of_pool, &c);
+    scrape_pools_read(call->v1->targets.pools, name_of_pool, &c);
     jw_array_end(&c.w);
     jw_object_end(&c.w);
     v1_end(call, &c.w);
@@ -250,7 +250,7 @@ void v1_target_metadata(struct api_call *call)
 
     v1_begin(call, &tm.w);
     jw_array(&tm.w);
-    scrape_pools_read(call->v1->pools, metadata_of_pool, &tm);
+    scrape_pools_read(call->v1->targets.pools, metadata_of_pool, &tm);
     jw_array_end(&tm.w);
     matchers_deinit(&tm.matchers);
     v1_end(call, &tm.w);
@@ -349,7 +349,7 @@ void v1_relabel_steps(struct api_call *call)
     json_writer_init(&s.w, &steps);
     jw_object(&s.w);
     jw_key_array(&s.w, STR("steps"));
-    scrape_pools_read(call->v1->pools, steps_of_pool, &s);
+    scrape_pools_read(call->v1->targets.pools, steps_of_pool, &s);
     jw_array_end(&s.w);
     jw_object_end(&s.w);
 

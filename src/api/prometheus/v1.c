@@ -4,9 +4,13 @@
 
 #include "api/prometheus/v1_int.h"
 
-#define ROW(methods, path, handler, role, class, flags, ...)                                       \
+#define ROW(group, methods, path, handler, role, class, flags, ...)                                \
     { { (methods), (path) }, (handler), (role), (class), (flags) },
 static const struct api_route routes[] = { V1_ROUTES(ROW) };
+
+/* The group of each entry of `routes`. */
+#define GROUP(group, ...) API_V1_GROUP_##group,
+static const enum api_v1_route_group route_groups[] = { V1_ROUTES(GROUP) };
 
 static const struct api_route ruler_routes[] = {
     { { "GET", "/rules" }, v1_ruler, ACCESS_READ, CLASS_READ, 0 },
@@ -44,8 +48,9 @@ static void others_work(struct api_call *c)
     struct err err;
     json_writer_init(&w, &data);
 
-    if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w,
-                      &warnings, &err))
+    if (c->v1->stores.write_merged(c->v1->stores.arg, c,
+                                   (enum api_v1_others)(api_call_route(c) - others), &w, &warnings,
+                                   &err))
         v1_respond(c, buf_view(&data), &warnings);
     else if (err.code == ERR_INVALID)
         v1_bad(c, "%s", err.text);
@@ -57,13 +62,6 @@ static void others_work(struct api_call *c)
 static void others_handle(struct api_call *c)
 {
     v1_run(c, others_work);
-}
-
-bool v1_is_served(const struct api_v1 *v, unsigned flags)
-{
-    const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) |
-                            (v->replay ? 0 : V1_FULL) | (v->monitor ? 0 : V1_MONITOR);
-    return !(flags & absent);
 }
 
 static void add_cors_headers(const struct api_v1 *v, const struct http_request *req,
@@ -92,8 +90,9 @@ static void respond_unrouted(struct api_call *c, enum http_route_result found)
 }
 
 /* Calls the route's handler if the endpoint is available in the current role and state. */
-static void handle(struct api_call *c, const struct api_route *r)
+static void handle(struct api_call *c, enum api_v1_route_group group)
 {
+    const struct api_route *r = api_call_route(c);
     if (!(r->flags & V1_NO_CORS))
         add_cors_headers(c->v1, c->req, c->res);
     if (c->v1->is_starting && !(r->flags & V1_EARLY)) {
@@ -103,7 +102,7 @@ static void handle(struct api_call *c, const struct api_route *r)
         api_finish(c);
     } else if (c->v1->is_agent && (r->flags & V1_SERVER)) {
         v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
-    } else if (!v1_is_served(c->v1, r->flags)) {
+    } else if (!api_v1_serves(c->v1, group)) {
         respond_unrouted(c, HTTP_ROUTE_NOT_FOUND);
     } else {
         api_call_dispatch(c);
@@ -118,12 +117,17 @@ void api_v1_handle(struct api_call *c, struct str path)
         return;
     }
 
-    enum http_route_result found = HTTP_ROUTE_FOUND;
-    if (!c->v1->others || http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena,
-                                     &c->route) != HTTP_ROUTE_FOUND)
-        found = http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
+    if (api_v1_serves(c->v1, API_V1_GROUP_STORES) &&
+        http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena, &c->route) ==
+            HTTP_ROUTE_FOUND) {
+        handle(c, API_V1_GROUP_STORES);
+        return;
+    }
+
+    const enum http_route_result found =
+        http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
     if (found == HTTP_ROUTE_FOUND)
-        handle(c, api_call_route(c));
+        handle(c, route_groups[api_call_route(c) - routes]);
     else
         respond_unrouted(c, found);
 }

@@ -20,11 +20,8 @@
 /* ---- Endpoints, declared from the table in routes_int.h ---- */
 
 typedef void v1_handler(struct api_call *c);
-#define V1_DECLARE(methods, path, handler, ...) v1_handler handler;
+#define V1_DECLARE(group, methods, path, handler, ...) v1_handler handler;
 V1_ROUTES(V1_DECLARE)
-
-/* Returns true if this process serves routes with the given V1_* flags. */
-bool v1_is_served(const struct api_v1 *v, unsigned flags);
 
 /* ---- Responses ---- */
 

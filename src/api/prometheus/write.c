@@ -12,7 +12,8 @@ static const struct str messages[] = {
 
 static bool message_accepted(const struct api_v1 *v, struct str message)
 {
-    return v->receive_messages.n == 0 || str_list_has(&v->receive_messages, message);
+    return v->ingestion.accepted_messages.n == 0 ||
+           str_list_has(&v->ingestion.accepted_messages, message);
 }
 
 /* Determines the protocol version from the Content-Type. On failure, responds with 415 and returns
@@ -104,7 +105,7 @@ bool v1_write_reserve(struct api_call *c, uint64_t message_bytes, struct memory_
 
 static void handle_write(struct api_call *c, enum write_version version)
 {
-    struct buf message = receiver_acquire_buffer(c->v1->receiver);
+    struct buf message = receiver_acquire_buffer(c->v1->ingestion.receiver);
     struct err err = { 0 };
     struct write_response result = { .status = 400 };
 
@@ -116,11 +117,11 @@ static void handle_write(struct api_call *c, enum write_version version)
 
     bool decoded = fits && snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
     if (decoded)
-        receiver_write(c->v1->receiver, version, c->req->arena, buf_view(&message),
+        receiver_write(c->v1->ingestion.receiver, version, c->req->arena, buf_view(&message),
                        wire_time_to_ms(c->now), &result);
     else if (fits)
         result.text = err_text(&err);
-    receiver_release_buffer(c->v1->receiver, &message);
+    receiver_release_buffer(c->v1->ingestion.receiver, &message);
     memory_release(&memory, 0);
 
     if (decoded && version == WRITE_V2)
@@ -144,7 +145,7 @@ static void work_v2(struct api_call *c)
 void v1_write(struct api_call *c)
 {
     enum write_version version;
-    if (!c->v1->receive_enabled)
+    if (!c->v1->ingestion.remote_write_enabled)
         api_respond_error(c, 404,
                           STR("remote write receiver needs to be enabled with "
                               "--web.enable-remote-write-receiver"));

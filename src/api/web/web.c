@@ -628,7 +628,8 @@ static bool runs_v2(const struct web *w)
 
 static bool runs_ruler(const struct web *w)
 {
-    return w->metrics_process ? w->metrics_process->has_ruler_api : w->v1 && w->v1->client_rules;
+    return w->metrics_process ? w->metrics_process->has_ruler_api
+                              : w->v1 && api_v1_serves(w->v1, API_V1_GROUP_RULER_CONFIG);
 }
 
 /* The APIs, each of which has its own route table below its path. */

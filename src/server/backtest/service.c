@@ -101,20 +101,20 @@ static bool start_run(struct backtest_service *s, struct api_call *c,
     arena_init(&r->arena, ARENA_NO_LIMIT);
     r->id = arena_printf(&r->arena, "%lld-%llu", (long long)wire_time_to_ms(c->now),
                          (unsigned long long)++s->started_count);
-    r->loaded = v1->rules(v1->rules_arg);
+    r->loaded = v1->rules.list(v1->rules.list_arg);
     r->polled_ms = clock_mono().ms;
 
     r->input = (struct backtest_input){
         .process = s->process,
         .config = config_retain(c->config),
         .loaded = r->loaded,
-        .query = { .storage = v1->storage,
-                   .lookback_ms = v1->lookback_ms,
-                   .subquery_step_ms = v1->interval_ms,
-                   .samples_max = v1->samples_max,
-                   .memory_max_bytes = v1->memory_max_bytes,
+        .query = { .storage = v1->query.storage,
+                   .lookback_ms = v1->query.lookback_ms,
+                   .subquery_step_ms = v1->query.interval_ms,
+                   .samples_max = v1->query.samples_max,
+                   .memory_max_bytes = v1->query.memory_max_bytes,
                    .memory = v1->memory,
-                   .features = v1->features,
+                   .features = v1->query.features,
                    .stop = &r->stop },
         .rules = arena_str(&r->arena, q->rules),
         .routing = arena_str(&r->arena, q->config),

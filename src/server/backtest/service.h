@@ -19,7 +19,7 @@ MUST_CHECK bool backtest_service_start(const struct process *p, struct query_wat
 /* Cancels the running backtest, waits for it and frees the service. Accepts NULL. */
 void backtest_service_stop(struct backtest_service *s);
 
-/* Implements api_v1.backtest. It does not block and may be called on any thread. */
+/* Implements api_v1.rules.backtest. It does not block and may be called on any thread. */
 bool backtest_service_handle(void *service, struct api_call *c,
                              const struct api_v1_backtest_request *q, struct buf *out,
                              struct err *err);

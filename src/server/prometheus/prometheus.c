@@ -147,9 +147,9 @@ static struct settings settings_of(const struct prometheus *p, const struct conf
 
 static void publish_retention(struct prometheus *p, const struct settings *s)
 {
-    atomic_store(&p->api.retention_ms, s->retention_ms);
-    atomic_store(&p->api.retention_bytes, s->size_bytes);
-    atomic_store(&p->api.retention_percentage, s->percentage);
+    atomic_store(&p->api.status.retention_ms, s->retention_ms);
+    atomic_store(&p->api.status.retention_bytes, s->size_bytes);
+    atomic_store(&p->api.status.retention_percentage, s->percentage);
     gauge_set(&p->stats.retention_percentage, s->percentage);
 }
 
@@ -173,15 +173,15 @@ static void init_query_memory(struct prometheus *p)
 {
     const struct options *o = p->process->options;
     p->api.memory = p->process->memory;
-    p->api.memory_max_bytes =
+    p->api.query.memory_max_bytes =
         o->query_max_memory_bytes > 0 ? (size_t)o->query_max_memory_bytes : PROMQL_MEMORY_MAX;
 
     const size_t cache_bytes = (size_t)o->query_cache_bytes;
     const size_t cache_bytes_max = memory_limit_bytes(p->api.memory) / 32;
     if (cache_bytes > 0) {
-        p->api.cache =
+        p->api.query.cache =
             result_cache_new(cache_bytes < cache_bytes_max ? cache_bytes : cache_bytes_max);
-        memory_set_cache(p->api.memory, clear_cache, p->api.cache);
+        memory_set_cache(p->api.memory, clear_cache, p->api.query.cache);
     }
 }
 
@@ -256,8 +256,8 @@ static void collect_metrics(void *stats, void *arg)
 {
     struct prometheus_stats *s = stats;
     struct prometheus *p = arg;
-    if (p->api.cache) {
-        const struct result_cache_stats cache = result_cache_stats(p->api.cache);
+    if (p->api.query.cache) {
+        const struct result_cache_stats cache = result_cache_stats(p->api.query.cache);
         gauge_set(&s->cache_bytes, (double)cache.bytes);
         counter_add(&s->steps_reused, cache.steps_reused - counter_get(&s->steps_reused));
         counter_add(&s->steps_evaluated, cache.steps_evaluated - counter_get(&s->steps_evaluated));
@@ -352,7 +352,7 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     const struct settings s = settings_of(p, rc->config);
     tsdb_reconfigure(p->db, s.out_of_order_ms, s.retention_ms, s.retention_bytes, s.exemplars_max);
     publish_retention(p, &s);
-    atomic_store(&p->api.interval_ms, rc->config->global.prometheus.evaluation_interval_ms);
+    atomic_store(&p->api.query.interval_ms, rc->config->global.prometheus.evaluation_interval_ms);
     query_log_set_file(p->queries.log, prepared);
     reload_committed(rc);
 }
@@ -362,9 +362,9 @@ static void ended(void *arg, bool ok, wall_ms at)
     struct prometheus *p = arg;
     gauge_set(&p->stats.reload_ok, ok);
     gauge_set(&p->stats.reload_time, (double)at / 1000);
-    atomic_store(&p->api.reload_ok, ok);
-    atomic_store(&p->api.reloaded_at, at);
-    atomic_store(&p->api.reload_failed_at, ok ? 0 : clock_wall_ms());
+    atomic_store(&p->api.status.reload_ok, ok);
+    atomic_store(&p->api.status.reloaded_at, at);
+    atomic_store(&p->api.status.reload_failed_at, ok ? 0 : clock_wall_ms());
 }
 
 /* ---- queries ---- */
@@ -386,17 +386,17 @@ static bool start_replica_storage(struct prometheus *p, struct err *err)
 {
     const struct replica_storage_options o = {
         .process = p->process,
-        .inner = p->api.storage,
+        .inner = p->api.query.storage,
         .last = tsdb_end_time(p->db),
         .now = clock_wall_ms(),
         .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
-        .retention_ms = atomic_load(&p->api.retention_ms)
+        .retention_ms = atomic_load(&p->api.status.retention_ms)
     };
 
     if (!replica_storage_start(&o, &p->replicas, err))
         return false;
     if (p->replicas)
-        p->api.storage = replica_storage_get(p->replicas);
+        p->api.query.storage = replica_storage_get(p->replicas);
     return true;
 }
 
@@ -405,26 +405,27 @@ static bool start_replica_storage(struct prometheus *p, struct err *err)
 static bool start_queries(struct prometheus *p, struct err *err)
 {
     const struct options *o = p->process->options;
-    p->api.local = tsdb_storage(p->db);
+    p->api.tsdb.storage = tsdb_storage(p->db);
     struct store_source bucket;
     const bool has_bucket = shipper_service_source(p->shipping, &bucket);
     p->reader = remote_storage_start(
         p->process,
         has_bucket ? bucket_storage_new(&p->arena, p->db, &bucket, p->process->reload)
-                   : p->api.local,
+                   : p->api.tsdb.storage,
         &p->stopping);
-    p->api.storage = remote_reader_storage(p->reader);
+    p->api.query.storage = remote_reader_storage(p->reader);
 
-    p->api.read_samples_max =
+    p->api.tsdb.read_samples_max =
         o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
-    p->api.read_frame_bytes =
+    p->api.tsdb.read_frame_bytes =
         o->remote_read_max_bytes_in_frame > 0 ? (size_t)o->remote_read_max_bytes_in_frame : 0;
-    p->api.features = prometheus_promql_features(&p->process->features);
-    p->api.features_json = feature_list_json(&p->arena, o, &p->process->features, p->api.features);
-    p->api.lookback_ms = o->query_lookback_delta_ms;
-    p->api.timeout_ms = o->query_timeout_ms;
-    p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
-    atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
+    p->api.query.features = prometheus_promql_features(&p->process->features);
+    p->api.status.features_json =
+        feature_list_json(&p->arena, o, &p->process->features, p->api.query.features);
+    p->api.query.lookback_ms = o->query_lookback_delta_ms;
+    p->api.query.timeout_ms = o->query_timeout_ms;
+    p->api.query.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
+    atomic_store(&p->api.query.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
 
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     p->watchdog = query_watchdog_new();
@@ -436,7 +437,7 @@ static bool start_queries(struct prometheus *p, struct err *err)
                                           .registry = p->process->registry };
     p->queries.log =
         query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
-    p->api.monitor = query_log_monitor(p->queries.log);
+    p->api.query.monitor = query_log_monitor(p->queries.log);
     p->api.run = api_queries_run;
     p->api.run_arg = &p->queries;
 
@@ -466,14 +467,15 @@ static bool open_api_rules(struct prometheus *p, struct err *err)
     const struct api_rules_options options = {
         .fs = p->process->fs,
         .dir = p->process->options->ruler_path,
-        .features = p->api.features,
+        .features = p->api.query.features,
         .reload = p->process->reload,
         .alerting = p->process->alerting,
     };
     if (!api_rules_start(&options, &p->api_rules, err))
         return false;
-    p->api.client_rules = api_rules_handle_request;
-    p->api.client_rules_arg = p->api_rules;
+    p->api.route_groups |= API_V1_GROUP_RULER_CONFIG;
+    p->api.rules.configure = api_rules_handle_request;
+    p->api.rules.configure_arg = p->api_rules;
     return true;
 }
 
@@ -520,10 +522,10 @@ static bool start_rules(struct prometheus *p, struct err *err)
         .grace_ms = flags->rules_for_grace_period_ms,
         .query_timeout_ms = flags->query_timeout_ms,
         .lookback_ms = flags->query_lookback_delta_ms,
-        .samples_max = p->api.samples_max,
+        .samples_max = p->api.query.samples_max,
         .memory = process->memory,
         .external_url = process->external_url,
-        .features = p->api.features,
+        .features = p->api.query.features,
         .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
         .concurrent_max = flags->rules_max_concurrent_evals,
         .storage = remote_reader_storage(p->reader),
@@ -535,15 +537,15 @@ static bool start_rules(struct prometheus *p, struct err *err)
     };
 
     p->rules = rules_thread_start(&rules, err);
-    p->api.rules = rules_thread_list;
-    p->api.rules_arg = p->rules;
-    p->api.alertmanagers = alert_delivery_targets;
-    p->api.alertmanagers_arg = p->delivery;
+    p->api.rules.list = rules_thread_list;
+    p->api.rules.list_arg = p->rules;
+    p->api.rules.alertmanagers = alert_delivery_targets;
+    p->api.rules.alertmanagers_arg = p->delivery;
     if (!p->rules || !backtest_service_start(p->process, p->watchdog, &p->backtests, err))
         return false;
 
-    p->api.backtest = backtest_service_handle;
-    p->api.backtest_arg = p->backtests;
+    p->api.rules.backtest = backtest_service_handle;
+    p->api.rules.backtest_arg = p->backtests;
     return !p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err);
 }
 
@@ -555,11 +557,11 @@ static void describe_external_url(struct prometheus *p)
     struct str address = own->n ? own->v[0] : STR(":9090");
     struct http_url external_url;
     struct err ignored;
-    p->api.pools = scrape_manager_pools(p->scraping);
-    p->api.own_port = str_from(address, str_rfind_byte(address, ':') + 1);
+    p->api.targets.pools = scrape_manager_pools(p->scraping);
+    p->api.targets.own_port = str_from(address, str_rfind_byte(address, ':') + 1);
     if (http_url_parse(&p->arena, p->process->external_url, &external_url, &ignored)) {
-        p->api.external_scheme = external_url.scheme;
-        p->api.external_host = external_url.host;
+        p->api.targets.external_scheme = external_url.scheme;
+        p->api.targets.external_host = external_url.host;
     }
 }
 
@@ -593,7 +595,7 @@ static bool is_on_disk(void *db, struct err *err)
 static bool start_receiving(struct prometheus *p, struct err *err)
 {
     struct receiver_options r = {
-        .storage = p->api.local,
+        .storage = p->api.tsdb.storage,
         .registry = p->process->registry,
         .seed = p->process->seed,
         .memory_max_bytes = memory_limit_bytes(p->process->memory) / 8,
@@ -609,7 +611,7 @@ static bool start_receiving(struct prometheus *p, struct err *err)
             return false;
         ha_service_attach(p->pairs, &r);
     }
-    p->api.receiver = receiver_new(&r);
+    p->api.ingestion.receiver = receiver_new(&r);
     return true;
 }
 
@@ -659,26 +661,32 @@ static void describe_flags(struct prometheus *p)
     if (o.web_remote_write_messages.n == 0)
         o.web_remote_write_messages = (struct str_list){ messages, ARRAY_LEN(messages) };
 
-    p->api.flags = flag_values(&p->arena, &tocsin_command, &o, &p->api.flags_count);
+    p->api.status.flags = flag_values(&p->arena, &tocsin_command, &o, &p->api.status.flags_count);
 }
 
 static void describe_server(struct prometheus *p)
 {
     char cwd[4096];
-    p->api.registry = p->process->registry;
-    p->api.replay = p->o.replay;
+
+    /* With --ruler.path, open_api_rules() adds one more group. */
+    p->api.route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_ACTIVE_QUERIES | API_V1_GROUP_TSDB |
+                          API_V1_GROUP_REMOTE_READ | API_V1_GROUP_BACKUP | API_V1_GROUP_INGESTION |
+                          API_V1_GROUP_RULES | API_V1_GROUP_BACKTESTS | API_V1_GROUP_ALERTMANAGERS |
+                          API_V1_GROUP_TARGETS | API_V1_GROUP_STATUS | API_V1_GROUP_SERVER_STATUS;
+    p->api.status.registry = p->process->registry;
+    p->api.status.replay = p->o.replay;
     describe_flags(p);
-    p->api.receive_enabled = p->process->options->web_enable_remote_write_receiver;
-    p->api.otlp_enabled = p->process->options->web_enable_otlp_receiver;
-    p->api.otlp_delta = feature_on(&p->process->features, FEATURE_OTLP_NATIVE_DELTA);
-    p->api.receive_messages = p->process->options->web_remote_write_messages;
+    p->api.ingestion.remote_write_enabled = p->process->options->web_enable_remote_write_receiver;
+    p->api.ingestion.otlp_enabled = p->process->options->web_enable_otlp_receiver;
+    p->api.ingestion.otlp_delta = feature_on(&p->process->features, FEATURE_OTLP_NATIVE_DELTA);
+    p->api.ingestion.accepted_messages = p->process->options->web_remote_write_messages;
     p->api.is_agent = p->process->options->agent;
-    p->api.admin_enabled = p->process->options->web_enable_admin_api;
-    p->api.version = STR(VERSION_OF_PROMETHEUS);
-    p->api.revision = STR("tocsin-" TOCSIN_VERSION);
-    p->api.cwd = getcwd(cwd, sizeof cwd) ? arena_str(&p->arena, str_c(cwd)) : STR_EMPTY;
-    p->api.hostname = p->process->hostname;
-    p->api.started = p->o.started;
+    p->api.tsdb.admin_enabled = p->process->options->web_enable_admin_api;
+    p->api.status.version = STR(VERSION_OF_PROMETHEUS);
+    p->api.status.revision = STR("tocsin-" TOCSIN_VERSION);
+    p->api.status.cwd = getcwd(cwd, sizeof cwd) ? arena_str(&p->arena, str_c(cwd)) : STR_EMPTY;
+    p->api.status.hostname = p->process->hostname;
+    p->api.status.started = p->o.started;
 }
 
 /* Compiles the CORS origin pattern. *out is not changed if all origins are allowed. */
@@ -767,7 +775,7 @@ void prometheus_stop(struct prometheus *p)
     for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
         query_pool_stop(p->queries.pools[i]);
     query_watchdog_free(p->watchdog);
-    receiver_free(p->api.receiver);
+    receiver_free(p->api.ingestion.receiver);
     ha_service_stop(p->pairs);
     api_rules_free(p->api_rules);
     replica_storage_stop(p->replicas);
@@ -784,7 +792,7 @@ void prometheus_stop(struct prometheus *p)
     shipper_service_free(p->shipping);
     regex_release(p->api.cors_origin);
     memory_set_cache(p->process->memory, NULL, NULL);
-    result_cache_free(p->api.cache);
+    result_cache_free(p->api.query.cache);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &p->stats);
     arena_deinit(&p->arena);
     mem_free(p);

@@ -21,7 +21,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
     if (q->without.n == 1 && str_eq(q->without.v[0], STR(STORE_API_AS_STORED)))
         part->external = (struct labels){ 0 };
-    if (!storage_querier(s->api->local, a, q->mint, q->maxt, &part->querier, err))
+    if (!storage_querier(s->api->tsdb.storage, a, q->mint, q->maxt, &part->querier, err))
         return false;
 
     *v = part;
@@ -35,7 +35,7 @@ static void describe_store(void *arg, struct arena *a, struct store_info *out)
     struct store_span *span = ARENA_NEW(a, struct store_span);
     bool known = reload_external_labels(s->process->reload, a, &span->labels);
     span->maxt = INT64_MAX;
-    if (!storage_start_time(s->api->local, &span->mint))
+    if (!storage_start_time(s->api->tsdb.storage, &span->mint))
         span->mint = INT64_MIN;
 
     *out = (struct store_info){ .component = STR("sidecar"),
@@ -91,8 +91,8 @@ bool store_api_start(struct store_api *s, struct err *err)
     struct store_server_options server = server_options_of(s->process->options, s->process->fs);
     if (server.address.n == 0)
         return true;
-    if (s->api->memory_max_bytes < server.memory_max)
-        server.memory_max = s->api->memory_max_bytes;
+    if (s->api->query.memory_max_bytes < server.memory_max)
+        server.memory_max = s->api->query.memory_max_bytes;
 
     /* A call holds no reservation, so it must fit into the margin above the thresholds. */
     const uint64_t margin_bytes = memory_limit_bytes(s->process->memory) / 10;

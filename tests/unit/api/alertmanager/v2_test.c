@@ -375,7 +375,7 @@ static void rules(void)
 /* evaluate AT: evaluates the rules. AT counts from the Unix epoch, like the stored samples. */
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.storage },
+    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.query.storage },
                          scenario_ms(scenario_word(1)));
 }
 
@@ -419,8 +419,8 @@ static void begin(void)
                           .ack_max_age_ms = 600000,
                           .flags = flags,
                           .flags_count = ARRAY_LEN(flags) };
-    w.v1.storage = spy_store_begin();
-    w.v1.rules = running_rules;
+    w.v1.query.storage = spy_store_begin();
+    w.v1.rules.list = running_rules;
     scenario_alias(STR("<day>"), STR("2026-01-01T"));
     scenario_alias(STR("<version>"), STR("\"" TOCSIN_VERSION "\""));
 }

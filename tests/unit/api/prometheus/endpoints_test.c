@@ -157,44 +157,53 @@ static void set(void)
         const char *option;
         bool *on;
     } switches[] = {
-        { "no-cors", &v->no_cors },         { "agent", &v->is_agent },
-        { "starting", &v->is_starting },    { "admin", &v->admin_enabled },
-        { "receive", &v->receive_enabled }, { "otlp", &v->otlp_enabled },
-        { "delta", &v->otlp_delta },
+        { "no-cors", &v->no_cors },
+        { "agent", &v->is_agent },
+        { "starting", &v->is_starting },
+        { "admin", &v->tsdb.admin_enabled },
+        { "receive", &v->ingestion.remote_write_enabled },
+        { "otlp", &v->ingestion.otlp_enabled },
+        { "delta", &v->ingestion.otlp_delta },
     };
     for (size_t i = 0; i < ARRAY_LEN(switches); i++)
         *switches[i].on |= scenario_has(switches[i].option);
-    v->features = (unsigned)scenario_number("features", v->features);
-    v->lookback_ms = scenario_span("lookback", v->lookback_ms);
-    v->timeout_ms = scenario_span("timeout", v->timeout_ms);
-    v->interval_ms = scenario_span("interval", v->interval_ms);
-    v->retention_ms = scenario_span("retention", v->retention_ms);
-    v->retention_bytes = scenario_number("retention-bytes", v->retention_bytes);
-    v->retention_percentage =
-        (double)scenario_number("retention-percentage", (int64_t)v->retention_percentage);
-    v->samples_max = v->read_samples_max =
-        (size_t)scenario_number("samples", (int64_t)v->samples_max);
-    v->memory_max_bytes = (size_t)scenario_number("memory", (int64_t)v->memory_max_bytes);
+    v->query.features = (unsigned)scenario_number("features", v->query.features);
+    v->query.lookback_ms = scenario_span("lookback", v->query.lookback_ms);
+    v->query.timeout_ms = scenario_span("timeout", v->query.timeout_ms);
+    v->query.interval_ms = scenario_span("interval", v->query.interval_ms);
+    v->status.retention_ms = scenario_span("retention", v->status.retention_ms);
+    v->status.retention_bytes = scenario_number("retention-bytes", v->status.retention_bytes);
+    v->status.retention_percentage =
+        (double)scenario_number("retention-percentage", (int64_t)v->status.retention_percentage);
+    v->query.samples_max = v->tsdb.read_samples_max =
+        (size_t)scenario_number("samples", (int64_t)v->query.samples_max);
+    v->query.memory_max_bytes =
+        (size_t)scenario_number("memory", (int64_t)v->query.memory_max_bytes);
     if (scenario_has("budget"))
         v->memory = fake_memory_replace((uint64_t)scenario_number("budget", 0));
-    v->external_host = scenario_has("host") ? scenario_option("host") : v->external_host;
-    v->client_rules = scenario_has("client-rules") ? client_rules : v->client_rules;
-    v->alertmanagers = scenario_has("alertmanagers") ? alertmanagers : v->alertmanagers;
+    v->targets.external_host =
+        scenario_has("host") ? scenario_option("host") : v->targets.external_host;
+    if (scenario_has("client-rules")) {
+        v->route_groups |= API_V1_GROUP_RULER_CONFIG;
+        v->rules.configure = client_rules;
+    }
+    v->rules.alertmanagers = scenario_has("alertmanagers") ? alertmanagers : v->rules.alertmanagers;
     if (scenario_has("origin"))
         v->cors_origin = regex_compile(scenario_option("origin"), REGEX_ANCHORED, &err);
     if (scenario_has("message")) {
         w.message = scenario_option("message");
-        v->receive_messages = (struct str_list){ &w.message, 1 };
+        v->ingestion.accepted_messages = (struct str_list){ &w.message, 1 };
     }
     if (scenario_has("ruler")) {
         w.external = scenario_labels(scenario_option("ruler"));
-        v->ruler = &w.external;
+        v->rules.ruler_labels = &w.external;
     }
     if (scenario_has("querier")) {
-        v->stores = stores;
-        v->others = others;
-        v->view = view;
-        v->replay = NULL;
+        v->stores.write_list = stores;
+        v->stores.write_merged = others;
+        v->stores.select_view = view;
+        v->route_groups =
+            API_V1_GROUP_QUERY | API_V1_GROUP_STORES | API_V1_GROUP_RULES | API_V1_GROUP_STATUS;
     }
 }
 
@@ -210,7 +219,7 @@ static void configure(void)
     for (size_t i = 0; i < w.config->prometheus.jobs_count; i++)
         jobs[i] = scrape_job_new(w.config->prometheus.jobs[i],
                                  (void *)(uintptr_t)config_retain(w.config), release_config);
-    scrape_pools_apply(w.v1.pools, jobs, w.config->prometheus.jobs_count);
+    scrape_pools_apply(w.v1.targets.pools, jobs, w.config->prometheus.jobs_count);
 }
 
 /* discover JOB ADDRESS..: adds one target group per address. */
@@ -227,7 +236,7 @@ static void discover(void)
                                     .targets_count = 1 });
     }
     const struct target_set *set = target_set_new(groups, n);
-    scrape_pools_update(w.v1.pools, scenario_word(1), set);
+    scrape_pools_update(w.v1.targets.pools, scenario_word(1), set);
     target_set_release(set);
     while (n)
         target_group_release(groups[--n]);
@@ -262,7 +271,7 @@ static void report_if_meant(void *arg, const struct scrape_pool_view *v)
 /* scraped INSTANCE [GAUGE=HELP].. [--error=] [--left-out=] */
 static void scraped(void)
 {
-    scrape_pools_read(w.v1.pools, report_if_meant, NULL);
+    scrape_pools_read(w.v1.targets.pools, report_if_meant, NULL);
 }
 
 static void rules(void)
@@ -286,7 +295,7 @@ static void many_rules(void)
 
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.storage },
+    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.query.storage },
                          scenario_ms(scenario_word(1)));
 }
 
@@ -342,43 +351,48 @@ static void begin(void)
     histogram_init(&w.own.sizes, bounds, ARRAY_LEN(bounds));
     w.control.backend.config = running_config;
     w.v1 = (struct api_v1){
-        .storage = st,
-        .local = st,
+        .route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_TSDB | API_V1_GROUP_REMOTE_READ |
+                        API_V1_GROUP_BACKUP | API_V1_GROUP_INGESTION | API_V1_GROUP_RULES |
+                        API_V1_GROUP_BACKTESTS | API_V1_GROUP_ALERTMANAGERS | API_V1_GROUP_TARGETS |
+                        API_V1_GROUP_STATUS | API_V1_GROUP_SERVER_STATUS,
+        .query.storage = st,
+        .tsdb.storage = st,
         .run = run,
-        .rules = running_rules,
-        .replay = &replay,
-        .read_frame_bytes = 1000,
-        .receiver = receiver_new(&(struct receiver_options){ .storage = st }),
-        .registry = metric_registry_new(),
-        .pools = scrape_pools_new(&(struct scrape_pools_options){
+        .rules.list = running_rules,
+        .status.replay = &replay,
+        .tsdb.read_frame_bytes = 1000,
+        .ingestion.receiver = receiver_new(&(struct receiver_options){ .storage = st }),
+        .status.registry = metric_registry_new(),
+        .targets.pools = scrape_pools_new(&(struct scrape_pools_options){
             .stats = &w.scrape_stats, .start = on_start, .stop = on_stop }),
-        .own_port = STR("9090"),
-        .external_scheme = STR("https"),
-        .external_host = STR("out:443"),
-        .version = STR("3.14.0"),
-        .revision = STR("abc"),
-        .cwd = STR("/cwd"),
-        .hostname = STR("host"),
-        .started = { 10, 0 },
-        .reload_ok = true,
-        .reloaded_at = 999998,
-        .features_json = STR("{\"api\":{}}"),
-        .flags = flags,
-        .flags_count = ARRAY_LEN(flags),
+        .targets.own_port = STR("9090"),
+        .targets.external_scheme = STR("https"),
+        .targets.external_host = STR("out:443"),
+        .status.version = STR("3.14.0"),
+        .status.revision = STR("abc"),
+        .status.cwd = STR("/cwd"),
+        .status.hostname = STR("host"),
+        .status.started = { 10, 0 },
+        .status.reload_ok = true,
+        .status.reloaded_at = 999998,
+        .status.features_json = STR("{\"api\":{}}"),
+        .status.flags = flags,
+        .status.flags_count = ARRAY_LEN(flags),
     };
-    metric_registry_add(w.v1.registry, own_metrics, ARRAY_LEN(own_metrics), &w.own, NULL, NULL);
+    metric_registry_add(w.v1.status.registry, own_metrics, ARRAY_LEN(own_metrics), &w.own, NULL,
+                        NULL);
     scenario_alias(STR("<version>"), STR("'" TOCSIN_VERSION "'"));
 }
 
 static void end(void)
 {
-    scrape_pools_free(w.v1.pools);
+    scrape_pools_free(w.v1.targets.pools);
     while (w.caches_count)
         cache_deinit(&w.caches[--w.caches_count]);
-    metric_registry_free(w.v1.registry);
+    metric_registry_free(w.v1.status.registry);
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &w.scrape_stats);
     metric_stats_deinit(own_metrics, ARRAY_LEN(own_metrics), &w.own);
-    receiver_free(w.v1.receiver);
+    receiver_free(w.v1.ingestion.receiver);
     rule_list_release(w.rules);
     spy_store_end();
     if (w.v1.cors_origin)

@@ -12,6 +12,10 @@
 
 #define NOW INT64_C(1700000000000)
 
+#define RULER_GROUPS                                                                               \
+    (API_V1_GROUP_QUERY | API_V1_GROUP_TSDB | API_V1_GROUP_INGESTION | API_V1_GROUP_RULES |        \
+     API_V1_GROUP_ALERTMANAGERS | API_V1_GROUP_STATUS)
+
 static void put(struct appender *ap, const char *name, int64_t t, const struct series_metadata *m)
 {
     struct label v[1] = { { STR("__name__"), str_c(name) } };
@@ -98,7 +102,9 @@ static void check_of(struct api_v1 *v, const char *path, const char *query, int 
 static void check(struct storage *st, const char *path, const char *query, int status,
                   const char *body)
 {
-    struct api_v1 v = { .storage = st, .local = st, .run = run_at_once };
+    struct api_v1 v = {
+        .route_groups = RULER_GROUPS, .query.storage = st, .tsdb.storage = st, .run = run_at_once
+    };
     check_of(&v, path, query, status, body);
 }
 
@@ -130,7 +136,7 @@ static void ruler_serves_neither_targets_nor_wal_replay(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
         check(st, paths[i], "scrapePool=a&labels={}", 404, "404 page not found\n");
-    struct api_v1 v = { .storage = st, .run = run_at_once };
+    struct api_v1 v = { .route_groups = RULER_GROUPS, .query.storage = st, .run = run_at_once };
     check_as(&v, "POST", "/read", "", 404, "404 page not found\n");
     memory_storage_free(st);
 }
@@ -152,7 +158,10 @@ static void unusual_api_parameters_behave_as_in_prometheus(void **state)
 {
     (void)state;
     struct storage *st = store();
-    struct api_v1 admin = { .storage = st, .run = run_at_once, .admin_enabled = true };
+    struct api_v1 admin = { .route_groups = RULER_GROUPS,
+                            .query.storage = st,
+                            .run = run_at_once,
+                            .tsdb.admin_enabled = true };
     check(st, "/query", "query=x_total&time=1700000000&lookback_delta=0", 200,
           OK("{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"__name__\":\"x_total\"},"
              "\"value\":[1700000000,\"1\"]}]}"));
@@ -192,38 +201,26 @@ static void unusual_api_parameters_behave_as_in_prometheus(void **state)
     memory_storage_free(st);
 }
 
-static void no_stores(void *arg, struct json_writer *w)
-{
-    (void)arg, (void)w;
-}
-
-static bool no_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
-                     struct err *err)
-{
-    (void)arg, (void)q, (void)out;
-    return err_set(err, ERR_NOT_FOUND, "none");
-}
-
 static void openapi_lists_only_served_endpoints(void **state)
 {
     (void)state;
     static const struct {
-        bool over_stores, rules;
+        unsigned groups;
         const char *has, *lacks;
     } cases[] = {
-        { false, false,
+        { RULER_GROUPS,
           "\n  /label/{name}/values:\n    get:\n      summary: Values of a label\n      "
           "parameters:\n"
           "        - {name: 'name', in: path, required: true, schema: {type: string}}\n"
           "        - {name: 'match[]', in: query, required: false, schema: {type: array, items: "
           "{type: string}}}\n",
           "\n  /stores:" },
-        { false, true, "\n  /rules/{namespace}/{group}:\n    get:\n", "\n  /stores:" },
-        { true, false, "\n  /stores:", "\n  /scrape_pools:" },
+        { RULER_GROUPS | API_V1_GROUP_RULER_CONFIG, "\n  /rules/{namespace}/{group}:\n    get:\n",
+          "\n  /stores:" },
+        { API_V1_GROUP_STATUS | API_V1_GROUP_STORES, "\n  /stores:", "\n  /scrape_pools:" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct api_v1 v = { .stores = cases[i].over_stores ? no_stores : NULL,
-                            .client_rules = cases[i].rules ? no_rules : NULL };
+        struct api_v1 v = { .route_groups = cases[i].groups };
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
         const struct http_request req = { .arena = &a, .method = STR("GET") };
@@ -244,7 +241,10 @@ static void delete_series_accepts_match_all_selector(void **state)
 {
     (void)state;
     struct storage *st = store();
-    struct api_v1 admin = { .storage = st, .run = run_never, .admin_enabled = true };
+    struct api_v1 admin = { .route_groups = RULER_GROUPS,
+                            .query.storage = st,
+                            .run = run_never,
+                            .tsdb.admin_enabled = true };
     check_as(&admin, "POST", "/admin/tsdb/delete_series", "match[]={}", 0, "");
     memory_storage_free(st);
 }
@@ -275,10 +275,12 @@ static void oversized_compressed_api_requests_are_rejected(void **state)
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     struct storage *st = memory_storage_new();
-    struct api_v1 v = { .storage = st,
+    struct api_v1 v = { .route_groups = RULER_GROUPS,
+                        .query.storage = st,
                         .run = run_at_once,
-                        .receive_enabled = true,
-                        .receiver = receiver_new(&(struct receiver_options){ .storage = st }) };
+                        .ingestion.remote_write_enabled = true,
+                        .ingestion.receiver =
+                            receiver_new(&(struct receiver_options){ .storage = st }) };
     const struct http_request req = { .arena = &a,
                                       .method = STR("POST"),
                                       .body = STR("\x80\xc2\xd7\x2f\x04xx") };
@@ -290,7 +292,7 @@ static void oversized_compressed_api_requests_are_rejected(void **state)
     assert_int_equal(res.status, 400);
     assert_true(str_contains(buf_view(&res.body), STR("limit")));
     buf_deinit(&res.body);
-    receiver_free(v.receiver);
+    receiver_free(v.ingestion.receiver);
     memory_storage_free(st);
     arena_deinit(&a);
 }
@@ -298,9 +300,11 @@ static void oversized_compressed_api_requests_are_rejected(void **state)
 static void failed_reload_is_shown_in_api_until_one_succeeds(void **state)
 {
     (void)state;
-    struct api_v1 v = { 0 };
+    struct api_v1 v = {
+        .route_groups = RULER_GROUPS,
+    };
     check_of(&v, "/notifications", "", 200, OK("[]"));
-    atomic_store(&v.reload_failed_at, NOW + 500);
+    atomic_store(&v.status.reload_failed_at, NOW + 500);
     check_of(&v, "/notifications", "", 200,
              OK("[{\"text\":\"Configuration reload has "
                 "failed.\",\"date\":\"2023-11-14T22:13:20.5Z\",\"active\":true}]"));
@@ -311,7 +315,9 @@ static void wal_replay_progress_is_reported_in_segments(void **state)
 {
     (void)state;
     const struct storage_opening replay = { 3, 9, 5 };
-    struct api_v1 v = { .replay = &replay, .is_starting = true };
+    struct api_v1 v = { .route_groups = API_V1_GROUP_SERVER_STATUS,
+                        .status.replay = &replay,
+                        .is_starting = true };
     check_of(&v, "/status/walreplay", "", 200, OK("{\"min\":3,\"max\":9,\"current\":5}"));
     check_of(&v, "/query", "query=up", 503, "Service Unavailable");
 }
@@ -329,9 +335,9 @@ static void self_metrics_use_protobuf_json_mapping(void **state)
         { METRIC_HISTOGRAM, offsetof(__typeof__(stats), seconds), "y_seconds", "Y.", "", NULL, NULL,
           0 },
     };
-    struct api_v1 v = { .registry = metric_registry_new() };
+    struct api_v1 v = { .route_groups = RULER_GROUPS, .status.registry = metric_registry_new() };
     histogram_init(&stats.seconds, bounds, ARRAY_LEN(bounds));
-    metric_registry_add(v.registry, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
+    metric_registry_add(v.status.registry, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
     counter_add(&stats.n, 7);
     histogram_observe(&stats.seconds, 0.5);
     histogram_observe(&stats.seconds, 2);
@@ -345,7 +351,7 @@ static void self_metrics_use_protobuf_json_mapping(void **state)
                 "\"sampleCount\":\"2\",\"sampleSum\":2.5,\"bucket\":[{\"cumulativeCount\":\"0\","
                 "\"upperBound\":0.1},"
                 "{\"cumulativeCount\":\"1\",\"upperBound\":1}]}}]}]"));
-    metric_registry_free(v.registry);
+    metric_registry_free(v.status.registry);
 }
 
 static void api_lists_count_against_query_memory_until_sent(void **state)
@@ -366,7 +372,8 @@ static void api_lists_count_against_query_memory_until_sent(void **state)
     for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
         struct arena a;
         arena_init(&a, ARENA_NO_LIMIT);
-        struct api_v1 v = { .storage = st,
+        struct api_v1 v = { .route_groups = RULER_GROUPS,
+                            .query.storage = st,
                             .run = run_at_once,
                             .memory = fake_memory_replace(48 << 20) };
         const struct http_request req = { .arena = &a,
@@ -404,12 +411,14 @@ static void api_selects_without_results_stop_when_client_disconnects(void **stat
 {
     (void)state;
     static const char *const paths[] = { "/series", "/labels" };
-    struct api_v1 v = { .storage = store(), .run = run_stopped };
+    struct api_v1 v = { .route_groups = RULER_GROUPS,
+                        .query.storage = store(),
+                        .run = run_stopped };
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
         check_of(&v, paths[i], "match[]=none", 503,
                  "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in "
                  "query execution\"}");
-    memory_storage_free(v.storage);
+    memory_storage_free(v.query.storage);
 }
 
 int main(void)

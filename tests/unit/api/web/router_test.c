@@ -18,6 +18,10 @@ const struct page_asset page_assets[] = {
 };
 const size_t page_assets_count = ARRAY_LEN(page_assets);
 
+#define ROUTE_GROUPS                                                                               \
+    (API_V1_GROUP_QUERY | API_V1_GROUP_TSDB | API_V1_GROUP_INGESTION | API_V1_GROUP_RULES |        \
+     API_V1_GROUP_ALERTMANAGERS | API_V1_GROUP_STATUS)
+
 static struct {
     struct web web;
     struct api alerts, control;
@@ -81,7 +85,9 @@ static void open_router(void)
     w.web.prefix = scenario_option("prefix");
     w.web.lifecycle_enabled = scenario_has("lifecycle");
     w.web.lifecycle_open = scenario_has("reload");
-    w.v1.client_rules = scenario_has("client-rules") ? client_rules : NULL;
+    w.v1.route_groups = ROUTE_GROUPS;
+    if (scenario_has("client-rules"))
+        w.v1.route_groups |= API_V1_GROUP_RULER_CONFIG;
     assert_true(!scenario_has("login") ||
                 proxy_auth_init(&w.web.login, STR("X-User"), STR("127.0.0.1"), &err));
     web_open(&w.web);
@@ -131,9 +137,13 @@ static void begin(void)
         (struct api){ .backend = { .arg = control, .submit = send_request, .config = no_config },
                       .flags = &flag,
                       .flags_count = 1 };
-    w.v1 = (struct api_v1){
-        .storage = st, .local = st, .run = run, .version = STR("3.14.0"), .revision = STR("abc")
-    };
+    w.v1 = (struct api_v1){ .route_groups = ROUTE_GROUPS,
+                            .rules.configure = client_rules,
+                            .query.storage = st,
+                            .tsdb.storage = st,
+                            .run = run,
+                            .status.version = STR("3.14.0"),
+                            .status.revision = STR("abc") };
     w.web = (struct web){ .control = &w.control,
                           .early_v1 = &w.v1,
                           .get_limit = 1,

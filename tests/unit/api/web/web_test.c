@@ -66,8 +66,13 @@ struct fixture {
 static void init(struct fixture *f)
 {
     *f = (struct fixture){ .replay = { 1, 5, 2 } };
-    f->early = (struct api_v1){ .is_starting = true, .replay = &f->replay };
-    f->whole = (struct api_v1){ .replay = &f->replay };
+    f->early = (struct api_v1){ .route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_STATUS |
+                                                API_V1_GROUP_SERVER_STATUS,
+                                .is_starting = true,
+                                .status.replay = &f->replay };
+    f->whole = (struct api_v1){ .route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_STATUS |
+                                                API_V1_GROUP_SERVER_STATUS,
+                                .status.replay = &f->replay };
     f->web = (struct web){ .early_v1 = &f->early, .ready = not_ready, .get_limit = 1 };
     metric_stats_init(web_metrics, web_metrics_count, &f->web.stats);
 }
