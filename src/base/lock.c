@@ -34,6 +34,16 @@ void rwlock_init(struct rwlock *l)
     ASSERT(rc == 0);
 }
 
+void rwlock_init_preferring_writers(struct rwlock *l)
+{
+    pthread_rwlockattr_t attributes;
+    pthread_rwlockattr_init(&attributes);
+    pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
+    int rc = pthread_rwlock_init(&l->l, &attributes);
+    ASSERT(rc == 0);
+    pthread_rwlockattr_destroy(&attributes);
+}
+
 void rwlock_deinit(struct rwlock *l)
 {
     int rc = pthread_rwlock_destroy(&l->l);

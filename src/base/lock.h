@@ -24,6 +24,10 @@ void mutex_lock(struct mutex *l);
 void mutex_unlock(struct mutex *l);
 
 void rwlock_init(struct rwlock *l);
+
+/* Initializes a lock whose new readers wait behind a waiting writer. With rwlock_init(), readers
+ * that overlap can exclude writers for ever. */
+void rwlock_init_preferring_writers(struct rwlock *l);
 void rwlock_deinit(struct rwlock *l);
 void rwlock_read_lock(struct rwlock *l);
 void rwlock_read_unlock(struct rwlock *l);

@@ -3,6 +3,7 @@
 #include "tsdb/db_int.h"
 
 #include "base/log.h"
+#include "model/storage/interrupt.h"
 
 #include <stdlib.h>
 
@@ -44,7 +45,7 @@ static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint,
     isolation_reader_open(&h->isolation, &user, mint);
 
     rwlock_read_lock(&h->index_lock);
-    bool ok = head_matching(h, ms, &a, &slots, &n, err);
+    bool ok = head_matching(h, ms, 0, &a, &slots, &n, err);
     rwlock_read_unlock(&h->index_lock);
 
     record_begin(&record, RECORD_TOMBSTONES);
@@ -80,6 +81,9 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
     bool ok = true, has_ooo = false, changed;
     if (db->o.read_only)
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
+
+    /* A deletion that has begun is completed, even after the timeout of its request. */
+    storage_set_interrupt_handler(NULL, NULL);
 
     mutex_lock(&db->work);
     for (size_t s = 0; ok && s < sets_count; s++)

@@ -13,6 +13,7 @@ import urllib.parse
 import pytest
 
 from cluster_lib import certificates
+from http_lib import HttpHandler, HttpServer
 from harness import *
 from local_servers import Authority, text_of, write
 from protobuf_lib import field, varint
@@ -237,19 +238,18 @@ def test_passwords_in_urls_are_not_shown():
 
 
 def test_error_response_quoting_secret_url_is_redacted():
-    class Quoting(http.server.BaseHTTPRequestHandler):
+    class Quoting(HttpHandler):
         def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
+            self.read_body()
             self.wfile.write(
                 f"HTTP/1.0 {'404 Not Found' if '?' in self.path else '200 OK'}\r\n\r\nCannot POST {self.path}.".encode()
             )
 
-    endpoint = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
-    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+    endpoint = HttpServer(Quoting)
     server = Server(
         "route: {receiver: r, group_wait: 0s}\n"
-        f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{endpoint.server_port}/hidden?key=hidden'}}],\n"
-        f"  slack_configs: [{{api_url: 'http://127.0.0.1:{endpoint.server_port}/hidden%20too'}}]}}]"
+        f"receivers: [{{name: r, webhook_configs: [{{url: '{endpoint.url}/hidden?key=hidden'}}],\n"
+        f"  slack_configs: [{{api_url: '{endpoint.url}/hidden%20too'}}]}}]"
     )
     post_alerts(server.port, alert("A"))
     wait_for(
@@ -267,9 +267,9 @@ def test_error_response_quoting_secret_url_is_redacted():
 def test_error_response_quoting_credentials_is_redacted():
     sent = []
 
-    class Quoting(http.server.BaseHTTPRequestHandler):
+    class Quoting(HttpHandler):
         def do_POST(self):
-            body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            body = self.read_body().decode()
             auth = self.headers.get("Authorization", "")
             sent.extend(auth.split()[1:])
             plain = base64.b64decode(auth[6:]).decode() if auth.startswith("Basic ") else ""
@@ -278,9 +278,8 @@ def test_error_response_quoting_credentials_is_redacted():
                 f"HTTP/1.0 400 Bad Request\r\n\r\n{json.dumps({'message': text, 'status': 'no', 'errors': []})}".encode()
             )
 
-    endpoint = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
-    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
-    url, file = f"http://127.0.0.1:{endpoint.server_port}/", os.path.join(scratch(), "key")
+    endpoint = HttpServer(Quoting)
+    url, file = f"{endpoint.url}/", os.path.join(scratch(), "key")
     with open(file, "w") as f:
         f.write("hidden-in-a-file\n")
     cases = {
@@ -334,16 +333,15 @@ def test_error_response_quoting_credentials_is_redacted():
 
 
 def test_error_response_quoting_escaped_secrets_is_redacted():
-    class Quoting(http.server.BaseHTTPRequestHandler):
+    class Quoting(HttpHandler):
         def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
+            self.read_body()
             token = self.headers.get("Authorization", "")
             text = f"refused {self.path} {token}".replace("/", "\\/")
             self.wfile.write(f"HTTP/1.0 {400 if token else 200} X\r\n\r\n{text}".encode())
 
-    endpoint = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
-    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
-    url = f"http://127.0.0.1:{endpoint.server_port}/hooks/hidden1234"
+    endpoint = HttpServer(Quoting)
+    url = f"{endpoint.url}/hooks/hidden1234"
     webhook = {"url": url, "http_config": {"authorization": {"credentials": "ab/hidden5678"}}}
     receiver = {"name": "r", "webhook_configs": [webhook], "slack_configs": [{"api_url": url}]}
     server = Server(
@@ -724,7 +722,7 @@ def test_selector_matchers_are_limited():
     assert push(server, {"a": "b"}) == 204
     for matcher, most, rejection in (
         ('a!="%d"', 4095, "more than 4096 matchers"),
-        ('a!~"%d.*"', 256, "more than 256 matchers that search"),
+        ('a!~"%d.*"', 4095, "more than 4096 matchers"),
     ):
         for n, status, text in (most, 200, '"a":"b"'), (most + 1, 422, rejection):
             got = query(server, "m{" + ",".join(matcher % i for i in range(n)) + "}")

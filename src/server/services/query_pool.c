@@ -24,6 +24,7 @@
 #include "io/os/clock_io.h"
 #include "io/os/periodic_task.h"
 #include "io/os/thread.h"
+#include "model/storage/interrupt.h"
 #include "promql/promql.h"
 
 #define WATCH_MS 100
@@ -149,9 +150,22 @@ void query_job_renew(struct query_job *j)
     atomic_compare_exchange_strong(j->stop, &timed_out, PROMQL_CONTINUE);
 }
 
+/* The interrupt handler for the storage calls of a client's job. */
+static bool job_may_continue(void *arg, struct err *err)
+{
+    const struct query_job *job = arg;
+    const int stop = atomic_load_explicit(job->stop, memory_order_relaxed);
+    if (stop == PROMQL_CANCELLED)
+        return err_set(err, ERR_CANCELLED, "query was canceled in expression evaluation");
+    if (stop == PROMQL_TIMED_OUT)
+        return err_set(err, ERR_TIMEOUT, "query timed out in expression evaluation");
+    return true;
+}
+
 void query_job_ended(struct query_job *j)
 {
     struct query_pool *s = j->pool;
+    storage_set_interrupt_handler(NULL, NULL);
     mutex_lock(&s->lock);
     running_remove(s, j);
     busy_change(s, false);
@@ -176,6 +190,8 @@ static void run_thread(void *arg)
         atomic_store(&j->deadline_ms, clock_mono().ms + j->timeout_ms);
         running_add(s, j);
         mutex_unlock(&s->lock);
+        if (!j->is_rule)
+            storage_set_interrupt_handler(job_may_continue, j);
         j->run(j); /* The job may have been freed when this returns. */
         mutex_lock(&s->lock);
     }

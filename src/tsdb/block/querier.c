@@ -8,6 +8,7 @@
 #include "tsdb/block/block.h"
 
 #include "base/mem.h"
+#include "model/storage/interrupt.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/rechunk.h"
 
@@ -258,6 +259,8 @@ static bool values_visit(void *arg, struct str value, uint64_t list_at)
     struct values_walk *w = arg;
     struct block_querier *q = w->q;
     for (size_t i = 0; i < w->ms->n; i++) {
+        if (!storage_may_continue(&w->err))
+            return false;
         if (str_eq(w->ms->v[i].name, w->name) && !matcher_matches_value(&w->ms->v[i], value))
             return true;
     }

@@ -13,10 +13,13 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/refcount.h"
+#include "model/storage/interrupt.h"
 
 #define NONE SIZE_MAX
 
 struct ring_series {
+    struct refcount refs; /* The buffer holds one reference, and so does each running query. */
     struct labels labels; /* Owned. */
     struct buf key;
     size_t oldest, newest;
@@ -42,8 +45,10 @@ struct exemplar_ring *exemplar_ring_new(size_t max)
     return r;
 }
 
-static void series_free(struct ring_series *s)
+static void ring_series_release(struct ring_series *s)
 {
+    if (!refcount_release(&s->refs))
+        return;
     labels_free(s->labels);
     buf_deinit(&s->key);
     mem_free(s);
@@ -53,7 +58,7 @@ static void free_entries(struct exemplar_ring *r)
 {
     struct ring_series *s;
     for (size_t i = 0; (s = map_next(&r->by_labels, &i)) != NULL;)
-        series_free(s);
+        ring_series_release(s);
     map_deinit(&r->by_labels);
     for (size_t i = 0; i < r->count; i++)
         labels_free(r->v[i].e.labels);
@@ -150,7 +155,7 @@ static void evict(struct exemplar_ring *r, struct ring_entry *old)
 
     if (s->oldest == NONE) {
         map_remove(&r->by_labels, buf_view(&s->key));
-        series_free(s);
+        ring_series_release(s);
     }
 
     labels_free(old->e.labels);
@@ -174,6 +179,7 @@ static struct ring_series *get_or_create_series(struct exemplar_ring *r, struct 
     if (s)
         return s;
     s = MEM_NEW(struct ring_series);
+    refcount_init(&s->refs);
     s->labels = labels_dup(series);
     s->oldest = s->newest = NONE;
     make_key(series, &s->key);
@@ -300,25 +306,40 @@ static bool select_series(struct exemplar_ring *r, const struct ring_series *s, 
 
 bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count,
                           int64_t mint, int64_t maxt, struct arena *a, struct exemplar_series **out,
-                          size_t *n)
+                          size_t *n, struct err *err)
 {
-    const struct ring_series *s;
-    *n = 0;
+    /* Matching can take long and scrapes need the lock, so it works on a snapshot of the series. */
     mutex_lock(&r->lock);
-    *out = arena_try_alloc_array(a, r->by_labels.count, sizeof **out);
-    bool ok = *out != NULL;
-
-    for (size_t i = 0; ok && (s = map_next(&r->by_labels, &i)) != NULL;) {
-        if (!matches_any(sets, sets_count, s->labels))
-            continue;
-        struct exemplar_series one = { .n = 0 };
-        ok = select_series(r, s, mint, maxt, a, &one);
-        if (ok && one.n)
-            (*out)[(*n)++] = one;
+    const size_t count = r->by_labels.count;
+    struct ring_series **snapshot = mem_alloc_array(count, sizeof(struct ring_series *));
+    for (size_t i = 0, cursor = 0; i < count; i++) {
+        snapshot[i] = map_next(&r->by_labels, &cursor);
+        refcount_retain(&snapshot[i]->refs);
     }
     mutex_unlock(&r->lock);
 
-    if (ok)
-        mem_sort(*out, *n, sizeof **out, by_labels);
-    return ok;
+    *n = 0;
+    *out = arena_try_alloc_array(a, count, sizeof **out);
+    bool fits = *out != NULL, interrupted = false;
+    for (size_t i = 0; fits && !interrupted && i < count; i++) {
+        interrupted = !storage_may_continue(err);
+        if (!matches_any(sets, sets_count, snapshot[i]->labels))
+            continue;
+
+        struct exemplar_series selected = { .n = 0 };
+        mutex_lock(&r->lock);
+        const struct ring_series *current = map_get(&r->by_labels, buf_view(&snapshot[i]->key));
+        fits = !current || select_series(r, current, mint, maxt, a, &selected);
+        mutex_unlock(&r->lock);
+        if (selected.n)
+            (*out)[(*n)++] = selected;
+    }
+
+    for (size_t i = 0; i < count; i++)
+        ring_series_release(snapshot[i]);
+    mem_free(snapshot);
+    if (!fits)
+        return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
+    mem_sort(*out, *n, sizeof **out, by_labels);
+    return !interrupted;
 }

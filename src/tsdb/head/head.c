@@ -41,12 +41,13 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     h->budget.memory = o->memory;
 
     isolation_init(&h->isolation);
-    rwlock_init(&h->index_lock);
+    rwlock_init_preferring_writers(&h->index_lock);
     mutex_init(&h->pools_lock);
     rwlock_init(&h->committing);
     change_log_init(&h->changes);
     pool_init(&h->pool);
     memindex_init(&h->index);
+    h->index.source.lock = &h->index_lock;
     select_cache_init(&h->select_cache);
     recents_init(&h->recents);
     for (size_t i = 0; i < STRIPES; i++)

@@ -549,10 +549,10 @@ bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const stru
                        int64_t window_ms);
 
 /* Returns the exemplars in [mint, maxt] of the series that match any of the sets, sorted by labels
- * and allocated in the arena. Returns false if the arena is full. */
+ * and allocated in the arena. Fails if the arena is full or the call is interrupted. */
 bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count,
                           int64_t mint, int64_t maxt, struct arena *a, struct exemplar_series **out,
-                          size_t *n);
+                          size_t *n, struct err *err);
 typedef void exemplar_visit(void *arg, struct labels series, const struct exemplar *e);
 
 /* Calls visit for each exemplar in order of arrival, with the buffer locked. */
@@ -572,10 +572,13 @@ bool head_visit_chunk(const struct encoded_chunk *c, const struct intervals *gon
  * index lock. */
 uint32_t *head_sorted_slots(struct head *h, size_t *n);
 
-/* Returns the slots of the matching series in order of creation, allocated in the arena. Fails with
- * ERR_LIMIT if the arena is full. The caller holds the index lock. */
-bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
-                   size_t *n, struct err *err);
+/* Returns the slots of the matching series with an id of at least first_id, in order of creation and
+ * allocated in the arena. Fails if the arena is full or the call is interrupted.
+ *
+ * The caller is a registered reader and holds the index lock for reading. The function releases that
+ * lock temporarily, and leaves out the series that are created meanwhile. */
+bool head_matching(struct head *h, const struct matchers *ms, uint32_t first_id, struct arena *a,
+                   uint32_t **slots, size_t *n, struct err *err);
 
 /* ---- replay.c ---- */
 

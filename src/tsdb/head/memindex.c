@@ -13,6 +13,8 @@
 #include "tsdb/head/memindex_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
+#include "model/storage/interrupt.h"
 
 #include <stdlib.h>
 
@@ -98,7 +100,7 @@ static const struct postings_source_ops source_ops;
 
 void memindex_init(struct memindex *ix)
 {
-    *ix = (struct memindex){ .source = { &source_ops }, .symbols = symtab_new() };
+    *ix = (struct memindex){ .source = { .ops = &source_ops }, .symbols = symtab_new() };
     mutex_init(&ix->values_lock);
 }
 
@@ -575,34 +577,80 @@ static size_t first_with_prefix(const struct memindex *ix, struct index_entry **
     return low;
 }
 
+/* Returns the symbols of the *count values of a label that start with the prefix. The caller frees
+ * the array. */
+static sym *copy_values(struct memindex *ix, const struct name_entry *label, struct str prefix,
+                        size_t *count)
+{
+    struct index_entry **entries = label->values;
+    size_t first = 0, end = label->count;
+
+    /* The values with a common prefix are a contiguous range of the sorted list. */
+    if (prefix.n) {
+        size_t total;
+        entries = memindex_values(ix, memindex_text(ix, label->name), &total);
+        first = first_with_prefix(ix, entries, total, prefix);
+        end = first;
+        while (end < total && str_starts(memindex_text(ix, entries[end]->value), prefix))
+            end++;
+    }
+
+    *count = end - first;
+    sym *values = mem_alloc_array(*count, sizeof *values);
+    for (size_t i = 0; i < *count; i++)
+        values[i] = entries[first + i]->value;
+    if (prefix.n)
+        memindex_values_done(ix);
+    return values;
+}
+
+/* Keeps the values that `wanted` accepts, and updates *count. A client controls the cost of that test,
+ * so it runs without the index lock. The symbols stay valid, because the caller is a registered
+ * reader of the head. */
+static bool filter_values(struct memindex *ix, value_wanted *wanted, const void *arg, sym *values,
+                          size_t *count, struct err *err)
+{
+    struct str texts[256];
+    size_t kept = 0;
+    bool ok = true;
+    for (size_t first = 0; ok && first < *count; first += ARRAY_LEN(texts)) {
+        const size_t batch_count = min_size(*count - first, ARRAY_LEN(texts));
+        for (size_t i = 0; i < batch_count; i++)
+            texts[i] = memindex_text(ix, values[first + i]);
+
+        postings_source_unlock(&ix->source);
+        for (size_t i = 0; ok && i < batch_count; i++) {
+            if (wanted(arg, texts[i]))
+                values[kept++] = values[first + i];
+            ok = storage_may_continue(err);
+        }
+        postings_source_lock(&ix->source);
+    }
+    *count = kept;
+    return ok;
+}
+
 static bool source_values(struct postings_source *s, struct str name, struct str prefix,
                           value_wanted *wanted, const void *arg, struct value_list *out,
                           struct err *err)
 {
     struct memindex *ix = index_of(s);
-    bool ok = true;
+    const sym name_symbol = symtab_find(ix->symbols, name);
+    const struct name_entry *label =
+        name_symbol == UINT32_MAX ? NULL : map64_get(&ix->names, name_symbol);
+    if (!label)
+        return true;
 
-    /* The values with a common prefix are a contiguous range of the sorted list. */
-    if (prefix.n) {
-        size_t n;
-        struct index_entry **v = memindex_values(ix, name, &n);
-        for (size_t i = first_with_prefix(ix, v, n, prefix); ok && i < n; i++) {
-            struct str text = memindex_text(ix, v[i]->value);
-            if (!str_starts(text, prefix))
-                break;
-            if (!wanted || wanted(arg, text))
-                ok = value_list_add(out, id_list_postings(out->arena, &v[i]->ids), err);
-        }
-        memindex_values_done(ix);
-        return ok;
+    size_t count;
+    sym *values = copy_values(ix, label, prefix, &count);
+    bool ok = !wanted || filter_values(ix, wanted, arg, values, &count, err);
+    for (size_t i = 0; ok && i < count; i++) {
+        /* The entry may have been swept while the lock was released. */
+        const struct index_entry *entry = map64_get(&ix->entries, pair_key(name_symbol, values[i]));
+        if (entry)
+            ok = value_list_add(out, id_list_postings(out->arena, &entry->ids), err);
     }
-
-    sym sy = symtab_find(ix->symbols, name);
-    const struct name_entry *n = sy == UINT32_MAX ? NULL : map64_get(&ix->names, sy);
-    for (size_t i = 0; ok && n && i < n->count; i++) {
-        if (!wanted || wanted(arg, memindex_text(ix, n->values[i]->value)))
-            ok = value_list_add(out, id_list_postings(out->arena, &n->values[i]->ids), err);
-    }
+    mem_free(values);
     return ok;
 }
 

@@ -2,12 +2,15 @@
  *
  * - Q1: A querier is registered as a reader from open to close. The commits that it sees are fixed
  *   when it is opened, and no symbol or file that it may have used is freed before it closes.
- * - Q2: Postings are matched and sorted under the index lock. The samples of a series are copied
+ * - Q2: Postings are read and sorted under the index lock. Regular expressions run without it, because
+ *   a scrape needs it to create a series. The samples of a series are copied
  *   under its stripe lock when they are requested, and are decoded without any lock.
  * - Q3: Temporary data of a read is allocated in `scratch`, which is reset for each series. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
+#include "model/storage/interrupt.h"
 #include "model/storage/merge.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
@@ -389,10 +392,13 @@ static const struct series_set_ops set_ops = { .next = set_next };
 
 /* ---- selecting ---- */
 
-bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
-                   size_t *n, struct err *err)
+bool head_matching(struct head *h, const struct matchers *ms, uint32_t first_id, struct arena *a,
+                   uint32_t **slots, size_t *n, struct err *err)
 {
+    const uint32_t end_id = h->index.next_id;
+    rwlock_read_unlock(&h->index_lock);
     struct postings *p = postings_for_matchers(&h->index.source, a, ms, err);
+    rwlock_read_lock(&h->index_lock);
     if (!p)
         return false;
 
@@ -401,7 +407,7 @@ bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, u
     if (!*slots)
         return out_of_memory(err);
 
-    while (postings_next(p)) {
+    for (bool more = postings_seek(p, first_id); more && p->at < end_id; more = postings_next(p)) {
         uint32_t slot = memindex_slot(&h->index, p->at);
         if (slot)
             (*slots)[(*n)++] = slot - 1;
@@ -445,10 +451,11 @@ static bool head_select(struct querier *base, const struct matchers *ms,
 
     rwlock_read_lock(&q->h->index_lock);
     bool known = select_cache_get(q->h, ms, base->arena, &set->slots, &set->n);
-    bool ok = known || head_matching(q->h, ms, base->arena, &set->slots, &set->n, err);
+    const uint32_t end_id = q->h->index.next_id;
+    bool ok = known || head_matching(q->h, ms, 0, base->arena, &set->slots, &set->n, err);
     if (ok && !known && !(hints && hints->unsorted)) {
         head_sort(q->h, set->slots, set->n);
-        known = select_cache_put(q->h, ms, set->slots, set->n);
+        known = select_cache_put(q->h, ms, end_id, set->slots, set->n);
     }
     set->repeats = known && hints && hints->step_ms == 0 && hints->range_ms > 0;
     rwlock_read_unlock(&q->h->index_lock);
@@ -495,23 +502,36 @@ static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit,
     return true;
 }
 
+/* Returns the sorted values of a label that satisfy the matchers, which all refer to that label. The
+ * caller holds no lock. */
 static bool values_of_name(struct head_querier *q, struct str name, const struct matchers *ms,
                            size_t limit, struct strs *out, struct err *err)
 {
-    size_t n;
-    struct index_entry **v = memindex_values(&q->h->index, name, &n);
-    out->v = arena_try_alloc_array(q->base.arena, limit && limit < n ? limit : n, sizeof *out->v);
-
-    for (size_t i = 0; out->v && i < n && (limit == 0 || out->n < limit); i++) {
-        struct str text = memindex_text(&q->h->index, v[i]->value);
-        bool wanted = true;
-        for (size_t k = 0; wanted && ms && k < ms->n; k++)
-            wanted = matcher_matches_value(&ms->v[k], text);
-        if (wanted)
-            out->v[out->n++] = text;
-    }
+    const size_t matchers_count = ms ? ms->n : 0;
+    size_t count;
+    rwlock_read_lock(&q->h->index_lock);
+    struct index_entry **entries = memindex_values(&q->h->index, name, &count);
+    if (limit && matchers_count == 0)
+        count = min_size(count, limit);
+    out->v = arena_try_alloc_array(q->base.arena, count, sizeof *out->v);
+    for (size_t i = 0; out->v && i < count; i++)
+        out->v[i] = memindex_text(&q->h->index, entries[i]->value);
     memindex_values_done(&q->h->index);
-    return out->v || out_of_memory(err);
+    rwlock_read_unlock(&q->h->index_lock);
+    if (!out->v)
+        return out_of_memory(err);
+
+    for (size_t i = 0; i < count && (limit == 0 || out->n < limit); i++) {
+        bool wanted = true;
+        for (size_t k = 0; wanted && k < matchers_count; k++) {
+            if (!storage_may_continue(err))
+                return false;
+            wanted = matcher_matches_value(&ms->v[k], out->v[i]);
+        }
+        if (wanted)
+            out->v[out->n++] = out->v[i];
+    }
+    return true;
 }
 
 /* Collects from the matching series the symbols of the values of `name`, or of all label names if
@@ -526,7 +546,7 @@ static bool gather_syms(struct head_querier *q, const struct matchers *ms, struc
     *v = NULL;
     *n = 0;
 
-    if (!head_matching(h, ms, q->base.arena, &slots, &slots_n, err))
+    if (!head_matching(h, ms, 0, q->base.arena, &slots, &slots_n, err))
         return false;
     for (size_t i = 0; i < slots_n; i++) {
         const struct head_series *s = head_at(h, slots[i]);
@@ -547,7 +567,7 @@ static bool head_label_values(struct querier *base, struct str name, const struc
                               size_t limit, struct strs *out, struct err *err)
 {
     struct head_querier *q = querier_of(base);
-    bool others = false, ok;
+    bool others = false;
     *out = (struct strs){ 0 };
     if (range_is_after_head(q))
         return true;
@@ -555,16 +575,15 @@ static bool head_label_values(struct querier *base, struct str name, const struc
     for (size_t i = 0; ms && i < ms->n; i++)
         others |= !str_eq(ms->v[i].name, name);
 
+    if (!others)
+        return values_of_name(q, name, ms, limit, out, err);
+
+    sym *v;
+    size_t n;
     rwlock_read_lock(&q->h->index_lock);
-    if (others) {
-        sym *v;
-        size_t n;
-        ok = gather_syms(q, ms, name, &v, &n, err) && syms_to_strs(q, v, n, limit, out, err);
-        mem_free(v);
-    } else {
-        ok = values_of_name(q, name, ms, limit, out, err);
-    }
+    const bool ok = gather_syms(q, ms, name, &v, &n, err) && syms_to_strs(q, v, n, limit, out, err);
     rwlock_read_unlock(&q->h->index_lock);
+    mem_free(v);
     return ok;
 }
 
@@ -599,8 +618,7 @@ static bool head_exemplars(struct querier *base, const struct matchers *sets, si
 {
     struct head_querier *q = querier_of(base);
     return exemplar_ring_select(q->h->exemplars, sets, sets_count, base->mint, base->maxt,
-                                base->arena, out, n) ||
-           out_of_memory(err);
+                                base->arena, out, n, err);
 }
 
 static bool head_querier_metadata(struct querier *base, struct labels labels,

@@ -4,7 +4,11 @@
 #include "tsdb/head/select_cache_int.h"
 
 #include "base/mem.h"
+#include "base/regex/effort.h"
 #include "tsdb/head/head_int.h"
+
+/* The most matching, in the units of regex_steps(), that one lookup does while it holds the locks. */
+enum { LOCKED_STEPS_MAX = 1000000 };
 
 struct selection {
     uint32_t *ids; /* Sorted by the labels of the series. */
@@ -28,6 +32,7 @@ static void clear_entries(struct select_cache *s)
     }
     map_reset(&s->by_text);
     s->ids = 0;
+    s->text_bytes = 0;
 }
 
 void select_cache_deinit(struct select_cache *s)
@@ -70,11 +75,28 @@ static void insert(struct head *h, struct selection *entry, uint32_t id)
     entry->n++;
 }
 
+/* Tests the matchers that are not regular expressions. If they all match, adds the cost of the others
+ * to *steps and returns true. */
+static bool may_match(const struct matchers *ms, struct labels labels, uint64_t *steps)
+{
+    uint64_t regex_total = 0;
+    for (size_t i = 0; i < ms->n; i++) {
+        const struct str value = labels_get(labels, ms->v[i].name);
+        if (ms->v[i].re)
+            regex_total += regex_steps(ms->v[i].re, value.n + 1);
+        else if (!matcher_matches_value(&ms->v[i], value))
+            return false;
+    }
+    *steps += regex_total;
+    return true;
+}
+
 /* Matches the series that were created since the last use, and inserts them. Removed series must
- * have been dropped from the entry first. Returns false if the arena is full. */
+ * have been dropped from the entry first. Costly matching is left to merge_newer(). Returns false if the arena is full. */
 static bool add_newer(struct head *h, const struct matchers *ms, struct arena *a,
                       struct selection *entry)
 {
+    uint64_t steps = 0;
     for (; entry->next_id < h->index.next_id; entry->next_id++) {
         const struct head_series *s = series_of(h, entry->next_id);
         if (!s)
@@ -82,7 +104,12 @@ static bool add_newer(struct head *h, const struct matchers *ms, struct arena *a
         struct label *v = arena_try_alloc_array(a, s->labels_count, sizeof *v);
         if (!v)
             return false;
-        if (matchers_match(ms, series_labels_in(h, s, v)))
+        const struct labels labels = series_labels_in(h, s, v);
+        if (!may_match(ms, labels, &steps))
+            continue;
+        if (steps > LOCKED_STEPS_MAX)
+            break;
+        if (matchers_match(ms, labels))
             insert(h, entry, entry->next_id);
     }
     return true;
@@ -136,23 +163,15 @@ static size_t count_before(struct head *h, const uint32_t *slots, size_t n, uint
 }
 
 /* Finds the matching series from first_id onward in the postings lists, and merges them into the
- * sorted *slots. Only they have to be sorted. Returns false if the arena is full. */
+ * sorted *slots. Only they have to be sorted. Returns false on failure. */
 static bool merge_newer(struct head *h, const struct matchers *ms, struct arena *a,
                         uint32_t first_id, uint32_t **slots, size_t *n)
 {
     struct err ignored;
-    struct postings *p = postings_for_matchers(&h->index.source, a, ms, &ignored);
-    if (!p)
+    uint32_t *newer;
+    size_t count;
+    if (!head_matching(h, ms, first_id, a, &newer, &count, &ignored))
         return false;
-
-    uint32_t *newer = NULL;
-    size_t count = 0, capacity = 0;
-    for (bool more = postings_seek(p, first_id); more; more = postings_next(p)) {
-        const uint32_t slot = memindex_slot(&h->index, p->at);
-        MEM_RESERVE(newer, capacity, count + 1);
-        newer[count] = slot - 1;
-        count += slot != 0;
-    }
 
     uint32_t *merged = count ? arena_try_alloc_array(a, *n + count, sizeof *merged) : NULL;
     if (merged) {
@@ -169,7 +188,6 @@ static bool merge_newer(struct head *h, const struct matchers *ms, struct arena 
         *n += count;
     }
 
-    mem_free(newer);
     return merged || count == 0;
 }
 
@@ -196,9 +214,10 @@ bool select_cache_get(struct head *h, const struct matchers *ms, struct arena *a
 
     /* Postings are matched without the cache's lock, because that can take long and needs a lock of
      * lower rank. */
+    const uint32_t end_id = h->index.next_id;
     if (!merge_newer(h, ms, a, unmatched_id, slots, n))
         return false;
-    select_cache_put(h, ms, *slots, *n);
+    select_cache_put(h, ms, end_id, *slots, *n);
     return true;
 }
 
@@ -208,12 +227,14 @@ static struct selection *get_or_create_entry(struct select_cache *s, struct str 
     if (entry)
         return entry;
     entry = mem_alloc(sizeof *entry + text.n);
+    s->text_bytes += text.n;
     memcpy(entry->text, text.p, text.n);
     map_put(&s->by_text, str_of(entry->text, text.n), entry);
     return entry;
 }
 
-bool select_cache_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n)
+bool select_cache_put(struct head *h, const struct matchers *ms, uint32_t end_id,
+                      const uint32_t *slots, size_t n)
 {
     struct select_cache *s = &h->select_cache;
     mutex_lock(&s->lock);
@@ -223,14 +244,15 @@ bool select_cache_put(struct head *h, const struct matchers *ms, const uint32_t 
         map64_reset(&s->seen);
 
     if (seen_before && n <= SELECT_CACHE_IDS_MAX / 4) {
-        if (s->ids + n > SELECT_CACHE_IDS_MAX || s->by_text.count > SELECT_CACHE_SEEN_MAX)
+        if (s->ids + n > SELECT_CACHE_IDS_MAX || s->text_bytes > SELECT_CACHE_TEXT_BYTES_MAX ||
+            s->by_text.count > SELECT_CACHE_SEEN_MAX)
             clear_entries(s);
 
         struct selection *entry = get_or_create_entry(s, text);
         s->ids += n - entry->n;
         entry->ids = mem_realloc_array(entry->ids, n, sizeof *entry->ids);
         entry->n = entry->capacity = n;
-        entry->next_id = h->index.next_id;
+        entry->next_id = end_id;
         for (size_t i = 0; i < n; i++)
             entry->ids[i] = head_at(h, slots[i])->id;
     }

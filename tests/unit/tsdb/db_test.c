@@ -10,6 +10,7 @@
 #include "lib/alloc_count.h"
 #include "lib/memfs.h"
 #include "lib/tsdb_fixture.h"
+#include "model/storage/interrupt.h"
 #include "tsdb/block/file.h"
 #include "tsdb/block/meta.h"
 #include "tsdb/db_int.h"
@@ -287,14 +288,14 @@ static void head_selector_cache_is_cleared_at_its_limit(void **state)
     write_at(&w, NOW);
     for (size_t i = 0; i < 4; i++) {
         s->ids = i == 3 ? SELECT_CACHE_IDS_MAX - 1 : s->ids;
-        select_cache_put(&w.db->head, &(struct matchers){ names + i / 2, 1 }, &slot, 1);
+        select_cache_put(&w.db->head, &(struct matchers){ names + i / 2, 1 }, 1, &slot, 1);
     }
     assert_true(s->by_text.count == 2 && s->ids == SELECT_CACHE_IDS_MAX);
     for (uint64_t hash = 1; s->seen.count < SELECT_CACHE_SEEN_MAX; hash++)
         map64_put(&s->seen, hash, s);
-    select_cache_put(&w.db->head, &(struct matchers){ names, 1 }, &slot, 1);
+    select_cache_put(&w.db->head, &(struct matchers){ names, 1 }, 1, &slot, 1);
     assert_true(s->by_text.count == 1 && s->ids == 1 && s->seen.count == SELECT_CACHE_SEEN_MAX);
-    select_cache_put(&w.db->head, &(struct matchers){ names, 2 }, &slot, 1);
+    select_cache_put(&w.db->head, &(struct matchers){ names, 2 }, 1, &slot, 1);
     assert_int_equal(s->seen.count, 0);
     end(&w);
 }
@@ -328,7 +329,7 @@ static void head_selector_cache_follows_any_number_of_new_series(void **state)
     unsigned created = 0;
     (void)state;
     for (int i = 0; i < 2; i++)
-        select_cache_put(h, &ms, NULL, 0);
+        select_cache_put(h, &ms, 0, NULL, 0);
 
     for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
         struct arena a;
@@ -339,9 +340,11 @@ static void head_selector_cache_follows_any_number_of_new_series(void **state)
         create_scattered_series(&w, created, created + batches[i]);
         created += batches[i];
 
+        rwlock_read_lock(&h->index_lock);
         assert_true(select_cache_get(h, &ms, &a, &cached, &cached_count));
-        assert_true(head_matching(h, &ms, &a, &expected, &expected_count, &err));
+        assert_true(head_matching(h, &ms, 0, &a, &expected, &expected_count, &err));
         head_sort(h, expected, expected_count);
+        rwlock_read_unlock(&h->index_lock);
         assert_int_equal(cached_count, created / 2);
         assert_int_equal(h->select_cache.ids, expected_count);
         assert_memory_equal(cached, expected, expected_count * sizeof *cached);
@@ -350,9 +353,102 @@ static void head_selector_cache_follows_any_number_of_new_series(void **state)
     end(&w);
 }
 
+struct concurrent_scrape {
+    struct fixture *fixture;
+    unsigned created, created_max;
+};
+
+/* An interrupt handler that creates series in the middle of a selection. */
+static bool scrape_during_selection(void *arg, struct err *err)
+{
+    struct concurrent_scrape *scrape = arg;
+    struct rwlock *lock = &scrape->fixture->db->head.index_lock;
+    (void)err;
+    assert_int_equal(pthread_rwlock_trywrlock(&lock->l), 0);
+    rwlock_write_unlock(lock);
+    if (scrape->created < scrape->created_max) {
+        create_scattered_series(scrape->fixture, scrape->created, scrape->created + 2);
+        scrape->created += 2;
+    }
+    return true;
+}
+
+/* Returns the number of series that match the selector, or -1 if both the selection and the listing of
+ * the metric names are cancelled. */
+static int count_selected(struct fixture *w, const char *selector, int64_t maxt)
+{
+    struct arena arena;
+    struct matchers matchers;
+    struct querier *querier;
+    struct series_set *set;
+    struct series *series;
+    struct strs names;
+    struct err err = { 0 };
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_true(matchers_parse(&arena, MATCHER_UTF8, str_c(selector), &matchers, NULL, &err));
+    assert_true(storage_querier(tsdb_storage(w->db), &arena, maxt - MINUTE, maxt, &querier, &err));
+
+    int count = 0;
+    const bool selected = querier_select(querier, &matchers, NULL, &set, &err);
+    while (selected && series_set_next(set, &series, &err) && series)
+        count++;
+    assert_int_equal(querier_label_values(querier, STR("__name__"), &matchers, 0, &names, &err),
+                     selected);
+
+    querier_close(querier);
+    matchers_deinit(&matchers);
+    arena_deinit(&arena);
+    return err.code == ERR_CANCELLED ? -1 : count;
+}
+
+static void series_are_created_while_a_regex_is_matched(void **state)
+{
+    struct fixture w = begin_empty();
+    struct concurrent_scrape scrape = { .fixture = &w, .created = 400 };
+    (void)state;
+    create_scattered_series(&w, 0, scrape.created);
+    storage_set_interrupt_handler(scrape_during_selection, &scrape);
+
+    /* The later rounds use the cache, which must not miss the series of the round before. */
+    for (int round = 0; round < 5; round++) {
+        const unsigned before = scrape.created;
+        scrape.created_max = before + 400;
+        assert_int_equal(count_selected(&w, "__name__=m,pod=~\"[0-9]+\"", NOW), before / 2);
+        assert_int_equal(scrape.created, before + 400);
+    }
+
+    /* The scan does not see the new values, so it cannot exclude their series. */
+    scrape.created_max += 400;
+    assert_int_equal(count_selected(&w, "pod!~\"[0-9]+\"", NOW), 0);
+    storage_set_interrupt_handler(NULL, NULL);
+    end(&w);
+}
+
+static bool cancel(void *arg, struct err *err)
+{
+    (void)arg;
+    return err_set(err, ERR_CANCELLED, "cancelled");
+}
+
+static void regex_matching_is_interrupted_in_blocks_and_head(void **state)
+{
+    const int64_t times[] = { NOW + MINUTE, NOW + 119 * MINUTE };
+    struct fixture w = begin(RANGE_MS);
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(times); i++) {
+        storage_set_interrupt_handler(cancel, NULL);
+        assert_int_equal(count_selected(&w, "__name__=~\"m+\"", times[i]), -1);
+        storage_set_interrupt_handler(NULL, NULL);
+        assert_int_equal(count_selected(&w, "__name__=~\"m+\"", times[i]), 1);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(series_are_created_while_a_regex_is_matched),
+        cmocka_unit_test(regex_matching_is_interrupted_in_blocks_and_head),
         cmocka_unit_test(corrupt_block_error_names_block_and_cause),
         cmocka_unit_test(block_retention_is_counted_once_for_the_exceeded_limit),
         cmocka_unit_test(overlapping_compaction_is_counted_as_vertical),

@@ -37,7 +37,7 @@ static void compare(struct exemplar_ring *r, const struct arrival *left, size_t 
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(matcher_init(&m, MATCH_EQ, STR("i"), series_of(series).v[0].value, &err));
     const struct matchers ms = { &m, 1 };
-    assert_true(exemplar_ring_select(r, &ms, 1, INT64_MIN, INT64_MAX, &a, &out, &found));
+    assert_true(exemplar_ring_select(r, &ms, 1, INT64_MIN, INT64_MAX, &a, &out, &found, &err));
     for (size_t i = 0; i < n; i++)
         k += left[i].series == series;
     assert_int_equal(found, k > 0);

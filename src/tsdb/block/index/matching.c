@@ -9,11 +9,18 @@
  * The result is the intersection of the sets of the first kind, or all series if there are none,
  * minus the sets of the second kind.
  *
- * A selection cannot be interrupted, and in the head it delays the creation of series. The work is
- * bounded by MATCHERS_MAX, and by SCANS_MAX for matchers that read all values of their label. */
+ * A short selector on an immutable index is evaluated lazily. Any other is evaluated in steps, each of
+ * which narrows an array of series. The memory then does not grow with the number of matchers, and the
+ * source's lock is released between the steps. */
 #include "tsdb/block/index/postings.h"
 
-enum { MATCHERS_MAX = 4096, SCANS_MAX = 256 };
+#include "base/minmax.h"
+#include "model/storage/interrupt.h"
+
+enum {
+    MATCHERS_MAX = 4096,
+    TERMS_AT_ONCE_MAX = 16, /* The most terms in one tree of iterators. */
+};
 
 /* How the exceptions of a matcher are found. */
 enum lookup {
@@ -35,7 +42,6 @@ struct term {
 struct selection {
     struct postings_source *source;
     struct arena *arena;
-    size_t scans;
     struct postings **included, **excluded;
     size_t included_count, excluded_count;
 };
@@ -91,13 +97,8 @@ static struct postings *find_exceptions(struct selection *s, const struct term *
         break;
     case LOOKUP_ANY:
     case LOOKUP_SCAN:
-        if (++s->scans > SCANS_MAX)
-            ok = err_set(err, ERR_LIMIT,
-                         "a selector has more than %d matchers that search the values of a label",
-                         SCANS_MAX);
-        else
-            ok = ops->values(s->source, name, t->prefix,
-                             t->lookup == LOOKUP_SCAN ? is_exception : NULL, t, &lists, err);
+        ok = ops->values(s->source, name, t->prefix, t->lookup == LOOKUP_SCAN ? is_exception : NULL,
+                         t, &lists, err);
         break;
     }
     return ok ? postings_union(s->arena, lists.v, lists.n, err) : NULL;
@@ -113,6 +114,93 @@ static struct postings *combine(const struct selection *s, struct err *err)
     for (size_t i = 0; result && i < s->excluded_count; i++)
         result = postings_without(s->arena, result, s->excluded[i]);
     return result;
+}
+
+/* Returns an iterator over the series that satisfy the terms, which borrows the source's lists, or
+ * NULL on failure. */
+static struct postings *select_lazily(struct postings_source *source, struct arena *arena,
+                                      const struct term *terms, size_t count, struct err *err)
+{
+    struct selection s = {
+        .source = source,
+        .arena = arena,
+        .included = arena_alloc_array(arena, count, sizeof(struct postings *)),
+        .excluded = arena_alloc_array(arena, count, sizeof(struct postings *)),
+    };
+    for (size_t i = 0; i < count; i++) {
+        struct postings *series = find_exceptions(&s, &terms[i], err);
+        if (!series || (series->kind == POSTINGS_EMPTY && !terms[i].excludes))
+            return series;
+        if (terms[i].excludes)
+            s.excluded[s.excluded_count++] = series;
+        else
+            s.included[s.included_count++] = series;
+    }
+    return combine(&s, err);
+}
+
+/* The series that satisfy the terms so far. */
+struct candidates {
+    struct arena *arena;
+    uint32_t *refs; /* In ascending order. NULL before the first step. */
+    size_t count;
+};
+
+/* Keeps the candidates that are in `selected`. The first call copies that set. */
+static bool keep_selected(struct candidates *candidates, struct postings *selected, struct err *err)
+{
+    size_t kept = 0;
+    if (candidates->refs) {
+        for (size_t i = 0; i < candidates->count && postings_seek(selected, candidates->refs[i]);
+             i++)
+            if (selected->at == candidates->refs[i])
+                candidates->refs[kept++] = selected->at;
+    } else {
+        candidates->refs =
+            arena_try_alloc_array(candidates->arena, selected->estimate + 1, sizeof(uint32_t));
+        if (!candidates->refs)
+            return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
+        while (postings_next(selected))
+            candidates->refs[kept++] = selected->at;
+    }
+    candidates->count = kept;
+    return true;
+}
+
+/* Performs one step. A term that scans must be alone in its step, because a scan releases the lock. */
+static bool apply_terms(struct postings_source *source, const struct term *terms, size_t count,
+                        struct candidates *candidates, struct err *err)
+{
+    struct arena scratch;
+    arena_init(&scratch, ARENA_NO_LIMIT);
+    postings_source_lock(source);
+    struct postings *selected = select_lazily(source, &scratch, terms, count, err);
+    const bool ok = selected && keep_selected(candidates, selected, err);
+    postings_source_unlock(source);
+    arena_deinit(&scratch);
+    return ok;
+}
+
+/* Like select_lazily(), but the result is an array in the arena. The first cheap_count terms need at
+ * most one lookup each. */
+static struct postings *select_in_steps(struct postings_source *source, struct arena *arena,
+                                        struct term *terms, size_t count, size_t cheap_count,
+                                        struct err *err)
+{
+    /* Starting with an excluding term would copy nearly all series. */
+    for (size_t i = 1; i < count && terms[0].excludes; i++) {
+        const struct term first = terms[0];
+        terms[0] = terms[i];
+        terms[i] = first;
+    }
+
+    const size_t first_count =
+        cheap_count ? min_size(cheap_count, TERMS_AT_ONCE_MAX) : min_size(count, 1);
+    struct candidates candidates = { .arena = arena };
+    bool ok = apply_terms(source, terms, first_count, &candidates, err);
+    for (size_t i = first_count; ok && i < count && candidates.count > 0; i++)
+        ok = storage_may_continue(err) && apply_terms(source, &terms[i], 1, &candidates, err);
+    return ok ? postings_list(arena, candidates.refs, candidates.count) : NULL;
 }
 
 struct postings *postings_for_matchers(struct postings_source *source, struct arena *a,
@@ -134,20 +222,19 @@ struct postings *postings_for_matchers(struct postings_source *source, struct ar
         terms[at] = t;
     }
 
-    struct selection s = {
-        .source = source,
-        .arena = a,
-        .included = arena_alloc_array(a, ms->n, sizeof(struct postings *)),
-        .excluded = arena_alloc_array(a, ms->n, sizeof(struct postings *)),
-    };
-    for (size_t i = 0; i < ms->n; i++) {
-        struct postings *series = find_exceptions(&s, &terms[i], err);
-        if (!series || (series->kind == POSTINGS_EMPTY && !terms[i].excludes))
-            return series;
-        if (terms[i].excludes)
-            s.excluded[s.excluded_count++] = series;
-        else
-            s.included[s.included_count++] = series;
-    }
-    return combine(&s, err);
+    if (source->lock || ms->n > TERMS_AT_ONCE_MAX)
+        return select_in_steps(source, a, terms, ms->n, cheap_count, err);
+    return select_lazily(source, a, terms, ms->n, err);
+}
+
+void postings_source_lock(struct postings_source *source)
+{
+    if (source->lock)
+        rwlock_read_lock(source->lock);
+}
+
+void postings_source_unlock(struct postings_source *source)
+{
+    if (source->lock)
+        rwlock_read_unlock(source->lock);
 }

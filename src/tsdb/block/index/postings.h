@@ -5,13 +5,14 @@
  * bitmap.
  *
  * An iterator tree is allocated in an arena, borrows the underlying lists and belongs to one
- * thread. This module takes no locks, so the caller must hold the head's lock while it reads the
+ * thread. Iterators take no locks, so the caller must hold the head's lock while it reads the
  * head's lists. */
 #ifndef TOCSIN_TSDB_BLOCK_INDEX_POSTINGS_H
 #define TOCSIN_TSDB_BLOCK_INDEX_POSTINGS_H
 
 #include "base/arena.h"
 #include "base/err.h"
+#include "base/lock.h"
 #include "model/matcher.h"
 
 #include <stdbool.h>
@@ -105,7 +106,16 @@ typedef bool value_wanted(const void *arg, struct str value);
 
 struct postings_source {
     const struct postings_source_ops *ops;
+
+    /* Protects the lists of a source that changes, or is NULL. The operations are called with it held
+     * for reading. `values` releases it while `wanted` runs, which invalidates earlier results. */
+    struct rwlock *lock;
 };
+
+/* Acquire and release the source's lock for reading, if it has one. */
+void postings_source_lock(struct postings_source *source);
+void postings_source_unlock(struct postings_source *source);
+
 struct postings_source_ops {
     /* Returns the postings of one label pair, which are empty if it does not exist, or NULL on
      * failure. */
@@ -126,7 +136,10 @@ struct postings_source_ops {
 MUST_CHECK bool value_list_add(struct value_list *l, struct postings *p, struct err *err);
 
 /* Returns the series that satisfy all matchers, or NULL on failure. A missing label counts as the
- * empty value. */
+ * empty value. The call can be interrupted (model/storage/interrupt.h).
+ *
+ * The caller must not hold the source's lock, and does not need it for the result. The result is
+ * unspecified for series that are added during the call. */
 MUST_CHECK struct postings *postings_for_matchers(struct postings_source *s, struct arena *a,
                                                   const struct matchers *ms, struct err *err);
 

@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/wire/crc.h"
+#include "model/storage/interrupt.h"
 #include "tsdb/block/bytes.h"
 #include "tsdb/block/index/format_int.h"
 
@@ -211,7 +212,7 @@ static const struct postings_source_ops source_ops;
 
 bool index_reader_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *err)
 {
-    *r = (struct index_reader){ .source = { &source_ops }, .p = p, .n = n };
+    *r = (struct index_reader){ .source = { .ops = &source_ops }, .p = p, .n = n };
     if (open_toc(r, err) && open_symbols(r, err) && open_table(r, err))
         return true;
     index_reader_close(r);
@@ -469,6 +470,8 @@ struct gather {
 static bool gather_visit(void *arg, struct str value, uint64_t list_at)
 {
     struct gather *g = arg;
+    if (!storage_may_continue(&g->err))
+        return false;
     if (g->wanted && !g->wanted(g->arg, value))
         return true;
     return value_list_add(g->out, list_of(g->r, g->out->arena, list_at, &g->err), &g->err);

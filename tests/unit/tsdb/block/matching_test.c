@@ -51,11 +51,12 @@ static bool scan(struct postings_source *s, struct str name, struct str prefix,
 }
 
 static struct matchers selector;
+static struct rwlock *source_lock; /* With a lock, a selector is evaluated in steps. */
 
 static bool select_series(void)
 {
     static const struct postings_source_ops ops = { equal, all, scan };
-    struct postings_source source = { &ops };
+    struct postings_source source = { .ops = &ops, .lock = source_lock };
     buf_deinit(&requested);
     struct postings *p = postings_for_matchers(&source, &w.arena, &selector, &w.err);
     for (uint32_t i = 0; p && i < SERIES; i++) {
@@ -111,6 +112,7 @@ static void matcher_pairs_select_intersection_of_postings(void **state)
     (void)state;
     static const char *const texts[] = { "", "x", "z", ".*", ".+", "x|y", "|x", "x.*", ".*y" };
     enum { KINDS = 2 * 4 * ARRAY_LEN(texts) };
+    static struct rwlock lock = { PTHREAD_RWLOCK_INITIALIZER };
     struct matcher kinds[KINDS];
     for (size_t i = 0; i < KINDS; i++)
         assert_true(matcher_init(&kinds[i], (enum match_op)(i / 2 % 4), i % 2 ? STR("a") : STR("b"),
@@ -119,6 +121,9 @@ static void matcher_pairs_select_intersection_of_postings(void **state)
         struct matcher two[] = { kinds[i % KINDS], kinds[i / KINDS] };
         selector = (struct matchers){ two, 2 };
         assert_true(select_series());
+        source_lock = &lock;
+        assert_true(select_series());
+        source_lock = NULL;
         arena_reset(&w.arena);
     }
     matchers_deinit(&(struct matchers){ kinds, KINDS });
@@ -133,15 +138,13 @@ static bool select_by_many(size_t n, struct str value)
     return select_series();
 }
 
-static void index_selector_limits_matchers_and_label_value_scans(void **state)
+static void index_selector_limits_the_number_of_matchers(void **state)
 {
     (void)state;
     assert_true(select_by_many(4096, STR("x")));
     assert_rejected(select_by_many(4097, STR("x")), ERR_LIMIT,
                     "a selector has more than 4096 matchers");
-    assert_true(select_by_many(256, STR("")));
-    assert_rejected(select_by_many(257, STR("")), ERR_LIMIT,
-                    "a selector has more than 256 matchers that search the values of a label");
+    assert_true(select_by_many(4096, STR("")));
     buf_deinit(&requested);
 }
 
@@ -150,7 +153,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         FIXTURE_TEST(selector_makes_only_necessary_index_lookups),
         FIXTURE_TEST(matcher_pairs_select_intersection_of_postings),
-        FIXTURE_TEST(index_selector_limits_matchers_and_label_value_scans),
+        FIXTURE_TEST(index_selector_limits_the_number_of_matchers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
