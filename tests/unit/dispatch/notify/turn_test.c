@@ -147,7 +147,7 @@ static void replicas_use_a_rate_limited_receiver_at_different_times(void **state
     struct fixture *w = *state;
     join(w, "*tt");
     peer_reports(w, 1, SENDER_LIMITED);
-    advance(w, 1500 - wire_time_to_ms(w->wall) % 1000);
+    advance(w, 1500 - wire_time_to_ms(wall(w)) % 1000);
     assert_false(new_group_tries(w, 0));
     advance(w, 500);
     assert_int_equal(w->attempts_count, 1);
