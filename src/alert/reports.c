@@ -279,7 +279,7 @@ static void apply_report(struct alert_reports **address, struct wire_time now,
 
     if (is_current && (!newest || updated_after(report, newest))) {
         local->withdrawn_at = local->grace_until = local->pending_until = 0;
-        local->is_private = false;
+        local->is_private = local->is_restored = local->is_reevaluated = false;
 
         /* A rule group reports its resolutions. If its report merely expires, the group is not
          * being evaluated, until rule_groups.h finds otherwise. */
@@ -313,7 +313,25 @@ static bool has_fired_throughout(const struct alert_reports *set, struct wire_ti
            report->starts_at <= pending_at + (int64_t)report->interval_ms * 3 / 2;
 }
 
-/* Returns the incident that a firing with this start time would begin in a set that is not firing. */
+/* Returns true if a report, which is not stored yet, continues the incident of the set. */
+static bool continues_incident(const struct alert_reports *set, struct wire_time now,
+                               const struct alert_report *report)
+{
+    const enum alert_state state = alert_reports_state(set, now);
+    if (state == ALERT_RESOLVED)
+        return false;
+
+    /* An unexpired report can hide an end: a Prometheus server cannot deliver a resolution to a
+     * replica that is down, and a rule that is pending again sends none. */
+    const bool was_down = set->local.is_restored && is_ordered_by_start(report) &&
+                          alert_reports_find(set, report->source);
+    const bool may_have_ended =
+        (was_down || (report->group && set->local.pending_until)) &&
+        report->starts_at > wire_time_to_ms(alert_reports_newest(set)->updated_at);
+    return (state == ALERT_FIRING && !may_have_ended) || has_fired_throughout(set, now, report);
+}
+
+/* Returns the incident that a firing with this start time would begin. */
 static struct alert_incident next_incident(const struct alert_reports *set, struct wire_time now,
                                            wall_ms starts_at)
 {
@@ -327,7 +345,8 @@ static struct alert_incident next_incident(const struct alert_reports *set, stru
         next.after = wall_max(wire_time_to_ms(newest->updated_at), set->incident.seen_at + 1);
     next.seen_at = wall_max(wire_time_to_ms(now), next.after);
     next.began_at = wall_min(wire_time_to_ms(now), wall_max(starts_at, previous_end + 1));
-    if (set->local.withheld)
+    const bool missed_end = set->local.is_restored && previous_end > wire_time_to_ms(now);
+    if (set->local.withheld || missed_end)
         next.reopened_at = wire_time_to_ms(now);
     return next;
 }
@@ -384,9 +403,7 @@ static bool merge_escalations(struct alert_reports *set, const struct alert_repo
 bool alert_reports_receive(struct alert_reports **address, struct wire_time now,
                            const struct alert_report *report)
 {
-    const enum alert_state before = alert_reports_state(*address, now);
-    const bool continues = before == ALERT_FIRING || (before == ALERT_UNCERTAIN &&
-                                                      has_fired_throughout(*address, now, report));
+    const bool continues = continues_incident(*address, now, report);
     struct alert_incident incident = (*address)->incident;
     if (!continues) {
         incident = next_incident(*address, now, report->starts_at);
@@ -400,7 +417,7 @@ bool alert_reports_receive(struct alert_reports **address, struct wire_time now,
     apply_report(address, now, report);
     struct alert_reports *set = *address;
     set->local.received_at = wire_time_to_ms(now);
-    if (before == ALERT_FIRING || alert_reports_state(set, now) != ALERT_FIRING)
+    if (alert_reports_state(set, now) != ALERT_FIRING)
         return false;
 
     set->incident = incident;

@@ -104,6 +104,8 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
 
     const bool is_removed = groups->is_configured && !map64_get(&groups->configured, report->group);
     const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, report->group);
+    if (local->is_restored && !report->is_copy && (is_removed || evaluated_at))
+        local->is_reevaluated = true;
     if (is_removed ? now_ms < local->pending_until : evaluated_at <= present_until)
         return;
 

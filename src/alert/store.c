@@ -85,8 +85,7 @@ struct alert_store {
         METRIC(COUNTER, struct alert_stats, updates_truncated,                                     \
                "tocsin_alert_updates_truncated_total",                                             \
                "Alert updates that were applied without their annotations, because those did not " \
-               "fit "                                                                              \
-               "into the memory budget."),                                                         \
+               "fit into the memory limit."),                                                      \
         METRIC(COUNTER, struct alert_stats, tombstones_dropped,                                    \
                "tocsin_alert_tombstones_dropped_total",                                            \
                "Resolved alerts that were forgotten early for lack of memory. A peer that missed " \
@@ -932,7 +931,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     outcome.new_incident = alert_reports_receive(&s->reports, now, &report);
     s->reports->local.is_private = !is_shared;
     s->reports->unsaved.needs_broadcast = true;
-    if (outcome.new_incident && (before == ALERT_UNCERTAIN || own_is_unexpired)) {
+    if (outcome.new_incident && (before != ALERT_RESOLVED || own_is_unexpired)) {
         content.starts_at = spec->starts_at;
         content.starts_offset_s = spec->starts_offset_s;
     }
@@ -982,6 +981,7 @@ void alert_store_restored(struct alert_store *st, struct wire_time alive, struct
     struct alert_slot *s;
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
         struct alert_local *local = &s->reports->local;
+        local->is_restored = true;
         local->withheld = alert_slot_state(s, now) != ALERT_FIRING;
         local->received_at = wall_min(local->received_at, st->started_at - 1);
     }
@@ -1053,7 +1053,8 @@ bool alert_store_predates_gap(const struct alert_store *st, const struct alert_s
 bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now)
 {
-    if (alert_slot_state(source, now) != ALERT_FIRING)
+    if (alert_slot_state(source, now) != ALERT_FIRING ||
+        (source->listed && source->reports->local.is_reevaluated))
         return false;
 
     /* A target that only peers have received is theirs to notify if they disagree. */

@@ -214,7 +214,7 @@ bool alert_store_was_received(const struct alert_store *st, const struct alert_s
 bool alert_store_predates_gap(const struct alert_store *st, const struct alert_slot *s);
 
 /* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it has
- * not been reported since a gap, the target must have been known before that. */
+ * not been reported since a gap, the target must have been known before that. A restored alert stops inhibiting when its rule has not confirmed it. */
 bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now);
 

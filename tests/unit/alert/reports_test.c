@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "alert/rule_groups.h"
 #include "base/rng.h"
 #include "lib/alert_records.h"
 
@@ -514,6 +515,54 @@ static void pending_rule_continues_an_incident_only_without_a_break(void **state
     }
 }
 
+/* The anonymous source is exempt, because many clients send the current time as the start. */
+static void later_start_after_a_restart_is_a_new_incident(void **state)
+{
+    (void)state;
+    for (uint64_t source = ANONYMOUS; source <= A; source++) {
+        struct alert_store *st = new_store();
+        fire_from(st, source, 10);
+        alert_store_restored(st, at(20), at(30));
+        fire_from(st, source, 40);
+        assert_int_equal(seen_at(st), source == A ? 40 : 10);
+        assert_int_equal(slot(st)->incident.reopened_at != 0, source == A);
+        alert_store_free(st);
+    }
+}
+
+static void break_while_pending_ends_an_incident_that_has_not_expired(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    struct alert_spec pending = rule_spec(20, 260), firing = rule_spec(100, 340);
+    pending.pending = pending.active = true;
+    firing.starts_at = at(100);
+    (void)put(st, rule_spec(2, 242));
+    (void)put(st, pending);
+    (void)put(st, firing);
+    assert_int_equal(seen_at(st), 100);
+    alert_store_free(st);
+}
+
+static void restored_alert_stops_inhibiting_when_its_rule_is_gone(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    struct rule_groups *groups = rule_groups_new(st, 0);
+    (void)put(st, rule_spec(2, 242));
+    assert_true(inhibits(st, 3, "T"));
+    alert_store_restored(st, at(20), at(30));
+    assert_true(inhibits(st, 31, "T"));
+
+    (void)rule_groups_record(groups, at(40), &(struct alert_publication){ .fresh = true });
+    rule_groups_review(groups, at(40), slot(st));
+    assert_false(inhibits(st, 41, "T"));
+    (void)put(st, rule_spec(50, 290));
+    assert_true(inhibits(st, 51, "T"));
+    rule_groups_free(groups);
+    alert_store_free(st);
+}
+
 static void start_time_stays_while_sources_change(void **state)
 {
     (void)state;
@@ -662,6 +711,9 @@ int main(void)
         cmocka_unit_test(expired_rule_alert_is_uncertain_until_a_resolution),
         cmocka_unit_test(rule_resolution_stays_when_the_clock_is_set_back),
         cmocka_unit_test(pending_rule_continues_an_incident_only_without_a_break),
+        cmocka_unit_test(later_start_after_a_restart_is_a_new_incident),
+        cmocka_unit_test(break_while_pending_ends_an_incident_that_has_not_expired),
+        cmocka_unit_test(restored_alert_stops_inhibiting_when_its_rule_is_gone),
         cmocka_unit_test(start_time_stays_while_sources_change),
         cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
         cmocka_unit_test(renewal_is_saved_half_a_lifetime_before_the_saved_end),
