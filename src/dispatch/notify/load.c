@@ -2,8 +2,9 @@
  *
  * - Queues. Peers wait longer for a replica that has many attempts open and keeps succeeding.
  * - Rate limits. Status 429 pauses the integration on this replica for Retry-After, or else for a
- *   backoff, but at most until the flush that got the response ends. The deliveries then resume in
- *   their order of arrival, one at a time at first and with one more for each success.
+ *   short backoff, but at most until the flush that got the response ends. The deliveries then resume
+ *   one at a time at first, and with one more for each success. First attempts precede retries,
+ *   because the limit may apply to only one of the destinations that a template selects.
  *
  * No other failure of one group affects another. */
 #include "base/mem.h"
@@ -20,6 +21,8 @@ void notify_load_attach(struct delivery *delivery)
     if (!delivery->load) {
         delivery->load = MEM_NEW(struct integration_load);
         delivery->load->key = key;
+        TAILQ_INIT(&delivery->load->first_attempts);
+        TAILQ_INIT(&delivery->load->retries);
         map64_put(loads, key, delivery->load);
     }
     delivery->load->deliveries++;
@@ -54,29 +57,29 @@ bool notify_load_queue_advances(const struct integration_load *load, mono_ms now
 
 /* ---- Rate limits ---- */
 
-static void wake_first(const struct integration_load *load)
+static struct delivery *first_waiting(const struct integration_load *load)
 {
-    if (load->first)
-        notify_work_push(&load->first->flush->nt->deliveries, &load->first->work);
+    struct delivery *first = TAILQ_FIRST(&load->first_attempts);
+    return first ? first : TAILQ_FIRST(&load->retries);
 }
 
-static bool is_waiting(const struct delivery *delivery)
+static void wake_first(const struct integration_load *load)
 {
-    return delivery->previous_waiting || delivery->load->first == delivery;
+    struct delivery *first = first_waiting(load);
+    if (first)
+        notify_work_push(&first->flush->nt->deliveries, &first->work);
 }
 
 void notify_load_leave(struct delivery *delivery)
 {
-    struct integration_load *load = delivery->load;
-    if (!is_waiting(delivery))
+    if (!delivery->waits_in)
         return;
 
-    struct delivery *previous = delivery->previous_waiting, *next = delivery->next_waiting;
-    *(previous ? &previous->next_waiting : &load->first) = next;
-    *(next ? &next->previous_waiting : &load->last) = previous;
-    delivery->previous_waiting = delivery->next_waiting = NULL;
-    if (!previous)
-        wake_first(load);
+    const bool was_first = first_waiting(delivery->load) == delivery;
+    TAILQ_REMOVE(delivery->waits_in, delivery, waiting);
+    delivery->waits_in = NULL;
+    if (was_first)
+        wake_first(delivery->load);
 }
 
 mono_ms notify_load_wait(struct delivery *delivery, mono_ms now)
@@ -85,12 +88,11 @@ mono_ms notify_load_wait(struct delivery *delivery, mono_ms now)
     if (load->window == 0)
         return now;
 
-    if (!is_waiting(delivery)) {
-        delivery->previous_waiting = load->last;
-        *(load->last ? &load->last->next_waiting : &load->first) = delivery;
-        load->last = delivery;
+    if (!delivery->waits_in) {
+        delivery->waits_in = delivery->attempt.number == 0 ? &load->first_attempts : &load->retries;
+        TAILQ_INSERT_TAIL(delivery->waits_in, delivery, waiting);
     }
-    if (load->first != delivery)
+    if (first_waiting(load) != delivery)
         return MONO_NEVER;
     if (load->open < load->window)
         return load->paused_until;
@@ -124,7 +126,7 @@ static void pause_integration(struct stage_call *c, const struct delivery *deliv
     /* The responses to one burst of requests count as one step of the backoff. */
     int64_t pause_ms = retry_after_ms;
     if (pause_ms == 0 && !was_paused)
-        pause_ms = notify_backoff_ms(c->nt, load->pauses++);
+        pause_ms = wall_min(notify_backoff_ms(c->nt, load->pauses++), TURN_DELAY_MS_MAX);
     const int64_t left_ms = delivery->flush->deadline.ms - c->now.ms;
     const mono_ms until = mono_add(c->now, pause_ms < left_ms ? pause_ms : left_ms);
     load->paused_until = notify_later(load->paused_until, until);
@@ -153,7 +155,7 @@ void notify_load_attempt_ended(struct stage_call *c, const struct delivery *deli
         load->advances_until = mono_add(c->now, TURN_DELAY_MS_MAX);
         load->pauses = 0;
         if (load->window && !mono_before(c->now, load->paused_until))
-            load->window = load->first ? load->window + 1 : 0;
+            load->window = first_waiting(load) ? load->window + 1 : 0;
     } else if (result->reason == SEND_REASON_RATE_LIMITED && !delivery->flush->abandoned) {
         pause_integration(c, delivery, result->retry_after_ms);
     }

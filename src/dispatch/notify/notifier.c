@@ -660,13 +660,33 @@ int64_t notify_backoff_ms(struct notifier *nt, uint32_t earlier)
     return (int64_t)(backoff_ms * jitter);
 }
 
+/* Returns by how much taking turns has delayed the last attempt. */
+static int64_t turn_delay_ms(const struct delivery *r)
+{
+    const mono_ms due = notify_later(r->retry_at, notify_scheduled_time(r));
+    return wall_min(wall_max(r->attempt.started_at.ms - due.ms, 0), TURN_DELAY_MS_MAX);
+}
+
+/* Returns true if the receiver took so long to report an error that the attempt of a peer would
+ * probably still be open at the deadline of this replica's retry. */
+static bool is_too_slow_for_handover(const struct stage_call *c, const struct delivery *r,
+                                     const struct notify_result *res)
+{
+    const int64_t duration_ms = c->now.ms - r->attempt.started_at.ms;
+    return res->outcome == SEND_RETRY && res->reason == SEND_REASON_SERVER &&
+           turn_delay_ms(r) + duration_ms > TURN_DELAY_MS_MAX;
+}
+
 /* Sets the time of the attempt after a failed one. Attempts before the scheduled time are additional:
  * they neither postpone the scheduled attempt nor lengthen the backoff after it. */
 static void schedule_retry(struct stage_call *c, struct delivery *r, enum send_outcome outcome)
 {
     const mono_ms scheduled = notify_scheduled_time(r);
     const int64_t backoff_ms = notify_backoff_ms(c->nt, r->backoffs++);
-    r->retry_at = notify_later(c->now, mono_add(r->attempt.started_at, backoff_ms));
+    const mono_ms backoff_end = notify_later(c->now, mono_add(r->attempt.started_at, backoff_ms));
+
+    /* Retries keep Alertmanager's schedule, so that the delays of several do not add up. */
+    r->retry_at = mono_add(backoff_end, -turn_delay_ms(r));
     if (notify_attempt_was_early(r) &&
         (outcome == SEND_FAIL || mono_before(scheduled, r->retry_at))) {
         r->retry_at = scheduled;
@@ -714,7 +734,9 @@ static void handle_failure(struct stage_call *c, struct delivery *r,
     const bool is_permanent = res->outcome == SEND_FAIL && !is_paused;
     if (is_permanent)
         notify_report_progress(f, NOTIFY_PROGRESS_REJECTED);
-    if (!is_paused && !r->attempt.stalled)
+    if (is_too_slow_for_handover(c, r, res))
+        r->turn.has_failed = true;
+    else if (!is_paused && !r->attempt.stalled)
         notify_turn_failed(c, r);
 
     if (is_permanent && (f->abandoned || !notify_attempt_was_early(r))) {

@@ -8,6 +8,8 @@
 #include "base/map.h"
 #include "dispatch/notify/pipeline.h"
 
+#include <sys/queue.h>
+
 enum stage_result {
     STAGE_PASS, /* Continue with the next stage. */
     STAGE_END,  /* Nothing is left to send; this counts as success. */
@@ -93,6 +95,8 @@ static inline bool attempt_is_open(const struct delivery_attempt *attempt)
     return attempt->id != 0;
 }
 
+TAILQ_HEAD(delivery_queue, delivery);
+
 /* The attempts of all groups to one integration. See load.c. */
 struct integration_load {
     uint64_t key;      /* Identifies the integration across reloads and replicas. */
@@ -106,8 +110,10 @@ struct integration_load {
     size_t window;   /* The most open attempts while rate limited, and otherwise 0. */
     uint32_t pauses; /* The pauses without Retry-After since the last success. */
     mono_ms paused_until;
-    mono_ms started_at;            /* The start of the latest attempt. */
-    struct delivery *first, *last; /* The deliveries that wait for the rate limit. */
+    mono_ms started_at; /* The start of the latest attempt. */
+
+    /* The deliveries that wait for the rate limit. */
+    struct delivery_queue first_attempts, retries;
 };
 
 /* The delivery of one flush to one integration. */
@@ -128,7 +134,8 @@ struct delivery {
     uint32_t backoffs;
 
     struct integration_load *load;
-    struct delivery *previous_waiting, *next_waiting; /* Links from load->first. */
+    struct delivery_queue *waits_in; /* A queue of load, or NULL. */
+    TAILQ_ENTRY(delivery) waiting;
 
     /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
     bool undecided;

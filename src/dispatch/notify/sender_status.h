@@ -30,10 +30,16 @@ struct sender_members {
     size_t self; /* The index of this replica in v. */
 };
 
-enum sender_state { SENDER_SENDING = 1, SENDER_FAILED = 2, SENDER_QUEUE = 3, SENDER_LIMITED = 4 };
+enum sender_state {
+    SENDER_SENDING = 1,
+    SENDER_FAILED = 2,
+    SENDER_QUEUE = 3,
+    SENDER_LIMITED = 4,
+    SENDER_UNLISTED = 5,
+};
 
 struct sender_item {
-    uint64_t key;  /* sender_key() of a delivery, or of an integration for states 3 and 4. */
+    uint64_t key;  /* sender_key() of a delivery, or of an integration from state 3 on. */
     uint8_t state; /* enum sender_state. Other values have no effect. */
 };
 

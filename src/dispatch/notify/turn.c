@@ -12,6 +12,10 @@ enum {
     STATUSES_PER_TIMEOUT = 6,
     STATUS_GAP_MS_MIN = 10,
     SHARE_PERIOD_MS = 1000,
+
+    /* Failures get the rest of a status. */
+    LOAD_ITEMS_MAX = SENDER_ITEMS_MAX / 4,
+    ATTEMPT_ITEMS_MAX = SENDER_ITEMS_MAX / 2,
 };
 
 /* ---- Peers ---- */
@@ -96,7 +100,7 @@ static void wake_changed(struct notifier *nt, const struct sender_status *status
         const struct sender_item *same = sender_status_find(other, item->key);
         if (same && same->state == item->state)
             continue;
-        queue_changed |= item->state == SENDER_QUEUE;
+        queue_changed |= item->state == SENDER_QUEUE || item->state == SENDER_UNLISTED;
         notify_wake_deliveries(nt, item->key);
     }
     if (queue_changed)
@@ -193,6 +197,16 @@ static void list_failures(struct stage_call *c, struct sender_status *status)
         notify_turn_announce(c->nt);
 }
 
+/* Returns the enum sender_state of an integration, or 0 if there is nothing to report. */
+static uint8_t load_state(const struct stage_call *c, const struct integration_load *load)
+{
+    if (load->window && load->deliveries)
+        return SENDER_LIMITED;
+    if (notify_load_queue_advances(load, c->now))
+        return SENDER_QUEUE;
+    return load->open > 0 && c->nt->by_attempt.count > ATTEMPT_ITEMS_MAX ? SENDER_UNLISTED : 0;
+}
+
 static void broadcast_status(struct stage_call *c)
 {
     struct notifier *nt = c->nt;
@@ -202,16 +216,16 @@ static void broadcast_status(struct stage_call *c)
 
     const struct integration_load *load;
     for (size_t at = 0; nt->by_key.count && (load = map64_next(&nt->loads, &at));) {
-        const bool is_limited = load->window && load->deliveries;
-        const struct sender_item item = { load->key, is_limited ? SENDER_LIMITED : SENDER_QUEUE };
-        if (is_limited || notify_load_queue_advances(load, c->now))
-            (void)add_item(&status, SENDER_ITEMS_MAX / 4, item);
+        const struct sender_item item = { load->key, load_state(c, load) };
+        if (item.state)
+            (void)add_item(&status, LOAD_ITEMS_MAX, item);
     }
 
     const struct delivery *delivery;
     for (size_t at = 0; nt->by_attempt.count && (delivery = map64_next(&nt->by_attempt, &at));) {
         const struct sender_item item = { .key = delivery->key_hash, .state = SENDER_SENDING };
-        if (!delivery->attempt.stalled && !add_item(&status, SENDER_ITEMS_MAX * 3 / 4, item))
+        if (!delivery->attempt.stalled &&
+            !add_item(&status, LOAD_ITEMS_MAX + ATTEMPT_ITEMS_MAX, item))
             break;
     }
     list_failures(c, &status);
@@ -297,15 +311,16 @@ static struct peer_reports observe_peers(const struct stage_call *c, struct deli
         if (has_failed && !peer->differs)
             turn->failed_peers |= bit;
 
-        /* A queue stands for the attempts that do not fit into a status. */
-        const bool has_queue = !(turn->failed_peers & bit) &&
-                               (i < order->position || turn->has_failed) &&
-                               reports_load(peer, delivery, SENDER_QUEUE);
+        /* A peer that cannot list all its attempts may have one open if its turn has come. */
+        const bool has_turn =
+            !(turn->failed_peers & bit) && (i < order->position || turn->has_failed);
+        const bool has_queue = has_turn && reports_load(peer, delivery, SENDER_QUEUE);
+        const bool has_unlisted = has_turn && reports_load(peer, delivery, SENDER_UNLISTED);
         reports.has_queue |= has_queue && i < order->position;
         reports.any_ready |= peer->status.ready;
 
         /* An attempt that has ended without a failure is followed by its log entry. */
-        if (has_queue || (item && item->state == SENDER_SENDING))
+        if (has_queue || has_unlisted || (item && item->state == SENDER_SENDING))
             turn->busy_peers |= bit;
         else if ((were_busy & bit) && !has_failed)
             turn->entry_due_by = soon;

@@ -26,7 +26,7 @@ static void rate_limit(struct fixture *w, int64_t retry_after_ms)
                                       .retry_after_ms = retry_after_ms });
 }
 
-static void groups_resume_in_order_and_speed_up_after_the_pause(void **state)
+static void first_attempts_resume_before_retries_and_speed_up(void **state)
 {
     struct fixture *w = *state;
     assert_true(new_group_tries(w, 0));
@@ -41,7 +41,7 @@ static void groups_resume_in_order_and_speed_up_after_the_pause(void **state)
     static const size_t started[] = { 2, 4, 6, 6, 6 };
     for (size_t i = 0; i < ARRAY_LEN(started); i++) {
         assert_int_equal(w->attempts_count, started[i]);
-        assert_int_equal(w->attempts[1 + i].n->group_key.p[3], '0' + i);
+        assert_int_equal(w->attempts[1 + i].n->group_key.p[3], "12340"[i]);
         report_result(w, 1 + i, SEND_DONE, "");
         assert_int_equal(outcome(w), 1);
     }
@@ -57,7 +57,8 @@ static void pause_without_retry_after_backs_off(void **state)
     for (int64_t backoff_ms = 500; backoff_ms < 10000; backoff_ms += backoff_ms / 2) {
         rate_limit(w, 0);
         const int64_t pause_ms = notifier_deadline(w->nt).ms - w->now.ms;
-        assert_in_range(pause_ms, backoff_ms / 2, backoff_ms * 3 / 2);
+        assert_in_range(pause_ms, wall_min(backoff_ms / 2, 4000),
+                        wall_min(backoff_ms * 3 / 2, 4000));
         advance(w, pause_ms);
     }
 }
@@ -131,7 +132,7 @@ static void other_failures_do_not_delay_other_groups(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(groups_resume_in_order_and_speed_up_after_the_pause),
+        TEST(first_attempts_resume_before_retries_and_speed_up),
         TEST(pause_without_retry_after_backs_off),
         TEST(pause_ends_with_the_flush_that_caused_it),
         TEST(pause_affects_only_its_integration),

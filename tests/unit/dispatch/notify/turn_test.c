@@ -160,7 +160,7 @@ static void queue_is_reported_and_does_not_stall_while_it_advances(void **state)
     for (int i = 0; i < 120; i++)
         assert_true(new_group_tries(w, i));
     advance(w, 200);
-    assert_true(w->status.items_count <= 100 && !has_reported(w, SENDER_QUEUE));
+    assert_true(w->status.items_count <= 100 && has_reported(w, SENDER_UNLISTED));
     for (size_t i = 0; i < 10; i++) {
         report_result(w, i, SEND_DONE, "");
         advance(w, 3000);
@@ -316,14 +316,34 @@ static void retry_without_a_ready_peer_waits_only_for_its_backoff(void **state)
 
 /* ---- Rule 4: keep the deadline ---- */
 
-static void peer_that_never_finishes_delays_each_attempt_by_4s(void **state)
+static void peer_that_never_finishes_delays_all_attempts_by_4s_in_total(void **state)
 {
     struct fixture *w = *state;
     join_and_flush(w, "t*t");
     peer_reports(w, A, SENDER_SENDING);
     assert_int_equal(attempt_time(w, 1), 19000);
     report_result(w, 0, SEND_RETRY, "down");
-    assert_in_range(attempt_time(w, 2), 23250, 23750);
+    assert_in_range(attempt_time(w, 2), 19250, 19750);
+}
+
+static void slow_error_response_is_retried_without_a_handover(void **state)
+{
+    struct fixture *w = *state;
+    join_and_flush(w, "*tt");
+    advance(w, 4500);
+    respond_because(w, 0, SEND_RETRY, SEND_REASON_SERVER, "503");
+    advance(w, 200);
+    assert_false(has_reported(w, SENDER_FAILED));
+    assert_in_range(attempt_time(w, 2), 4500, 5500);
+}
+
+static void retry_waits_for_attempts_that_a_peer_cannot_list(void **state)
+{
+    struct fixture *w = *state;
+    join_and_flush(w, "*tt");
+    report_result(w, 0, SEND_RETRY, "down");
+    peer_reports(w, B, SENDER_UNLISTED);
+    assert_in_range(attempt_time(w, 2), 4250, 4750);
 }
 
 static void queue_of_an_earlier_peer_adds_one_peer_timeout(void **state)
@@ -388,7 +408,9 @@ int main(void)
         TEST(attempt_of_a_peer_during_the_build_is_awaited),
         TEST(replicas_retry_in_separate_slots_after_a_handover),
         TEST(retry_without_a_ready_peer_waits_only_for_its_backoff),
-        TEST(peer_that_never_finishes_delays_each_attempt_by_4s),
+        TEST(peer_that_never_finishes_delays_all_attempts_by_4s_in_total),
+        TEST(slow_error_response_is_retried_without_a_handover),
+        TEST(retry_waits_for_attempts_that_a_peer_cannot_list),
         TEST(queue_of_an_earlier_peer_adds_one_peer_timeout),
         TEST(queue_of_a_later_peer_adds_nothing),
         TEST(rejected_early_attempt_keeps_the_scheduled_one),
