@@ -5,6 +5,7 @@
 
 #include "base/json/writer.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <stdatomic.h>
 
@@ -44,82 +45,84 @@ bool active_query_tracker_open(struct fs *fs, struct str dir, size_t slots,
                                struct active_query_tracker **out, struct err *err)
 {
     struct buf path = { 0 }, empty = { 0 };
-    struct active_query_tracker *l = MEM_NEW(struct active_query_tracker);
-    l->fs = fs;
-    l->slots = slots;
-    l->in_use = mem_alloc_array(slots, sizeof *l->in_use);
+    struct active_query_tracker *tracker = MEM_NEW(struct active_query_tracker);
+    tracker->fs = fs;
+    tracker->slots = slots;
+    tracker->in_use = mem_alloc_array(slots, sizeof *tracker->in_use);
 
     buf_printf(&path, "%.*s/queries.active", STR_ARG(dir));
     report_unfinished_queries(fs, buf_view(&path), seen, arg);
 
     buf_byte(&empty, '[');
     buf_fill(&empty, '\0', slots * SLOT_BYTES);
-    bool ok = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &l->file,
-                       err) &&
-              fs->write(fs, l->file, 0, empty.p, empty.n, err);
+    bool ok = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE,
+                       &tracker->file, err) &&
+              fs->write(fs, tracker->file, 0, empty.p, empty.n, err);
     buf_deinit(&path);
     buf_deinit(&empty);
 
     if (!ok) {
-        active_query_tracker_close(l);
+        active_query_tracker_close(tracker);
         return false;
     }
-    *out = l;
+    *out = tracker;
     return true;
 }
 
-void active_query_tracker_close(struct active_query_tracker *l)
+void active_query_tracker_close(struct active_query_tracker *tracker)
 {
-    if (!l)
+    if (!tracker)
         return;
-    if (l->file)
-        l->fs->close(l->fs, l->file);
-    mem_free(l->in_use);
-    mem_free(l);
+    if (tracker->file)
+        tracker->fs->close(tracker->fs, tracker->file);
+    mem_free(tracker->in_use);
+    mem_free(tracker);
 }
 
-size_t active_query_tracker_begin(struct active_query_tracker *l, struct str query, wall_ms now)
+size_t active_query_tracker_begin(struct active_query_tracker *tracker, struct str query,
+                                  wall_ms now)
 {
     struct err ignored = { 0 };
     char slot[SLOT_BYTES] = { 0 };
 
     size_t i = 0;
-    while (i < l->slots && atomic_exchange(&l->in_use[i], true))
+    while (i < tracker->slots && atomic_exchange(&tracker->in_use[i], true))
         i++;
-    if (i == l->slots)
+    if (i == tracker->slots)
         return SIZE_MAX;
 
     /* Halve the query text until its JSON encoding fits into the slot. */
-    struct buf b = { 0 };
-    struct str shown = query;
-    for (size_t room = query.n < SLOT_BYTES ? query.n : SLOT_BYTES;; room /= 2) {
+    struct buf json = { 0 };
+    for (size_t room = min_size(query.n, SLOT_BYTES);; room /= 2) {
         struct json_writer w;
-        shown = str_sub(query, 0, room);
-        buf_reset(&b);
-        json_writer_init(&w, &b);
+        const struct str shown = str_sub(query, 0, room);
+        buf_reset(&json);
+        json_writer_init(&w, &json);
         jw_object(&w);
         jw_kv(&w, STR("query"), shown);
         jw_kv_i64(&w, STR("timestamp_sec"), now / 1000);
         jw_object_end(&w);
-        buf_byte(&b, ',');
-        if (b.n < SLOT_BYTES)
+        buf_byte(&json, ',');
+        if (json.n < SLOT_BYTES)
             break;
     }
 
-    memcpy(slot, b.p, b.n);
-    buf_deinit(&b);
-    (void)!l->fs->write(l->fs, l->file, 1 + i * SLOT_BYTES, slot, sizeof slot, &ignored);
+    memcpy(slot, json.p, json.n);
+    buf_deinit(&json);
+    (void)!tracker->fs->write(tracker->fs, tracker->file, 1 + i * SLOT_BYTES, slot, sizeof slot,
+                              &ignored);
     return i;
 }
 
-void active_query_tracker_end(struct active_query_tracker *l, size_t slot)
+void active_query_tracker_end(struct active_query_tracker *tracker, size_t slot)
 {
     static const char zeros[SLOT_BYTES];
     struct err ignored = { 0 };
     if (slot == SIZE_MAX)
         return;
 
-    ASSERT(slot < l->slots);
-    (void)!l->fs->write(l->fs, l->file, 1 + slot * SLOT_BYTES, zeros, sizeof zeros, &ignored);
-    atomic_store(&l->in_use[slot], false);
+    ASSERT(slot < tracker->slots);
+    (void)!tracker->fs->write(tracker->fs, tracker->file, 1 + slot * SLOT_BYTES, zeros,
+                              sizeof zeros, &ignored);
+    atomic_store(&tracker->in_use[slot], false);
 }

@@ -26,13 +26,14 @@ MUST_CHECK bool active_query_tracker_open(struct fs *fs, struct str dir, size_t 
                                           struct active_query_tracker **out, struct err *err);
 
 /* Closes the file and frees the tracker, which may be NULL. */
-void active_query_tracker_close(struct active_query_tracker *l);
+void active_query_tracker_close(struct active_query_tracker *tracker);
 
 /* Records a query, truncated if necessary, and returns its slot. Returns SIZE_MAX and records
  * nothing if all slots are in use. Write errors are ignored. */
-size_t active_query_tracker_begin(struct active_query_tracker *l, struct str query, wall_ms now);
+size_t active_query_tracker_begin(struct active_query_tracker *tracker, struct str query,
+                                  wall_ms now);
 
 /* Clears and releases a slot. Does nothing for SIZE_MAX. */
-void active_query_tracker_end(struct active_query_tracker *l, size_t slot);
+void active_query_tracker_end(struct active_query_tracker *tracker, size_t slot);
 
 #endif

@@ -13,15 +13,17 @@
 
 #include <math.h>
 
+enum { SEEN_FLOAT = 1, SEEN_HISTOGRAM = 2 };
+
+/* One output series. The arrays have one element per step, and exist only if the operation needs
+ * them. */
 struct group {
     struct labels labels;
     bool drop_name;
-    uint8_t *kind; /* Per step: bit 0 is set after a float, bit 1 after a histogram. */
-
-    /* Per-step accumulators. For sum, a is the sum and b its compensation. For stddev and stdvar,
-     * a, b and n are the mean, M2 and count of Welford's algorithm (1962). min, max, count and
-     * group use only a. */
-    double *a, *b, *n;
+    uint8_t *seen; /* SEEN_* bits. */
+    double *value; /* The sum, extreme or count so far. For stddev and stdvar, the mean. */
+    double *error; /* The rounding error of a sum. */
+    double *squared_deviations, *count; /* The other terms of Welford's algorithm (1962). */
     struct average *avg;
     struct histogram_total **totals;
     struct vector members; /* The input columns, for quantile. */
@@ -29,298 +31,333 @@ struct group {
 
 struct aggregation_state {
     struct eval *ev;
-    const struct frame *f;
+    const struct frame *frame;
     const struct promql_node *node;
     enum promql_aggregation op;
     struct label_filter grouping;
     struct label_index by_labels;
     struct group **groups;
-    size_t n, capacity;
+    size_t groups_count, groups_capacity;
     struct str label; /* The output label of count_values. */
     double *values;   /* The values of one step, for quantile. */
     size_t values_capacity;
     bool histograms_ignored;
 };
 
-/* Creates a group with the accumulators that the operation needs. */
-static struct group *group_make(struct aggregation_state *z, const struct column *c,
-                                struct labels labels)
+static bool allocate_accumulators(struct eval *ev, struct group *group, enum promql_aggregation op,
+                                  size_t steps)
 {
-    struct eval *ev = z->ev;
-    struct group *g = ARENA_NEW(ev->a, struct group);
-    g->labels = labels;
-    g->drop_name = c->drop_name;
-
-    size_t n = z->f->n;
-    bool needs_extra_arrays = z->op == AGG_SUM || z->op == AGG_STDDEV || z->op == AGG_STDVAR;
-    if (!(g->kind = eval_alloc(ev, n, 1)))
-        return NULL;
-    if (z->op == AGG_AVG) {
-        if (!(g->avg = eval_alloc(ev, n, sizeof *g->avg)))
-            return NULL;
-    } else if (z->op != AGG_QUANTILE && !(g->a = eval_alloc(ev, n, sizeof *g->a))) {
-        return NULL;
+    if (op == AGG_QUANTILE)
+        return true;
+    if (op == AGG_AVG) {
+        group->avg = eval_alloc(ev, steps, sizeof *group->avg);
+        return group->avg != NULL;
     }
-    if (needs_extra_arrays &&
-        (!(g->b = eval_alloc(ev, n, sizeof *g->b)) || !(g->n = eval_alloc(ev, n, sizeof *g->n))))
-        return NULL;
 
-    if (!(z->groups = eval_grow(ev, z->groups, z->n, &z->capacity, sizeof(struct group *))))
-        return NULL;
-    z->groups[z->n++] = g;
-    return g;
+    group->value = eval_alloc(ev, steps, sizeof *group->value);
+    if (!group->value)
+        return false;
+    if (op == AGG_SUM) {
+        group->error = eval_alloc(ev, steps, sizeof *group->error);
+        return group->error != NULL;
+    }
+    if (op == AGG_STDDEV || op == AGG_STDVAR) {
+        group->squared_deviations = eval_alloc(ev, steps, sizeof *group->squared_deviations);
+        group->count = eval_alloc(ev, steps, sizeof *group->count);
+        return group->squared_deviations && group->count;
+    }
+    return true;
 }
 
-static struct labels grouping_labels(struct aggregation_state *z, struct labels ls)
+/* Creates a group with the accumulators that the operation needs. */
+static struct group *group_new(struct aggregation_state *state, const struct column *column,
+                               struct labels labels)
 {
-    const struct promql_node *n = z->node;
-    if (!n->u.aggregate.without && n->u.aggregate.grouping.n == 0)
+    struct eval *ev = state->ev;
+    struct group *group = ARENA_NEW(ev->arena, struct group);
+    group->labels = labels;
+    group->drop_name = column->drop_name;
+
+    size_t steps = state->frame->n;
+    group->seen = eval_alloc(ev, steps, 1);
+    if (!group->seen || !allocate_accumulators(ev, group, state->op, steps))
+        return NULL;
+
+    state->groups = eval_grow(ev, state->groups, state->groups_count, &state->groups_capacity,
+                              sizeof(struct group *));
+    if (!state->groups)
+        return NULL;
+    state->groups[state->groups_count++] = group;
+    return group;
+}
+
+static struct labels grouping_labels(struct aggregation_state *state, struct labels ls)
+{
+    const struct promql_node *node = state->node;
+    if (!node->u.aggregate.without && node->u.aggregate.grouping.n == 0)
         return (struct labels){ NULL, 0 };
-    return labels_project(z->ev, ls, &n->u.aggregate.grouping, !n->u.aggregate.without);
+    return eval_labels_project(state->ev, ls, &node->u.aggregate.grouping,
+                               !node->u.aggregate.without);
 }
 
 static bool is_grouping_label(const void *arg, struct str name)
 {
-    const struct promql_node *n = arg;
-    return label_is_projected(name, &n->u.aggregate.grouping, !n->u.aggregate.without);
+    const struct promql_node *node = arg;
+    return eval_label_is_projected(name, &node->u.aggregate.grouping, !node->u.aggregate.without);
 }
 
-/* Finds or creates the group of c, which inherits its drop_name flag. */
-static struct group *group_of(struct aggregation_state *z, const struct column *c)
+/* Finds or creates the group of the column, which inherits its drop_name flag. */
+static struct group *group_of(struct aggregation_state *state, const struct column *column)
 {
-    const struct promql_node *n = z->node;
-    struct group *g;
-    if (!n->u.aggregate.without && n->u.aggregate.grouping.n == 0) {
-        g = z->n ? z->groups[0] : group_make(z, c, (struct labels){ NULL, 0 });
+    const struct promql_node *node = state->node;
+    struct group *group;
+    if (!node->u.aggregate.without && node->u.aggregate.grouping.n == 0) {
+        group = state->groups_count ? state->groups[0]
+                                    : group_new(state, column, (struct labels){ NULL, 0 });
     } else {
-        struct label_entry *entry =
-            label_filter_lookup(z->ev, &z->grouping, &z->by_labels, c->labels, true);
-        g = entry->value ? entry->value : (entry->value = group_make(z, c, entry->labels));
+        struct label_entry *entry = label_filter_lookup(state->ev, &state->grouping,
+                                                        &state->by_labels, column->labels, true);
+        if (!entry->value)
+            entry->value = group_new(state, column, entry->labels);
+        group = entry->value;
     }
 
-    if (g)
-        g->drop_name |= c->drop_name;
-    return g;
+    if (group)
+        group->drop_name |= column->drop_name;
+    return group;
 }
 
 /* Adds the histogram at step i to the group, or records that the operation ignores histograms. */
-static bool fold_histogram(struct aggregation_state *z, struct group *g, size_t i,
-                           const struct column *c)
+static bool fold_histogram(struct aggregation_state *state, struct group *group, size_t i,
+                           const struct column *column)
 {
-    struct eval *ev = z->ev;
-    if (z->op == AGG_COUNT || z->op == AGG_GROUP) {
-        g->a[i] = z->op == AGG_COUNT ? g->a[i] + 1 : 1;
-    } else if (z->op == AGG_SUM || z->op == AGG_AVG) {
-        if (!g->totals && !(g->totals = eval_alloc(ev, z->f->n, sizeof(struct histogram_total *))))
+    struct eval *ev = state->ev;
+    if (state->op == AGG_COUNT || state->op == AGG_GROUP) {
+        group->value[i] = state->op == AGG_COUNT ? group->value[i] + 1 : 1;
+    } else if (state->op == AGG_SUM || state->op == AGG_AVG) {
+        if (!group->totals) {
+            group->totals = eval_alloc(ev, state->frame->n, sizeof(struct histogram_total *));
+            if (!group->totals)
+                return false;
+        }
+        const size_t used_before = ev->arena->used_bytes;
+        if (!group->totals[i])
+            group->totals[i] = ARENA_NEW(ev->arena, struct histogram_total);
+        bool failed = group->totals[i]->failed;
+        histogram_total_add(ev, ev->arena, group->totals[i], column->h[i], state->op == AGG_AVG);
+        if (!slice_count_bytes(ev, ev->arena->used_bytes - used_before))
             return false;
-        const size_t used_before = ev->a->used_bytes;
-        if (!g->totals[i])
-            g->totals[i] = ARENA_NEW(ev->a, struct histogram_total);
-        bool failed = g->totals[i]->failed;
-        histogram_total_add(ev, ev->a, g->totals[i], c->h[i], z->op == AGG_AVG);
-        if (!slice_count_bytes(ev, ev->a->used_bytes - used_before))
-            return false;
-        if (g->totals[i]->failed != failed)
-            annotate_mixed_schemas(ev, z->node->u.aggregate.expr->start, metric_name(c->labels));
+        if (group->totals[i]->failed != failed)
+            annotate_mixed_schemas(ev, state->node->u.aggregate.expr->start,
+                                   eval_metric_name(column->labels));
     } else {
-        z->histograms_ignored = true;
+        state->histograms_ignored = true;
         return true;
     }
 
-    g->kind[i] |= 2;
+    group->seen[i] |= SEEN_HISTOGRAM;
     return true;
 }
 
-/* Performs compensated addition without type checks. Both g and c must have a float at every step.
- */
-static void fold_sum_dense(struct group *g, const struct column *c, size_t n)
+/* Performs compensated addition without type checks. Both group and column must have a float at
+ * every step. */
+static void fold_sum_dense(struct group *group, const struct column *column, size_t steps)
 {
-    for (size_t i = 0; i < n; i++) {
-        double x = c->v[i], s = g->a[i], t = s + x;
-        bool larger = fabs(s) >= fabs(x);
-        double high = larger ? s : x, low = larger ? x : s;
-        g->b[i] = isinf(t) ? 0 : g->b[i] + ((high - t) + low);
-        g->a[i] = t;
+    for (size_t i = 0; i < steps; i++) {
+        double x = column->v[i], sum = group->value[i], next_sum = sum + x;
+        bool larger = fabs(sum) >= fabs(x);
+        double high = larger ? sum : x;
+        double low = larger ? x : sum;
+        group->error[i] = isinf(next_sum) ? 0 : group->error[i] + ((high - next_sum) + low);
+        group->value[i] = next_sum;
     }
 }
 
+/* Returns whether all n bytes equal value, by comparing the array with itself shifted by one. */
 static bool all_are(const uint8_t *p, size_t n, uint8_t value)
 {
     return n == 0 || (p[0] == value && memcmp(p, p + 1, n - 1) == 0);
 }
 
-static void fold_sum(struct group *g, const struct column *c, size_t n)
+/* Adds the floats of the column to the compensated sums. A series without gaps takes a path that
+ * the compiler can vectorize. */
+static void fold_sum(struct group *group, const struct column *column, size_t steps)
 {
-    if (n > 1 && all_are(c->kind, n, CELL_FLOAT)) {
-        if (all_are(g->kind, n, 1)) {
-            fold_sum_dense(g, c, n);
+    if (steps > 1 && all_are(column->kind, steps, CELL_FLOAT)) {
+        if (all_are(group->seen, steps, SEEN_FLOAT)) {
+            fold_sum_dense(group, column, steps);
             return;
         }
-        if (all_are(g->kind, n, 0)) {
-            memcpy(g->a, c->v, n * sizeof *g->a);
-            memset(g->kind, 1, n);
+        if (all_are(group->seen, steps, 0)) {
+            memcpy(group->value, column->v, steps * sizeof *group->value);
+            memset(group->seen, SEEN_FLOAT, steps);
             return;
         }
     }
 
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] != CELL_FLOAT)
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] != CELL_FLOAT)
             continue;
-        if (!(g->kind[i] & 1)) {
-            g->a[i] = c->v[i];
+        if (!(group->seen[i] & SEEN_FLOAT)) {
+            group->value[i] = column->v[i];
         } else {
-            struct kahan k = { g->a[i], g->b[i] };
-            kahan_add(&k, c->v[i]);
-            g->a[i] = k.sum;
-            g->b[i] = k.c;
+            struct kahan k = { group->value[i], group->error[i] };
+            kahan_add(&k, column->v[i]);
+            group->value[i] = k.sum;
+            group->error[i] = k.error;
         }
-        g->kind[i] |= 1;
+        group->seen[i] |= SEEN_FLOAT;
     }
 }
 
-static void fold_extreme(struct group *g, const struct column *c, size_t n, bool max)
+static void fold_extreme(struct group *group, const struct column *column, size_t steps, bool max)
 {
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] != CELL_FLOAT)
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] != CELL_FLOAT)
             continue;
-        double v = c->v[i], old = g->a[i];
-        if (!(g->kind[i] & 1) || (max ? v > old : v < old) || isnan(old))
-            g->a[i] = v;
-        g->kind[i] |= 1;
+        double v = column->v[i], old = group->value[i];
+        if (!(group->seen[i] & SEEN_FLOAT) || (max ? v > old : v < old) || isnan(old))
+            group->value[i] = v;
+        group->seen[i] |= SEEN_FLOAT;
     }
 }
 
 /* Updates the mean and the sum of squared deviations with Welford's algorithm. */
-static void fold_variance(struct group *g, const struct column *c, size_t n)
+static void fold_variance(struct group *group, const struct column *column, size_t steps)
 {
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] != CELL_FLOAT)
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] != CELL_FLOAT)
             continue;
-        double v = c->v[i];
-        if (!(g->kind[i] & 1)) {
-            g->a[i] = v;
-            g->b[i] = isnan(v) || isinf(v) ? F64_NAN : 0;
-            g->n[i] = 1;
+        double v = column->v[i];
+        if (!(group->seen[i] & SEEN_FLOAT)) {
+            group->value[i] = v;
+            group->squared_deviations[i] = isnan(v) || isinf(v) ? F64_NAN : 0;
+            group->count[i] = 1;
         } else {
-            g->n[i]++;
-            double d = v - g->a[i];
-            g->a[i] += d / g->n[i];
-            g->b[i] += d * (v - g->a[i]);
+            group->count[i]++;
+            double d = v - group->value[i];
+            group->value[i] += d / group->count[i];
+            group->squared_deviations[i] += d * (v - group->value[i]);
         }
-        g->kind[i] |= 1;
+        group->seen[i] |= SEEN_FLOAT;
     }
 }
 
-/* Retains the floats of c, because a quantile needs all values of a step together. */
-static bool fold_quantile(struct aggregation_state *z, struct group *g, const struct column *c,
-                          size_t n)
+/* Retains the floats of the column, because a quantile needs all values of a step together. */
+static bool fold_quantile(struct aggregation_state *state, struct group *group,
+                          const struct column *column, size_t steps)
 {
     size_t floats = 0;
-    for (size_t i = 0; i < n; i++) {
-        floats += c->kind[i] == CELL_FLOAT;
-        g->kind[i] |= c->kind[i] == CELL_FLOAT;
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] == CELL_FLOAT) {
+            floats++;
+            group->seen[i] |= SEEN_FLOAT;
+        }
     }
-    const struct column values = { .kind = c->kind, .v = c->v };
-    return floats == 0 || vector_add(z->ev, &g->members, column_copy(z->ev, &values, n));
+    const struct column values = { .kind = column->kind, .v = column->v };
+    return floats == 0 ||
+           eval_vector_add(state->ev, &group->members, column_copy(state->ev, &values, steps));
 }
 
-static bool quantile_at(struct aggregation_state *z, const struct group *g, size_t i, double q,
-                        double *out)
+/* Computes the q-quantile of the group's floats at step i. */
+static bool quantile_at(struct aggregation_state *state, const struct group *group, size_t i,
+                        double q, double *out)
 {
     size_t n = 0;
-    if (g->members.n > z->values_capacity) {
-        z->values_capacity = g->members.n;
-        if (!(z->values = eval_alloc(z->ev, z->values_capacity, sizeof *z->values)))
+    if (group->members.n > state->values_capacity) {
+        state->values_capacity = group->members.n;
+        state->values = eval_alloc(state->ev, state->values_capacity, sizeof *state->values);
+        if (!state->values)
             return false;
     }
 
-    for (size_t k = 0; k < g->members.n; k++)
-        if (g->members.v[k]->kind[i] == CELL_FLOAT)
-            z->values[n++] = g->members.v[k]->v[i];
-    *out = math_quantile(q, z->values, n);
+    for (size_t k = 0; k < group->members.n; k++)
+        if (group->members.v[k]->kind[i] == CELL_FLOAT)
+            state->values[n++] = group->members.v[k]->v[i];
+    *out = math_quantile(q, state->values, n);
     return true;
 }
 
-/* Adds the floats of c for count, group and avg. */
-static void fold_others(struct aggregation_state *z, struct group *g, const struct column *c,
-                        size_t n)
+/* Adds the floats of the column for count, group and avg. */
+static void fold_others(struct aggregation_state *state, struct group *group,
+                        const struct column *column, size_t steps)
 {
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] != CELL_FLOAT)
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] != CELL_FLOAT)
             continue;
-        if (z->op == AGG_COUNT)
-            g->a[i]++;
-        else if (z->op == AGG_GROUP)
-            g->a[i] = 1;
+        if (state->op == AGG_COUNT)
+            group->value[i]++;
+        else if (state->op == AGG_GROUP)
+            group->value[i] = 1;
         else
-            average_add(&g->avg[i], c->v[i]);
-        g->kind[i] |= 1;
+            math_average_add(&group->avg[i], column->v[i]);
+        group->seen[i] |= SEEN_FLOAT;
     }
 }
 
-static bool fold_column(void *arg, struct column *c)
+static bool fold_column(void *arg, struct column *column)
 {
-    struct aggregation_state *z = arg;
-    struct group *g = group_of(z, c);
-    size_t n = z->f->n;
-    if (!g)
+    struct aggregation_state *state = arg;
+    struct group *group = group_of(state, column);
+    size_t steps = state->frame->n;
+    if (!group)
         return false;
 
-    for (size_t i = 0; c->h && i < n; i++)
-        if (c->kind[i] == CELL_HISTOGRAM && !fold_histogram(z, g, i, c))
+    for (size_t i = 0; column->h && i < steps; i++)
+        if (column->kind[i] == CELL_HISTOGRAM && !fold_histogram(state, group, i, column))
             return false;
 
-    if (z->op == AGG_SUM)
-        fold_sum(g, c, n);
-    else if (z->op == AGG_MIN || z->op == AGG_MAX)
-        fold_extreme(g, c, n, z->op == AGG_MAX);
-    else if (z->op == AGG_STDDEV || z->op == AGG_STDVAR)
-        fold_variance(g, c, n);
-    else if (z->op == AGG_QUANTILE)
-        return fold_quantile(z, g, c, n);
+    if (state->op == AGG_SUM)
+        fold_sum(group, column, steps);
+    else if (state->op == AGG_MIN || state->op == AGG_MAX)
+        fold_extreme(group, column, steps, state->op == AGG_MAX);
+    else if (state->op == AGG_STDDEV || state->op == AGG_STDVAR)
+        fold_variance(group, column, steps);
+    else if (state->op == AGG_QUANTILE)
+        return fold_quantile(state, group, column, steps);
     else
-        fold_others(z, g, c, n);
+        fold_others(state, group, column, steps);
     return true;
 }
 
 /* ---- count_values ---- */
 
 /* Counts the sample at step i in the group that is labelled with its value. */
-static bool count_value(struct aggregation_state *z, const struct column *c, size_t i,
+static bool count_value(struct aggregation_state *state, const struct column *column, size_t i,
                         struct labels base)
 {
     struct buf text = { 0 };
-    if (c->kind[i] == CELL_HISTOGRAM)
-        float_histogram_write(&text, c->h[i]);
+    if (column->kind[i] == CELL_HISTOGRAM)
+        float_histogram_write(&text, column->h[i]);
     else
-        num_write_f64(&text, c->v[i], 'f', -1);
-    struct labels ls =
-        labels_set(z->ev, base, z->label, arena_str_take(eval_scratch(z->ev), &text));
-    if (z->node->u.aggregate
-            .without) /* The clause can name the new label, which is then dropped. */
-        ls = grouping_labels(z, ls);
-    struct column marks = { .drop_name = false };
+        num_write_f64(&text, column->v[i], 'f', -1);
+    struct labels ls = eval_labels_set(state->ev, base, state->label,
+                                       arena_str_take(eval_scratch(state->ev), &text));
+    /* A `without` clause can name the new label, which is then dropped. */
+    if (state->node->u.aggregate.without)
+        ls = grouping_labels(state, ls);
+    struct column keeps_name = { .drop_name = false };
 
-    struct label_entry *entry = label_index_get(z->ev, &z->by_labels, ls, NULL);
+    struct label_entry *entry = label_index_get(state->ev, &state->by_labels, ls, NULL);
     if (!entry->value) {
-        entry->labels = labels_copy(z->ev->a, ls);
-        entry->value = group_make(z, &marks, entry->labels);
+        entry->labels = labels_copy(state->ev->arena, ls);
+        entry->value = group_new(state, &keeps_name, entry->labels);
     }
 
-    struct group *g = entry->value;
-    if (!g)
+    struct group *group = entry->value;
+    if (!group)
         return false;
-    g->a[i]++;
-    g->kind[i] |= 1;
+    group->value[i]++;
+    group->seen[i] |= SEEN_FLOAT;
     return true;
 }
 
-static bool count_values_one(void *arg, struct column *c)
+static bool count_column_values(void *arg, struct column *column)
 {
-    struct aggregation_state *z = arg;
-    struct labels base = grouping_labels(z, c->labels);
-    for (size_t i = 0; i < z->f->n; i++)
-        if (c->kind[i] != CELL_NONE && !count_value(z, c, i, base))
+    struct aggregation_state *state = arg;
+    struct labels base = grouping_labels(state, column->labels);
+    for (size_t i = 0; i < state->frame->n; i++)
+        if (column->kind[i] != CELL_NONE && !count_value(state, column, i, base))
             return false;
     return true;
 }
@@ -328,79 +365,80 @@ static bool count_values_one(void *arg, struct column *c)
 /* ---- Results ---- */
 
 /* Stores the histogram result of step i, or adds a warning if the inputs were incompatible. */
-static bool finish_histogram(struct aggregation_state *z, struct group *g, size_t i,
+static bool finish_histogram(struct aggregation_state *state, struct group *group, size_t i,
                              struct column *out)
 {
-    struct eval *ev = z->ev;
-    uint32_t at = z->node->u.aggregate.expr->start;
-    struct histogram_total *t = g->totals[i];
-    if (g->kind[i] & 1) {
+    struct eval *ev = state->ev;
+    uint32_t at = state->node->u.aggregate.expr->start;
+    struct histogram_total *total = group->totals[i];
+    if (group->seen[i] & SEEN_FLOAT) {
         annotate_warning(ev, at, "encountered a mix of histograms and floats for aggregation");
         return true;
     }
-    if (t->failed)
+    if (total->failed)
         return true;
 
-    if (t->seen_reset && t->seen_no_reset)
+    if (total->seen_reset && total->seen_no_reset)
         annotate_warning(ev, at, "conflicting counter resets during histogram aggregation");
-    if (t->reconciled)
+    if (total->reconciled)
         annotate_info(ev, at, "mismatched custom buckets were reconciled during aggregation");
-    return column_set_histogram(ev, out, z->f->n, i,
-                                histogram_total_value(ev, t, z->op == AGG_AVG));
+    return column_set_histogram(ev, out, state->frame->n, i,
+                                histogram_total_value(ev, total, state->op == AGG_AVG));
 }
 
-static double finish_float(struct aggregation_state *z, struct group *g, size_t i)
+static double finish_float(struct aggregation_state *state, struct group *group, size_t i)
 {
-    if (z->op == AGG_SUM)
-        return g->a[i] + g->b[i];
-    if (z->op == AGG_AVG)
-        return average_value(&g->avg[i]);
-    if (z->op == AGG_STDVAR)
-        return g->b[i] / g->n[i];
-    return z->op == AGG_STDDEV ? sqrt(g->b[i] / g->n[i]) : g->a[i];
+    if (state->op == AGG_SUM)
+        return group->value[i] + group->error[i];
+    if (state->op == AGG_AVG)
+        return math_average_value(&group->avg[i]);
+    if (state->op == AGG_STDVAR)
+        return group->squared_deviations[i] / group->count[i];
+    return state->op == AGG_STDDEV ? sqrt(group->squared_deviations[i] / group->count[i])
+                                   : group->value[i];
 }
 
 /* Emits one column per group. q holds the parameter of quantile for each step. */
-static bool finish_groups(struct aggregation_state *z, const double *q, column_emit *emit,
+static bool finish_groups(struct aggregation_state *state, const double *q, column_emit *emit,
                           void *arg)
 {
-    size_t n = z->f->n;
-    struct column *out = z->n ? column_new(z->ev, n) : NULL;
-    for (size_t k = 0; k < z->n; k++) {
-        struct group *g = z->groups[k];
-        if (!out || !eval_next_series(z->ev))
+    size_t steps = state->frame->n;
+    struct column *out = state->groups_count ? column_new(state->ev, steps) : NULL;
+    for (size_t k = 0; k < state->groups_count; k++) {
+        struct group *group = state->groups[k];
+        if (!out || !eval_next_series(state->ev))
             return false;
-        column_clear(out, n);
-        out->labels = g->labels;
-        out->drop_name = g->drop_name;
+        column_clear(out, steps);
+        out->labels = group->labels;
+        out->drop_name = group->drop_name;
 
-        for (size_t i = 0; i < n; i++) {
-            if (g->totals && g->totals[i]) {
-                if (!finish_histogram(z, g, i, out))
+        for (size_t i = 0; i < steps; i++) {
+            if (group->totals && group->totals[i]) {
+                if (!finish_histogram(state, group, i, out))
                     return false;
-            } else if (g->kind[i]) {
+            } else if (group->seen[i]) {
                 double v;
-                if (z->op != AGG_QUANTILE)
-                    v = finish_float(z, g, i);
-                else if (!quantile_at(z, g, i, q[i], &v))
+                if (state->op != AGG_QUANTILE)
+                    v = finish_float(state, group, i);
+                else if (!quantile_at(state, group, i, q[i], &v))
                     return false;
                 column_set(out, i, v);
             }
         }
 
-        size_t cost = column_cost(out, n);
-        if (cost && (!eval_count(z->ev, cost) || !emit(arg, out)))
+        size_t cost = column_cost(out, steps);
+        if (cost && (!eval_count(state->ev, cost) || !emit(arg, out)))
             return false;
     }
     return true;
 }
 
 /* Adds at most three warnings: for NaN, for the largest q above 1 and for the smallest below 0. */
-static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t at)
+static void warn_quantiles(struct eval *ev, const double *q, size_t steps, uint32_t at)
 {
     double lo = 0, hi = 1;
     bool nan = false;
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < steps; i++) {
         nan |= isnan(q[i]);
         lo = q[i] < lo ? q[i] : lo;
         hi = q[i] > hi ? q[i] : hi;
@@ -411,38 +449,39 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t 
     annotate_bad_quantile(ev, at, lo);
 }
 
-bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool aggregate_eval(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                     column_emit *emit, void *arg)
 {
-    struct aggregation_state z = { .grouping = { .keeps = is_grouping_label, .arg = n },
-                                   .ev = ev,
-                                   .f = f,
-                                   .node = n,
-                                   .op = n->u.aggregate.op };
+    struct aggregation_state state = { .grouping = { .keeps = is_grouping_label, .arg = node },
+                                       .ev = ev,
+                                       .frame = frame,
+                                       .node = node,
+                                       .op = node->u.aggregate.op };
     double *q = NULL;
-    size_t before = ev->samples;
-    const struct promql_node *param = n->u.aggregate.param;
+    size_t before = ev->samples.held;
+    const struct promql_node *param = node->u.aggregate.param;
 
-    if (z.op == AGG_QUANTILE) {
-        if (!(q = eval_scalar_new(ev, f, param)))
+    if (state.op == AGG_QUANTILE) {
+        q = eval_scalar_new(ev, frame, param);
+        if (!q)
             return false;
-        warn_quantiles(ev, q, f->n, param->start);
+        warn_quantiles(ev, q, frame->n, param->start);
     }
-    if (z.op == AGG_COUNT_VALUES) {
-        z.label = promql_unparen(param)->u.string.value;
-        if (!label_name_is_utf8(z.label))
-            return eval_fail(ev, "invalid label name %s", eval_quote(ev, z.label));
+    if (state.op == AGG_COUNT_VALUES) {
+        state.label = promql_unparen(param)->u.string.value;
+        if (!label_name_is_utf8(state.label))
+            return eval_fail(ev, "invalid label name %s", eval_quote(ev, state.label));
     }
 
-    column_emit *accumulate = z.op == AGG_COUNT_VALUES ? count_values_one : fold_column;
-    bool ok = eval_vector(ev, f, n->u.aggregate.expr, accumulate, &z);
+    column_emit *accumulate = state.op == AGG_COUNT_VALUES ? count_column_values : fold_column;
+    bool ok = eval_vector(ev, frame, node->u.aggregate.expr, accumulate, &state);
     eval_uncount(ev, before);
 
-    if (ok && z.histograms_ignored)
-        annotate_info(ev, n->u.aggregate.expr->start, "ignored histogram in %.*s aggregation",
-                      STR_ARG(promql_aggregation_text(z.op)));
-    ok = ok && finish_groups(&z, q, emit, arg);
+    if (ok && state.histograms_ignored)
+        annotate_info(ev, node->u.aggregate.expr->start, "ignored histogram in %.*s aggregation",
+                      STR_ARG(promql_aggregation_text(state.op)));
+    ok = ok && finish_groups(&state, q, emit, arg);
 
-    label_index_deinit(&z.by_labels);
+    label_index_deinit(&state.by_labels);
     return ok;
 }

@@ -3,6 +3,7 @@
  * raised them last. Those about forced monotonicity are merged per metric over the whole query. */
 #include "promql/eval_int.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
@@ -11,18 +12,18 @@
 /* Finds or adds the annotation with this key. Returns NULL if the limit prevents adding it. */
 static struct query_annotation *find_or_add_annotation(struct eval *ev, struct str key)
 {
-    struct query_annotations *ns = &ev->annotations;
-    uintptr_t at = (uintptr_t)map_get(&ns->by_key, key);
-    if (at)
-        return &ns->v[at - 1];
-    if (ns->n >= ANNOTATIONS_MAX)
+    struct query_annotations *list = &ev->annotations;
+    uintptr_t index_plus_one = (uintptr_t)map_get(&list->by_key, key);
+    if (index_plus_one)
+        return &list->v[index_plus_one - 1];
+    if (list->n >= ANNOTATIONS_MAX)
         return NULL;
 
-    ARENA_RESERVE(ev->a, ns->v, ns->capacity, ns->n + 1);
-    struct query_annotation *n = &ns->v[ns->n++];
-    *n = (struct query_annotation){ .key = arena_str(ev->a, key) };
-    map_put(&ns->by_key, n->key, (void *)(uintptr_t)ns->n);
-    return n;
+    ARENA_RESERVE(ev->arena, list->v, list->capacity, list->n + 1);
+    struct query_annotation *annotation = &list->v[list->n++];
+    *annotation = (struct query_annotation){ .key = arena_str(ev->arena, key) };
+    map_put(&list->by_key, annotation->key, (void *)(uintptr_t)list->n);
+    return annotation;
 }
 
 static void PRINTF_LIKE(4, 0)
@@ -30,13 +31,13 @@ static void PRINTF_LIKE(4, 0)
 {
     struct buf b = { 0 };
     buf_vprintf(&b, fmt, ap);
-    struct query_annotation *n = find_or_add_annotation(ev, buf_view(&b));
+    struct query_annotation *annotation = find_or_add_annotation(ev, buf_view(&b));
     buf_deinit(&b);
-    if (!n)
+    if (!annotation)
         return;
 
-    n->is_warning = is_warning;
-    n->at = at;
+    annotation->is_warning = is_warning;
+    annotation->at = at;
 }
 
 void annotate_warning(struct eval *ev, uint32_t at, const char *fmt, ...)
@@ -55,36 +56,39 @@ void annotate_info(struct eval *ev, uint32_t at, const char *fmt, ...)
     va_end(ap);
 }
 
-/* Combines the summary of monotonicity repairs in `from` with that of n. */
-static void add_repairs(struct eval *ev, struct query_annotation *n,
+/* Combines the summary of monotonicity repairs in `from` with that of annotation. */
+static void add_repairs(struct eval *ev, struct query_annotation *annotation,
                         const struct query_annotation *from)
 {
-    if (!n->forced) {
-        const struct str key = n->key;
-        *n = *from;
-        n->key = key;
-        n->metric = arena_str(ev->a, from->metric);
+    if (!annotation->forced) {
+        const struct str key = annotation->key;
+        *annotation = *from;
+        annotation->key = key;
+        annotation->metric = arena_str(ev->arena, from->metric);
         return;
     }
 
-    n->count += from->count;
-    n->bucket_min = from->bucket_min < n->bucket_min ? from->bucket_min : n->bucket_min;
-    n->bucket_max = from->bucket_max > n->bucket_max ? from->bucket_max : n->bucket_max;
-    n->diff_max = from->diff_max > n->diff_max ? from->diff_max : n->diff_max;
-    n->t_first = from->t_first < n->t_first ? from->t_first : n->t_first;
-    n->t_last = from->t_last > n->t_last ? from->t_last : n->t_last;
+    annotation->count += from->count;
+    annotation->bucket_min =
+        from->bucket_min < annotation->bucket_min ? from->bucket_min : annotation->bucket_min;
+    annotation->bucket_max =
+        from->bucket_max > annotation->bucket_max ? from->bucket_max : annotation->bucket_max;
+    annotation->diff_max =
+        from->diff_max > annotation->diff_max ? from->diff_max : annotation->diff_max;
+    annotation->t_first = min_i64(from->t_first, annotation->t_first);
+    annotation->t_last = max_i64(from->t_last, annotation->t_last);
 }
 
 static void merge_annotation(struct eval *ev, const struct query_annotation *from)
 {
-    struct query_annotation *n = find_or_add_annotation(ev, from->key);
-    if (!n)
+    struct query_annotation *annotation = find_or_add_annotation(ev, from->key);
+    if (!annotation)
         return;
 
-    n->is_warning = from->is_warning;
-    n->at = from->at;
+    annotation->is_warning = from->is_warning;
+    annotation->at = from->at;
     if (from->forced)
-        add_repairs(ev, n, from);
+        add_repairs(ev, annotation, from);
 }
 
 void annotations_merge(struct eval *ev, const struct query_annotations *from)
@@ -111,7 +115,7 @@ void annotate_forced_monotonicity(struct eval *ev, uint32_t at, struct str metri
     buf_deinit(&key);
 }
 
-struct str metric_name(struct labels ls)
+struct str eval_metric_name(struct labels ls)
 {
     /* The name is almost always the first label, and this comparison is inlined. */
     if (ls.n && str_eq(ls.v[0].name, STR("__name__")))
@@ -136,40 +140,40 @@ static void write_time(struct buf *b, int64_t t)
 }
 
 /* Formats an annotation with its severity and position, as Prometheus does. */
-static struct str format_annotation(struct eval *ev, const struct query_annotation *n)
+static struct str format_annotation(struct eval *ev, const struct query_annotation *annotation)
 {
     uint32_t line, column;
-    promql_position(ev->text, n->at, &line, &column);
+    promql_position(ev->text, annotation->at, &line, &column);
     struct buf b = { 0 };
-    buf_c(&b, n->is_warning ? "PromQL warning: " : "PromQL info: ");
+    buf_c(&b, annotation->is_warning ? "PromQL warning: " : "PromQL info: ");
 
-    if (n->forced) {
+    if (annotation->forced) {
         buf_c(
             &b,
             "input to histogram_quantile needed to be fixed for monotonicity (see "
             "https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)");
-        buf_str(&b, annotation_metric_suffix(ev, n->metric));
+        buf_str(&b, annotation_metric_suffix(ev, annotation->metric));
         buf_c(&b, ", from buckets ");
-        num_write_f64(&b, n->bucket_min, 'g', -1);
+        num_write_f64(&b, annotation->bucket_min, 'g', -1);
         buf_c(&b, " to ");
-        num_write_f64(&b, n->bucket_max, 'g', -1);
+        num_write_f64(&b, annotation->bucket_max, 'g', -1);
         buf_c(&b, ", with a max diff of ");
-        num_write_f64(&b, n->diff_max, 'g', 2);
-        buf_printf(&b, ", over %llu samples from ", (unsigned long long)n->count);
-        write_time(&b, n->t_first);
+        num_write_f64(&b, annotation->diff_max, 'g', 2);
+        buf_printf(&b, ", over %llu samples from ", (unsigned long long)annotation->count);
+        write_time(&b, annotation->t_first);
         buf_c(&b, " to ");
-        write_time(&b, n->t_last);
+        write_time(&b, annotation->t_last);
     } else {
-        buf_str(&b, n->key);
+        buf_str(&b, annotation->key);
     }
 
     buf_printf(&b, " (%u:%u)", line, column);
-    return arena_str_take(ev->a, &b);
+    return arena_str_take(ev->arena, &b);
 }
 
 void annotations_format(struct eval *ev, bool warnings, struct str_list *out)
 {
-    struct str *v = arena_alloc_array(ev->a, ev->annotations.n + 1, sizeof *v);
+    struct str *v = arena_alloc_array(ev->arena, ev->annotations.n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ev->annotations.n; i++)
         if (ev->annotations.v[i].is_warning == warnings)
@@ -186,7 +190,7 @@ const char *eval_format_labels(struct eval *ev, struct labels ls)
 {
     struct buf b = { 0 };
     labels_write_prometheus(&b, ls);
-    return arena_str_take(ev->a, &b).p;
+    return arena_str_take(ev->arena, &b).p;
 }
 
 void annotate_mixed_types(struct eval *ev, uint32_t at, struct str metric)

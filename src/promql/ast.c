@@ -15,9 +15,11 @@ struct str promql_type_text(enum promql_type t)
 
 struct str promql_type_documented(enum promql_type t)
 {
-    return t == PROMQL_VECTOR   ? STR("instant vector")
-           : t == PROMQL_MATRIX ? STR("range vector")
-                                : promql_type_text(t);
+    if (t == PROMQL_VECTOR)
+        return STR("instant vector");
+    if (t == PROMQL_MATRIX)
+        return STR("range vector");
+    return promql_type_text(t);
 }
 
 struct str promql_op_text(enum promql_op op)
@@ -59,60 +61,68 @@ struct str promql_aggregation_text(enum promql_aggregation a)
 
 void promql_position(struct str text, uint32_t at, uint32_t *line, uint32_t *column)
 {
-    *line = *column = 1;
+    *line = 1;
+    *column = 1;
     for (uint32_t i = 0; i < at && i < text.n; i++) {
-        *line += text.p[i] == '\n';
-        *column = text.p[i] == '\n' ? 1 : *column + 1;
+        if (text.p[i] == '\n') {
+            ++*line;
+            *column = 1;
+        } else {
+            ++*column;
+        }
     }
 }
 
-const struct promql_node *promql_unparen(const struct promql_node *n)
+const struct promql_node *promql_unparen(const struct promql_node *node)
 {
-    while (n->kind == NODE_PAREN)
-        n = n->u.paren.expr;
-    return n;
+    while (node->kind == NODE_PAREN)
+        node = node->u.paren.expr;
+    return node;
 }
 
-struct promql_node *promql_child(const struct promql_node *n, size_t i)
+struct promql_node *promql_child(const struct promql_node *node, size_t i)
 {
-    switch (n->kind) {
+    switch (node->kind) {
     case NODE_NUMBER:
     case NODE_STRING:
     case NODE_SELECTOR:
     case NODE_DURATION:
         break;
     case NODE_MATRIX:
-        return i ? NULL : n->u.matrix.selector;
+        return i ? NULL : node->u.matrix.selector;
     case NODE_SUBQUERY:
-        return i ? NULL : n->u.subquery.expr;
+        return i ? NULL : node->u.subquery.expr;
     case NODE_PAREN:
-        return i ? NULL : n->u.paren.expr;
+        return i ? NULL : node->u.paren.expr;
     case NODE_UNARY:
-        return i ? NULL : n->u.unary.expr;
+        return i ? NULL : node->u.unary.expr;
     case NODE_BINARY:
-        return i == 0 ? n->u.binary.l : i == 1 ? n->u.binary.r : NULL;
+        if (i == 0)
+            return node->u.binary.lhs;
+        return i == 1 ? node->u.binary.rhs : NULL;
     case NODE_CALL:
-        return i < n->u.call.args_count ? n->u.call.args[i] : NULL;
+        return i < node->u.call.args_count ? node->u.call.args[i] : NULL;
     case NODE_AGGREGATE:
-        i += !n->u.aggregate.param;
-        return i == 0 ? n->u.aggregate.param : i == 1 ? n->u.aggregate.expr : NULL;
+        if (i == 0)
+            return node->u.aggregate.param ? node->u.aggregate.param : node->u.aggregate.expr;
+        return i == 1 && node->u.aggregate.param ? node->u.aggregate.expr : NULL;
     }
     return NULL;
 }
 
-void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg)
+void promql_walk(const struct promql_node *node, promql_visit *visit, void *arg)
 {
-    if (!n || !visit(arg, n))
+    if (!node || !visit(arg, node))
         return;
-    for (size_t i = 0; promql_child(n, i); i++)
-        promql_walk(promql_child(n, i), visit, arg);
+    for (size_t i = 0; promql_child(node, i); i++)
+        promql_walk(promql_child(node, i), visit, arg);
 }
 
-size_t promql_selectors_count(const struct promql_node *n)
+size_t promql_selectors_count(const struct promql_node *node)
 {
-    size_t count = n->kind == NODE_SELECTOR;
-    for (size_t i = 0; promql_child(n, i); i++)
-        count += promql_selectors_count(promql_child(n, i));
+    size_t count = node->kind == NODE_SELECTOR ? 1 : 0;
+    for (size_t i = 0; promql_child(node, i); i++)
+        count += promql_selectors_count(promql_child(node, i));
     return count;
 }
 

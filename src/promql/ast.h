@@ -156,7 +156,7 @@ struct promql_selector {
 
     /* The innermost enclosing call or aggregation with no binary operator in between, or NULL. */
     const struct promql_node *enclosing;
-    bool is_argument; /* The selector is a direct argument of that node. */
+    bool is_argument; /* The selector is a direct argument of that the node. */
 };
 
 struct promql_node {
@@ -183,7 +183,7 @@ struct promql_node {
             struct promql_node *expr;
             struct promql_duration range, step;
             bool has_step;
-            struct promql_time_modifiers place;
+            struct promql_time_modifiers modifiers;
         } subquery;
         struct {
             struct promql_node *expr;
@@ -197,7 +197,7 @@ struct promql_node {
             bool return_bool;
             bool grouped;   /* The query has an on() or ignoring() clause. */
             uint32_t op_at; /* Byte offset of the operator. */
-            struct promql_node *l, *r;
+            struct promql_node *lhs, *rhs;
             struct promql_matching matching;
         } binary;
         struct {
@@ -205,8 +205,8 @@ struct promql_node {
             struct promql_node **args;
             size_t args_count;
 
-            /* The pattern of label_replace(). If it is invalid, this is NULL and evaluation fails.
-             */
+            /* The pattern of label_replace(). If it is invalid, this is NULL and evaluation
+             * fails. */
             struct regex *re;
         } call;
         struct {
@@ -216,9 +216,9 @@ struct promql_node {
             struct promql_node *expr, *param; /* param may be NULL */
         } aggregate;
         struct {
-            enum promql_duration_op what;
+            enum promql_duration_op kind;
             enum promql_op op;
-            struct promql_node *l, *r;
+            struct promql_node *lhs, *rhs;
         } duration;
     } u;
 };
@@ -226,19 +226,19 @@ struct promql_node {
 /* Converts a byte offset in the query to a line and column, both counted from 1. */
 void promql_position(struct str text, uint32_t at, uint32_t *line, uint32_t *column);
 
-/* Returns n without any enclosing parentheses. */
-const struct promql_node *promql_unparen(const struct promql_node *n);
+/* Returns the node without any enclosing parentheses. */
+const struct promql_node *promql_unparen(const struct promql_node *node);
 
 /* Returns operand or argument i in text order, or NULL after the last one. Duration expressions are
  * not children. */
-struct promql_node *promql_child(const struct promql_node *n, size_t i);
+struct promql_node *promql_child(const struct promql_node *node, size_t i);
 
-/* promql_walk() calls visit for n and its descendants in text order. If visit returns false, the
- * children of that node are skipped. */
-typedef bool promql_visit(void *arg, const struct promql_node *n);
-void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg);
+/* promql_walk() calls visit for the node and its descendants in text order. If visit returns false,
+ * the children of that the node are skipped. */
+typedef bool promql_visit(void *arg, const struct promql_node *node);
+void promql_walk(const struct promql_node *node, promql_visit *visit, void *arg);
 
 /* Returns the number of selectors in the subtree. */
-size_t promql_selectors_count(const struct promql_node *n);
+size_t promql_selectors_count(const struct promql_node *node);
 
 #endif

@@ -4,38 +4,39 @@
 
 #include <math.h>
 
-static void annotate_incompatible_types(struct eval *ev, const struct promql_node *n,
-                                        const struct point *l, const struct point *r)
+static void annotate_incompatible_types(struct eval *ev, const struct promql_node *node,
+                                        const struct point *lhs, const struct point *rhs)
 {
-    annotate_info(
-        ev, n->start,
-        "incompatible sample types encountered for binary operator \"%.*s\": %s %.*s %s",
-        STR_ARG(promql_op_text(n->u.binary.op)), l->kind == CELL_HISTOGRAM ? "histogram" : "float",
-        STR_ARG(promql_op_text(n->u.binary.op)), r->kind == CELL_HISTOGRAM ? "histogram" : "float");
+    annotate_info(ev, node->start,
+                  "incompatible sample types encountered for binary operator \"%.*s\": %s %.*s %s",
+                  STR_ARG(promql_op_text(node->u.binary.op)),
+                  lhs->kind == CELL_HISTOGRAM ? "histogram" : "float",
+                  STR_ARG(promql_op_text(node->u.binary.op)),
+                  rhs->kind == CELL_HISTOGRAM ? "histogram" : "float");
 }
 
 /* Adds or subtracts two histograms. Adds a warning and leaves *out unchanged if they are
  * incompatible. */
-static void add_histograms(struct eval *ev, const struct promql_node *n, const struct point *l,
-                           const struct point *r, struct point *out)
+static void add_histograms(struct eval *ev, const struct promql_node *node, const struct point *lhs,
+                           const struct point *rhs, struct point *out)
 {
-    bool sub = n->u.binary.op == OP_SUB;
-    struct float_histogram *h = histogram_clone(eval_scratch(ev), l->h);
+    bool sub = node->u.binary.op == OP_SUB;
+    struct float_histogram *h = eval_clone_histogram(eval_scratch(ev), lhs->h);
     struct histogram_notes notes = { 0 };
-    bool ok = sub ? float_histogram_sub(eval_scratch(ev), h, r->h, &notes)
-                  : float_histogram_add(eval_scratch(ev), h, r->h, &notes);
+    bool ok = sub ? float_histogram_sub(eval_scratch(ev), h, rhs->h, &notes)
+                  : float_histogram_add(eval_scratch(ev), h, rhs->h, &notes);
     if (!ok) {
-        annotate_warning(ev, n->start,
+        annotate_warning(ev, node->start,
                          "incompatible bucket layout encountered for binary operator %.*s",
-                         STR_ARG(promql_op_text(n->u.binary.op)));
+                         STR_ARG(promql_op_text(node->u.binary.op)));
         return;
     }
 
     const char *what = sub ? "subtraction" : "addition";
     if (notes.bounds_reconciled)
-        annotate_info(ev, n->start, "mismatched custom buckets were reconciled during %s", what);
+        annotate_info(ev, node->start, "mismatched custom buckets were reconciled during %s", what);
     if (notes.reset_collision) {
-        annotate_warning(ev, n->start, "conflicting counter resets during histogram %s", what);
+        annotate_warning(ev, node->start, "conflicting counter resets during histogram %s", what);
         return;
     }
 
@@ -45,47 +46,48 @@ static void add_histograms(struct eval *ev, const struct promql_node *n, const s
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
 }
 
-static void scale_histogram(struct eval *ev, const struct float_histogram *h, double by,
+static void scale_histogram(struct eval *ev, const struct float_histogram *h, double factor,
                             bool divide, struct point *out)
 {
-    struct float_histogram *copy = histogram_clone(eval_scratch(ev), h);
+    struct float_histogram *copy = eval_clone_histogram(eval_scratch(ev), h);
     if (divide)
-        float_histogram_div(copy, by);
+        float_histogram_div(copy, factor);
     else
-        float_histogram_mul(copy, by);
+        float_histogram_mul(copy, factor);
     float_histogram_compact(eval_scratch(ev), copy);
     *out = (struct point){ CELL_HISTOGRAM, 0, copy };
 }
 
-void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l,
-                   const struct point *r, struct point *out, bool *keep)
+void binary_points(struct eval *ev, const struct promql_node *node, const struct point *lhs,
+                   const struct point *rhs, struct point *out, bool *keep)
 {
-    enum promql_op op = n->u.binary.op;
-    bool lh = l->kind == CELL_HISTOGRAM, rh = r->kind == CELL_HISTOGRAM;
+    enum promql_op op = node->u.binary.op;
+    bool lhs_histogram = lhs->kind == CELL_HISTOGRAM;
+    bool rhs_histogram = rhs->kind == CELL_HISTOGRAM;
     out->kind = CELL_NONE;
     *keep = true;
 
-    if (!lh && !rh && !promql_op_is_trim(op)) {
-        double v = math_op(op, l->v, r->v);
+    if (!lhs_histogram && !rhs_histogram && !promql_op_is_trim(op)) {
+        double v = math_op(op, lhs->v, rhs->v);
         if (promql_op_is_comparison(op)) {
             *keep = v != 0;
-            v = l->v;
+            v = lhs->v;
         }
         *out = (struct point){ CELL_FLOAT, v, NULL };
-    } else if (lh && rh && (op == OP_EQ || op == OP_NE)) {
-        *keep = float_histogram_eq(l->h, r->h) == (op == OP_EQ);
-        *out = *l;
-    } else if (lh && rh && (op == OP_ADD || op == OP_SUB)) {
-        add_histograms(ev, n, l, r, out);
-    } else if (lh && !rh && (op == OP_MUL || op == OP_DIV)) {
-        scale_histogram(ev, l->h, r->v, op == OP_DIV, out);
-    } else if (!lh && rh && op == OP_MUL) {
-        scale_histogram(ev, r->h, l->v, false, out);
-    } else if (lh && !rh && promql_op_is_trim(op)) {
+    } else if (lhs_histogram && rhs_histogram && (op == OP_EQ || op == OP_NE)) {
+        *keep = float_histogram_eq(lhs->h, rhs->h) == (op == OP_EQ);
+        *out = *lhs;
+    } else if (lhs_histogram && rhs_histogram && (op == OP_ADD || op == OP_SUB)) {
+        add_histograms(ev, node, lhs, rhs, out);
+    } else if (lhs_histogram && !rhs_histogram && (op == OP_MUL || op == OP_DIV)) {
+        scale_histogram(ev, lhs->h, rhs->v, op == OP_DIV, out);
+    } else if (!lhs_histogram && rhs_histogram && op == OP_MUL) {
+        scale_histogram(ev, rhs->h, lhs->v, false, out);
+    } else if (lhs_histogram && !rhs_histogram && promql_op_is_trim(op)) {
         *out = (struct point){ CELL_HISTOGRAM, 0,
-                               histogram_trim(ev, l->h, r->v, op == OP_TRIM_UPPER) };
+                               eval_trim_histogram(ev, lhs->h, rhs->v, op == OP_TRIM_UPPER) };
     } else {
-        annotate_incompatible_types(ev, n, l, r);
+        annotate_incompatible_types(ev, node, lhs, rhs);
     }
 }
 
@@ -93,93 +95,99 @@ void binary_points(struct eval *ev, const struct promql_node *n, const struct po
 
 struct by_scalar {
     struct eval *ev;
-    const struct frame *f;
+    const struct frame *frame;
     const struct promql_node *node;
     const double *scalar;
-    bool scalar_left, drops;
+    bool scalar_left, drops_name;
     struct uniqueness unique;
     column_emit *emit;
     void *arg;
 };
 
 /* Applies the operator to each cell in place. Returns the number of samples that remain. */
-static size_t apply_to_cells(struct by_scalar *b, struct column *c)
+static size_t apply_to_cells(struct by_scalar *operation, struct column *column)
 {
     size_t cells = 0;
-    const struct promql_node *n = b->node;
-    enum promql_op op = n->u.binary.op;
+    const struct promql_node *node = operation->node;
+    enum promql_op op = node->u.binary.op;
     bool compare = promql_op_is_comparison(op);
-    const struct step_range extent = column_extent(c, b->f->n);
+    const struct step_range extent = column_extent(column, operation->frame->n);
     for (size_t i = extent.begin; i < extent.end; i++) {
-        if (c->kind[i] == CELL_NONE)
+        if (column->kind[i] == CELL_NONE)
             continue;
-        struct point own = { c->kind[i], c->v[i], c->kind[i] == CELL_HISTOGRAM ? c->h[i] : NULL };
-        struct point other = { CELL_FLOAT, b->scalar[i], NULL }, out;
+        struct point own = { column->kind[i], column->v[i],
+                             column->kind[i] == CELL_HISTOGRAM ? column->h[i] : NULL };
+        struct point other = { CELL_FLOAT, operation->scalar[i], NULL }, out;
         bool keep;
-        binary_points(b->ev, n, b->scalar_left ? &other : &own, b->scalar_left ? &own : &other,
-                      &out, &keep);
+        binary_points(operation->ev, node, operation->scalar_left ? &other : &own,
+                      operation->scalar_left ? &own : &other, &out, &keep);
 
         if (compare && out.kind != CELL_NONE) {
-            if (n->u.binary.return_bool)
+            if (node->u.binary.return_bool)
                 out = (struct point){ CELL_FLOAT, keep, NULL };
             else
                 out = keep ? own : (struct point){ CELL_NONE, 0, NULL };
         }
 
-        c->kind[i] = (uint8_t)out.kind;
+        column->kind[i] = (uint8_t)out.kind;
         if (out.kind == CELL_FLOAT)
-            memcpy(&c->v[i], &out.v, sizeof out.v);
+            memcpy(&column->v[i], &out.v, sizeof out.v);
         else if (out.kind == CELL_HISTOGRAM)
-            c->h[i] = out.h;
-        cells += out.kind != CELL_NONE;
+            column->h[i] = out.h;
+        if (out.kind != CELL_NONE)
+            cells++;
     }
     return cells;
 }
 
-/* The fast path for arithmetic on floats. Returns false, without changing c, if it does not apply.
- */
-static bool try_float_arithmetic(const struct by_scalar *b, struct column *c)
+/* The fast path for arithmetic on floats. Returns false, without changing the column, if it does
+ * not apply. */
+static bool try_float_arithmetic(const struct by_scalar *operation, struct column *column)
 {
-    enum promql_op op = b->node->u.binary.op;
-    if (c->h || promql_op_is_comparison(op) || promql_op_is_trim(op))
+    enum promql_op op = operation->node->u.binary.op;
+    if (column->h || promql_op_is_comparison(op) || promql_op_is_trim(op))
         return false;
-    const struct step_range extent = column_extent(c, b->f->n);
+    const struct step_range extent = column_extent(column, operation->frame->n);
     for (size_t i = extent.begin; i < extent.end; i++)
-        c->v[i] = b->scalar_left ? math_op(op, b->scalar[i], c->v[i])
-                                 : math_op(op, c->v[i], b->scalar[i]);
+        column->v[i] = operation->scalar_left ? math_op(op, operation->scalar[i], column->v[i])
+                                              : math_op(op, column->v[i], operation->scalar[i]);
     return true;
 }
 
-static bool apply_to_column(void *arg, struct column *c)
+static bool apply_to_column(void *arg, struct column *column)
 {
-    struct by_scalar *b = arg;
-    if (!try_float_arithmetic(b, c) && apply_to_cells(b, c) == 0)
+    struct by_scalar *operation = arg;
+    if (!try_float_arithmetic(operation, column) && apply_to_cells(operation, column) == 0)
         return true;
-    if (b->drops)
-        column_drop_name(b->ev, c);
-    return uniqueness_check(b->ev, &b->unique, c, b->f->n) && b->emit(b->arg, c);
+    if (operation->drops_name)
+        column_drop_name(operation->ev, column);
+    return uniqueness_check(operation->ev, &operation->unique, column, operation->frame->n) &&
+           operation->emit(operation->arg, column);
 }
 
-bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool binary_eval(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                  column_emit *emit, void *arg)
 {
-    const struct promql_node *l = n->u.binary.l, *r = n->u.binary.r;
-    if (l->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR)
-        return promql_op_is_set(n->u.binary.op) ? sets_eval(ev, f, n, emit, arg)
-                                                : matching_eval(ev, f, n, emit, arg);
+    const struct promql_node *lhs = node->u.binary.lhs, *r = node->u.binary.rhs;
+    if (lhs->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR)
+        return promql_op_is_set(node->u.binary.op) ? matching_eval_set(ev, frame, node, emit, arg)
+                                                   : matching_eval(ev, frame, node, emit, arg);
 
-    enum promql_op op = n->u.binary.op;
-    struct by_scalar b = { .ev = ev,
-                           .f = f,
-                           .node = n,
-                           .scalar_left = l->type == PROMQL_SCALAR,
-                           .emit = emit,
-                           .arg = arg };
-    b.drops = n->u.binary.return_bool || !(promql_op_is_comparison(op) || promql_op_is_trim(op));
-    b.unique.armed = b.drops && !ev->delayed && names_may_differ(b.scalar_left ? r : l);
+    enum promql_op op = node->u.binary.op;
+    struct by_scalar operation = { .ev = ev,
+                                   .frame = frame,
+                                   .node = node,
+                                   .scalar_left = lhs->type == PROMQL_SCALAR,
+                                   .emit = emit,
+                                   .arg = arg };
+    operation.drops_name =
+        node->u.binary.return_bool || !(promql_op_is_comparison(op) || promql_op_is_trim(op));
+    operation.unique.armed = operation.drops_name && !ev->delays_name_removal &&
+                             eval_names_may_differ(operation.scalar_left ? r : lhs);
 
-    b.scalar = eval_scalar_new(ev, f, b.scalar_left ? l : r);
-    bool ok = b.scalar && eval_vector(ev, f, b.scalar_left ? r : l, apply_to_column, &b);
-    uniqueness_deinit(&b.unique);
+    operation.scalar = eval_scalar_new(ev, frame, operation.scalar_left ? lhs : r);
+    bool ok = operation.scalar &&
+              eval_vector(ev, frame, operation.scalar_left ? r : lhs, apply_to_column, &operation);
+    uniqueness_deinit(&operation.unique);
     return ok;
 }

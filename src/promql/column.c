@@ -4,119 +4,130 @@
 
 #include "base/mem.h"
 
-struct column *column_new(struct eval *ev, size_t n)
+struct column *column_new(struct eval *ev, size_t steps)
 {
-    struct column *c = eval_alloc(ev, sizeof *c + n * (sizeof *c->v + sizeof *c->kind), 1);
-    if (!c)
+    struct column *column =
+        eval_alloc(ev, sizeof *column + steps * (sizeof *column->v + sizeof *column->kind), 1);
+    if (!column)
         return NULL;
-    c->v = (double *)(c + 1);
-    c->kind = (uint8_t *)(c->v + n);
-    return c;
+    column->v = (double *)(column + 1);
+    column->kind = (uint8_t *)(column->v + steps);
+    return column;
 }
 
-void column_clear(struct column *c, size_t n)
+void column_clear(struct column *column, size_t steps)
 {
     /* An instant query clears one cell per series, for which a call of memset() would dominate the
      * cost. */
-    if (n == 1)
-        c->kind[0] = CELL_NONE;
+    if (steps == 1)
+        column->kind[0] = CELL_NONE;
     else
-        memset(c->kind, CELL_NONE, n);
-    c->drop_name = false;
-    c->h = NULL;
+        memset(column->kind, CELL_NONE, steps);
+    column->drop_name = false;
+    column->h = NULL;
 }
 
-size_t column_cells(const struct column *c, size_t n)
+size_t column_cells(const struct column *column, size_t steps)
 {
     size_t cells = 0;
-    for (size_t i = 0; i < n; i++)
-        cells += c->kind[i] != CELL_NONE;
+    for (size_t i = 0; i < steps; i++)
+        if (column->kind[i] != CELL_NONE)
+            cells++;
     return cells;
 }
 
-struct step_range column_extent(const struct column *c, size_t n)
+struct step_range column_extent(const struct column *column, size_t steps)
 {
     /* A short-lived series leaves most cells empty, so they are skipped many at a time. */
     static const uint8_t empty[32] = { CELL_NONE };
-    size_t begin = 0, end = n;
-    while (end - begin >= sizeof empty && memcmp(c->kind + begin, empty, sizeof empty) == 0)
+    size_t begin = 0, end = steps;
+    while (end - begin >= sizeof empty && memcmp(column->kind + begin, empty, sizeof empty) == 0)
         begin += sizeof empty;
     while (end - begin >= sizeof empty &&
-           memcmp(c->kind + end - sizeof empty, empty, sizeof empty) == 0)
+           memcmp(column->kind + end - sizeof empty, empty, sizeof empty) == 0)
         end -= sizeof empty;
 
-    while (begin < end && c->kind[begin] == CELL_NONE)
+    while (begin < end && column->kind[begin] == CELL_NONE)
         begin++;
-    while (begin < end && c->kind[end - 1] == CELL_NONE)
+    while (begin < end && column->kind[end - 1] == CELL_NONE)
         end--;
     return (struct step_range){ begin, end };
 }
 
-size_t column_cost(const struct column *c, size_t n)
+size_t column_cost(const struct column *column, size_t steps)
 {
+    enum { TIMESTAMP_BYTES = 8, FLOAT_SAMPLE_BYTES = 16 };
     size_t cost = 0;
-    if (!c->h)
-        return column_cells(c, n);
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] == CELL_FLOAT)
+    if (!column->h)
+        return column_cells(column, steps);
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] == CELL_FLOAT)
             cost++;
-        else if (c->kind[i] == CELL_HISTOGRAM)
-            cost += (float_histogram_size(c->h[i]) + 8) / 16;
+        else if (column->kind[i] == CELL_HISTOGRAM)
+            cost += (float_histogram_size(column->h[i]) + TIMESTAMP_BYTES) / FLOAT_SAMPLE_BYTES;
     }
     return cost;
 }
 
-bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
+bool column_set_histogram(struct eval *ev, struct column *column, size_t steps, size_t i,
                           const struct float_histogram *h)
 {
-    if (!c->h) {
-        if (!c->h_buffer && !(c->h_buffer = eval_alloc(ev, n, sizeof *c->h)))
-            return false;
-        c->h = c->h_buffer;
+    if (!column->h) {
+        if (!column->h_buffer) {
+            column->h_buffer = eval_alloc(ev, steps, sizeof *column->h);
+            if (!column->h_buffer)
+                return false;
+        }
+        column->h = column->h_buffer;
     }
-    c->kind[i] = CELL_HISTOGRAM;
-    c->h[i] = h;
+    column->kind[i] = CELL_HISTOGRAM;
+    column->h[i] = h;
     return true;
 }
 
-struct column *column_copy(struct eval *ev, const struct column *c, size_t n)
+struct column *column_copy(struct eval *ev, const struct column *column, size_t steps)
 {
-    struct column *k = column_new(ev, n);
-    if (!k)
+    struct column *copy = column_new(ev, steps);
+    if (!copy)
         return NULL;
 
-    k->labels = labels_copy_array(ev, c->labels);
-    k->drop_name = c->drop_name;
-    memcpy(k->kind, c->kind, n * sizeof *k->kind);
-    memcpy(k->v, c->v, n * sizeof *k->v);
-    if (!c->h)
-        return k;
-    if (!(k->h = eval_alloc(ev, n, sizeof *k->h)))
+    copy->labels = eval_labels_copy_array(ev, column->labels);
+    copy->drop_name = column->drop_name;
+    memcpy(copy->kind, column->kind, steps * sizeof *copy->kind);
+    memcpy(copy->v, column->v, steps * sizeof *copy->v);
+    if (!column->h)
+        return copy;
+    copy->h = eval_alloc(ev, steps, sizeof *copy->h);
+    if (!copy->h)
         return NULL;
 
     /* Consecutive steps often select the same sample, which is copied only once. */
-    const size_t used_before = ev->a->used_bytes;
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] != CELL_HISTOGRAM)
+    const size_t used_before = ev->arena->used_bytes;
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] != CELL_HISTOGRAM)
             continue;
-        const bool repeats = i > 0 && c->kind[i - 1] == CELL_HISTOGRAM && c->h[i - 1] == c->h[i];
-        k->h[i] = repeats ? k->h[i - 1] : histogram_clone(ev->a, c->h[i]);
+        const bool repeats =
+            i > 0 && column->kind[i - 1] == CELL_HISTOGRAM && column->h[i - 1] == column->h[i];
+        copy->h[i] = repeats ? copy->h[i - 1] : eval_clone_histogram(ev->arena, column->h[i]);
     }
-    return slice_count_bytes(ev, ev->a->used_bytes - used_before) ? k : NULL;
+    return slice_count_bytes(ev, ev->arena->used_bytes - used_before) ? copy : NULL;
 }
 
-bool vector_add(struct eval *ev, struct vector *vec, struct column *c)
+bool eval_vector_add(struct eval *ev, struct vector *vec, struct column *column)
 {
-    if (!c || !(vec->v = eval_grow(ev, vec->v, vec->n, &vec->capacity, sizeof(struct column *))))
+    if (!column)
         return false;
-    vec->v[vec->n++] = c;
+    vec->v = eval_grow(ev, vec->v, vec->n, &vec->capacity, sizeof(struct column *));
+    if (!vec->v)
+        return false;
+    vec->v[vec->n++] = column;
     return true;
 }
 
-bool vector_count(struct eval *ev, size_t n, const struct vector *vec)
+bool eval_vector_count(struct eval *ev, size_t steps, const struct vector *vec)
 {
     for (size_t k = 0; k < vec->n; k++)
-        if (!eval_count(ev, column_cost(vec->v[k], n)))
+        if (!eval_count(ev, column_cost(vec->v[k], steps)))
             return false;
     return true;
 }
@@ -137,13 +148,14 @@ static void append_label_key(struct buf *b, struct label l)
     b->n += n;
 }
 
-struct str labels_bytes(struct eval *ev, struct labels ls)
+struct str eval_labels_key(struct eval *ev, struct labels ls)
 {
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
         n += ls.v[i].name.n + ls.v[i].value.n + 2;
 
-    char *p = arena_alloc(ev->a, n + 1), *at = p;
+    char *p = arena_alloc(ev->arena, n + 1);
+    char *at = p;
     for (size_t i = 0; i < ls.n; i++) {
         memcpy(at, ls.v[i].name.p, ls.v[i].name.n);
         at += ls.v[i].name.n;
@@ -155,21 +167,21 @@ struct str labels_bytes(struct eval *ev, struct labels ls)
     return str_of(p, n);
 }
 
-bool label_is_metric_identity(struct str name)
+bool eval_is_identity_label(struct str name)
 {
     return name.n > 4 && name.p[0] == '_' && name.p[1] == '_' &&
            (str_eq(name, STR("__name__")) || str_eq(name, STR("__type__")) ||
             str_eq(name, STR("__unit__")));
 }
 
-struct labels labels_without_name(struct eval *ev, struct labels ls)
+struct labels eval_labels_without_name(struct eval *ev, struct labels ls)
 {
     size_t found = 0, at = 0;
 
     /* Labels are sorted, so the search can stop after the names that begin with an underscore. */
     for (size_t i = 0; i < ls.n && (ls.v[i].name.n == 0 || (uint8_t)ls.v[i].name.p[0] <= '_');
          i++) {
-        if (label_is_metric_identity(ls.v[i].name)) {
+        if (eval_is_identity_label(ls.v[i].name)) {
             found++;
             at = i;
         }
@@ -183,12 +195,12 @@ struct labels labels_without_name(struct eval *ev, struct labels ls)
     struct label *v = arena_alloc_array(eval_scratch(ev), ls.n - found + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
-        if (!label_is_metric_identity(ls.v[i].name))
+        if (!eval_is_identity_label(ls.v[i].name))
             v[n++] = ls.v[i];
     return (struct labels){ v, n };
 }
 
-struct labels labels_set(struct eval *ev, struct labels ls, struct str name, struct str value)
+struct labels eval_labels_set(struct eval *ev, struct labels ls, struct str name, struct str value)
 {
     size_t at = 0;
     while (at < ls.n && str_cmp(ls.v[at].name, name) < 0)
@@ -210,20 +222,20 @@ struct labels labels_set(struct eval *ev, struct labels ls, struct str name, str
     return (struct labels){ v, n };
 }
 
-struct labels labels_copy_array(struct eval *ev, struct labels ls)
+struct labels eval_labels_copy_array(struct eval *ev, struct labels ls)
 {
-    struct label *v = arena_alloc_array(ev->a, ls.n, sizeof *v);
+    struct label *v = arena_alloc_array(ev->arena, ls.n, sizeof *v);
     if (ls.n)
         memcpy(v, ls.v, ls.n * sizeof *v);
     return (struct labels){ v, ls.n };
 }
 
-struct labels labels_drop(struct eval *ev, struct labels ls, struct str name)
+struct labels eval_labels_drop(struct eval *ev, struct labels ls, struct str name)
 {
-    return labels_set(ev, ls, name, STR_EMPTY);
+    return eval_labels_set(ev, ls, name, STR_EMPTY);
 }
 
-bool label_is_projected(struct str name, const struct str_list *names, bool keep)
+bool eval_label_is_projected(struct str name, const struct str_list *names, bool keep)
 {
     for (size_t k = 0; k < names->n; k++)
         if (str_eq(names->v[k], name))
@@ -231,33 +243,33 @@ bool label_is_projected(struct str name, const struct str_list *names, bool keep
     return !keep && !str_eq(name, STR("__name__"));
 }
 
-struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
-                             bool keep)
+struct labels eval_labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
+                                  bool keep)
 {
     struct label *v = arena_alloc_array(eval_scratch(ev), ls.n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
-        if (label_is_projected(ls.v[i].name, names, keep))
+        if (eval_label_is_projected(ls.v[i].name, names, keep))
             v[n++] = ls.v[i];
     return (struct labels){ v, n };
 }
 
-struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names,
-                                bool keep)
+struct str eval_projected_key(struct buf *b, struct labels ls, const struct str_list *names,
+                              bool keep)
 {
     buf_reset(b);
     for (size_t i = 0; i < ls.n; i++)
-        if (label_is_projected(ls.v[i].name, names, keep))
+        if (eval_label_is_projected(ls.v[i].name, names, keep))
             append_label_key(b, ls.v[i]);
     return buf_view(b);
 }
 
-void column_drop_name(struct eval *ev, struct column *c)
+void column_drop_name(struct eval *ev, struct column *column)
 {
-    if (ev->delayed)
-        c->drop_name = true;
+    if (ev->delays_name_removal)
+        column->drop_name = true;
     else
-        c->labels = labels_without_name(ev, c->labels);
+        column->labels = eval_labels_without_name(ev, column->labels);
 }
 
 /* ---- Columns with equal labels ---- */
@@ -267,8 +279,8 @@ static inline bool same_address(struct str a, struct str b)
     return a.p == b.p && a.n == b.n;
 }
 
-/* Combines a hash with those of the label values. They are hashed independently, so that the CPU can
- * overlap their cache misses. */
+/* Combines a hash with those of the label values. They are hashed independently, so that the CPU
+ * can overlap their cache misses. */
 static uint64_t hash_values(uint64_t hash, struct labels ls)
 {
     for (size_t i = 0; i < ls.n; i++)
@@ -286,7 +298,7 @@ static struct label_entry *find_entry(struct eval *ev, struct label_index *index
     if (!add)
         return NULL;
 
-    struct label_entry *added = ARENA_NEW(ev->a, struct label_entry);
+    struct label_entry *added = ARENA_NEW(ev->arena, struct label_entry);
     *added = (struct label_entry){ .labels = ls, .scope = scope, .next = first };
     map64_put(&index->by_hash, hash, added);
     return added;
@@ -301,13 +313,14 @@ struct label_entry *label_index_get(struct eval *ev, struct label_index *index, 
     return find_entry(ev, index, hash_values(hash, ls), ls, scope, true);
 }
 
+/* Remembers the label names of ls, and which of them the filter keeps. */
 static void filter_learn_names(struct eval *ev, struct label_filter *filter, struct labels ls)
 {
     if (ls.n > filter->capacity) {
         filter->capacity = mem_grow(filter->capacity, ls.n);
-        filter->names = arena_alloc_array(ev->a, filter->capacity, sizeof *filter->names);
-        filter->kept = arena_alloc_array(ev->a, filter->capacity, sizeof *filter->kept);
-        filter->out = arena_alloc_array(ev->a, filter->capacity, sizeof *filter->out);
+        filter->names = arena_alloc_array(ev->arena, filter->capacity, sizeof *filter->names);
+        filter->kept = arena_alloc_array(ev->arena, filter->capacity, sizeof *filter->kept);
+        filter->out = arena_alloc_array(ev->arena, filter->capacity, sizeof *filter->out);
     }
 
     filter->names_count = ls.n;
@@ -341,8 +354,9 @@ struct label_entry *label_filter_lookup(struct eval *ev, struct label_filter *fi
     const struct labels kept = label_filter_apply(ev, filter, ls);
     struct label_entry *entry =
         find_entry(ev, index, hash_values(filter->kept_hash, kept), kept, NULL, add);
+    /* A new entry still borrows the filter's array, which the next lookup overwrites. */
     if (entry && entry->labels.v == filter->out)
-        entry->labels = labels_copy_array(ev, kept);
+        entry->labels = eval_labels_copy_array(ev, kept);
     return entry;
 }
 
@@ -356,33 +370,34 @@ bool eval_collision(struct eval *ev)
     return eval_fail(ev, "vector cannot contain metrics with the same labelset");
 }
 
-bool vector_merge(struct eval *ev, size_t n, struct vector *vec)
+bool eval_vector_merge(struct eval *ev, size_t steps, struct vector *vec)
 {
     struct map seen = { 0 };
     size_t kept = 0;
     bool ok = true;
     for (size_t k = 0; k < vec->n && ok; k++) {
-        struct column *c = vec->v[k], *first;
-        if (!(ok = eval_poll(ev)))
+        struct column *column = vec->v[k], *first;
+        ok = eval_poll(ev);
+        if (!ok)
             break;
 
-        struct str key = labels_bytes(ev, c->labels);
+        struct str key = eval_labels_key(ev, column->labels);
         first = map_get(&seen, key);
         if (!first) {
-            map_put(&seen, key, c);
-            vec->v[kept++] = c;
+            map_put(&seen, key, column);
+            vec->v[kept++] = column;
             continue;
         }
 
-        for (size_t i = 0; i < n && ok; i++) {
-            if (c->kind[i] == CELL_NONE)
+        for (size_t i = 0; i < steps && ok; i++) {
+            if (column->kind[i] == CELL_NONE)
                 continue;
             if (first->kind[i] != CELL_NONE)
                 ok = eval_collision(ev);
-            else if (c->kind[i] == CELL_HISTOGRAM)
-                ok = column_set_histogram(ev, first, n, i, c->h[i]);
+            else if (column->kind[i] == CELL_HISTOGRAM)
+                ok = column_set_histogram(ev, first, steps, i, column->h[i]);
             else
-                column_set(first, i, c->v[i]);
+                column_set(first, i, column->v[i]);
         }
     }
 
@@ -391,33 +406,34 @@ bool vector_merge(struct eval *ev, size_t n, struct vector *vec)
     return ok;
 }
 
-bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column *c, size_t n)
+bool uniqueness_check(struct eval *ev, struct uniqueness *unique, const struct column *column,
+                      size_t steps)
 {
-    if (!u->armed)
+    if (!unique->armed)
         return true;
 
-    struct str key = labels_bytes(ev, c->labels);
-    uint8_t *cells = map_get(&u->seen, key);
+    struct str key = eval_labels_key(ev, column->labels);
+    uint8_t *cells = map_get(&unique->seen, key);
     if (!cells) {
-        cells = eval_alloc(ev, n, 1);
+        cells = eval_alloc(ev, steps, 1);
         if (!cells)
             return false;
-        memcpy(cells, c->kind, n);
-        map_put(&u->seen, key, cells);
+        memcpy(cells, column->kind, steps);
+        map_put(&unique->seen, key, cells);
         return true;
     }
 
-    for (size_t i = 0; i < n; i++) {
-        if (c->kind[i] == CELL_NONE)
+    for (size_t i = 0; i < steps; i++) {
+        if (column->kind[i] == CELL_NONE)
             continue;
         if (cells[i] != CELL_NONE)
             return eval_collision(ev);
-        cells[i] = c->kind[i];
+        cells[i] = column->kind[i];
     }
     return true;
 }
 
-void uniqueness_deinit(struct uniqueness *u)
+void uniqueness_deinit(struct uniqueness *unique)
 {
-    map_deinit(&u->seen);
+    map_deinit(&unique->seen);
 }

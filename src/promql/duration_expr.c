@@ -7,57 +7,74 @@
 
 static struct promql_node *parse_duration_expr(struct parser *p, int min_level);
 
-static struct promql_node *dur_node(struct parser *p, enum promql_duration_op what, uint32_t start)
+static struct promql_node *new_duration_node(struct parser *p, enum promql_duration_op kind,
+                                             uint32_t start)
 {
-    struct promql_node *n = parse_node(p, NODE_DURATION, PROMQL_SCALAR, start);
-    if (n)
-        n->u.duration.what = what;
-    return n;
+    struct promql_node *node = parse_new_node(p, NODE_DURATION, PROMQL_SCALAR, start);
+    if (node)
+        node->u.duration.kind = kind;
+    return node;
+}
+
+static enum promql_duration_op operation_of_call(enum token_kind name)
+{
+    if (name == T_STEP)
+        return DUR_STEP;
+    if (name == T_RANGE)
+        return DUR_RANGE;
+    return name == T_MIN_OF ? DUR_MIN : DUR_MAX;
+}
+
+/* Parses the two arguments of min_of() or max_of(). */
+static bool parse_argument_pair(struct parser *p, struct promql_node *call)
+{
+    call->u.duration.lhs = parse_duration_expr(p, LEVEL_ANY);
+    if (!call->u.duration.lhs || !parse_accept(p, T_COMMA))
+        return false;
+    call->u.duration.rhs = parse_duration_expr(p, LEVEL_ANY);
+    return call->u.duration.rhs != NULL;
 }
 
 /* Parses step(), range(), min_of(a, b) or max_of(a, b). */
-static struct promql_node *dur_call(struct parser *p)
+static struct promql_node *parse_call(struct parser *p)
 {
-    const struct token *t = parse_next(p);
-    bool two = t->kind == T_MIN_OF || t->kind == T_MAX_OF;
-    struct promql_node *n = dur_node(p,
-                                     t->kind == T_STEP     ? DUR_STEP
-                                     : t->kind == T_RANGE  ? DUR_RANGE
-                                     : t->kind == T_MIN_OF ? DUR_MIN
-                                                           : DUR_MAX,
-                                     t->start);
-    if (!n)
+    const struct token *token = parse_next(p);
+    bool has_arguments = token->kind == T_MIN_OF || token->kind == T_MAX_OF;
+    struct promql_node *node = new_duration_node(p, operation_of_call(token->kind), token->start);
+    if (!node)
         return NULL;
 
     bool ok = parse_accept(p, T_LPAREN);
-    if (ok && two)
-        ok = (n->u.duration.l = parse_duration_expr(p, 0)) && parse_accept(p, T_COMMA) &&
-             (n->u.duration.r = parse_duration_expr(p, 0));
+    if (ok && has_arguments)
+        ok = parse_argument_pair(p, node);
     if (!ok || !parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_close(p, n, NULL);
+    return parse_finish_node(p, node, NULL);
 }
 
-static bool starts_call(enum token_kind k)
+static bool starts_call(enum token_kind kind)
 {
-    return k == T_STEP || k == T_RANGE || k == T_MIN_OF || k == T_MAX_OF;
+    return kind == T_STEP || kind == T_RANGE || kind == T_MIN_OF || kind == T_MAX_OF;
 }
 
-static struct promql_node *dur_paren(struct parser *p)
+static struct promql_node *parse_paren(struct parser *p)
 {
-    const struct token *t = parse_next(p);
-    struct promql_node *n = dur_node(p, DUR_PAREN, t->start);
-    if (!n || !(n->u.duration.l = parse_duration_expr(p, 0)))
+    const struct token *token = parse_next(p);
+    struct promql_node *node = new_duration_node(p, DUR_PAREN, token->start);
+    if (!node)
+        return NULL;
+    node->u.duration.lhs = parse_duration_expr(p, LEVEL_ANY);
+    if (!node->u.duration.lhs)
         return NULL;
     if (!parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_close(p, n, NULL);
+    return parse_finish_node(p, node, NULL);
 }
 
 /* Applies a sign to inner. The sign of a literal is folded into its value. */
-static struct promql_node *dur_signed(struct parser *p, const struct token *sign,
+static struct promql_node *apply_sign(struct parser *p, const struct token *sign,
                                       struct promql_node *inner)
 {
     if (!inner)
@@ -69,41 +86,44 @@ static struct promql_node *dur_signed(struct parser *p, const struct token *sign
         return inner;
     }
 
-    struct promql_node *n = dur_node(p, sign->kind == T_SUB ? DUR_NEG : DUR_POS, sign->start);
-    if (!n)
+    struct promql_node *node =
+        new_duration_node(p, sign->kind == T_SUB ? DUR_NEG : DUR_POS, sign->start);
+    if (!node)
         return NULL;
-    n->u.duration.l = inner;
-    return parse_close(p, n, NULL);
+    node->u.duration.lhs = inner;
+    return parse_finish_node(p, node, NULL);
 }
 
-static struct promql_node *dur_primary(struct parser *p)
+static struct promql_node *parse_primary(struct parser *p)
 {
-    const struct token *t = parse_peek(p);
-    if (++p->depth > PROMQL_DEPTH_MAX)
-        return parse_too_deep(p, t->start);
+    const struct token *token = parse_peek(p);
+    p->depth++;
+    if (p->depth > PROMQL_DEPTH_MAX)
+        return parse_too_deep(p, token->start);
 
-    struct promql_node *n = NULL;
-    if (t->kind == T_ADD || t->kind == T_SUB) {
+    struct promql_node *node = NULL;
+    if (token->kind == T_ADD || token->kind == T_SUB) {
         parse_next(p);
-        n = dur_signed(p, t, parse_duration_expr(p, 6));
-    } else if (t->kind == T_NUMBER || t->kind == T_DURATION) {
-        n = parse_number(p, true);
-    } else if (starts_call(t->kind)) {
-        n = dur_call(p);
-    } else if (t->kind == T_LPAREN) {
-        n = dur_paren(p);
+        node = apply_sign(p, token, parse_duration_expr(p, LEVEL_POWER));
+    } else if (token->kind == T_NUMBER || token->kind == T_DURATION) {
+        node = parse_number_literal(p, true);
+    } else if (starts_call(token->kind)) {
+        node = parse_call(p);
+    } else if (token->kind == T_LPAREN) {
+        node = parse_paren(p);
     } else {
         parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
     }
 
     p->depth--;
-    return n;
+    return node;
 }
 
-/* Parses the binary operators of at least min_level that follow the operand n. */
-static struct promql_node *dur_operations(struct parser *p, struct promql_node *n, int min_level)
+/* Parses the binary operators of at least min_level that follow the operand node. */
+static struct promql_node *parse_operations(struct parser *p, struct promql_node *node,
+                                            int min_level)
 {
-    while (n) {
+    while (node) {
         const struct binary_operator *oper = parse_find_operator(parse_peek(p)->kind);
 
         /* Durations allow only arithmetic operators, excluding atan2. */
@@ -112,24 +132,25 @@ static struct promql_node *dur_operations(struct parser *p, struct promql_node *
 
         enum promql_op op = oper->op;
         uint32_t at = parse_next(p)->start;
-        struct promql_node *r = parse_duration_expr(p, oper->right ? oper->level : oper->level + 1);
-        struct promql_node *out = r ? dur_node(p, DUR_OP, n->start) : NULL;
+        struct promql_node *rhs =
+            parse_duration_expr(p, oper->right_associative ? oper->level : oper->level + 1);
+        struct promql_node *out = rhs ? new_duration_node(p, DUR_OP, node->start) : NULL;
         if (!out)
             return NULL;
 
-        if (r->kind == NODE_NUMBER && r->u.number.value == 0 && (op == OP_DIV || op == OP_MOD))
+        if (rhs->kind == NODE_NUMBER && rhs->u.number.value == 0 && (op == OP_DIV || op == OP_MOD))
             return parse_fail(p, at, op == OP_DIV ? "division by zero" : "modulo by zero");
         out->u.duration.op = op;
-        out->u.duration.l = n;
-        out->u.duration.r = r;
-        n = parse_close(p, out, n->depth > r->depth ? n : r);
+        out->u.duration.lhs = node;
+        out->u.duration.rhs = rhs;
+        node = parse_finish_node(p, out, node->depth > rhs->depth ? node : rhs);
     }
-    return n;
+    return node;
 }
 
 static struct promql_node *parse_duration_expr(struct parser *p, int min_level)
 {
-    return dur_operations(p, dur_primary(p), min_level);
+    return parse_operations(p, parse_primary(p), min_level);
 }
 
 /* Parses the duration after `offset`, following Prometheus's grammar. A literal, a call or a signed
@@ -137,41 +158,42 @@ static struct promql_node *parse_duration_expr(struct parser *p, int min_level)
  * parenthesis or two signs, operators continue the duration. */
 static struct promql_node *parse_offset_duration(struct parser *p)
 {
-    const struct token *t = parse_peek(p);
-    bool sign = t->kind == T_ADD || t->kind == T_SUB;
+    const struct token *token = parse_peek(p);
+    bool sign = token->kind == T_ADD || token->kind == T_SUB;
     if (sign)
         parse_next(p);
 
-    enum token_kind k = parse_peek(p)->kind;
-    struct promql_node *n = NULL;
-    if (k == T_NUMBER || k == T_DURATION)
-        n = parse_number(p, true);
-    else if (starts_call(k))
-        n = dur_call(p);
-    else if (k == T_LPAREN)
-        n = sign ? dur_paren(p) : parse_duration_expr(p, 0);
-    else if (sign && (k == T_ADD || k == T_SUB))
-        return dur_operations(p, dur_signed(p, t, dur_primary(p)), 0);
+    enum token_kind kind = parse_peek(p)->kind;
+    struct promql_node *node = NULL;
+    if (kind == T_NUMBER || kind == T_DURATION)
+        node = parse_number_literal(p, true);
+    else if (starts_call(kind))
+        node = parse_call(p);
+    else if (kind == T_LPAREN)
+        node = sign ? parse_paren(p) : parse_duration_expr(p, LEVEL_ANY);
+    else if (sign && (kind == T_ADD || kind == T_SUB))
+        return parse_operations(p, apply_sign(p, token, parse_primary(p)), LEVEL_ANY);
     else
         parse_unexpected(p, "offset", "number, duration, step(), or range()");
-    return n && sign ? dur_signed(p, t, n) : n;
+    return node && sign ? apply_sign(p, token, node) : node;
 }
 
-bool parse_duration(struct parser *p, bool offset, struct promql_duration *out)
+bool parse_duration_value(struct parser *p, bool offset, struct promql_duration *out)
 {
-    struct promql_node *n = offset ? parse_offset_duration(p) : parse_duration_expr(p, 0);
-    if (!n)
+    struct promql_node *node =
+        offset ? parse_offset_duration(p) : parse_duration_expr(p, LEVEL_ANY);
+    if (!node)
         return false;
 
     *out = (struct promql_duration){ 0 };
-    if (n->kind != NODE_NUMBER) {
-        out->expr = n;
+    if (node->kind != NODE_NUMBER) {
+        out->expr = node;
         return true;
     }
-    if (!(fabs(n->u.number.value) < 9223372036.854775))
-        return parse_fail(p, n->start, "duration out of range");
+    if (!(fabs(node->u.number.value) < PROMQL_DURATION_MAX_S))
+        return parse_fail(p, node->start, "duration out of range");
 
     /* Round to nanoseconds and then truncate, as Prometheus does. */
-    out->ms = (int64_t)(round(n->u.number.value * 1e9) / 1e6);
+    out->ms = (int64_t)(round(node->u.number.value * 1e9) / 1e6);
     return true;
 }

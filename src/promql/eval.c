@@ -10,6 +10,7 @@
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 
 /* ---- Errors and limits ---- */
@@ -36,10 +37,10 @@ static bool out_of_memory(struct eval *ev)
 static bool reserve_memory(struct eval *ev, size_t more)
 {
     struct eval *root = ev;
-    size_t used = ev->a->used_bytes + ev->scratch->series.used_bytes;
+    size_t used = ev->arena->used_bytes + ev->scratch->series.used_bytes;
     while (root->parent) {
         root = root->parent;
-        used += root->a->used_bytes;
+        used += root->arena->used_bytes;
     }
     if (UNLIKELY(used > ev->memory_max || more > ev->memory_max - used))
         return out_of_memory(ev);
@@ -79,10 +80,10 @@ bool eval_next_series(struct eval *ev)
 
 bool eval_count(struct eval *ev, size_t samples)
 {
-    ev->samples += samples;
-    if (ev->samples > ev->samples_peak)
-        ev->samples_peak = ev->samples;
-    return ev->samples <= ev->samples_max ||
+    ev->samples.held += samples;
+    if (ev->samples.held > ev->samples.held_peak)
+        ev->samples.held_peak = ev->samples.held;
+    return ev->samples.held <= ev->samples.held_max ||
            err_set(ev->err, ERR_LIMIT,
                    "query processing would load too many samples into memory in query execution");
 }
@@ -93,9 +94,9 @@ void *eval_alloc(struct eval *ev, size_t count, size_t size)
     size_t bytes;
     if (__builtin_mul_overflow(count, size, &bytes))
         bytes = SIZE_MAX;
-    return check_stop(ev) && slice_count_bytes(ev, bytes) && reserve_memory(ev, bytes)
-               ? arena_alloc(ev->a, count ? bytes : size)
-               : NULL;
+    if (!check_stop(ev) || !slice_count_bytes(ev, bytes) || !reserve_memory(ev, bytes))
+        return NULL;
+    return arena_alloc(ev->arena, count ? bytes : size);
 }
 
 void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size)
@@ -111,54 +112,59 @@ void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t siz
 
 struct collector {
     struct eval *ev;
-    size_t n;
+    size_t steps;
     struct vector *out;
 };
 
-static bool collect_one(void *arg, struct column *c)
+static bool collect_column(void *arg, struct column *column)
 {
-    struct collector *k = arg;
-    return vector_add(k->ev, k->out, column_copy(k->ev, c, k->n));
+    struct collector *collector = arg;
+    return eval_vector_add(collector->ev, collector->out,
+                           column_copy(collector->ev, column, collector->steps));
 }
 
-bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                         struct uniqueness *u, column_emit *emit, void *arg)
+bool eval_dropping_names(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+                         struct uniqueness *unique, column_emit *emit, void *arg)
 {
-    u->armed = !ev->delayed && names_may_differ(n);
-    bool ok = eval_vector(ev, f, n, emit, arg);
-    uniqueness_deinit(u);
+    unique->armed = !ev->delays_name_removal && eval_names_may_differ(node);
+    bool ok = eval_vector(ev, frame, node, emit, arg);
+    uniqueness_deinit(unique);
     return ok;
 }
 
-bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool eval_collect(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                   struct vector *out)
 {
-    struct collector k = { ev, f->n, out };
-    return eval_vector(ev, f, n, collect_one, &k);
+    struct collector collector = { ev, frame->n, out };
+    return eval_vector(ev, frame, node, collect_column, &collector);
 }
 
 /* Callbacks may modify the column that they receive, so they get a scratch copy. */
-bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emit *emit, void *arg)
+bool eval_emit_vector(struct eval *ev, size_t steps, const struct vector *vec, column_emit *emit,
+                      void *arg)
 {
-    struct column *scratch = vec->n ? column_new(ev, n) : NULL;
+    struct column *scratch = vec->n ? column_new(ev, steps) : NULL;
     const struct float_histogram **h = NULL;
     if (vec->n && !scratch)
         return false;
 
     for (size_t k = 0; k < vec->n; k++) {
-        const struct column *c = vec->v[k];
+        const struct column *column = vec->v[k];
         if (!eval_next_series(ev))
             return false;
 
-        scratch->labels = c->labels;
-        scratch->drop_name = c->drop_name;
-        memcpy(scratch->kind, c->kind, n);
-        memcpy(scratch->v, c->v, n * sizeof *c->v);
+        scratch->labels = column->labels;
+        scratch->drop_name = column->drop_name;
+        memcpy(scratch->kind, column->kind, steps);
+        memcpy(scratch->v, column->v, steps * sizeof *column->v);
         scratch->h = NULL;
-        if (c->h) {
-            if (!h && !(h = eval_alloc(ev, n, sizeof *h)))
-                return false;
-            memcpy(h, c->h, n * sizeof *h);
+        if (column->h) {
+            if (!h) {
+                h = eval_alloc(ev, steps, sizeof *h);
+                if (!h)
+                    return false;
+            }
+            memcpy(h, column->h, steps * sizeof *h);
             scratch->h = h;
         }
 
@@ -168,100 +174,107 @@ bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emi
     return true;
 }
 
-/* Expands the single-step result of a step-invariant expression to all n steps. */
+/* Expands the single-step result of a step-invariant expression to all steps. */
 struct repeater {
     struct eval *ev;
-    size_t n;
+    size_t steps;
     struct column *out;
     column_emit *emit;
     void *arg;
 };
 
-static bool repeat_one(void *arg, struct column *c)
+static bool repeat_column(void *arg, struct column *column)
 {
-    struct repeater *r = arg;
-    if (!r->out && !(r->out = column_new(r->ev, r->n)))
-        return false;
+    struct repeater *repeater = arg;
+    if (!repeater->out) {
+        repeater->out = column_new(repeater->ev, repeater->steps);
+        if (!repeater->out)
+            return false;
+    }
 
-    struct column *o = r->out;
-    o->labels = c->labels;
-    o->drop_name = c->drop_name;
-    o->h = NULL;
+    struct column *out = repeater->out;
+    out->labels = column->labels;
+    out->drop_name = column->drop_name;
+    out->h = NULL;
 
-    memset(o->kind, c->kind[0], r->n);
-    for (size_t i = 0; i < r->n; i++)
-        o->v[i] = c->v[0];
-    if (c->kind[0] == CELL_HISTOGRAM) {
-        for (size_t i = 0; i < r->n; i++)
-            if (!column_set_histogram(r->ev, o, r->n, i, c->h[0]))
+    memset(out->kind, column->kind[0], repeater->steps);
+    for (size_t i = 0; i < repeater->steps; i++)
+        out->v[i] = column->v[0];
+    if (column->kind[0] == CELL_HISTOGRAM) {
+        for (size_t i = 0; i < repeater->steps; i++)
+            if (!column_set_histogram(repeater->ev, out, repeater->steps, i, column->h[0]))
                 return false;
     }
-    return eval_count(r->ev, r->n - 1) && r->emit(r->arg, o);
+    return eval_count(repeater->ev, repeater->steps - 1) && repeater->emit(repeater->arg, out);
 }
 
-/* Attributes the samples read since `before` to every step of f. Always returns true. */
-static bool repeat_statistics(struct eval *ev, const struct frame *f, uint64_t before)
+/* Attributes the samples read since `before` to every step of the frame. Always returns true. */
+static bool repeat_statistics(struct eval *ev, const struct frame *frame, uint64_t before)
 {
-    uint64_t once = ev->samples_total - before;
-    ev->samples_total = before;
-    for (size_t i = 0; i < f->n; i++)
-        eval_record_read(ev, f, i, once);
+    uint64_t once = ev->samples.read - before;
+    ev->samples.read = before;
+    for (size_t i = 0; i < frame->n; i++)
+        eval_record_read(ev, frame, i, once);
     return true;
 }
 
 struct negator {
     struct eval *ev;
-    size_t n;
+    size_t steps;
     struct uniqueness unique;
     column_emit *emit;
     void *arg;
 };
 
-static bool negate_one(void *arg, struct column *c)
+static bool negate_column(void *arg, struct column *column)
 {
-    struct negator *g = arg;
-    const struct step_range extent = column_extent(c, g->n);
+    struct negator *negator = arg;
+    const struct step_range extent = column_extent(column, negator->steps);
     for (size_t i = extent.begin; i < extent.end; i++) {
-        c->v[i] = -c->v[i];
-        if (c->kind[i] == CELL_HISTOGRAM) {
-            struct float_histogram *h = histogram_clone(eval_scratch(g->ev), c->h[i]);
+        column->v[i] = -column->v[i];
+        if (column->kind[i] == CELL_HISTOGRAM) {
+            struct float_histogram *h =
+                eval_clone_histogram(eval_scratch(negator->ev), column->h[i]);
             float_histogram_mul(h, -1);
-            c->h[i] = h;
+            column->h[i] = h;
         }
     }
 
-    column_drop_name(g->ev, c);
-    return uniqueness_check(g->ev, &g->unique, c, g->n) && g->emit(g->arg, c);
+    column_drop_name(negator->ev, column);
+    return uniqueness_check(negator->ev, &negator->unique, column, negator->steps) &&
+           negator->emit(negator->arg, column);
 }
 
-static bool unary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
+static bool unary_eval(struct eval *ev, const struct frame *frame, const struct promql_node *steps,
                        column_emit *emit, void *arg)
 {
-    if (!n->u.unary.minus)
-        return eval_vector(ev, f, n->u.unary.expr, emit, arg);
-    struct negator g = { .ev = ev, .n = f->n, .emit = emit, .arg = arg };
-    return eval_dropping_names(ev, f, n->u.unary.expr, &g.unique, negate_one, &g);
+    if (!steps->u.unary.minus)
+        return eval_vector(ev, frame, steps->u.unary.expr, emit, arg);
+    struct negator negator = { .ev = ev, .steps = frame->n, .emit = emit, .arg = arg };
+    return eval_dropping_names(ev, frame, steps->u.unary.expr, &negator.unique, negate_column,
+                               &negator);
 }
 
-static bool vector_node(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                        column_emit *emit, void *arg)
+static bool dispatch_vector(struct eval *ev, const struct frame *frame,
+                            const struct promql_node *node, column_emit *emit, void *arg)
 {
-    switch (n->kind) {
+    switch (node->kind) {
     case NODE_SELECTOR:
-        return selector_eval(ev, f, n, emit, arg);
+        return selector_eval(ev, frame, node, emit, arg);
     case NODE_PAREN:
-        return eval_vector(ev, f, n->u.paren.expr, emit, arg);
+        return eval_vector(ev, frame, node->u.paren.expr, emit, arg);
     case NODE_UNARY:
-        return unary_eval(ev, f, n, emit, arg);
+        return unary_eval(ev, frame, node, emit, arg);
     case NODE_BINARY:
-        return binary_eval(ev, f, n, emit, arg);
+        return binary_eval(ev, frame, node, emit, arg);
     case NODE_AGGREGATE:
-        return (promql_aggregation_selects(n->u.aggregate.op) ? select_k_eval : aggregate_eval)(
-            ev, f, n, emit, arg);
+        if (promql_aggregation_selects(node->u.aggregate.op))
+            return select_k_eval(ev, frame, node, emit, arg);
+        return aggregate_eval(ev, frame, node, emit, arg);
     case NODE_CALL:
-        if (n->u.call.fn->range)
-            return range_call_eval(ev, f, n, emit, arg);
-        return n->u.call.fn->vector(ev, f, n, emit, arg);
+        if (node->u.call.fn->range)
+            return range_call_eval(ev, frame, node, emit, arg);
+        return node->u.call.fn->vector(ev, frame, node, emit, arg);
     case NODE_NUMBER:
     case NODE_STRING:
     case NODE_MATRIX:
@@ -282,91 +295,93 @@ struct invariant_value {
 
 /* Evaluates a step-invariant vector over a frame of one step. For time slices, the root evaluates
  * it on first use and keeps the value, because the arena and querier of a slice do not last. */
-static bool eval_invariant(struct eval *ev, const struct frame *one, const struct promql_node *n,
-                           column_emit *emit, void *arg)
+static bool eval_invariant(struct eval *ev, const struct frame *first_step,
+                           const struct promql_node *node, column_emit *emit, void *arg)
 {
     if (!ev->is_partial)
-        return vector_node(ev, one, n, emit, arg);
+        return dispatch_vector(ev, first_step, node, emit, arg);
 
     struct eval *root = ev;
     while (root->parent)
         root = root->parent;
 
-    struct invariant_value *value = map64_get(&root->invariants, (uintptr_t)n);
+    struct invariant_value *value = map64_get(&root->invariants, (uintptr_t)node);
     if (!value) {
-        const size_t held_before = root->samples;
-        const uint64_t read_before = root->samples_total;
-        value = ARENA_NEW(root->a, struct invariant_value);
-        if (!eval_collect(root, one, n, &value->vector))
+        const size_t held_before = root->samples.held;
+        const uint64_t read_before = root->samples.read;
+        value = ARENA_NEW(root->arena, struct invariant_value);
+        if (!eval_collect(root, first_step, node, &value->vector))
             return false;
 
         /* The samples count for each slice that uses them. */
-        value->samples_held = root->samples - held_before;
-        value->samples_read = root->samples_total - read_before;
+        value->samples_held = root->samples.held - held_before;
+        value->samples_read = root->samples.read - read_before;
         eval_uncount(root, held_before);
-        root->samples_total = read_before;
-        map64_put(&root->invariants, (uintptr_t)n, value);
+        root->samples.read = read_before;
+        map64_put(&root->invariants, (uintptr_t)node, value);
     }
 
-    ev->samples_total += value->samples_read;
-    return eval_count(ev, value->samples_held) && emit_vector(ev, 1, &value->vector, emit, arg);
+    ev->samples.read += value->samples_read;
+    return eval_count(ev, value->samples_held) &&
+           eval_emit_vector(ev, 1, &value->vector, emit, arg);
 }
 
-/* Evaluates n without the cache of repeated subexpressions. */
-static bool eval_uncached(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                          column_emit *emit, void *arg)
+/* Evaluates steps without the cache of repeated subexpressions. */
+static bool eval_uncached(struct eval *ev, const struct frame *frame,
+                          const struct promql_node *steps, column_emit *emit, void *arg)
 {
-    if (!n->invariant || (f->n == 1 && !ev->is_partial))
-        return vector_node(ev, f, n, emit, arg);
+    if (!steps->invariant || (frame->n == 1 && !ev->is_partial))
+        return dispatch_vector(ev, frame, steps, emit, arg);
 
     /* A step-invariant expression is evaluated at the first step only. */
-    const struct frame one = { f->start, f->step, 1 };
-    struct repeater r = { .ev = ev, .n = f->n, .emit = emit, .arg = arg };
-    const uint64_t read_before = ev->samples_total;
-    return eval_invariant(ev, &one, n, repeat_one, &r) && repeat_statistics(ev, f, read_before);
+    const struct frame first_step = { frame->start, frame->step, 1 };
+    struct repeater repeater = { .ev = ev, .steps = frame->n, .emit = emit, .arg = arg };
+    const uint64_t read_before = ev->samples.read;
+    return eval_invariant(ev, &first_step, steps, repeat_column, &repeater) &&
+           repeat_statistics(ev, frame, read_before);
 }
 
 /* Copies the columns of a repeated subexpression into the cache on their way to the first user. */
 struct cache_filler {
     struct eval *ev;
-    size_t n;
+    size_t steps;
     struct cached *cached;
     column_emit *emit;
     void *arg;
 };
 
-static bool cache_and_emit(void *arg, struct column *c)
+static bool cache_and_emit(void *arg, struct column *column)
 {
     struct cache_filler *filler = arg;
     struct eval *ev = filler->ev;
 
     /* The limit leaves room for a time slice to be split first, which costs less than evaluating
      * the expression again for each use. */
-    if (ev->a->used_bytes > slice_bytes_max(ev) / 2 * 3)
+    if (ev->arena->used_bytes > slice_bytes_max(ev) / 2 * 3)
         filler->cached->state = CACHED_TOO_LARGE;
-    else if (!vector_add(ev, &filler->cached->vector, column_copy(ev, c, filler->n)))
+    else if (!eval_vector_add(ev, &filler->cached->vector, column_copy(ev, column, filler->steps)))
         return false;
-    return filler->emit(filler->arg, c);
+    return filler->emit(filler->arg, column);
 }
 
-bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool eval_vector(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                  column_emit *emit, void *arg)
 {
-    if (f->n == 0)
+    if (frame->n == 0)
         return true;
     if (!eval_poll(ev))
         return false;
 
-    struct cached *cached = f == ev->query_frame ? n->shared : NULL;
+    struct cached *cached = frame == ev->query_frame ? node->shared : NULL;
     if (!cached || cached->state == CACHED_TOO_LARGE)
-        return eval_uncached(ev, f, n, emit, arg);
+        return eval_uncached(ev, frame, node, emit, arg);
     if (cached->state == CACHED_READY)
-        return emit_vector(ev, f->n, &cached->vector, emit, arg);
+        return eval_emit_vector(ev, frame->n, &cached->vector, emit, arg);
 
     /* An earlier attempt may have ended with an error that a binary operator has postponed. */
     cached->vector.n = 0;
-    struct cache_filler filler = { ev, f->n, cached, emit, arg };
-    if (!eval_uncached(ev, f, n, cache_and_emit, &filler))
+    struct cache_filler filler = { ev, frame->n, cached, emit, arg };
+    if (!eval_uncached(ev, frame, node, cache_and_emit, &filler))
         return false;
     if (cached->state == CACHED_NOT_YET)
         cached->state = CACHED_READY;
@@ -375,36 +390,37 @@ bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_nod
 
 /* ---- Scalars ---- */
 
-static bool scalar_node(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                        double *out)
+static bool dispatch_scalar(struct eval *ev, const struct frame *frame,
+                            const struct promql_node *node, double *out)
 {
-    switch (n->kind) {
+    switch (node->kind) {
     case NODE_NUMBER:
-        for (size_t i = 0; i < f->n; i++)
-            out[i] = n->u.number.value;
+        for (size_t i = 0; i < frame->n; i++)
+            out[i] = node->u.number.value;
         return true;
     case NODE_PAREN:
-        return eval_scalar(ev, f, n->u.paren.expr, out);
+        return eval_scalar(ev, frame, node->u.paren.expr, out);
     case NODE_UNARY:
-        if (!eval_scalar(ev, f, n->u.unary.expr, out))
+        if (!eval_scalar(ev, frame, node->u.unary.expr, out))
             return false;
-        for (size_t i = 0; i < f->n && n->u.unary.minus; i++)
+        for (size_t i = 0; i < frame->n && node->u.unary.minus; i++)
             out[i] = -out[i];
         return true;
     case NODE_BINARY: {
-        enum promql_op op = n->u.binary.op;
+        enum promql_op op = node->u.binary.op;
         if (promql_op_is_trim(op))
             return eval_fail(ev, "operator \"%.*s\" not allowed for Scalar operations",
                              STR_ARG(promql_op_text(op)));
-        double *r = eval_alloc(ev, f->n, sizeof *r);
-        if (!r || !eval_scalar(ev, f, n->u.binary.l, out) || !eval_scalar(ev, f, n->u.binary.r, r))
+        double *rhs = eval_alloc(ev, frame->n, sizeof *rhs);
+        if (!rhs || !eval_scalar(ev, frame, node->u.binary.lhs, out) ||
+            !eval_scalar(ev, frame, node->u.binary.rhs, rhs))
             return false;
-        for (size_t i = 0; i < f->n; i++)
-            out[i] = math_op(op, out[i], r[i]);
+        for (size_t i = 0; i < frame->n; i++)
+            out[i] = math_op(op, out[i], rhs[i]);
         return true;
     }
     case NODE_CALL:
-        return n->u.call.fn->scalar(ev, f, n, out);
+        return node->u.call.fn->scalar(ev, frame, node, out);
     case NODE_STRING:
     case NODE_SELECTOR:
     case NODE_MATRIX:
@@ -417,69 +433,71 @@ static bool scalar_node(struct eval *ev, const struct frame *f, const struct pro
     return false;
 }
 
-bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+bool eval_scalar(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+                 double *out)
 {
     if (!eval_poll(ev))
         return false;
-    if (!n->invariant || f->n <= 1)
-        return f->n == 0 || scalar_node(ev, f, n, out);
+    if (!node->invariant || frame->n <= 1)
+        return frame->n == 0 || dispatch_scalar(ev, frame, node, out);
 
-    const struct frame one = { f->start, f->step, 1 };
-    uint64_t read_before = ev->samples_total;
-    if (!scalar_node(ev, &one, n, out))
+    const struct frame first_step = { frame->start, frame->step, 1 };
+    uint64_t read_before = ev->samples.read;
+    if (!dispatch_scalar(ev, &first_step, node, out))
         return false;
-    repeat_statistics(ev, f, read_before);
+    repeat_statistics(ev, frame, read_before);
 
-    for (size_t i = 1; i < f->n; i++)
+    for (size_t i = 1; i < frame->n; i++)
         out[i] = out[0];
     return true;
 }
 
-double *eval_scalar_new(struct eval *ev, const struct frame *f, const struct promql_node *n)
+double *eval_scalar_new(struct eval *ev, const struct frame *frame, const struct promql_node *node)
 {
-    double *v = eval_alloc(ev, f->n, sizeof *v);
-    return v && eval_scalar(ev, f, n, v) ? v : NULL;
+    double *v = eval_alloc(ev, frame->n, sizeof *v);
+    return v && eval_scalar(ev, frame, node, v) ? v : NULL;
 }
 
 /* Returns whether the output of an aggregation can carry metric names. */
-static bool grouped_by_name(const struct promql_node *n)
+static bool grouped_by_name(const struct promql_node *node)
 {
-    if (promql_aggregation_selects(n->u.aggregate.op))
+    if (promql_aggregation_selects(node->u.aggregate.op))
         return true;
-    for (size_t i = 0; i < n->u.aggregate.grouping.n; i++)
-        if (!n->u.aggregate.without && str_eq(n->u.aggregate.grouping.v[i], STR("__name__")))
+    for (size_t i = 0; i < node->u.aggregate.grouping.n; i++)
+        if (!node->u.aggregate.without && str_eq(node->u.aggregate.grouping.v[i], STR("__name__")))
             return true;
-    return n->u.aggregate.op == AGG_COUNT_VALUES; /* Its output label may be __name__. */
+    return node->u.aggregate.op == AGG_COUNT_VALUES; /* Its output label may be __name__. */
 }
 
-bool names_may_differ(const struct promql_node *n)
+bool eval_names_may_differ(const struct promql_node *node)
 {
-    switch (n->kind) {
+    switch (node->kind) {
     case NODE_SELECTOR:
-        for (size_t i = 0; i < n->u.selector.matchers.n; i++) {
-            const struct matcher *m = &n->u.selector.matchers.v[i];
+        for (size_t i = 0; i < node->u.selector.matchers.n; i++) {
+            const struct matcher *m = &node->u.selector.matchers.v[i];
             if (m->op == MATCH_EQ && str_eq(m->name, STR("__name__")))
                 return false;
         }
         return true;
     case NODE_MATRIX:
-        return names_may_differ(n->u.matrix.selector);
+        return eval_names_may_differ(node->u.matrix.selector);
     case NODE_SUBQUERY:
-        return names_may_differ(n->u.subquery.expr);
+        return eval_names_may_differ(node->u.subquery.expr);
     case NODE_PAREN:
-        return names_may_differ(n->u.paren.expr);
+        return eval_names_may_differ(node->u.paren.expr);
     case NODE_UNARY:
-        return !n->u.unary.minus && names_may_differ(n->u.unary.expr);
+        return !node->u.unary.minus && eval_names_may_differ(node->u.unary.expr);
     case NODE_CALL:
-        if (!n->u.call.fn->keeps_name)
+        if (!node->u.call.fn->keeps_name)
             return false;
-        return !n->u.call.fn->range || names_may_differ(n->u.call.args[0]);
+        return !node->u.call.fn->range || eval_names_may_differ(node->u.call.args[0]);
     case NODE_BINARY:
-        if (n->u.binary.op < OP_EQ) /* Only arithmetic always drops names. */
+        if (node->u.binary.op < OP_EQ) /* Only arithmetic always drops names. */
             return false;
-        return n->u.binary.r->type != PROMQL_SCALAR || names_may_differ(n->u.binary.l);
+        return node->u.binary.rhs->type != PROMQL_SCALAR ||
+               eval_names_may_differ(node->u.binary.lhs);
     case NODE_AGGREGATE:
-        return grouped_by_name(n);
+        return grouped_by_name(node);
     case NODE_NUMBER:
     case NODE_STRING:
     case NODE_DURATION:
@@ -495,112 +513,115 @@ void eval_add_storage_warnings(struct eval *ev, struct strs warnings)
         return;
 
     /* Each time slice can report the same failure again. */
-    struct str *v = arena_alloc_array(ev->a, list->n + warnings.n, sizeof *v);
+    struct str *v = arena_alloc_array(ev->arena, list->n + warnings.n, sizeof *v);
     size_t n = list->n;
     for (size_t i = 0; i < n; i++)
         v[i] = list->v[i];
     for (size_t i = 0; i < warnings.n; i++)
         if (!str_among(v, list->n, warnings.v[i]))
-            v[n++] = arena_str(ev->a, warnings.v[i]);
+            v[n++] = arena_str(ev->arena, warnings.v[i]);
     *list = (struct strs){ v, n };
 }
 
 /* Stores the annotations and the storage's warnings in the result. */
-static void report_warnings(struct eval *ev, struct promql_result *r)
+static void report_warnings(struct eval *ev, struct promql_result *result)
 {
-    annotations_format(ev, true, &r->warnings);
-    annotations_format(ev, false, &r->infos);
+    annotations_format(ev, true, &result->warnings);
+    annotations_format(ev, false, &result->infos);
     if (ev->querier)
         eval_add_storage_warnings(ev, querier_warnings(ev->querier));
 
     const struct strs more = ev->storage_warnings;
     if (more.n == 0)
         return;
-    struct str *v = arena_alloc_array(ev->a, r->warnings.n + more.n, sizeof *v);
-    memcpy(v, r->warnings.v, r->warnings.n * sizeof *v);
-    memcpy(v + r->warnings.n, more.v, more.n * sizeof *v);
-    r->warnings = (struct str_list){ v, r->warnings.n + more.n };
+    struct str *v = arena_alloc_array(ev->arena, result->warnings.n + more.n, sizeof *v);
+    memcpy(v, result->warnings.v, result->warnings.n * sizeof *v);
+    memcpy(v + result->warnings.n, more.v, more.n * sizeof *v);
+    result->warnings = (struct str_list){ v, result->warnings.n + more.n };
 }
 
 /* ---- Query execution ---- */
 
 /* Plans and evaluates the expression, and fills in the annotations and statistics. */
-static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *e, struct promql_result *r)
+static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *expr,
+                              struct promql_result *result)
 {
     const struct promql_run *run = ev->run;
     struct stopwatch watch = stopwatch_start();
-    const struct frame f = { run->start_ms, run->step_ms > 0 ? run->step_ms : 1,
-                             run->is_range && run->step_ms > 0
-                                 ? (size_t)((run->end_ms - run->start_ms) / run->step_ms) + 1
-                                 : 1 };
-    ev->query_frame = &f;
-    if ((ev->features & PROMQL_PER_STEP_STATS) &&
-        !(ev->per_step = eval_alloc(ev, f.n, sizeof *ev->per_step)))
-        return false;
+    struct frame frame = { .start = run->start_ms, .step = max_i64(run->step_ms, 1), .n = 1 };
+    if (run->is_range && run->step_ms > 0)
+        frame.n += (size_t)((run->end_ms - run->start_ms) / run->step_ms);
+    ev->query_frame = &frame;
+    if ((ev->features & PROMQL_PER_STEP_STATS)) {
+        ev->samples.read_per_step = eval_alloc(ev, frame.n, sizeof *ev->samples.read_per_step);
+        if (!ev->samples.read_per_step)
+            return false;
+    }
 
-    const struct promql_node *root = plan_tree(ev, promql_root(e));
+    const struct promql_node *root = plan_tree(ev, promql_root(expr));
     if (!root)
         return false;
 
     int64_t mint, maxt;
-    if (plan_bounds(ev, root, &f, &mint, &maxt) &&
-        !storage_querier(run->storage, ev->a, mint, maxt, &ev->querier, ev->err))
+    if (plan_bounds(ev, root, &frame, &mint, &maxt) &&
+        !storage_querier(run->storage, ev->arena, mint, maxt, &ev->querier, ev->err))
         return false;
-    r->stats.prepare_s = stopwatch_seconds(watch);
+    result->stats.prepare_s = stopwatch_seconds(watch);
 
     struct stopwatch inner = stopwatch_start();
-    bool ok = eval_poll(ev) && result_of_root(ev, root, &f, r);
-    r->stats.inner_s = stopwatch_seconds(inner);
+    bool ok = eval_poll(ev) && result_of_root(ev, root, &frame, result);
+    result->stats.inner_s = stopwatch_seconds(inner);
     if (ok)
-        report_warnings(ev, r);
+        report_warnings(ev, result);
     if (ev->querier)
         querier_close(ev->querier);
 
-    r->stats.samples_total = r->stats.samples_read = ev->samples_total;
-    r->stats.samples_peak = ev->samples_peak;
-    r->stats.memory_peak_bytes = ev->peak_bytes;
-    r->stats.per_step = ev->per_step;
-    r->stats.steps_count = f.n;
-    r->stats.start_ms = f.start;
-    r->stats.step_ms = run->step_ms;
-    r->stats.eval_s = stopwatch_seconds(watch);
+    result->stats.samples_total = ev->samples.read;
+    result->stats.samples_read = ev->samples.read;
+    result->stats.samples_peak = ev->samples.held_peak;
+    result->stats.memory_peak_bytes = ev->peak_bytes;
+    result->stats.per_step = ev->samples.read_per_step;
+    result->stats.steps_count = frame.n;
+    result->stats.start_ms = frame.start;
+    result->stats.step_ms = run->step_ms;
+    result->stats.eval_s = stopwatch_seconds(watch);
     return ok;
 }
 
 /* Makes one attempt. *memory moves into the result, or is released after a failure. */
-static bool run_once(const struct promql_expr *e, const struct promql_run *run,
+static bool run_once(const struct promql_expr *expr, const struct promql_run *run,
                      struct memory_reservation *memory, struct promql_result **out, struct err *err)
 {
     *out = NULL;
-    enum promql_type type = promql_expr_type(e);
+    enum promql_type type = promql_expr_type(expr);
     if (run->is_range && type != PROMQL_SCALAR && type != PROMQL_VECTOR)
         return err_set(
             err, ERR_INVALID,
             "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
             STR_ARG(promql_type_documented(type)));
 
-    struct promql_result *r = MEM_NEW(struct promql_result);
-    arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
+    struct promql_result *result = MEM_NEW(struct promql_result);
+    arena_init_recycled(&result->arena, ARENA_NO_LIMIT);
     struct eval_scratch scratch;
     arena_init_recycled(&scratch.series, ARENA_NO_LIMIT);
     arena_init_recycled(&scratch.operation, ARENA_NO_LIMIT);
     struct eval ev = {
         .run = run,
-        .a = &r->arena,
+        .arena = &result->arena,
         .scratch = &scratch,
-        .text = promql_text(e),
+        .text = promql_text(expr),
         .features = run->features,
-        .delayed = (run->features & PROMQL_DELAYED_NAME_REMOVAL) != 0,
-        .lookback = run->lookback_ms > 0 ? run->lookback_ms : PROMQL_LOOKBACK_MS,
-        .subquery_step =
+        .delays_name_removal = (run->features & PROMQL_DELAYED_NAME_REMOVAL) != 0,
+        .lookback_ms = run->lookback_ms > 0 ? run->lookback_ms : PROMQL_LOOKBACK_MS,
+        .subquery_step_ms =
             run->subquery_step_ms > 0 ? run->subquery_step_ms : PROMQL_SUBQUERY_STEP_MS,
-        .samples_max = run->samples_max ? run->samples_max : PROMQL_SAMPLES_MAX,
+        .samples.held_max = run->samples_max ? run->samples_max : PROMQL_SAMPLES_MAX,
         .memory_max = run->memory_max_bytes ? run->memory_max_bytes : PROMQL_MEMORY_MAX,
         .memory = *memory,
         .err = err,
     };
 
-    bool ok = plan_and_evaluate(&ev, e, r);
+    bool ok = plan_and_evaluate(&ev, expr, result);
     *memory = ev.memory;
     map_deinit(&ev.annotations.by_key);
     map_deinit(&ev.cache);
@@ -609,19 +630,19 @@ static bool run_once(const struct promql_expr *e, const struct promql_run *run,
     arena_deinit(&scratch.operation);
 
     if (!ok) {
-        promql_result_free(r);
+        promql_result_free(result);
         memory_release(memory, 0);
         return false;
     }
 
     /* The arenas of the time slices have been released. */
-    r->memory = *memory;
-    memory_release(&r->memory, r->arena.used_bytes);
-    *out = r;
+    result->memory = *memory;
+    memory_release(&result->memory, result->arena.used_bytes);
+    *out = result;
     return true;
 }
 
-bool promql_run(const struct promql_expr *e, const struct promql_run *run,
+bool promql_run(const struct promql_expr *expr, const struct promql_run *run,
                 struct promql_result **out, struct err *err)
 {
     /* A rule waits less, because it holds up the later rules of its group. */
@@ -629,7 +650,7 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
     int64_t wait_ms = run->memory_class == MEMORY_RULES ? RULE_WAIT_MS : QUERY_WAIT_MS;
     struct memory_reservation memory = { .policy = run->memory, .class = run->memory_class };
 
-    while (!run_once(e, run, &memory, out, err)) {
+    while (!run_once(expr, run, &memory, out, err)) {
         if (memory.refused_bytes == 0)
             return false;
         if (!memory_wait(&memory, &wait_ms, run->stop))
@@ -640,11 +661,11 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
     return true;
 }
 
-void promql_result_free(struct promql_result *r)
+void promql_result_free(struct promql_result *result)
 {
-    if (!r)
+    if (!result)
         return;
-    arena_deinit(&r->arena);
-    memory_release(&r->memory, 0);
-    mem_free(r);
+    arena_deinit(&result->arena);
+    memory_release(&result->memory, 0);
+    mem_free(result);
 }

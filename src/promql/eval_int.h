@@ -16,7 +16,7 @@
  *   root at a time, and all nodes can share scratch memory that is reset for each column.
  *
  * Unless a comment states otherwise, times are in milliseconds, results are allocated in the
- * query's arena, a size_t parameter n is the number of steps, and `at` is a byte offset into the
+ * query's arena, `steps` is the number of steps of the frame, and `at` is a byte offset into the
  * query text. A function that fails returns false or NULL and sets ev->err. A struct eval is used
  * only by the thread that runs the query. */
 #ifndef TOCSIN_PROMQL_EVAL_INT_H
@@ -30,15 +30,27 @@
 #define F64_NAN ((double)__builtin_nanf(""))
 #define F64_INF ((double)__builtin_inff())
 
+/* Returns -1, 0 or 1 if a is less than, equal to or greater than b. NaN sorts first. */
+static inline int f64_compare(double a, double b)
+{
+    if (a < b)
+        return -1;
+    if (a > b)
+        return 1;
+    if (__builtin_isnan(a))
+        return __builtin_isnan(b) ? 0 : -1;
+    return __builtin_isnan(b) ? 1 : 0;
+}
+
 /* The n evaluation timestamps start, start + step, and so on. */
 struct frame {
     int64_t start, step;
     size_t n;
 };
 
-static inline int64_t frame_time(const struct frame *f, size_t i)
+static inline int64_t frame_time(const struct frame *frame, size_t i)
 {
-    return f->start + (int64_t)i * f->step;
+    return frame->start + (int64_t)i * frame->step;
 }
 
 /* The steps [begin, end) of a frame. */
@@ -119,27 +131,33 @@ struct eval_scratch {
     struct arena operation; /* Used within one operation on histograms, and otherwise empty. */
 };
 
+/* The sample counts of a query, for its limit and its statistics. */
+struct eval_samples {
+    size_t held, held_peak, held_max; /* The samples that are in memory at one time. */
+    uint64_t read;
+    uint64_t *read_per_step; /* One entry per step of eval.query_frame, or NULL if disabled. */
+};
+
 /* The state of one query evaluation. Each time slice works on a copy with its own arena. */
 struct eval {
     struct eval *parent; /* The evaluation that this one is a slice of, or NULL. */
     struct slice *slice;
     const struct promql_run *run;
-    struct arena *a;
+    struct arena *arena;
     struct eval_scratch *scratch;
     struct querier *querier;
     bool is_partial; /* The querier covers only a time slice, and no step-invariant vector. */
     struct str text;
     unsigned features;
-    bool delayed; /* PROMQL_DELAYED_NAME_REMOVAL is enabled. */
-    int64_t lookback, subquery_step;
+    bool delays_name_removal; /* PROMQL_DELAYED_NAME_REMOVAL is enabled. */
+    int64_t lookback_ms, subquery_step_ms;
     struct query_annotations annotations;
     struct err *err;
-    size_t samples, samples_peak, samples_max, memory_max;
+    struct eval_samples samples;
+    size_t memory_max;
     struct memory_reservation
         memory; /* Of the whole query, like peak_bytes. Only the root has them. */
     size_t peak_bytes;
-    uint64_t samples_total;
-    uint64_t *per_step; /* Samples read per step of query_frame, or NULL if disabled. */
     const struct frame *query_frame;
     struct map cache;        /* Maps canonical query text to struct cached. */
     struct map64 invariants; /* Maps a node to its value for all slices. Only the root uses it. */
@@ -171,19 +189,19 @@ static inline struct arena *eval_scratch(struct eval *ev)
 /* Adds to the number of samples held in memory. Fails if the sample limit is exceeded. */
 MUST_CHECK bool eval_count(struct eval *ev, size_t samples);
 
-/* Records in the query statistics that samples were read for step i of f. */
-static inline void eval_record_read(struct eval *ev, const struct frame *f, size_t i,
+/* Records in the query statistics that samples were read for step i of the frame. */
+static inline void eval_record_read(struct eval *ev, const struct frame *frame, size_t i,
                                     size_t samples)
 {
-    ev->samples_total += samples;
-    if (UNLIKELY(ev->per_step != NULL) && f == ev->query_frame)
-        ev->per_step[i] += samples;
+    ev->samples.read += samples;
+    if (UNLIKELY(ev->samples.read_per_step != NULL) && frame == ev->query_frame)
+        ev->samples.read_per_step[i] += samples;
 }
 
-/* Restores the number of held samples to an earlier value of ev->samples. */
+/* Restores the number of held samples to an earlier value of ev->samples.held. */
 static inline void eval_uncount(struct eval *ev, size_t to)
 {
-    ev->samples = to;
+    ev->samples.held = to;
 }
 
 /* Allocates a zeroed array after checking for cancellation and against the memory limits. */
@@ -220,7 +238,7 @@ void annotations_format(struct eval *ev, bool warnings, struct str_list *out);
 struct str annotation_metric_suffix(struct eval *ev, struct str metric);
 
 /* Returns the value of the __name__ label, or an empty string. */
-struct str metric_name(struct labels ls);
+struct str eval_metric_name(struct labels ls);
 
 /* Returns s quoted like Go's %q verb, in scratch memory. */
 const char *eval_quote(struct eval *ev, struct str s);
@@ -237,76 +255,78 @@ void annotate_bad_quantile(struct eval *ev, uint32_t at, double q);
 
 /* ---- Columns (column.c) ---- */
 
-/* Allocates a column of n empty cells. */
-struct column *column_new(struct eval *ev, size_t n);
+/* Allocates a column of empty cells. */
+struct column *column_new(struct eval *ev, size_t steps);
 
 /* Empties all cells and clears drop_name. The labels are not changed. */
-void column_clear(struct column *c, size_t n);
+void column_clear(struct column *column, size_t steps);
 
 /* Returns the number of non-empty cells. */
-size_t column_cells(const struct column *c, size_t n);
+size_t column_cells(const struct column *column, size_t steps);
 
 /* Returns the shortest range that contains all non-empty cells. */
-struct step_range column_extent(const struct column *c, size_t n);
+struct step_range column_extent(const struct column *column, size_t steps);
 
-/* Returns the size of c for the sample limit: 1 per float, and 1 per 16 bytes of a histogram. */
-size_t column_cost(const struct column *c, size_t n);
+/* Returns the size of the column for the sample limit: 1 per float, and 1 per 16 bytes of a
+ * histogram. */
+size_t column_cost(const struct column *column, size_t steps);
 
-/* Copies the cells, the histograms and the label array of c. */
-struct column *column_copy(struct eval *ev, const struct column *c, size_t n);
+/* Copies the cells, the histograms and the label array of the column. */
+struct column *column_copy(struct eval *ev, const struct column *column, size_t steps);
 
 /* Calls eval_count() for every column of vec. */
-MUST_CHECK bool vector_count(struct eval *ev, size_t n, const struct vector *vec);
+MUST_CHECK bool eval_vector_count(struct eval *ev, size_t steps, const struct vector *vec);
 
 /* Stores h in cell i without copying it. */
-MUST_CHECK bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
+MUST_CHECK bool column_set_histogram(struct eval *ev, struct column *column, size_t steps, size_t i,
                                      const struct float_histogram *h);
 
-static inline void column_set(struct column *c, size_t i, double v)
+static inline void column_set(struct column *column, size_t i, double v)
 {
-    c->kind[i] = CELL_FLOAT;
-    c->v[i] = v;
+    column->kind[i] = CELL_FLOAT;
+    column->v[i] = v;
 }
 
-/* Appends c without copying it. Fails if c is NULL, so an allocation can be passed unchecked. */
-MUST_CHECK bool vector_add(struct eval *ev, struct vector *vec, struct column *c);
+/* Appends the column without copying it. Fails if the column is NULL, so an allocation can be
+ * passed unchecked. */
+MUST_CHECK bool eval_vector_add(struct eval *ev, struct vector *vec, struct column *column);
 
 /* Merges columns with equal labels. Fails if two of them have a sample at the same step. */
-MUST_CHECK bool vector_merge(struct eval *ev, size_t n, struct vector *vec);
+MUST_CHECK bool eval_vector_merge(struct eval *ev, size_t steps, struct vector *vec);
 
 /* Encodes a label set as a map key. */
-struct str labels_bytes(struct eval *ev, struct labels ls);
+struct str eval_labels_key(struct eval *ev, struct labels ls);
 
 /* Returns whether the label is __name__, __type__ or __unit__. */
-bool label_is_metric_identity(struct str name);
+bool eval_is_identity_label(struct str name);
 
-/* Returns ls without the labels __name__, __type__ and __unit__. This function, labels_drop(),
- * labels_set() and labels_project() return a part of ls or an array in scratch memory. */
-struct labels labels_without_name(struct eval *ev, struct labels ls);
+/* Returns ls without the labels __name__, __type__ and __unit__. This function, eval_labels_drop(),
+ * eval_labels_set() and eval_labels_project() return a part of ls or an array in scratch memory. */
+struct labels eval_labels_without_name(struct eval *ev, struct labels ls);
 
 /* Returns a copy of ls that shares its strings. */
-struct labels labels_copy_array(struct eval *ev, struct labels ls);
+struct labels eval_labels_copy_array(struct eval *ev, struct labels ls);
 
 /* Returns ls without the named label. */
-struct labels labels_drop(struct eval *ev, struct labels ls, struct str name);
+struct labels eval_labels_drop(struct eval *ev, struct labels ls, struct str name);
 
 /* Returns ls with the label set to value. An empty value removes the label. */
-struct labels labels_set(struct eval *ev, struct labels ls, struct str name, struct str value);
+struct labels eval_labels_set(struct eval *ev, struct labels ls, struct str name, struct str value);
 
 /* Returns the labels that are listed in names if keep is true (`by`, `on`). Otherwise returns those
  * that are not listed, except for __name__ (`without`, `ignoring`). names may be unsorted. */
-struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
-                             bool keep);
+struct labels eval_labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
+                                  bool keep);
 
-/* Returns whether labels_project() would retain the named label. */
-bool label_is_projected(struct str name, const struct str_list *names, bool keep);
+/* Returns whether eval_labels_project() would retain the named label. */
+bool eval_label_is_projected(struct str name, const struct str_list *names, bool keep);
 
 /* Writes the map key of the projected label set to b without building the label set. */
-struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names,
-                                bool keep);
+struct str eval_projected_key(struct buf *b, struct labels ls, const struct str_list *names,
+                              bool keep);
 
 /* Removes the metric name, or marks it for removal if name removal is delayed. */
-void column_drop_name(struct eval *ev, struct column *c);
+void column_drop_name(struct eval *ev, struct column *column);
 
 /* A hash table whose key is a label set within a scope, which is any pointer. It does not
  * serialize the labels. A zeroed table is empty. */
@@ -327,8 +347,8 @@ struct label_entry *label_index_get(struct eval *ev, struct label_index *index, 
 void label_index_deinit(struct label_index *index);
 
 /* Selects labels by their names. Consecutive series nearly always have the same names at the same
- * addresses, so the filter asks `keeps` only when they change. Set the first two fields and zero the
- * others. A filter must not outlive the arena of the evaluation. */
+ * addresses, so the filter asks `keeps` only when they change. Set the first two fields and zero
+ * the others. A filter must not outlive the arena of the evaluation. */
 struct label_filter {
     bool (*keeps)(const void *arg, struct str name);
     const void *arg;
@@ -357,46 +377,48 @@ struct uniqueness {
     bool armed;
 };
 
-/* Records c. Fails if an earlier column with equal labels has a sample at one of its steps. */
-MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column *c,
-                                 size_t n);
+/* Records the column. Fails if an earlier column with equal labels has a sample at one of its
+ * steps. */
+MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *unique,
+                                 const struct column *column, size_t steps);
 
-void uniqueness_deinit(struct uniqueness *u);
+void uniqueness_deinit(struct uniqueness *unique);
 
-/* Calls eval_vector() with a callback that drops metric names and calls uniqueness_check() on u.
- * Enables u only if a collision is possible, and releases it afterwards. */
-MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *f,
-                                    const struct promql_node *n, struct uniqueness *u,
+/* Calls eval_vector() with a callback that drops metric names and passes `unique` to
+ * uniqueness_check(). Arms that check only if a collision is possible, and releases it
+ * afterwards. */
+MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *frame,
+                                    const struct promql_node *node, struct uniqueness *unique,
                                     column_emit *emit, void *arg);
 
 /* ---- Evaluation (eval.c) ---- */
 
-/* Evaluates the instant vector expression n over f and calls emit for each series. Fails as soon as
- * emit returns false. */
-MUST_CHECK bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                            column_emit *emit, void *arg);
+/* Evaluates the instant vector expression node over the frame and calls emit for each series. Fails
+ * as soon as emit returns false. */
+MUST_CHECK bool eval_vector(struct eval *ev, const struct frame *frame,
+                            const struct promql_node *node, column_emit *emit, void *arg);
 
-/* Evaluates the scalar expression n and stores one value per step in out. */
-MUST_CHECK bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                            double *out);
+/* Evaluates the scalar expression node and stores one value per step in out. */
+MUST_CHECK bool eval_scalar(struct eval *ev, const struct frame *frame,
+                            const struct promql_node *node, double *out);
 
-/* Evaluates the instant vector expression n and appends copies of its columns to out. */
-MUST_CHECK bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                             struct vector *out);
+/* Evaluates the instant vector expression node and appends copies of its columns to out. */
+MUST_CHECK bool eval_collect(struct eval *ev, const struct frame *frame,
+                             const struct promql_node *node, struct vector *out);
 
 /* Calls emit with a temporary copy of each column, so vec remains unchanged. */
-MUST_CHECK bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emit *emit,
-                            void *arg);
+MUST_CHECK bool eval_emit_vector(struct eval *ev, size_t steps, const struct vector *vec,
+                                 column_emit *emit, void *arg);
 
 /* Like eval_scalar(), but allocates and returns the array of values. */
-double *eval_scalar_new(struct eval *ev, const struct frame *f, const struct promql_node *n);
+double *eval_scalar_new(struct eval *ev, const struct frame *frame, const struct promql_node *node);
 
-/* Returns whether the columns of n can have different metric names. */
-bool names_may_differ(const struct promql_node *n);
+/* Returns whether the columns of the node can have different metric names. */
+bool eval_names_may_differ(const struct promql_node *node);
 
-/* Evaluates a planned tree and stores its value in *r (result.c). */
+/* Evaluates a planned tree and stores its value in *result (result.c). */
 MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root,
-                               const struct frame *f, struct promql_result *r);
+                               const struct frame *frame, struct promql_result *result);
 
 /* ---- Packed series, time slices and the cache (packer.c, slices.c, result_cache.c) ---- */
 
@@ -413,21 +435,24 @@ struct packer {
 };
 
 /* Starts an empty collection. packer_deinit() must be called even after a failure. */
-MUST_CHECK bool packer_init(struct packer *p, struct eval *ev, const struct frame *f);
-void packer_deinit(struct packer *p);
+MUST_CHECK bool packer_init(struct packer *packer, struct eval *ev, const struct frame *frame);
+void packer_deinit(struct packer *packer);
 
 /* Adds a deep copy of a column of n cells that begins at step `first` of the frame. */
-MUST_CHECK bool packer_add(struct packer *p, const struct column *c, size_t first, size_t n);
+MUST_CHECK bool packer_add(struct packer *packer, const struct column *column, size_t first,
+                           size_t n);
 
-/* Adds a deep copy of the samples of `from` that lie in the first `steps` > 0 steps of the frame. */
-MUST_CHECK bool packer_add_series(struct packer *p, const struct promql_series *from, size_t steps);
+/* Adds a deep copy of the samples of `from` that lie in the first `steps` > 0 steps of the
+ * frame. */
+MUST_CHECK bool packer_add_series(struct packer *packer, const struct promql_series *from,
+                                  size_t steps);
 
 /* Returns the series in order of first appearance. Fails if E2 is violated. */
-MUST_CHECK bool packer_finish(struct packer *p, struct promql_series **series, size_t *count);
+MUST_CHECK bool packer_finish(struct packer *packer, struct promql_series **series, size_t *count);
 
-/* Evaluates the instant vector expression n from step `first` to the end of the packer's frame, in
- * time slices if that is cheaper, and adds the columns to the packer. */
-MUST_CHECK bool eval_packed(struct eval *ev, const struct promql_node *n, struct packer *p,
+/* Evaluates the instant vector expression node from step `first` to the end of the packer's frame,
+ * in time slices if that is cheaper, and adds the columns to the packer. */
+MUST_CHECK bool eval_packed(struct eval *ev, const struct promql_node *node, struct packer *packer,
                             size_t first);
 
 /* Returns the working memory in bytes above which a query trades CPU time for memory. */
@@ -436,59 +461,69 @@ size_t slice_bytes_max(const struct eval *ev);
 /* These two functions report an array allocation and a column that was read from the storage. They
  * fail if the current slice must be abandoned. */
 MUST_CHECK bool slice_count_bytes(struct eval *ev, size_t bytes);
-MUST_CHECK bool slice_count_column(struct eval *ev, const struct frame *f, const struct column *c);
+MUST_CHECK bool slice_count_column(struct eval *ev, const struct frame *frame,
+                                   const struct column *column);
 
 /* Returns the cache key of the query, or an empty string if it cannot be cached. */
-struct str result_cache_key(struct eval *ev, const struct promql_node *root, const struct frame *f);
+struct str result_cache_key(struct eval *ev, const struct promql_node *root,
+                            const struct frame *frame);
 
 /* Adds the cached samples of the first *steps steps, which may be none, to the packer. */
 MUST_CHECK bool result_cache_load(struct eval *ev, struct str key, const struct promql_node *root,
-                                  struct packer *p, size_t *steps);
+                                  struct packer *packer, size_t *steps);
 
 /* Stores a copy of the result, unless it is too large or could differ for another range. */
-void result_cache_store(struct eval *ev, struct str key, const struct frame *f,
-                        const struct promql_result *r);
+void result_cache_store(struct eval *ev, struct str key, const struct frame *frame,
+                        const struct promql_result *result);
 
 /* ---- Selectors and windows (selector.c, window.c) ---- */
 
-/* Returns the name of the innermost function or aggregation around sel, or an empty string. */
-struct str selector_function(const struct promql_selector *sel);
+/* Returns the name of the innermost function or aggregation around the selector, or an empty
+ * string. */
+struct str selector_function(const struct promql_selector *selector);
 
 /* Builds the storage hints for reading (mint, maxt]. range_ms is 0 for an instant selector. */
-struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel,
-                                   int64_t mint, int64_t maxt, int64_t range_ms);
+struct select_hints selector_hints(const struct frame *frame,
+                                   const struct promql_selector *selector, int64_t mint,
+                                   int64_t maxt, int64_t range_ms);
+
+/* Replaces the histograms with copies in the arena that have only a count, a sum and a reset hint.
+ * Resets are detected first, while the buckets are still available. */
+void selector_strip_buckets(struct arena *arena, struct columns *samples);
 
 /* Evaluates an instant vector selector. */
-MUST_CHECK bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                              column_emit *emit, void *arg);
+MUST_CHECK bool selector_eval(struct eval *ev, const struct frame *frame,
+                              const struct promql_node *node, column_emit *emit, void *arg);
 
-/* Computes modified_time() for the first and last steps of f, which must not be empty. */
-void modified_time_bounds(const struct frame *f, const struct promql_time_modifiers *p,
+/* Computes modified_time() for the first and last steps of the frame, which must not be empty. */
+void selector_time_bounds(const struct frame *frame, const struct promql_time_modifiers *modifiers,
                           int64_t *first, int64_t *last);
 
 /* Returns the timestamp of step i after applying the @ and offset modifiers. */
-static inline int64_t modified_time(const struct frame *f, const struct promql_time_modifiers *p,
-                                    size_t i)
+static inline int64_t modified_time(const struct frame *frame,
+                                    const struct promql_time_modifiers *modifiers, size_t i)
 {
-    return (p->at == AT_TIME ? p->at_ms : frame_time(f, i)) - p->offset.ms;
+    return (modifiers->at == AT_TIME ? modifiers->at_ms : frame_time(frame, i)) -
+           modifiers->offset.ms;
 }
 
 /* Returns the time modifiers of a range selector or subquery. */
-static inline const struct promql_time_modifiers *range_modifiers(const struct promql_node *n)
+static inline const struct promql_time_modifiers *range_modifiers(const struct promql_node *node)
 {
-    return n->kind == NODE_SUBQUERY ? &n->u.subquery.place
-                                    : &n->u.matrix.selector->u.selector.modifiers;
+    return node->kind == NODE_SUBQUERY ? &node->u.subquery.modifiers
+                                       : &node->u.matrix.selector->u.selector.modifiers;
 }
 
-static inline int64_t range_length(const struct promql_node *n)
+static inline int64_t range_length(const struct promql_node *node)
 {
-    return n->kind == NODE_SUBQUERY ? n->u.subquery.range.ms : n->u.matrix.range.ms;
+    return node->kind == NODE_SUBQUERY ? node->u.subquery.range.ms : node->u.matrix.range.ms;
 }
 
-/* Returns how many milliseconds a range selector reads before its range, on behalf of an x-function. */
-static inline int64_t selector_x_lookback(const struct promql_selector *sel)
+/* Returns how many milliseconds a range selector reads before its range, on behalf of an
+ * x-function. */
+static inline int64_t selector_x_lookback(const struct promql_selector *selector)
 {
-    const struct promql_node *call = sel->enclosing;
+    const struct promql_node *call = selector->enclosing;
     return call && call->kind == NODE_CALL && call->u.call.fn->is_x_function ? X_LOOKBACK_MS + 1
                                                                              : 0;
 }
@@ -510,13 +545,14 @@ typedef bool range_visit(void *arg, const struct range_series *s);
 
 /* Returns a range that contains every step whose modified_time() is within distance_ms of a sample
  * of s. It keeps the cost of a short-lived series independent of the length of the frame. */
-struct step_range steps_near_samples(const struct frame *f, const struct promql_time_modifiers *p,
-                                     const struct range_series *s, int64_t distance_ms);
+struct step_range selector_steps_near_samples(const struct frame *frame,
+                                              const struct promql_time_modifiers *modifiers,
+                                              const struct range_series *s, int64_t distance_ms);
 
-/* Calls visit for each series of a range selector or subquery, with the samples for all steps of f.
- * The samples and the label array are valid only during the call. */
-MUST_CHECK bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                           range_visit *visit, void *arg);
+/* Calls visit for each series of a range selector or subquery, with the samples for all steps of
+ * the frame. The samples and the label array are valid only during the call. */
+MUST_CHECK bool range_each(struct eval *ev, const struct frame *frame,
+                           const struct promql_node *node, range_visit *visit, void *arg);
 
 /* The samples of a range_series that belong to one step. */
 struct window {
@@ -538,10 +574,17 @@ struct spans {
     uint32_t *from, *to; /* One entry per step, valid within range_call.steps. */
     int64_t *t;          /* The timestamps that the indexes were computed for. */
     size_t n, capacity;
-    uint32_t most; /* The size of the largest window. */
-    uint64_t total;
-    bool fresh; /* The indexes were recomputed for the current series. */
+    uint32_t largest; /* The size of the largest window. */
+    uint64_t total;   /* The sum of the sizes of all windows. */
+    bool fresh;       /* The indexes were recomputed for the current series. */
 };
+/* The counter resets of one float series (rate.c). */
+struct counter_resets {
+    uint32_t *indexes; /* Of the first sample after each reset, in ascending order. */
+    size_t count, capacity;
+    size_t next; /* The first reset after the start of the current window. */
+};
+
 struct rate_step;
 
 /* The state of one call of a range function. */
@@ -554,24 +597,24 @@ struct range_call {
     const struct promql_time_modifiers *modifiers;
     int64_t range_ms;
     double *params[FUNCTION_ARGS_MAX]; /* Values of the scalar arguments per step. */
+
+    /* The current series. */
     const struct range_series *series;
     struct step_range steps; /* The windows of all other steps are empty for this series. */
     struct str metric;
     struct str checked_metric; /* The last metric name that was checked for a counter suffix. */
-    size_t step;
+    size_t step;               /* The step of the window that is being evaluated. */
 
-    /* Indexes of the counter resets in the current series. */
-    uint32_t *resets;
-    size_t resets_count, resets_capacity, resets_at;
+    struct counter_resets resets;
     struct spans spans;
     struct rate_step *rate_steps; /* Extrapolation terms per step (rate.c). */
     uint32_t *queue;              /* Sample indexes (over_time.c). */
     size_t queue_capacity;
+
     struct column *out;
     column_emit *emit;
     void *emit_arg;
     struct uniqueness unique;
-    struct frame sub;
     double *scratch; /* Working space for functions that reorder values. */
     size_t scratch_capacity;
 };
@@ -582,22 +625,23 @@ struct range_function {
     bool (*eval)(struct range_call *c, const struct window *w, struct point *out);
     void (*series)(struct range_call *c); /* Optional. Prepares for a new series. */
 
-    /* Optional. Evaluates all steps of a float-only series from c->spans into c->out and returns
-     * the number of results. If it returns SIZE_MAX, eval is called for each step instead. */
+    /* Optional. Evaluates all steps of a float-only series from call->spans into call->out and
+     * returns the number of results. If it returns SIZE_MAX, eval is called for each step
+     * instead. */
     size_t (*column)(struct range_call *c);
 };
 
 /* Evaluates a call of a function that has a range_function implementation. */
-MUST_CHECK bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                                column_emit *emit, void *arg);
+MUST_CHECK bool range_call_eval(struct eval *ev, const struct frame *frame,
+                                const struct promql_node *node, column_emit *emit, void *arg);
 
 /* Returns working space for n values, which the next call reuses. */
-double *range_scratch(struct range_call *c, size_t n);
+double *range_scratch(struct range_call *call, size_t n);
 
 /* Returns the byte offset of an argument in the query text. */
-static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
+static inline uint32_t range_arg_at(const struct range_call *call, size_t arg)
 {
-    return c->node->u.call.args[arg]->start;
+    return call->node->u.call.args[arg]->start;
 }
 
 /* ---- the anchored and smoothed modifiers (extended.c) ----
@@ -605,28 +649,28 @@ static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
  * The windows include the samples within the lookback of the range. Histograms are allocated in
  * scratch memory. A false result from a function marked MUST_CHECK means that ev->err is set. */
 
-/* Fails if p has a modifier that the named function does not support. */
+/* Fails if there is a modifier that the named function does not support. */
 MUST_CHECK bool extended_check(struct eval *ev, const char *function,
-                               const struct promql_time_modifiers *p);
+                               const struct promql_time_modifiers *modifiers);
 
 /* Evaluates delta(), increase() or rate() over a window that holds only floats or only histograms.
  * Leaves *out unchanged if there is no result. */
-MUST_CHECK bool extended_rate(struct range_call *c, const struct window *w, bool is_counter,
+MUST_CHECK bool extended_rate(struct range_call *call, const struct window *w, bool is_counter,
                               bool is_rate, struct point *out);
 
 /* Narrows w to the samples that anchored resets() and changes() count: those in the range and the
  * newest one before it. Returns false if the range itself is empty. */
 bool extended_window(const struct window *w, struct window *out);
 
-/* Computes the result of the bare range selector n: *count points, which are the two edges of the
- * range and the samples between them, or none. Fails if the window contains histograms. */
-MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *n,
+/* Computes the result of the bare range selector node: *count points, which are the two edges of
+ * the range and the samples between them, or none. Fails if the window contains histograms. */
+MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *node,
                                 const struct window *w, int64_t **t, double **v, size_t *count);
 
-/* Returns the value of the smoothed instant selector n at at_ms, or CELL_NONE. `metric` is the name
- * that warnings use. */
-struct point smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w,
-                              int64_t at_ms, struct str metric);
+/* Returns the value of the smoothed instant selector node at at_ms, or CELL_NONE. `metric` is the
+ * name that warnings use. */
+struct point extended_smoothed_instant(struct eval *ev, const struct promql_node *node,
+                                       const struct window *w, int64_t at_ms, struct str metric);
 
 /* Returns whether the start timestamps of two consecutive samples indicate a counter reset. */
 static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, int64_t st)
@@ -638,19 +682,20 @@ static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, 
 
 /* ---- Arithmetic (math.c) ---- */
 
-/* A compensated sum after Kahan (1965), with Neumaier's improvement (1974). c holds the rounding error of sum. */
+/* A compensated sum after Kahan (1965), with Neumaier's improvement (1974). The value is sum +
+ * error. */
 struct kahan {
-    double sum, c;
+    double sum, error;
 };
 static inline void kahan_add(struct kahan *k, double x)
 {
     double t = k->sum + x;
     if (__builtin_isinf(t))
-        k->c = 0;
+        k->error = 0;
     else if (__builtin_fabs(k->sum) >= __builtin_fabs(x))
-        k->c += (k->sum - t) + x;
+        k->error += (k->sum - t) + x;
     else
-        k->c += (x - t) + k->sum;
+        k->error += (x - t) + k->sum;
     k->sum = t;
 }
 
@@ -661,8 +706,8 @@ double math_quantile(double q, double *values, size_t n);
 /* Returns whether a and b are equal within the relative tolerance eps. */
 bool math_almost_equal(double a, double b, double eps);
 
-/* Minimum and maximum. NaN propagates unless the other operand is -Inf (minimum) or +Inf (maximum).
- */
+/* Minimum and maximum. NaN propagates unless the other operand is -Inf (minimum) or +Inf
+ * (maximum). */
 double math_min(double a, double b);
 double math_max(double a, double b);
 
@@ -672,50 +717,52 @@ double math_op(enum promql_op op, double l, double r);
 /* An accumulator for an average. It holds a compensated sum until that would overflow, and a
  * running mean from then on. Initialize it with zeros. */
 struct average {
-    struct kahan k;
+    struct kahan total;
     size_t n;
     bool running;
 };
-void average_add(struct average *a, double v);
-double average_value(const struct average *a);
+void math_average_add(struct average *average, double v);
+double math_average_value(const struct average *average);
 
 /* ---- Histograms (histogram_sum.c, histogram_fn.c) ---- */
 
-/* An accumulator for the sum or average of histograms. c holds the rounding error of h. */
+/* An accumulator for the sum or average of histograms. It works like struct average. */
 struct histogram_total {
-    struct float_histogram h, c;
-    void *buffer; /* Holds the arrays of h and c. */
+    struct float_histogram sum, error;
+    void *buffer; /* Holds the arrays of sum and error. */
     size_t buffer_bytes;
     size_t n;
     bool running;
-    bool seen_reset, seen_no_reset, failed, reconciled;
+    bool seen_reset, seen_no_reset; /* The inputs had the hint RESET_YES, or RESET_NO. */
+    bool failed;                    /* Exponential and custom buckets were mixed. */
+    bool reconciled;                /* Different custom bounds had to be merged. */
 };
 
-/* Adds h. The accumulator allocates from `a` only when it gains buckets. Sets t->failed if
- * exponential and custom buckets are mixed. */
-void histogram_total_add(struct eval *ev, struct arena *a, struct histogram_total *t,
+/* Adds h. The accumulator allocates from the arena only when it gains buckets. Sets total->failed
+ * if exponential and custom buckets are mixed. */
+void histogram_total_add(struct eval *ev, struct arena *arena, struct histogram_total *total,
                          const struct float_histogram *h, bool avg);
 
 /* Finishes a non-empty accumulator and returns its value in scratch memory. Must be called only
  * once. */
-const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
+const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *total,
                                                     bool avg);
 
 /* Returns a deep copy of h in the given arena. */
-struct float_histogram *histogram_clone(struct arena *a, const struct float_histogram *h);
+struct float_histogram *eval_clone_histogram(struct arena *arena, const struct float_histogram *h);
 
 /* Returns whether a counter was reset between two consecutive samples. */
-bool histogram_is_reset(struct eval *ev, const struct float_histogram *current,
-                        const struct float_histogram *previous);
+bool eval_is_histogram_reset(struct eval *ev, const struct float_histogram *current,
+                             const struct float_histogram *previous);
 
 /* Returns a copy of h, in scratch memory, without the observations above the value `at` if upper is
  * true, or without those below it otherwise. */
-const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
-                                             double at, bool upper);
+const struct float_histogram *eval_trim_histogram(struct eval *ev, const struct float_histogram *h,
+                                                  double at, bool upper);
 
 /* Returns the share, from 0 to 1, of a bucket's observations that is estimated to lie below v. The
  * value v must be inside the bucket. The scale is logarithmic unless `linear` is set. */
-double bucket_share(const struct histogram_bucket *b, double v, bool linear);
+double promql_bucket_share(const struct histogram_bucket *b, double v, bool linear);
 
 /* One `le` series of a classic histogram at one step. The functions below take n > 0 of them, with
  * distinct bounds in ascending order. They return NaN unless the last bound is +Inf. */
@@ -729,12 +776,13 @@ struct classic_repair {
     double lowest_bound, highest_bound, largest_decrease;
 };
 
-/* Estimates the q-quantile. Makes the counts in b monotonic, and reports that in *repair. */
-double classic_quantile(double q, struct classic_bucket *b, size_t n,
-                        struct classic_repair *repair);
+/* Estimates the q-quantile. Makes the counts in buckets monotonic, and reports that in *repair. */
+double promql_classic_quantile(double q, struct classic_bucket *buckets, size_t n,
+                               struct classic_repair *repair);
 
 /* Estimates the fraction of all observations that lies between lower and upper. */
-double classic_fraction(double lower, double upper, const struct classic_bucket *b, size_t n);
+double promql_classic_fraction(double lower, double upper, const struct classic_bucket *buckets,
+                               size_t n);
 
 struct native_estimate {
     double value;
@@ -742,27 +790,28 @@ struct native_estimate {
 };
 
 /* The same two estimates for a native histogram, and its population variance. */
-struct native_estimate native_quantile(double q, const struct float_histogram *h);
-struct native_estimate native_fraction(double lower, double upper, const struct float_histogram *h);
-double native_variance(const struct float_histogram *h);
+struct native_estimate promql_native_quantile(double q, const struct float_histogram *h);
+struct native_estimate promql_native_fraction(double lower, double upper,
+                                              const struct float_histogram *h);
+double promql_native_variance(const struct float_histogram *h);
 
 /* ---- Evaluators for each node kind, with the contract of eval_vector() or eval_scalar() ---- */
 
-MUST_CHECK bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                               column_emit *emit, void *arg);
-MUST_CHECK bool select_k_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                              column_emit *emit, void *arg);
-MUST_CHECK bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                            column_emit *emit, void *arg);
-MUST_CHECK bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                              column_emit *emit, void *arg);
-MUST_CHECK bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                          column_emit *emit, void *arg);
+MUST_CHECK bool aggregate_eval(struct eval *ev, const struct frame *frame,
+                               const struct promql_node *node, column_emit *emit, void *arg);
+MUST_CHECK bool select_k_eval(struct eval *ev, const struct frame *frame,
+                              const struct promql_node *node, column_emit *emit, void *arg);
+MUST_CHECK bool binary_eval(struct eval *ev, const struct frame *frame,
+                            const struct promql_node *node, column_emit *emit, void *arg);
+MUST_CHECK bool matching_eval(struct eval *ev, const struct frame *frame,
+                              const struct promql_node *node, column_emit *emit, void *arg);
+MUST_CHECK bool matching_eval_set(struct eval *ev, const struct frame *frame,
+                                  const struct promql_node *node, column_emit *emit, void *arg);
 
-/* Applies the operator of n to two samples. out->kind is CELL_NONE if they are incompatible. *keep
- * is false if the operator is a comparison that does not hold. */
-void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l,
-                   const struct point *r, struct point *out, bool *keep);
+/* Applies the operator of the node to two samples. out->kind is CELL_NONE if they are incompatible.
+ * *keep is false if the operator is a comparison that does not hold. */
+void binary_points(struct eval *ev, const struct promql_node *node, const struct point *lhs,
+                   const struct point *rhs, struct point *out, bool *keep);
 #define VECTOR_FN(name)                                                                            \
     bool name(struct eval *ev, const struct frame *f, const struct promql_node *n,                 \
               column_emit *emit, void *arg)
@@ -804,7 +853,7 @@ double fn_deg(double v);
 double fn_rad(double v);
 
 /* Returns the value of the string literal that is argument i of the call. */
-struct str string_arg(const struct promql_node *call, size_t i);
+struct str eval_string_arg(const struct promql_node *call, size_t i);
 
 /* ---- Planning (plan.c) ---- */
 
@@ -814,27 +863,27 @@ struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root);
 
 /* Computes the time range that the tree reads through ev->querier. Returns false, without an error,
  * if it reads no data. */
-bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
-                 int64_t *maxt);
+bool plan_bounds(struct eval *ev, const struct promql_node *node, const struct frame *frame,
+                 int64_t *mint, int64_t *maxt);
 
-/* Returns whether evaluating n over parts of a frame gives the same samples and errors as
+/* Returns whether evaluating the node over parts of a frame gives the same samples and errors as
  * evaluating it over the whole frame. */
-bool plan_steps_are_independent(const struct promql_node *n);
+bool plan_steps_are_independent(const struct promql_node *node);
 
-/* Returns whether n computes each column from one stored series without retaining it, and never
- * emits two columns with equal labels. */
-bool plan_is_per_series(const struct eval *ev, const struct promql_node *n);
+/* Returns whether the node computes each column from one stored series without retaining it, and
+ * never emits two columns with equal labels. */
+bool plan_is_per_series(const struct eval *ev, const struct promql_node *node);
 
-/* Returns the longest time span that one step of n reads through ranges and subqueries. */
-int64_t plan_longest_range(const struct promql_node *n);
+/* Returns the longest time span that one step of the node reads through ranges and subqueries. */
+int64_t plan_longest_range(const struct promql_node *node);
 
-/* Adds matchers to a selector below the planned binary operation n where that cannot change the
+/* Adds matchers to a selector below the planned binary operation node where that cannot change the
  * result or hide an error (narrow.c). */
-void narrow_operands(struct eval *ev, struct promql_node *n);
+void narrow_operands(struct eval *ev, struct promql_node *node);
 
-/* Computes the frame over which the inner expression of subquery n is evaluated for the steps of f.
- */
-void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n,
-                    struct frame *out);
+/* Computes the frame over which the inner expression of subquery node is evaluated for the steps of
+ * the frame. */
+void plan_subquery_frame(const struct eval *ev, const struct frame *frame,
+                         const struct promql_node *node, struct frame *out);
 
 #endif

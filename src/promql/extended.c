@@ -44,14 +44,14 @@ static size_t count_until(const int64_t *t, size_t n, int64_t at_ms)
 }
 
 /* Locates an instant among n > 0 timestamps. */
-static inline struct edge edge_find(const struct promql_time_modifiers *p, const int64_t *t,
+static inline struct edge edge_find(const struct promql_time_modifiers *modifiers, const int64_t *t,
                                     size_t n, int64_t at_ms)
 {
     size_t before = count_until(t, n, at_ms);
     if (before == 0)
         return (struct edge){ at_ms, 0, 0 };
 
-    bool between = p->smoothed && before < n && t[before - 1] < at_ms;
+    bool between = modifiers->smoothed && before < n && t[before - 1] < at_ms;
     return (struct edge){ at_ms, before - 1, between ? before : before - 1 };
 }
 
@@ -63,7 +63,7 @@ struct range_edges {
 
 /* Finds the edges of a window whose samples all have one type. Returns false if no sample is
  * newer than the start of the range, in which case the range has no result. */
-static bool range_edges_find(const struct promql_time_modifiers *p, const struct window *w,
+static bool range_edges_find(const struct promql_time_modifiers *modifiers, const struct window *w,
                              struct range_edges *out)
 {
     const int64_t *t = w->hn ? w->ht : w->t;
@@ -71,39 +71,46 @@ static bool range_edges_find(const struct promql_time_modifiers *p, const struct
     if (n == 0 || t[n - 1] <= w->start)
         return false;
 
-    out->first = edge_find(p, t, n, w->start);
-    out->last = edge_find(p, t, n, w->end);
-    out->inner_from = out->first.left + (t[out->first.left] <= w->start);
-    out->inner_to = out->last.left + (t[out->last.left] < w->end);
+    out->first = edge_find(modifiers, t, n, w->start);
+    out->last = edge_find(modifiers, t, n, w->end);
+    out->inner_from = out->first.left;
+    if (t[out->inner_from] <= w->start)
+        out->inner_from++;
+    out->inner_to = out->last.left;
+    if (t[out->inner_to] < w->end)
+        out->inner_to++;
     return true;
 }
 
 /* ---- Floats ---- */
 
 /* A counter that decreased between two samples is assumed to have restarted from 0 at the first. */
-static double float_at(const struct window *w, struct edge e, bool is_counter)
+static double float_at(const struct window *w, struct edge edge, bool is_counter)
 {
-    double from = w->v[e.left], to = w->v[e.right];
-    if (e.left == e.right)
+    double from = w->v[edge.left], to = w->v[edge.right];
+    if (edge.left == edge.right)
         return from;
 
     if (is_counter && to < from)
         from = 0;
-    int64_t elapsed_ms = e.at_ms - w->t[e.left], gap_ms = w->t[e.right] - w->t[e.left];
+    int64_t elapsed_ms = edge.at_ms - w->t[edge.left], gap_ms = w->t[edge.right] - w->t[edge.left];
     return from + (to - from) * (double)elapsed_ms / (double)gap_ms;
 }
 
 /* Returns the change from edge to edge. For a counter it includes the value lost in each reset. */
-static double float_change(const struct window *w, const struct range_edges *r, bool is_counter)
+static double float_change(const struct window *w, const struct range_edges *edges, bool is_counter)
 {
-    double first = float_at(w, r->first, is_counter), last = float_at(w, r->last, is_counter);
+    double first = float_at(w, edges->first, is_counter);
+    double last = float_at(w, edges->last, is_counter);
     if (!is_counter)
         return last - first;
 
     double lost = 0, previous = first;
-    for (size_t i = r->inner_from; i < r->inner_to; previous = w->v[i++])
+    for (size_t i = edges->inner_from; i < edges->inner_to; i++) {
         if (w->v[i] < previous)
             lost += previous;
+        previous = w->v[i];
+    }
     return last - first + (last < previous ? lost + previous : lost);
 }
 
@@ -112,7 +119,7 @@ static double float_change(const struct window *w, const struct range_edges *r, 
 /* Arithmetic on the histograms of one window, and the location that its annotations refer to. */
 struct histogram_calc {
     struct eval *ev;
-    const struct window *w;
+    const struct window *window;
     bool is_counter;
     struct str metric;
     uint32_t at;
@@ -120,81 +127,84 @@ struct histogram_calc {
 
 /* Checks that the samples from index `first` to `last` can be added and subtracted. If exponential
  * and custom buckets are mixed, raises the warning and returns false. */
-static bool check_compatible(const struct histogram_calc *k, size_t first, size_t last)
+static bool check_compatible(const struct histogram_calc *calc, size_t first, size_t last)
 {
     size_t custom = 0;
     for (size_t i = first; i <= last; i++)
-        custom += k->w->h[i]->schema == HISTOGRAM_SCHEMA_CUSTOM;
+        if (calc->window->h[i]->schema == HISTOGRAM_SCHEMA_CUSTOM)
+            custom++;
     if (custom == 0 || custom == last - first + 1)
         return true;
 
-    annotate_mixed_schemas(k->ev, k->at, k->metric);
+    annotate_mixed_schemas(calc->ev, calc->at, calc->metric);
     return false;
 }
 
-static void warn_not_a(const struct histogram_calc *k, const char *type)
+static void warn_wrong_type(const struct histogram_calc *calc, const char *type)
 {
-    annotate_warning(k->ev, k->at, "this native histogram metric is not a %s: %s", type,
-                     eval_quote(k->ev, k->metric));
+    annotate_warning(calc->ev, calc->at, "this native histogram metric is not a %s: %s", type,
+                     eval_quote(calc->ev, calc->metric));
 }
 
 /* Computes h += other or h -= other. The operands must have passed check_compatible(). */
-static void combine(const struct histogram_calc *k, struct float_histogram *h, enum promql_op op,
+static void combine(const struct histogram_calc *calc, struct float_histogram *h, enum promql_op op,
                     const struct float_histogram *other)
 {
     struct histogram_notes notes = { 0 };
-    bool ok = op == OP_ADD ? float_histogram_add(eval_scratch(k->ev), h, other, &notes)
-                           : float_histogram_sub(eval_scratch(k->ev), h, other, &notes);
+    bool ok = op == OP_ADD ? float_histogram_add(eval_scratch(calc->ev), h, other, &notes)
+                           : float_histogram_sub(eval_scratch(calc->ev), h, other, &notes);
     ASSERT(ok);
     if (notes.bounds_reconciled)
-        annotate_info(k->ev, k->at, "mismatched custom buckets were reconciled during %s",
+        annotate_info(calc->ev, calc->at, "mismatched custom buckets were reconciled during %s",
                       op == OP_ADD ? "addition" : "subtraction");
 }
 
 /* Returns true if the edge is interpolated between two samples with a counter reset between. */
-static bool edge_spans_reset(const struct histogram_calc *k, struct edge e)
+static bool edge_spans_reset(const struct histogram_calc *calc, struct edge edge)
 {
-    return k->is_counter && e.left != e.right &&
-           histogram_is_reset(k->ev, k->w->h[e.right], k->w->h[e.left]);
+    return calc->is_counter && edge.left != edge.right &&
+           eval_is_histogram_reset(calc->ev, calc->window->h[edge.right],
+                                   calc->window->h[edge.left]);
 }
 
-/* The counterpart of float_at(). The result is a new histogram in the query's arena. */
-static struct float_histogram *histogram_at(const struct histogram_calc *k, struct edge e)
+/* The counterpart of float_at(). The result is a new histogram in scratch memory. */
+static struct float_histogram *histogram_at(const struct histogram_calc *calc, struct edge edge)
 {
-    const struct window *w = k->w;
-    struct float_histogram *h = histogram_clone(eval_scratch(k->ev), w->h[e.right]);
-    if (e.left == e.right)
+    const struct window *w = calc->window;
+    struct float_histogram *h = eval_clone_histogram(eval_scratch(calc->ev), w->h[edge.right]);
+    if (edge.left == edge.right)
         return h;
 
-    const struct float_histogram *base = edge_spans_reset(k, e) ? NULL : w->h[e.left];
-    int64_t elapsed_ms = e.at_ms - w->ht[e.left], gap_ms = w->ht[e.right] - w->ht[e.left];
+    const struct float_histogram *base = edge_spans_reset(calc, edge) ? NULL : w->h[edge.left];
+    int64_t elapsed_ms = edge.at_ms - w->ht[edge.left],
+            gap_ms = w->ht[edge.right] - w->ht[edge.left];
     if (base)
-        combine(k, h, OP_SUB, base);
+        combine(calc, h, OP_SUB, base);
     float_histogram_mul(h, (double)elapsed_ms / (double)gap_ms);
     if (base)
-        combine(k, h, OP_ADD, base);
+        combine(calc, h, OP_ADD, base);
     return h;
 }
 
 /* Returns the sum of the values that were lost in counter resets between the two edges, or NULL if
  * there was no reset. `first` and `last` are the values at the edges. */
-static struct float_histogram *histogram_losses(const struct histogram_calc *k,
-                                                const struct range_edges *r,
+static struct float_histogram *histogram_losses(const struct histogram_calc *calc,
+                                                const struct range_edges *edges,
                                                 const struct float_histogram *first,
                                                 const struct float_histogram *last)
 {
     /* A value that was interpolated across a reset already belongs to the restarted counter, so
      * the step from it to the next sample must not count as that reset again. */
-    const struct float_histogram *previous = edge_spans_reset(k, r->first) ? NULL : first;
+    const struct float_histogram *previous = edge_spans_reset(calc, edges->first) ? NULL : first;
     struct float_histogram *lost = NULL;
 
-    for (size_t i = r->first.left + 1; i <= r->last.right; i++) {
-        const struct float_histogram *next = i == r->last.right ? last : k->w->h[i];
-        if (previous && histogram_is_reset(k->ev, next, previous)) {
+    for (size_t i = edges->first.left + 1; i <= edges->last.right; i++) {
+        const struct float_histogram *next = i == edges->last.right ? last : calc->window->h[i];
+        if (previous && eval_is_histogram_reset(calc->ev, next, previous)) {
             if (lost)
-                combine(k, lost, OP_ADD, previous);
+                combine(calc, lost, OP_ADD, previous);
             else
-                lost = histogram_clone(eval_scratch(k->ev), previous);
+                lost = eval_clone_histogram(eval_scratch(calc->ev), previous);
         }
         previous = next;
     }
@@ -202,74 +212,78 @@ static struct float_histogram *histogram_losses(const struct histogram_calc *k,
 }
 
 /* The counterpart of float_change(). Returns NULL if the samples are incompatible. */
-static struct float_histogram *histogram_change(const struct histogram_calc *k,
-                                                const struct range_edges *r)
+static struct float_histogram *histogram_change(const struct histogram_calc *calc,
+                                                const struct range_edges *edges)
 {
     /* A counter must not contain gauge samples. A gauge is judged by the values at its edges. */
     bool has_gauge = false;
-    for (size_t i = r->first.left; k->is_counter && i <= r->last.right; i++)
-        has_gauge |= k->w->h[i]->hint == RESET_GAUGE;
+    for (size_t i = edges->first.left; calc->is_counter && i <= edges->last.right; i++)
+        has_gauge |= calc->window->h[i]->hint == RESET_GAUGE;
     if (has_gauge)
-        warn_not_a(k, "counter");
-    if (!check_compatible(k, r->first.left, r->last.right))
+        warn_wrong_type(calc, "counter");
+    if (!check_compatible(calc, edges->first.left, edges->last.right))
         return NULL;
 
-    const struct float_histogram *first = histogram_at(k, r->first);
-    struct float_histogram *change = histogram_at(k, r->last);
-    if (!k->is_counter && (first->hint != RESET_GAUGE || change->hint != RESET_GAUGE))
-        warn_not_a(k, "gauge");
+    const struct float_histogram *first = histogram_at(calc, edges->first);
+    struct float_histogram *change = histogram_at(calc, edges->last);
+    if (!calc->is_counter && (first->hint != RESET_GAUGE || change->hint != RESET_GAUGE))
+        warn_wrong_type(calc, "gauge");
 
     const struct float_histogram *lost =
-        k->is_counter ? histogram_losses(k, r, first, change) : NULL;
-    combine(k, change, OP_SUB, first);
+        calc->is_counter ? histogram_losses(calc, edges, first, change) : NULL;
+    combine(calc, change, OP_SUB, first);
     if (lost)
-        combine(k, change, OP_ADD, lost);
+        combine(calc, change, OP_ADD, lost);
     change->hint = RESET_GAUGE;
     return change;
 }
 
 /* ---- The uses of a modifier ---- */
 
-static const char *modifier_name(const struct promql_time_modifiers *p)
+static const char *modifier_name(const struct promql_time_modifiers *modifiers)
 {
-    return p->anchored ? "anchored" : "smoothed";
+    return modifiers->anchored ? "anchored" : "smoothed";
 }
 
-bool extended_check(struct eval *ev, const char *function, const struct promql_time_modifiers *p)
+bool extended_check(struct eval *ev, const char *function,
+                    const struct promql_time_modifiers *modifiers)
 {
     static const char *const anchored[] = {
         "changes", "delta", "increase", "rate", "resets", NULL
     };
     static const char *const smoothed[] = { "delta", "increase", "rate", NULL };
-    const char *const *permitted = p->anchored ? anchored : p->smoothed ? smoothed : NULL;
-    if (!permitted || str_is_one_of(str_c(function), permitted))
+    if (!modifiers->anchored && !modifiers->smoothed)
+        return true;
+    const char *const *permitted = modifiers->anchored ? anchored : smoothed;
+    if (str_is_one_of(str_c(function), permitted))
         return true;
 
     struct buf list = { 0 };
     for (const char *const *name = permitted; *name; name++)
         buf_printf(&list, "%s%s", name == permitted ? "" : ", ", *name);
-    return eval_fail(ev, "%s modifier can only be used with: %s - not with %s", modifier_name(p),
-                     arena_str_take(ev->a, &list).p, function);
+    return eval_fail(ev, "%s modifier can only be used with: %s - not with %s",
+                     modifier_name(modifiers), arena_str_take(ev->arena, &list).p, function);
 }
 
-bool extended_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate,
+bool extended_rate(struct range_call *call, const struct window *w, bool is_counter, bool is_rate,
                    struct point *out)
 {
     struct range_edges edges;
-    if (!range_edges_find(c->modifiers, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
+    if (!range_edges_find(call->modifiers, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
         return true;
 
-    double divisor = is_rate ? (double)c->range_ms / 1000 : 1;
+    double divisor = is_rate ? (double)call->range_ms / 1000 : 1;
     if (w->n) {
         *out = (struct point){ CELL_FLOAT, float_change(w, &edges, is_counter) / divisor, NULL };
         return true;
     }
 
-    const struct histogram_calc k = { c->ev, w, is_counter, c->metric, range_arg_at(c, 0) };
-    struct float_histogram *change = histogram_change(&k, &edges);
+    const struct histogram_calc calc = { call->ev, w, is_counter, call->metric,
+                                         range_arg_at(call, 0) };
+    struct float_histogram *change = histogram_change(&calc, &edges);
     if (change) {
         float_histogram_div(change, divisor);
-        float_histogram_compact(eval_scratch(c->ev), change);
+        float_histogram_compact(eval_scratch(call->ev), change);
         *out = (struct point){ CELL_HISTOGRAM, 0, change };
     }
     return true;
@@ -313,21 +327,22 @@ bool extended_window(const struct window *w, struct window *out)
     return true;
 }
 
-bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct window *w,
+bool extended_matrix(struct eval *ev, const struct promql_node *node, const struct window *w,
                      int64_t **t, double **v, size_t *count)
 {
     /* Storage also returns samples that are exactly one lookback old, which do not count. */
-    int64_t too_old_ms = w->start - ev->lookback;
+    int64_t too_old_ms = w->start - ev->lookback_ms;
     const struct window recent =
         window_skip(w, count_until(w->t, w->n, too_old_ms), count_until(w->ht, w->hn, too_old_ms));
     w = &recent;
 
-    const struct promql_time_modifiers *p = range_modifiers(n);
+    const struct promql_time_modifiers *modifiers = range_modifiers(node);
     struct range_edges edges;
     *count = 0;
     if (w->hn)
-        return eval_fail(ev, "%s modifier is not supported with histograms", modifier_name(p));
-    if (!range_edges_find(p, w, &edges))
+        return eval_fail(ev, "%s modifier is not supported with histograms",
+                         modifier_name(modifiers));
+    if (!range_edges_find(modifiers, w, &edges))
         return true;
 
     size_t inner = edges.inner_to > edges.inner_from ? edges.inner_to - edges.inner_from : 0;
@@ -349,12 +364,12 @@ bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct 
     return true;
 }
 
-struct point smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w,
-                              int64_t at_ms, struct str metric)
+struct point extended_smoothed_instant(struct eval *ev, const struct promql_node *node,
+                                       const struct window *w, int64_t at_ms, struct str metric)
 {
     const struct point none = { CELL_NONE, 0, NULL };
     if (w->n && w->hn) {
-        annotate_mixed_types(ev, n->start, metric);
+        annotate_mixed_types(ev, node->start, metric);
         return none;
     }
 
@@ -362,19 +377,19 @@ struct point smoothed_instant(struct eval *ev, const struct promql_node *n, cons
     size_t count = w->n + w->hn;
     if (count == 0 || t[0] > at_ms)
         return none;
-    struct edge e = edge_find(&n->u.selector.modifiers, t, count, at_ms);
+    struct edge edge = edge_find(&node->u.selector.modifiers, t, count, at_ms);
     if (w->n)
-        return (struct point){ CELL_FLOAT, float_at(w, e, false), NULL };
+        return (struct point){ CELL_FLOAT, float_at(w, edge, false), NULL };
 
     /* No enclosing function identifies the series as a counter, so the reset hints decide. */
-    bool is_gauge = w->h[e.left]->hint == RESET_GAUGE && w->h[e.right]->hint == RESET_GAUGE;
-    const struct histogram_calc k = { ev, w, !is_gauge, metric, n->start };
-    if (!check_compatible(&k, e.left, e.right))
+    bool is_gauge = w->h[edge.left]->hint == RESET_GAUGE && w->h[edge.right]->hint == RESET_GAUGE;
+    const struct histogram_calc calc = { ev, w, !is_gauge, metric, node->start };
+    if (!check_compatible(&calc, edge.left, edge.right))
         return none;
-    struct float_histogram *h = histogram_at(&k, e);
+    struct float_histogram *h = histogram_at(&calc, edge);
 
     /* The hint of the newest sample does not apply to a later instant. */
-    if (t[e.right] < at_ms)
+    if (t[edge.right] < at_ms)
         h->hint = RESET_UNKNOWN;
     return (struct point){ CELL_HISTOGRAM, 0, h };
 }

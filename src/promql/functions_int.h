@@ -13,7 +13,7 @@ struct column;
 struct range_function;
 
 /* Receives one result series. Returns false, with the evaluation error set, to stop the query. */
-typedef bool column_emit(void *arg, struct column *c);
+typedef bool column_emit(void *arg, struct column *column);
 
 #define FUNCTION_ARGS_MAX 6
 #define X_LOOKBACK_MS     INT64_C(3600000)
@@ -28,8 +28,8 @@ struct promql_function {
     int variadic;
     bool experimental;
 
-    /* One of Thanos's x-functions. It exists only with PROMQL_X_FUNCTIONS, and its windows begin with
-     * the newest sample within X_LOOKBACK_MS before the range. */
+    /* One of Thanos's x-functions. It exists only with PROMQL_X_FUNCTIONS, and its windows begin
+     * with the newest sample within X_LOOKBACK_MS before the range. */
     bool is_x_function;
     bool keeps_name;
     bool at_unsafe; /* Depends on the evaluation time even if all selectors use @. */

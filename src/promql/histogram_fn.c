@@ -18,7 +18,7 @@
 
 /* ---- Interpolation inside one bucket ---- */
 
-double bucket_share(const struct histogram_bucket *b, double v, bool linear)
+double promql_bucket_share(const struct histogram_bucket *b, double v, bool linear)
 {
     if (linear)
         return (v - b->lower) / (b->upper - b->lower);
@@ -31,7 +31,8 @@ double bucket_share(const struct histogram_bucket *b, double v, bool linear)
     return negative ? 1 - outwards : outwards;
 }
 
-/* The inverse of bucket_share(): returns the value below which `share` of the bucket lies. */
+/* The inverse of promql_bucket_share(): returns the value below which `share` of the bucket
+ * lies. */
 static double bucket_value_at(const struct histogram_bucket *b, double share, bool linear)
 {
     if (linear)
@@ -54,12 +55,12 @@ static double quantile_out_of_range(double q)
 
 /* Returns bucket i with both of its bounds and its own, non-cumulative count. The lowest bucket
  * starts at 0 if its upper bound is positive, and has no lower bound otherwise. */
-static struct histogram_bucket classic_bucket_at(const struct classic_bucket *b, size_t i)
+static struct histogram_bucket classic_bucket_at(const struct classic_bucket *buckets, size_t i)
 {
-    struct histogram_bucket out = { .upper = b[i].upper, .count = b[i].cumulative };
+    struct histogram_bucket out = { .upper = buckets[i].upper, .count = buckets[i].cumulative };
     if (i > 0) {
-        out.lower = b[i - 1].upper;
-        out.count -= b[i - 1].cumulative;
+        out.lower = buckets[i - 1].upper;
+        out.count -= buckets[i - 1].cumulative;
     } else if (out.upper <= 0) {
         out.lower = -F64_INF;
     }
@@ -68,61 +69,64 @@ static struct histogram_bucket classic_bucket_at(const struct classic_bucket *b,
 
 /* Replaces the counts with their running maximum, ignoring changes that are only rounding errors.
  * Records real decreases in *repair. */
-static void make_monotonic(struct classic_bucket *b, size_t n, struct classic_repair *repair)
+static void make_monotonic(struct classic_bucket *buckets, size_t n, struct classic_repair *repair)
 {
     for (size_t i = 1; i < n; i++) {
-        double below = b[i - 1].cumulative, own = b[i].cumulative;
+        double below = buckets[i - 1].cumulative, own = buckets[i].cumulative;
         bool rounding = math_almost_equal(below, own, COUNT_TOLERANCE);
         if (rounding || own < below)
-            b[i].cumulative = below;
+            buckets[i].cumulative = below;
 
         if (own < below && !rounding) {
-            if (repair->buckets++ == 0)
-                repair->lowest_bound = b[i].upper;
-            repair->highest_bound = b[i].upper;
+            if (repair->buckets == 0)
+                repair->lowest_bound = buckets[i].upper;
+            repair->buckets++;
+            repair->highest_bound = buckets[i].upper;
             repair->largest_decrease = fmax(repair->largest_decrease, below - own);
         }
     }
 }
 
-double classic_quantile(double q, struct classic_bucket *b, size_t n, struct classic_repair *repair)
+double promql_classic_quantile(double q, struct classic_bucket *buckets, size_t n,
+                               struct classic_repair *repair)
 {
     *repair = (struct classic_repair){ 0 };
     if (!(q >= 0 && q <= 1))
         return quantile_out_of_range(q);
-    if (n < 2 || b[n - 1].upper != F64_INF)
+    if (n < 2 || buckets[n - 1].upper != F64_INF)
         return F64_NAN;
 
-    make_monotonic(b, n, repair);
-    double total = b[n - 1].cumulative, rank = q * total;
+    make_monotonic(buckets, n, repair);
+    double total = buckets[n - 1].cumulative, rank = q * total;
     if (total == 0)
         return F64_NAN;
 
     /* Interpolation needs two finite bounds. A bucket with only one yields that bound. */
     for (size_t i = 0; i < n - 1; i++) {
-        if (b[i].cumulative >= rank) {
-            if (i == 0 && b[0].upper <= 0)
-                return b[0].upper;
-            struct histogram_bucket target = classic_bucket_at(b, i);
-            double below = i > 0 ? b[i - 1].cumulative : 0;
+        if (buckets[i].cumulative >= rank) {
+            if (i == 0 && buckets[0].upper <= 0)
+                return buckets[0].upper;
+            struct histogram_bucket target = classic_bucket_at(buckets, i);
+            double below = i > 0 ? buckets[i - 1].cumulative : 0;
             return bucket_value_at(&target, (rank - below) / target.count, true);
         }
     }
-    return b[n - 2].upper;
+    return buckets[n - 2].upper;
 }
 
 /* Returns the rank of v, which may exceed the total if the counts are not monotonic. */
-static double classic_rank(const struct classic_bucket *b, size_t n, double v)
+static double classic_rank(const struct classic_bucket *buckets, size_t n, double v)
 {
     double below = 0;
-    for (size_t i = 0; i < n; below = b[i++].cumulative) {
-        struct histogram_bucket own = classic_bucket_at(b, i);
+    for (size_t i = 0; i < n; i++) {
+        struct histogram_bucket own = classic_bucket_at(buckets, i);
         if (v <= own.lower)
             break;
         if (v < own.upper && own.lower == -F64_INF)
-            return b[i].cumulative;
+            return buckets[i].cumulative;
         if (v < own.upper)
             return below + own.count * (v - own.lower) / (own.upper - own.lower);
+        below = buckets[i].cumulative;
     }
     return below;
 }
@@ -133,16 +137,17 @@ static double at_most(double rank, double total)
     return rank > total ? total : rank;
 }
 
-double classic_fraction(double lower, double upper, const struct classic_bucket *b, size_t n)
+double promql_classic_fraction(double lower, double upper, const struct classic_bucket *buckets,
+                               size_t n)
 {
-    double total = b[n - 1].cumulative;
-    if (b[n - 1].upper != F64_INF || total == 0 || isunordered(lower, upper))
+    double total = buckets[n - 1].cumulative;
+    if (buckets[n - 1].upper != F64_INF || total == 0 || isunordered(lower, upper))
         return F64_NAN;
     if (lower >= upper)
         return 0;
 
-    double from = at_most(classic_rank(b, n, lower), total);
-    double to = at_most(classic_rank(b, n, upper), total);
+    double from = at_most(classic_rank(buckets, n, lower), total);
+    double to = at_most(classic_rank(buckets, n, upper), total);
     return (to - from) / total;
 }
 
@@ -164,8 +169,12 @@ static bool is_linear(const struct float_histogram *h, const struct histogram_bu
 static void clip_to_populated_side(const struct float_histogram *h, struct histogram_bucket *b)
 {
     bool positive = h->positive.buckets_count > 0, negative = h->negative.buckets_count > 0;
-    if (b->lower < 0 && b->upper > 0 && positive != negative)
-        *(positive ? &b->lower : &b->upper) = 0;
+    if (b->lower < 0 && b->upper > 0 && positive != negative) {
+        if (positive)
+            b->lower = 0;
+        else
+            b->upper = 0;
+    }
 }
 
 /* A position in the sequence of buckets. It only moves forwards. */
@@ -176,58 +185,60 @@ struct bucket_cursor {
     bool ended;
 };
 
-static void cursor_start(struct bucket_cursor *c, const struct float_histogram *h, bool descending)
+static void cursor_start(struct bucket_cursor *cursor, const struct float_histogram *h,
+                         bool descending)
 {
-    c->bucket = (struct histogram_bucket){ 0 };
-    c->passed = 0;
-    histogram_walk_start(&c->walk, h, descending);
-    c->ended = !histogram_walk_next(&c->walk, &c->bucket);
+    cursor->bucket = (struct histogram_bucket){ 0 };
+    cursor->passed = 0;
+    histogram_walk_start(&cursor->walk, h, descending);
+    cursor->ended = !histogram_walk_next(&cursor->walk, &cursor->bucket);
 }
 
-static void cursor_advance(struct bucket_cursor *c)
+static void cursor_advance(struct bucket_cursor *cursor)
 {
-    c->passed += c->bucket.count;
-    c->ended = !histogram_walk_next(&c->walk, &c->bucket);
+    cursor->passed += cursor->bucket.count;
+    cursor->ended = !histogram_walk_next(&cursor->walk, &cursor->bucket);
 }
 
 /* Moves the cursor to the end and returns the number of observations in all buckets. It is less
  * than the histogram's count if some observations were NaN, since those belong to no bucket. */
-static double cursor_finish(struct bucket_cursor *c)
+static double cursor_finish(struct bucket_cursor *cursor)
 {
-    while (!c->ended)
-        cursor_advance(c);
-    return c->passed;
+    while (!cursor->ended)
+        cursor_advance(cursor);
+    return cursor->passed;
 }
 
 /* Moves an ascending cursor to the bucket that holds v and returns the rank of v. Successive calls
  * must pass increasing values. */
-static double cursor_rank(struct bucket_cursor *c, const struct float_histogram *h, double v)
+static double cursor_rank(struct bucket_cursor *cursor, const struct float_histogram *h, double v)
 {
-    for (; !c->ended; cursor_advance(c)) {
-        struct histogram_bucket *b = &c->bucket;
+    for (; !cursor->ended; cursor_advance(cursor)) {
+        struct histogram_bucket *b = &cursor->bucket;
         clip_to_populated_side(h, b);
         if (v <= b->lower)
-            return c->passed;
+            return cursor->passed;
         if (v < b->upper && b->lower == -F64_INF)
             return b->count;
         if (v < b->upper)
-            return c->passed + b->count * bucket_share(b, v, is_linear(h, b));
+            return cursor->passed + b->count * promql_bucket_share(b, v, is_linear(h, b));
     }
-    return isnan(h->sum) ? c->passed : h->count;
+    return isnan(h->sum) ? cursor->passed : h->count;
 }
 
-struct native_estimate native_fraction(double lower, double upper, const struct float_histogram *h)
+struct native_estimate promql_native_fraction(double lower, double upper,
+                                              const struct float_histogram *h)
 {
     if (h->count == 0 || isunordered(lower, upper))
         return (struct native_estimate){ F64_NAN, NULL };
     if (lower >= upper)
         return (struct native_estimate){ 0, NULL };
 
-    struct bucket_cursor c;
-    cursor_start(&c, h, false);
-    double from = cursor_rank(&c, h, lower);
-    double to = cursor_rank(&c, h, upper);
-    double total = isnan(h->sum) ? cursor_finish(&c) : h->count;
+    struct bucket_cursor cursor;
+    cursor_start(&cursor, h, false);
+    double from = cursor_rank(&cursor, h, lower);
+    double to = cursor_rank(&cursor, h, upper);
+    double total = isnan(h->sum) ? cursor_finish(&cursor) : h->count;
 
     struct native_estimate out = { (at_most(to, total) - at_most(from, total)) / h->count, NULL };
     if (total < h->count)
@@ -238,14 +249,14 @@ struct native_estimate native_fraction(double lower, double upper, const struct 
 
 /* Moves the cursor to the first populated bucket that completes `rank` observations, or to the end
  * if there is none. Returns the number of observations up to and including that bucket. */
-static double cursor_seek(struct bucket_cursor *c, double rank)
+static double cursor_seek(struct bucket_cursor *cursor, double rank)
 {
-    for (; !c->ended; cursor_advance(c)) {
-        double through = c->passed + c->bucket.count;
-        if (c->bucket.count != 0 && through >= rank)
+    for (; !cursor->ended; cursor_advance(cursor)) {
+        double through = cursor->passed + cursor->bucket.count;
+        if (cursor->bucket.count != 0 && through >= rank)
             return through;
     }
-    return c->passed;
+    return cursor->passed;
 }
 
 /* Sets the bounds of b to those between which a quantile is interpolated. Returns false if b is a
@@ -271,12 +282,13 @@ static bool close_bucket(const struct float_histogram *h, struct histogram_bucke
 static double quantile_from_nearer_end(double q, const struct float_histogram *h)
 {
     bool descending = q >= 0.5;
-    double rank = (descending ? 1 - q : q) * h->count, bound;
-    struct bucket_cursor c;
+    double rank = (descending ? 1 - q : q) * h->count;
+    double bound;
+    struct bucket_cursor cursor;
 
-    cursor_start(&c, h, descending);
-    double through = at_most(cursor_seek(&c, rank), h->count);
-    struct histogram_bucket *b = &c.bucket;
+    cursor_start(&cursor, h, descending);
+    double through = at_most(cursor_seek(&cursor, rank), h->count);
+    struct histogram_bucket *b = &cursor.bucket;
     if (!close_bucket(h, b, &bound))
         return bound;
 
@@ -294,11 +306,11 @@ static struct native_estimate quantile_with_nan(double q, const struct float_his
 {
     struct native_estimate out = { F64_NAN, NULL };
     double rank = q * h->count, bound;
-    struct bucket_cursor c;
+    struct bucket_cursor cursor;
 
-    cursor_start(&c, h, false);
-    double through = at_most(cursor_seek(&c, rank), h->count);
-    if (!close_bucket(h, &c.bucket, &bound))
+    cursor_start(&cursor, h, false);
+    double through = at_most(cursor_seek(&cursor, rank), h->count);
+    if (!close_bucket(h, &cursor.bucket, &bound))
         return (struct native_estimate){ bound, NULL };
     if (through < rank) {
         out.info = "input to histogram_quantile has NaN observations, result is NaN";
@@ -307,14 +319,15 @@ static struct native_estimate quantile_with_nan(double q, const struct float_his
 
     /* Prometheus 3.14 returns a value from the highest bucket here, even if the rank is in a lower
      * one. Finishing the walk leaves the cursor on the highest bucket, which gives that result. */
-    double below = rank - (through - c.bucket.count);
-    if (cursor_finish(&c) < h->count)
+    double below = rank - (through - cursor.bucket.count);
+    if (cursor_finish(&cursor) < h->count)
         out.info = "input to histogram_quantile has NaN observations, result is skewed higher";
-    out.value = bucket_value_at(&c.bucket, below / c.bucket.count, is_linear(h, &c.bucket));
+    out.value =
+        bucket_value_at(&cursor.bucket, below / cursor.bucket.count, is_linear(h, &cursor.bucket));
     return out;
 }
 
-struct native_estimate native_quantile(double q, const struct float_histogram *h)
+struct native_estimate promql_native_quantile(double q, const struct float_histogram *h)
 {
     if (!(q >= 0 && q <= 1))
         return (struct native_estimate){ quantile_out_of_range(q), NULL };
@@ -333,18 +346,19 @@ static double representative(const struct float_histogram *h, const struct histo
     return contains_zero(b) ? 0 : copysign(sqrt(b->lower * b->upper), b->upper);
 }
 
-double native_variance(const struct float_histogram *h)
+double promql_native_variance(const struct float_histogram *h)
 {
     double mean = h->sum / h->count;
     struct kahan squares = { 0, 0 };
     struct histogram_walk walk;
     struct histogram_bucket b;
 
-    for (histogram_walk_start(&walk, h, false); histogram_walk_next(&walk, &b);) {
+    histogram_walk_start(&walk, h, false);
+    while (histogram_walk_next(&walk, &b)) {
         if (b.count != 0) {
             double deviation = representative(h, &b) - mean;
             kahan_add(&squares, b.count * deviation * deviation);
         }
     }
-    return (squares.sum + squares.c) / h->count;
+    return (squares.sum + squares.error) / h->count;
 }

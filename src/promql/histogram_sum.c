@@ -3,10 +3,10 @@
 
 #include <math.h>
 
-struct float_histogram *histogram_clone(struct arena *a, const struct float_histogram *h)
+struct float_histogram *eval_clone_histogram(struct arena *arena, const struct float_histogram *h)
 {
-    struct float_histogram *copy = ARENA_NEW(a, struct float_histogram);
-    float_histogram_copy(a, h, copy);
+    struct float_histogram *copy = ARENA_NEW(arena, struct float_histogram);
+    float_histogram_copy(arena, h, copy);
     return copy;
 }
 
@@ -16,8 +16,8 @@ static void end_operation(struct eval *ev)
         arena_reset(&ev->scratch->operation);
 }
 
-bool histogram_is_reset(struct eval *ev, const struct float_histogram *current,
-                        const struct float_histogram *previous)
+bool eval_is_histogram_reset(struct eval *ev, const struct float_histogram *current,
+                             const struct float_histogram *previous)
 {
     const bool is_reset = float_histogram_is_reset(&ev->scratch->operation, current, previous);
     end_operation(ev);
@@ -46,6 +46,8 @@ static void *place_array(char **next, const void *array, size_t bytes)
     return copy;
 }
 
+/* Copies the arrays of one sign to *next. The sum and its error have the same layout, so they share
+ * the spans. */
 static void place_side(char **next, struct float_side *sum, struct float_side *error)
 {
     _Static_assert(sizeof *sum->spans % sizeof(double) == 0, "the buckets must stay aligned");
@@ -56,8 +58,9 @@ static void place_side(char **next, struct float_side *sum, struct float_side *e
     error->buckets = place_array(next, error->buckets, bucket_bytes);
 }
 
-/* Copies a sum and its rounding error, which must not refer to t->buffer, into the accumulator. */
-static void store_total(struct arena *a, struct histogram_total *t,
+/* Copies a sum and its rounding error, which must not refer to total->buffer, into the
+ * accumulator. */
+static void store_total(struct arena *arena, struct histogram_total *total,
                         const struct float_histogram *sum, const struct float_histogram *error)
 {
     const size_t spans = sum->positive.spans_count + sum->negative.spans_count;
@@ -65,93 +68,94 @@ static void store_total(struct arena *a, struct histogram_total *t,
     const size_t bounds_bytes = sum->custom_values_count * sizeof(double);
     const size_t bytes =
         spans * sizeof(struct histogram_span) + 2 * buckets * sizeof(double) + bounds_bytes;
-    if (bytes > t->buffer_bytes) {
-        t->buffer_bytes += bytes;
-        t->buffer = arena_alloc(a, t->buffer_bytes);
+    if (bytes > total->buffer_bytes) {
+        total->buffer_bytes += bytes;
+        total->buffer = arena_alloc(arena, total->buffer_bytes);
     }
 
-    char *next = t->buffer;
-    t->h = *sum;
-    t->c = *error;
-    place_side(&next, &t->h.positive, &t->c.positive);
-    place_side(&next, &t->h.negative, &t->c.negative);
-    t->h.custom_values = place_array(&next, sum->custom_values, bounds_bytes);
-    t->c.custom_values = t->h.custom_values;
+    char *next = total->buffer;
+    total->sum = *sum;
+    total->error = *error;
+    place_side(&next, &total->sum.positive, &total->error.positive);
+    place_side(&next, &total->sum.negative, &total->error.negative);
+    total->sum.custom_values = place_array(&next, sum->custom_values, bounds_bytes);
+    total->error.custom_values = total->sum.custom_values;
 }
 
-/* Adds h to a non-empty accumulator. `work` is an empty arena for intermediate values. Returns false
- * if the bucket types are incompatible. */
-static bool accumulate(struct arena *work, struct arena *a, struct histogram_total *t,
+/* Adds h to a non-empty accumulator. `work` is an empty arena for intermediate values. Returns
+ * false if the bucket types are incompatible. */
+static bool accumulate(struct arena *work, struct arena *arena, struct histogram_total *total,
                        const struct float_histogram *h, bool avg)
 {
     struct histogram_notes notes = { 0 };
-    const double count = (double)t->n;
+    const double count = (double)total->n;
 
     /* An average is accumulated as a sum until that overflows, and then as a running mean. */
-    if (avg && !t->running) {
-        struct float_histogram *sum = histogram_clone(work, &t->h);
-        struct float_histogram *error = histogram_clone(work, &t->c);
+    if (avg && !total->running) {
+        struct float_histogram *sum = eval_clone_histogram(work, &total->sum);
+        struct float_histogram *error = eval_clone_histogram(work, &total->error);
         if (!float_histogram_kahan_add(work, sum, error, h, &notes))
             return false;
-        t->reconciled |= notes.bounds_reconciled;
+        total->reconciled |= notes.bounds_reconciled;
         if (!any_infinite(sum)) {
-            store_total(a, t, sum, error);
+            store_total(arena, total, sum, error);
             return true;
         }
-        t->running = true;
-        float_histogram_div(&t->h, count - 1);
-        float_histogram_div(&t->c, count - 1);
+        total->running = true;
+        float_histogram_div(&total->sum, count - 1);
+        float_histogram_div(&total->error, count - 1);
     }
 
-    if (t->running) {
-        float_histogram_mul(&t->h, (count - 1) / count);
-        float_histogram_mul(&t->c, (count - 1) / count);
-        struct float_histogram *part = histogram_clone(work, h);
+    if (total->running) {
+        float_histogram_mul(&total->sum, (count - 1) / count);
+        float_histogram_mul(&total->error, (count - 1) / count);
+        struct float_histogram *part = eval_clone_histogram(work, h);
         float_histogram_div(part, count);
         h = part;
     }
 
-    if (!float_histogram_kahan_add(work, &t->h, &t->c, h, &notes))
+    if (!float_histogram_kahan_add(work, &total->sum, &total->error, h, &notes))
         return false;
-    t->reconciled |= notes.bounds_reconciled;
+    total->reconciled |= notes.bounds_reconciled;
 
     /* Equal layouts are added in place. Otherwise some arrays of the sum are now in `work`. */
     if (work->used_bytes > 0)
-        store_total(a, t, histogram_clone(work, &t->h), histogram_clone(work, &t->c));
+        store_total(arena, total, eval_clone_histogram(work, &total->sum),
+                    eval_clone_histogram(work, &total->error));
     return true;
 }
 
-void histogram_total_add(struct eval *ev, struct arena *a, struct histogram_total *t,
+void histogram_total_add(struct eval *ev, struct arena *arena, struct histogram_total *total,
                          const struct float_histogram *h, bool avg)
 {
     struct arena *work = &ev->scratch->operation;
-    if (t->failed)
+    if (total->failed)
         return;
-    t->n++;
-    t->seen_reset |= h->hint == RESET_YES;
-    t->seen_no_reset |= h->hint == RESET_NO;
+    total->n++;
+    total->seen_reset |= h->hint == RESET_YES;
+    total->seen_no_reset |= h->hint == RESET_NO;
 
-    if (t->n == 1) {
+    if (total->n == 1) {
         struct float_histogram no_error;
         float_histogram_kahan_init(work, h, &no_error);
-        store_total(a, t, h, &no_error);
+        store_total(arena, total, h, &no_error);
     } else {
-        t->failed = !accumulate(work, a, t, h, avg);
+        total->failed = !accumulate(work, arena, total, h, avg);
     }
     end_operation(ev);
 }
 
-const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
+const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *total,
                                                     bool avg)
 {
-    ASSERT(t->n > 0);
-    if (avg && !t->running && t->n > 1) {
-        float_histogram_div(&t->h, (double)t->n);
-        float_histogram_div(&t->c, (double)t->n);
+    ASSERT(total->n > 0);
+    if (avg && !total->running && total->n > 1) {
+        float_histogram_div(&total->sum, (double)total->n);
+        float_histogram_div(&total->error, (double)total->n);
     }
 
-    struct float_histogram *value = histogram_clone(eval_scratch(ev), &t->h);
-    float_histogram_kahan_finish(value, &t->c);
+    struct float_histogram *value = eval_clone_histogram(eval_scratch(ev), &total->sum);
+    float_histogram_kahan_finish(value, &total->error);
     float_histogram_compact(eval_scratch(ev), value);
     return value;
 }
@@ -164,24 +168,26 @@ struct trimmed_bucket {
 };
 
 /* Trims a bucket with finite bounds at a value v inside it. */
-static struct trimmed_bucket trim_inside(const struct histogram_bucket *b, double v, bool upper,
-                                         bool linear)
+static struct trimmed_bucket trim_inside(const struct histogram_bucket *b, double v,
+                                         bool removes_above, bool linear)
 {
-    double p = bucket_share(b, v, linear);
-    double lo = upper ? b->lower : v, hi = upper ? v : b->upper;
-    struct trimmed_bucket k = { b->count * (upper ? p : 1 - p), (lo + hi) / 2 };
+    double share_below = promql_bucket_share(b, v, linear);
+    double lo = removes_above ? b->lower : v;
+    double hi = removes_above ? v : b->upper;
+    struct trimmed_bucket kept = { b->count * (removes_above ? share_below : 1 - share_below),
+                                   (lo + hi) / 2 };
     if (!linear)
-        k.midpoint = hi < 0 ? -sqrt(lo * hi) : sqrt(lo * hi);
-    return k;
+        kept.midpoint = hi < 0 ? -sqrt(lo * hi) : sqrt(lo * hi);
+    return kept;
 }
 
 /* Trims the custom bucket that starts at -Inf. If its upper bound is positive, it is assumed to
  * start at 0. */
 static struct trimmed_bucket trim_first_custom(const struct histogram_bucket *b, double v,
-                                               bool upper)
+                                               bool removes_above)
 {
     double whole = b->upper > 0 ? b->upper / 2 : b->upper;
-    if (upper) {
+    if (removes_above) {
         if (v >= b->upper)
             return (struct trimmed_bucket){ b->count, whole };
         if (b->upper <= 0)
@@ -200,9 +206,9 @@ static struct trimmed_bucket trim_first_custom(const struct histogram_bucket *b,
 
 /* Trims the custom bucket that ends at +Inf, in which interpolation is impossible. */
 static struct trimmed_bucket trim_last_custom(const struct histogram_bucket *b, double v,
-                                              bool upper)
+                                              bool removes_above)
 {
-    if (upper)
+    if (removes_above)
         return isinf(v) && v > 0 ? (struct trimmed_bucket){ b->count, b->lower }
                                  : (struct trimmed_bucket){ 0, 0 };
     if (isinf(v) && v > 0)
@@ -217,24 +223,25 @@ static double whole_midpoint(const struct float_histogram *h, const struct histo
     return b->upper < 0 ? -sqrt(b->lower * b->upper) : sqrt(b->lower * b->upper);
 }
 
-/* Trims any bucket at v. Removes the part above v if upper is true, or the part below it otherwise.
- */
+/* Trims any bucket at v. Removes the part above v if removes_above is true, or the part below it
+ * otherwise. */
 static struct trimmed_bucket trim_bucket(const struct float_histogram *h,
-                                         const struct histogram_bucket *b, double v, bool upper)
+                                         const struct histogram_bucket *b, double v,
+                                         bool removes_above)
 {
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (custom && isinf(b->lower) && isinf(b->upper))
-        return (struct trimmed_bucket){ isinf(v) && (v > 0) == upper ? b->count : 0, 0 };
+        return (struct trimmed_bucket){ isinf(v) && (v > 0) == removes_above ? b->count : 0, 0 };
     if (custom && isinf(b->lower) && b->lower < 0)
-        return trim_first_custom(b, v, upper);
+        return trim_first_custom(b, v, removes_above);
     if (custom && isinf(b->upper))
-        return trim_last_custom(b, v, upper);
+        return trim_last_custom(b, v, removes_above);
 
-    if (upper ? b->upper <= v : b->lower >= v)
+    if (removes_above ? b->upper <= v : b->lower >= v)
         return (struct trimmed_bucket){ b->count, whole_midpoint(h, b) };
-    if (upper ? b->lower >= v : b->upper <= v)
+    if (removes_above ? b->lower >= v : b->upper <= v)
         return (struct trimmed_bucket){ 0, 0 };
-    return trim_inside(b, v, upper, custom || b->side == 0);
+    return trim_inside(b, v, removes_above, custom || b->side == 0);
 }
 
 static bool populated(const struct float_side *s)
@@ -245,13 +252,15 @@ static bool populated(const struct float_side *s)
     return false;
 }
 
-const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
-                                             double at, bool upper)
+const struct float_histogram *eval_trim_histogram(struct eval *ev, const struct float_histogram *h,
+                                                  double at, bool removes_above)
 {
-    struct float_histogram *out = histogram_clone(eval_scratch(ev), h);
+    struct float_histogram *out = eval_clone_histogram(eval_scratch(ev), h);
     struct histogram_walk w;
     struct histogram_bucket b;
-    bool negatives = populated(&h->negative), positives = populated(&h->positive), changed = false;
+    bool negatives = populated(&h->negative);
+    bool positives = populated(&h->positive);
+    bool changed = false;
     struct kahan count = { 0, 0 }, sum = { 0, 0 };
     size_t negative = h->negative.buckets_count, positive = 0;
 
@@ -264,27 +273,27 @@ const struct float_histogram *histogram_trim(struct eval *ev, const struct float
                 b.upper = 0;
         }
 
-        struct trimmed_bucket k = trim_bucket(h, &b, at, upper);
+        struct trimmed_bucket kept = trim_bucket(h, &b, at, removes_above);
         if (b.count == 0)
-            k.count = 0;
-        changed |= k.count != b.count;
-        if (k.count != 0) {
-            count.sum += k.count;
-            kahan_add(&sum, k.midpoint * k.count);
+            kept.count = 0;
+        changed |= kept.count != b.count;
+        if (kept.count != 0) {
+            count.sum += kept.count;
+            kahan_add(&sum, kept.midpoint * kept.count);
         }
 
         if (b.side < 0)
-            out->negative.buckets[--negative] = k.count;
+            out->negative.buckets[--negative] = kept.count;
         else if (b.side == 0)
-            out->zero_count = k.count;
+            out->zero_count = kept.count;
         else
-            out->positive.buckets[positive++] = k.count;
+            out->positive.buckets[positive++] = kept.count;
     }
 
     /* The exact sum is unknown after trimming, so it is estimated from the bucket midpoints. */
     if (changed) {
         out->count = count.sum;
-        out->sum = sum.sum + sum.c;
+        out->sum = sum.sum + sum.error;
     }
     float_histogram_compact(eval_scratch(ev), out);
     return out;

@@ -171,87 +171,92 @@ static struct token token_of(enum token_kind kind, struct str input, size_t leng
     return (struct token){ .kind = kind, .text = text, .value = text };
 }
 
-static struct token PRINTF_LIKE(2, 3) error_token(struct lexer *lx, const char *fmt, ...)
+static struct token PRINTF_LIKE(2, 3) error_token(struct lexer *lexer, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    struct str message = arena_vprintf(lx->arena, fmt, ap);
+    struct str message = arena_vprintf(lexer->arena, fmt, ap);
     va_end(ap);
     return token_of(T_ERROR, message, message.n);
 }
 
 /* Returns the first character of a non-empty text in single quotes. */
-static const char *quote_character(struct lexer *lx, struct str s)
+static const char *quote_character(struct lexer *lexer, struct str s)
 {
     size_t size;
     (void)utf8_decode(s, &size);
     struct buf quoted = { 0 };
     go_quote_rune(&quoted, str_of(s.p, size));
-    return arena_str_take(lx->arena, &quoted).p;
+    return arena_str_take(lexer->arena, &quoted).p;
 }
 
 /* Returns the error for input that starts no token in the current scope. */
-static struct token unexpected_character(struct lexer *lx, struct str input)
+static struct token unexpected_character(struct lexer *lexer, struct str input)
 {
-    if (lx->scope & IN_BRACKETS)
-        return error_token(lx, "unexpected character in duration expression: %s",
-                           quote_character(lx, input));
+    if (lexer->scope & IN_BRACKETS)
+        return error_token(lexer, "unexpected character in duration expression: %s",
+                           quote_character(lexer, input));
 
     bool after_bang = input.p[0] == '!' && input.n > 1;
-    return error_token(lx, "unexpected character%s%s: %s", after_bang ? " after '!'" : "",
-                       lx->scope == IN_MATCHERS ? " inside braces" : "",
-                       quote_character(lx, str_from(input, after_bang ? 1 : 0)));
+    return error_token(lexer, "unexpected character%s%s: %s", after_bang ? " after '!'" : "",
+                       lexer->scope == IN_MATCHERS ? " inside braces" : "",
+                       quote_character(lexer, str_from(input, after_bang ? 1 : 0)));
 }
 
-static struct token scan_symbol(struct lexer *lx, struct str input)
+static struct token scan_symbol(struct lexer *lexer, struct str input)
 {
-    for (const struct symbol *s = symbols; s < symbols + ARRAY_LEN(symbols); s++) {
-        if (s->text.p[0] != input.p[0] || !(s->valid_in & lx->scope) || !str_starts(input, s->text))
+    for (const struct symbol *symbol = symbols; symbol < symbols + ARRAY_LEN(symbols); symbol++) {
+        if (symbol->text.p[0] != input.p[0] || !(symbol->valid_in & lexer->scope) ||
+            !str_starts(input, symbol->text))
             continue;
-        if (s->kind == T_ERROR)
-            return error_token(lx, "%s", s->error);
-        if (s->kind == T_RPAREN && lx->open_parens == 0)
-            return error_token(lx, "unexpected right parenthesis ')'");
+        if (symbol->kind == T_ERROR)
+            return error_token(lexer, "%s", symbol->error);
+        if (symbol->kind == T_RPAREN && lexer->open_parens == 0)
+            return error_token(lexer, "unexpected right parenthesis ')'");
 
-        lx->open_parens += s->kind == T_LPAREN;
-        lx->open_parens -= s->kind == T_RPAREN;
-        if (s->enters)
-            lx->scope = s->enters;
-        return token_of(s->kind, input, s->text.n);
+        if (symbol->kind == T_LPAREN)
+            lexer->open_parens++;
+        if (symbol->kind == T_RPAREN)
+            lexer->open_parens--;
+        if (symbol->enters)
+            lexer->scope = symbol->enters;
+        return token_of(symbol->kind, input, symbol->text.n);
     }
-    return unexpected_character(lx, input);
+    return unexpected_character(lexer, input);
 }
 
 static const struct keyword *find_keyword(struct str word)
 {
-    for (const struct keyword *k = keywords; k < keywords + ARRAY_LEN(keywords); k++)
-        if (k->text.n == word.n && str_eq_nocase(k->text, word))
-            return k;
+    for (const struct keyword *keyword = keywords; keyword < keywords + ARRAY_LEN(keywords);
+         keyword++)
+        if (keyword->text.n == word.n && str_eq_nocase(keyword->text, word))
+            return keyword;
     return NULL;
 }
 
-static struct token scan_word(struct lexer *lx, struct str input)
+static struct token scan_word(struct lexer *lexer, struct str input)
 {
     size_t n = 0;
     enum token_kind kind = T_IDENTIFIER;
     for (; n < input.n; n++) {
-        if (input.p[n] == ':' && lx->scope == IN_EXPR)
+        if (input.p[n] == ':' && lexer->scope == IN_EXPR)
             kind = T_METRIC_IDENTIFIER;
         else if (!is_word_byte(input.p[n]))
             break;
     }
 
-    const struct keyword *k = lx->scope == IN_MATCHERS ? NULL : find_keyword(str_of(input.p, n));
-    if ((lx->scope & IN_BRACKETS) && (!k || k->usage != IN_DURATIONS))
-        return unexpected_character(lx, input);
-    if (k && k->usage == BEFORE_PAREN) {
+    const struct keyword *keyword =
+        lexer->scope == IN_MATCHERS ? NULL : find_keyword(str_of(input.p, n));
+    if ((lexer->scope & IN_BRACKETS) && (!keyword || keyword->usage != IN_DURATIONS))
+        return unexpected_character(lexer, input);
+    if (keyword && keyword->usage == BEFORE_PAREN) {
         size_t next = n;
         while (is_blank(byte_at(input, next)))
             next++;
         if (byte_at(input, next) != '(')
-            k = NULL;
+            keyword = NULL;
     }
-    return token_of(k ? k->kind : kind, input, n);
+    return token_of(keyword ? keyword->kind : kind, input, n);
 }
 
 /* Returns the offset after the digits that start at offset i, or i if there are none. A single
@@ -290,9 +295,10 @@ static size_t number_length(struct str s)
 
 /* A numeric token is a number and the suffix that touches it. A suffix that starts with a time
  * unit makes the token a duration, and duration_parse() validates the rest of it later. */
-static struct token scan_numeric(struct lexer *lx, struct str input)
+static struct token scan_numeric(struct lexer *lexer, struct str input)
 {
-    size_t suffix = number_length(input), end = suffix;
+    size_t suffix = number_length(input);
+    size_t end = suffix;
     while (is_word_byte(byte_at(input, end)) || byte_at(input, end) == '.')
         end++;
 
@@ -300,31 +306,32 @@ static struct token scan_numeric(struct lexer *lx, struct str input)
         return token_of(T_NUMBER, input, end);
     if (strchr("ywdhms", input.p[suffix]))
         return token_of(T_DURATION, input, end);
-    return error_token(lx, "bad number or duration syntax: \"%.*s\"", int_from_size(end), input.p);
+    return error_token(lexer, "bad number or duration syntax: \"%.*s\"", int_from_size(end),
+                       input.p);
 }
 
 /* Returns the error for an escape sequence that could not be decoded. `escape` starts after the
  * backslash and is not empty. */
-static struct token bad_escape(struct lexer *lx, struct str escape)
+static struct token bad_escape(struct lexer *lexer, struct str escape)
 {
     size_t size;
     rune r = utf8_decode(escape, &size);
     if (r == 'x' || r == 'u' || r == 'U' || (r >= '0' && r <= '7'))
-        return error_token(lx, "invalid character code in escape sequence that starts with \\%c",
+        return error_token(lexer, "invalid character code in escape sequence that starts with \\%c",
                            escape.p[0]);
     if (!rune_is_printable(r))
-        return error_token(lx, "unknown escape sequence U+%04X", r);
-    return error_token(lx, "unknown escape sequence U+%04X '%.*s'", r, (int)size, escape.p);
+        return error_token(lexer, "unknown escape sequence U+%04X", r);
+    return error_token(lexer, "unknown escape sequence U+%04X '%.*s'", r, (int)size, escape.p);
 }
 
 /* Validates and decodes a string in one pass. Backquoted strings have no escape sequences and may
  * contain line feeds. */
-static struct token scan_string(struct lexer *lx, struct str input)
+static struct token scan_string(struct lexer *lexer, struct str input)
 {
     const char quote = input.p[0];
     const bool raw = quote == '`';
     struct str rest = str_from(input, 1);
-    buf_reset(&lx->decoded);
+    buf_reset(&lexer->decoded);
 
     for (;;) {
         /* Copy everything up to the next byte that has a meaning. */
@@ -333,72 +340,72 @@ static struct token scan_string(struct lexer *lx, struct str input)
                (raw || (rest.p[n] != '\\' && rest.p[n] != '\n')))
             n++;
         if (!utf8_valid(str_of(rest.p, n)))
-            return error_token(lx, "invalid UTF-8 rune");
-        buf_append(&lx->decoded, rest.p, n);
+            return error_token(lexer, "invalid UTF-8 rune");
+        buf_append(&lexer->decoded, rest.p, n);
         rest = str_from(rest, n);
 
         if (byte_at(rest, 0) == quote)
             break;
         if (rest.n < 2 || rest.p[0] == '\n')
-            return error_token(lx, "unterminated %s string", raw ? "raw" : "quoted");
+            return error_token(lexer, "unterminated %s string", raw ? "raw" : "quoted");
         struct str escape = str_from(rest, 1);
-        if (!go_unquote_char(&lx->decoded, &rest, quote))
-            return bad_escape(lx, escape);
+        if (!go_unquote_char(&lexer->decoded, &rest, quote))
+            return bad_escape(lexer, escape);
     }
 
-    struct token t = token_of(T_STRING, input, input.n - rest.n + 1);
-    t.value = arena_str(lx->arena, buf_view(&lx->decoded));
-    return t;
+    struct token token = token_of(T_STRING, input, input.n - rest.n + 1);
+    token.value = arena_str(lexer->arena, buf_view(&lexer->decoded));
+    return token;
 }
 
 /* Returns T_EOF, or an error that names the delimiter that is still open. */
-static struct token scan_end(struct lexer *lx, struct str input)
+static struct token scan_end(struct lexer *lexer, struct str input)
 {
-    if (lx->scope == IN_MATCHERS)
-        return error_token(lx, "unexpected end of input inside braces");
-    if (lx->previous == T_LBRACKET)
-        return error_token(lx, "unexpected end of input in duration expression");
-    if (lx->scope != IN_EXPR)
-        return error_token(lx, "unclosed left bracket");
-    if (lx->open_parens > 0)
-        return error_token(lx, "unclosed left parenthesis");
+    if (lexer->scope == IN_MATCHERS)
+        return error_token(lexer, "unexpected end of input inside braces");
+    if (lexer->previous == T_LBRACKET)
+        return error_token(lexer, "unexpected end of input in duration expression");
+    if (lexer->scope != IN_EXPR)
+        return error_token(lexer, "unclosed left bracket");
+    if (lexer->open_parens > 0)
+        return error_token(lexer, "unclosed left parenthesis");
     return token_of(T_EOF, input, 0);
 }
 
-static struct token scan_token(struct lexer *lx, struct str input)
+static struct token scan_token(struct lexer *lexer, struct str input)
 {
     if (input.n == 0)
-        return scan_end(lx, input);
+        return scan_end(lexer, input);
 
     char c = input.p[0];
-    if (c == '_' || ascii_is_alpha(c) || (c == ':' && lx->scope == IN_EXPR))
-        return scan_word(lx, input);
-    if ((c == '"' || c == '\'' || c == '`') && !(lx->scope & IN_BRACKETS))
-        return scan_string(lx, input);
-    if (ascii_is_digit(c == '.' ? byte_at(input, 1) : c) && lx->scope != IN_MATCHERS)
-        return scan_numeric(lx, input);
-    return scan_symbol(lx, input);
+    if (c == '_' || ascii_is_alpha(c) || (c == ':' && lexer->scope == IN_EXPR))
+        return scan_word(lexer, input);
+    if ((c == '"' || c == '\'' || c == '`') && !(lexer->scope & IN_BRACKETS))
+        return scan_string(lexer, input);
+    if (ascii_is_digit(c == '.' ? byte_at(input, 1) : c) && lexer->scope != IN_MATCHERS)
+        return scan_numeric(lexer, input);
+    return scan_symbol(lexer, input);
 }
 
-void promql_lex(struct arena *a, struct str text, struct tokens *out)
+void promql_lex(struct arena *arena, struct str text, struct tokens *out)
 {
-    struct lexer lx = { .arena = a, .scope = IN_EXPR };
+    struct lexer lexer = { .arena = arena, .scope = IN_EXPR };
     size_t offset = 0;
     *out = (struct tokens){ 0 };
 
     do {
         offset += filler_length(str_from(text, offset));
-        struct token t = scan_token(&lx, str_from(text, offset));
-        t.start = u32_from_size(offset);
-        offset += t.kind == T_ERROR ? 0 : t.text.n;
-        t.end = u32_from_size(offset);
+        struct token token = scan_token(&lexer, str_from(text, offset));
+        token.start = u32_from_size(offset);
+        offset += token.kind == T_ERROR ? 0 : token.text.n;
+        token.end = u32_from_size(offset);
 
-        ARENA_RESERVE(a, out->v, out->capacity, out->n + 1);
-        out->v[out->n++] = t;
-        lx.previous = t.kind;
-    } while (lx.previous != T_EOF && lx.previous != T_ERROR);
+        ARENA_RESERVE(arena, out->v, out->capacity, out->n + 1);
+        out->v[out->n++] = token;
+        lexer.previous = token.kind;
+    } while (lexer.previous != T_EOF && lexer.previous != T_ERROR);
 
-    buf_deinit(&lx.decoded);
+    buf_deinit(&lexer.decoded);
 }
 
 /* Literals in error messages are cut to this many characters. */
@@ -424,14 +431,14 @@ static const struct description {
     { T_EOF, T_MIN_OF, "", "", QUOTED },
 };
 
-struct str promql_token_desc(struct arena *a, const struct token *t)
+struct str promql_token_desc(struct arena *arena, const struct token *token)
 {
     const struct description *d = descriptions;
-    while (t->kind < d->first || t->kind > d->last)
+    while (token->kind < d->first || token->kind > d->last)
         d++;
 
-    bool cut = d->style == ABBREVIATED && t->text.n > DESCRIBED_LITERAL_MAX;
-    struct str text = cut ? utf8_prefix(t->text, DESCRIBED_LITERAL_MAX) : t->text;
-    text = d->style == BARE ? arena_lower(a, text) : go_quote_in(a, text);
-    return arena_printf(a, "%s%.*s%s", d->prefix, STR_ARG(text), cut ? "..." : d->suffix);
+    bool cut = d->style == ABBREVIATED && token->text.n > DESCRIBED_LITERAL_MAX;
+    struct str text = cut ? utf8_prefix(token->text, DESCRIBED_LITERAL_MAX) : token->text;
+    text = d->style == BARE ? arena_lower(arena, text) : go_quote_in(arena, text);
+    return arena_printf(arena, "%s%.*s%s", d->prefix, STR_ARG(text), cut ? "..." : d->suffix);
 }

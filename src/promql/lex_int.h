@@ -102,17 +102,17 @@ struct tokens {
     size_t n, capacity;
 };
 
-/* Splits a query of at most regex_text_limit() bytes into tokens. The last token in *out is T_EOF or
- * T_ERROR. The list is allocated in the arena and also points into text. */
-void promql_lex(struct arena *a, struct str text, struct tokens *out);
+/* Splits a query of at most regex_text_limit() bytes into tokens. The last token in *out is T_EOF
+ * or T_ERROR. The list is allocated in the arena and also points into text. */
+void promql_lex(struct arena *arena, struct str text, struct tokens *out);
 
 /* Returns the description of a token that syntax errors use, such as `identifier "x"` or `<op:+>`.
  * The result is valid as long as the arena. */
-struct str promql_token_desc(struct arena *a, const struct token *t);
+struct str promql_token_desc(struct arena *arena, const struct token *token);
 
-static inline bool token_is_keyword(enum token_kind k)
+static inline bool token_is_keyword(enum token_kind kind)
 {
-    return k >= T_AND && k <= T_MIN_OF;
+    return kind >= T_AND && kind <= T_MIN_OF;
 }
 
 #endif

@@ -47,11 +47,19 @@ double math_op(enum promql_op op, double l, double r)
 
 static int value_order(const void *a, const void *b)
 {
-    double x = *(const double *)a, y = *(const double *)b;
-    bool xn = isnan(x), yn = isnan(y);
-    if (xn || yn)
-        return xn && yn ? 0 : xn ? -1 : 1;
-    return x < y ? -1 : x > y;
+    return f64_compare(*(const double *)a, *(const double *)b);
+}
+
+static double median_of_three(double a, double b, double c)
+{
+    if (a < b) {
+        if (b < c)
+            return b;
+        return a < c ? c : a;
+    }
+    if (a < c)
+        return a;
+    return b < c ? c : b;
 }
 
 /* Moves the k-th smallest value to v[k], with no larger value before it and no smaller value after
@@ -68,8 +76,7 @@ static void select_nth(double *v, size_t n, size_t k)
         }
         budget -= span;
 
-        double a = v[low], b = v[low + span / 2], c = v[high];
-        double pivot = a < b ? (b < c ? b : a < c ? c : a) : (a < c ? a : b < c ? c : b);
+        double pivot = median_of_three(v[low], v[low + span / 2], v[high]);
         size_t i = low, j = high;
         for (;;) {
             while (v[i] < pivot)
@@ -78,13 +85,13 @@ static void select_nth(double *v, size_t n, size_t k)
                 j--;
             if (i >= j)
                 break;
-            double t = v[i];
+            double swapped = v[i];
             v[i++] = v[j];
-            v[j--] = t;
+            v[j--] = swapped;
         }
 
-        /* Now v[low..i) <= pivot <= v[i..high]. Both parts must be non-empty to guarantee progress.
-         */
+        /* Now v[low..i) <= pivot <= v[i..high]. Both parts must be non-empty to guarantee
+         * progress. */
         if (i == low)
             i++;
         if (k < i)
@@ -105,27 +112,29 @@ double math_quantile(double q, double *values, size_t n)
     size_t nans = 0;
     for (size_t i = 0; i < n; i++) { /* Move the NaNs to the front. */
         if (isnan(values[i])) {
-            double t = values[nans];
+            double swapped = values[nans];
             values[nans++] = values[i];
-            values[i] = t;
+            values[i] = swapped;
         }
     }
 
-    double rank = q * (double)(n - 1), low = floor(rank);
-    size_t lo = low > 0 ? (size_t)low : 0, hi = lo + 1 < n ? lo + 1 : n - 1;
+    double rank = q * (double)(n - 1);
+    double whole_rank = floor(rank);
+    size_t lo = whole_rank > 0 ? (size_t)whole_rank : 0;
+    size_t hi = lo + 1 < n ? lo + 1 : n - 1;
     if (lo >= nans)
         select_nth(values + nans, n - nans, lo - nans);
     if (hi > lo && hi >= nans) { /* The upper neighbour is the smallest of the remaining values. */
         size_t least = hi;
         for (size_t i = hi + 1; i < n; i++)
             least = values[i] < values[least] ? i : least;
-        double t = values[hi];
+        double swapped = values[hi];
         values[hi] = values[least];
-        values[least] = t;
+        values[least] = swapped;
     }
 
-    double w = rank - low;
-    return values[lo] * (1 - w) + values[hi] * w;
+    double weight = rank - whole_rank;
+    return values[lo] * (1 - weight) + values[hi] * weight;
 }
 
 /* Returns whether a and b differ by less than eps, relative to |a| + |b|. A relative difference
@@ -137,7 +146,11 @@ bool math_almost_equal(double a, double b, double eps)
         return isnan(a) && isnan(b) && is_stale_nan(a) == is_stale_nan(b);
 
     double magnitude = a == 0 || b == 0 ? 0 : fabs(a) + fabs(b);
-    double reference = magnitude < DBL_MIN ? DBL_MIN : magnitude > DBL_MAX ? DBL_MAX : magnitude;
+    double reference = magnitude;
+    if (magnitude < DBL_MIN)
+        reference = DBL_MIN;
+    else if (magnitude > DBL_MAX)
+        reference = DBL_MAX;
     return a == b || fabs(a - b) / reference < eps;
 }
 
@@ -159,38 +172,38 @@ double math_max(double a, double b)
     return a > b || (a == b && !signbit(a)) ? a : b;
 }
 
-void average_add(struct average *a, double v)
+void math_average_add(struct average *average, double v)
 {
-    a->n++;
-    if (a->n == 1) {
-        a->k = (struct kahan){ v, 0 };
+    average->n++;
+    if (average->n == 1) {
+        average->total = (struct kahan){ v, 0 };
         return;
     }
 
-    double k = (double)a->n;
-    if (!a->running) {
-        struct kahan next = a->k;
+    double count = (double)average->n;
+    if (!average->running) {
+        struct kahan next = average->total;
         kahan_add(&next, v);
         if (!isinf(next.sum)) {
-            a->k = next;
+            average->total = next;
             return;
         }
 
         /* The sum would overflow, so convert it to a running mean. */
-        a->running = true;
-        a->k.sum /= k - 1;
-        a->k.c /= k - 1;
+        average->running = true;
+        average->total.sum /= count - 1;
+        average->total.error /= count - 1;
     }
 
-    double q = (k - 1) / k;
-    a->k.sum *= q;
-    a->k.c *= q;
-    kahan_add(&a->k, v / k);
+    double old_share = (count - 1) / count;
+    average->total.sum *= old_share;
+    average->total.error *= old_share;
+    kahan_add(&average->total, v / count);
 }
 
-double average_value(const struct average *a)
+double math_average_value(const struct average *average)
 {
-    if (a->running)
-        return a->k.sum + a->k.c;
-    return a->k.sum / (double)a->n + a->k.c / (double)a->n;
+    if (average->running)
+        return average->total.sum + average->total.error;
+    return average->total.sum / (double)average->n + average->total.error / (double)average->n;
 }

@@ -12,82 +12,82 @@ static bool set_float(struct point *out, double v)
 
 /* Returns whether the window has floats, for functions that ignore histograms. Adds an annotation
  * if it has both. */
-static bool floats_only(struct range_call *c, const struct window *w)
+static bool floats_only(struct range_call *call, const struct window *w)
 {
     if (w->n && w->hn)
-        annotate_info(c->ev, range_arg_at(c, 0),
+        annotate_info(call->ev, range_arg_at(call, 0),
                       "ignored histograms in a range containing both floats and histograms%.*s",
-                      STR_ARG(annotation_metric_suffix(c->ev, c->metric)));
+                      STR_ARG(annotation_metric_suffix(call->ev, call->metric)));
     return w->n > 0;
 }
 
 /* Adds a warning and returns true if the window has both floats and histograms. */
-static bool warn_if_mixed(struct range_call *c, const struct window *w)
+static bool warn_if_mixed(struct range_call *call, const struct window *w)
 {
     if (!w->n || !w->hn)
         return false;
-    annotate_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
+    annotate_mixed_types(call->ev, range_arg_at(call, 0), call->metric);
     return true;
 }
 
 /* ---- Sums and counts ---- */
 
 /* Computes the sum or average of the histograms in a window. */
-static bool sum_histograms(struct range_call *c, const struct window *w, bool avg,
+static bool sum_histograms(struct range_call *call, const struct window *w, bool avg,
                            struct point *out)
 {
-    struct histogram_total t = { 0 };
-    uint32_t at = range_arg_at(c, 0);
-    for (size_t i = 0; i < w->hn && !t.failed; i++)
-        histogram_total_add(c->ev, eval_scratch(c->ev), &t, w->h[i], avg);
-    if (t.failed) {
-        annotate_mixed_schemas(c->ev, at, c->metric);
+    struct histogram_total total = { 0 };
+    uint32_t at = range_arg_at(call, 0);
+    for (size_t i = 0; i < w->hn && !total.failed; i++)
+        histogram_total_add(call->ev, eval_scratch(call->ev), &total, w->h[i], avg);
+    if (total.failed) {
+        annotate_mixed_schemas(call->ev, at, call->metric);
         return true;
     }
 
-    if (t.seen_reset && t.seen_no_reset)
-        annotate_warning(c->ev, at, "conflicting counter resets during histogram aggregation");
-    if (t.reconciled)
-        annotate_info(c->ev, at, "mismatched custom buckets were reconciled during aggregation");
-    *out = (struct point){ CELL_HISTOGRAM, 0, histogram_total_value(c->ev, &t, avg) };
+    if (total.seen_reset && total.seen_no_reset)
+        annotate_warning(call->ev, at, "conflicting counter resets during histogram aggregation");
+    if (total.reconciled)
+        annotate_info(call->ev, at, "mismatched custom buckets were reconciled during aggregation");
+    *out = (struct point){ CELL_HISTOGRAM, 0, histogram_total_value(call->ev, &total, avg) };
     return true;
 }
 
-static bool sum_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool sum_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (warn_if_mixed(c, w))
+    if (warn_if_mixed(call, w))
         return true;
     if (w->hn)
-        return sum_histograms(c, w, false, out);
+        return sum_histograms(call, w, false, out);
 
     struct kahan k = { 0, 0 };
     for (size_t i = 0; i < w->n; i++)
         kahan_add(&k, w->v[i]);
-    return set_float(out, isinf(k.sum) ? k.sum : k.sum + k.c);
+    return set_float(out, isinf(k.sum) ? k.sum : k.sum + k.error);
 }
 
-static bool avg_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool avg_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (warn_if_mixed(c, w))
+    if (warn_if_mixed(call, w))
         return true;
     if (w->hn)
-        return sum_histograms(c, w, true, out);
+        return sum_histograms(call, w, true, out);
 
-    struct average a = { 0 };
+    struct average average = { 0 };
     for (size_t i = 0; i < w->n; i++)
-        average_add(&a, w->v[i]);
-    return set_float(out, average_value(&a));
+        math_average_add(&average, w->v[i]);
+    return set_float(out, math_average_value(&average));
 }
 
-static bool count_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool count_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    (void)c;
+    (void)call;
     return set_float(out, (double)(w->n + w->hn));
 }
 
-static bool present_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool present_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    (void)c;
+    (void)call;
     (void)w;
     return set_float(out, 1);
 }
@@ -96,62 +96,63 @@ static bool present_eval(struct range_call *c, const struct window *w, struct po
 
 /* Computes the minimum or maximum, or its timestamp in seconds. Among equal values, the first
  * supplies the value and the last supplies the timestamp. */
-static bool find_extreme(struct range_call *c, const struct window *w, bool want_max,
+static bool find_extreme(struct range_call *call, const struct window *w, bool want_max,
                          bool want_time, struct point *out)
 {
-    if (!floats_only(c, w))
+    if (!floats_only(call, w))
         return true;
 
     size_t best = 0;
     for (size_t i = 1; i < w->n; i++) {
-        double v = w->v[i], b = w->v[best];
-        if (want_time ? (want_max ? v >= b : v <= b) || isnan(b)
-                      : (want_max ? v > b : v < b) || isnan(b))
+        const double v = w->v[i], extreme = w->v[best];
+        const bool is_better = want_max ? v > extreme : v < extreme;
+        if (is_better || (want_time && v == extreme) || isnan(extreme))
             best = i;
     }
     return set_float(out, want_time ? (double)w->t[best] / 1000 : w->v[best]);
 }
 
-static bool min_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool min_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(c, w, false, false, out);
+    return find_extreme(call, w, false, false, out);
 }
 
-static bool max_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool max_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(c, w, true, false, out);
+    return find_extreme(call, w, true, false, out);
 }
 
-static bool ts_min_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool ts_min_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(c, w, false, true, out);
+    return find_extreme(call, w, false, true, out);
 }
 
-static bool ts_max_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool ts_max_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(c, w, true, true, out);
+    return find_extreme(call, w, true, true, out);
 }
 
 /* Computes the minimum or maximum of all windows in one pass with a monotonic queue. The queue
  * holds the indexes of the samples that can still become the extreme of a window, best first. Among
  * equal values the earliest wins, as in find_extreme(). NaNs are never queued. */
-static size_t extreme_column(struct range_call *c, bool want_max)
+static size_t extreme_column(struct range_call *call, bool want_max)
 {
-    const struct spans *sp = &c->spans;
-    const double *v = c->series->v;
-    uint32_t *queue = c->queue;
-    if (c->queue_capacity < c->series->n) {
-        c->queue_capacity = c->series->n + c->series->n / 2;
-        queue = c->queue = eval_alloc(c->ev, c->queue_capacity, sizeof *queue);
+    const struct spans *spans = &call->spans;
+    const double *v = call->series->v;
+    uint32_t *queue = call->queue;
+    if (call->queue_capacity < call->series->n) {
+        call->queue_capacity = call->series->n + call->series->n / 2;
+        call->queue = eval_alloc(call->ev, call->queue_capacity, sizeof *queue);
+        queue = call->queue;
         if (!queue) {
-            c->queue_capacity = 0;
+            call->queue_capacity = 0;
             return SIZE_MAX;
         }
     }
 
     size_t front = 0, back = 0, seen = 0, cells = 0;
-    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
-        size_t from = sp->from[i], to = sp->to[i];
+    for (size_t i = call->steps.begin; i < call->steps.end; i++) {
+        size_t from = spans->from[i], to = spans->to[i];
         for (; seen < to; seen++) {
             double x = v[seen];
             if (isnan(x))
@@ -165,77 +166,77 @@ static size_t extreme_column(struct range_call *c, bool want_max)
             continue;
         while (front < back && queue[front] < from)
             front++;
-        column_set(c->out, i, front < back ? v[queue[front]] : F64_NAN);
+        column_set(call->out, i, front < back ? v[queue[front]] : F64_NAN);
         cells++;
     }
     return cells;
 }
 
-static size_t min_all(struct range_call *c)
+static size_t min_column(struct range_call *call)
 {
-    return extreme_column(c, false);
+    return extreme_column(call, false);
 }
 
-static size_t max_all(struct range_call *c)
+static size_t max_column(struct range_call *call)
 {
-    return extreme_column(c, true);
+    return extreme_column(call, true);
 }
 
 /* The last sample and the size of a window follow from its indexes alone. */
-static size_t last_all(struct range_call *c)
+static size_t last_column(struct range_call *call)
 {
-    const struct spans *sp = &c->spans;
+    const struct spans *spans = &call->spans;
     size_t cells = 0;
-    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
-        if (sp->from[i] == sp->to[i])
+    for (size_t i = call->steps.begin; i < call->steps.end; i++) {
+        if (spans->from[i] == spans->to[i])
             continue;
-        column_set(c->out, i, c->series->v[sp->to[i] - 1]);
+        column_set(call->out, i, call->series->v[spans->to[i] - 1]);
         cells++;
     }
     return cells;
 }
 
-static size_t count_all(struct range_call *c)
+static size_t count_column(struct range_call *call)
 {
-    const struct spans *sp = &c->spans;
+    const struct spans *spans = &call->spans;
     size_t cells = 0;
-    for (size_t i = c->steps.begin; i < c->steps.end; i++) {
-        if (sp->from[i] == sp->to[i])
+    for (size_t i = call->steps.begin; i < call->steps.end; i++) {
+        if (spans->from[i] == spans->to[i])
             continue;
-        column_set(c->out, i, (double)(sp->to[i] - sp->from[i]));
+        column_set(call->out, i, (double)(spans->to[i] - spans->from[i]));
         cells++;
     }
     return cells;
 }
 
-static bool first_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool first_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    (void)c;
+    (void)call;
     if (w->n && (!w->hn || w->t[0] < w->ht[0]))
         return set_float(out, w->v[0]);
     *out = (struct point){ CELL_HISTOGRAM, 0, w->h[0] };
     return true;
 }
 
-static bool last_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool last_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    (void)c;
+    (void)call;
     if (w->n && (!w->hn || w->t[w->n - 1] > w->ht[w->hn - 1]))
         return set_float(out, w->v[w->n - 1]);
     *out = (struct point){ CELL_HISTOGRAM, 0, w->h[w->hn - 1] };
     return true;
 }
 
-static bool ts_first_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool ts_first_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    (void)c;
+    (void)call;
     int64_t t = !w->hn || (w->n && w->t[0] < w->ht[0]) ? w->t[0] : w->ht[0];
     return set_float(out, (double)t / 1000);
 }
 
-static bool ts_last_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool ts_last_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    (void)c;
+    (void)call;
     int64_t t =
         !w->hn || (w->n && w->t[w->n - 1] > w->ht[w->hn - 1]) ? w->t[w->n - 1] : w->ht[w->hn - 1];
     return set_float(out, (double)t / 1000);
@@ -245,7 +246,7 @@ static bool ts_last_eval(struct range_call *c, const struct window *w, struct po
 
 static double kahan_total(struct kahan k)
 {
-    return k.sum + k.c;
+    return k.sum + k.error;
 }
 
 /* Returns the population variance of the floats in a window. This is Welford's online algorithm
@@ -263,24 +264,24 @@ static double variance(const struct window *w)
     return kahan_total(squared_deviations) / (double)w->n;
 }
 
-static bool stddev_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool stddev_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return !floats_only(c, w) || set_float(out, sqrt(variance(w)));
+    return !floats_only(call, w) || set_float(out, sqrt(variance(w)));
 }
 
-static bool stdvar_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool stdvar_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return !floats_only(c, w) || set_float(out, variance(w));
+    return !floats_only(call, w) || set_float(out, variance(w));
 }
 
-static bool quantile_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool quantile_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    double q = c->params[0][c->step];
-    if (!floats_only(c, w))
+    double q = call->params[0][call->step];
+    if (!floats_only(call, w))
         return true;
-    annotate_bad_quantile(c->ev, range_arg_at(c, 0), q);
+    annotate_bad_quantile(call->ev, range_arg_at(call, 0), q);
 
-    double *v = range_scratch(c, w->n);
+    double *v = range_scratch(call, w->n);
     if (!v)
         return false;
     memcpy(v, w->v, w->n * sizeof *v);
@@ -288,11 +289,11 @@ static bool quantile_eval(struct range_call *c, const struct window *w, struct p
 }
 
 /* Computes the median absolute deviation. */
-static bool mad_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool mad_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (!floats_only(c, w))
+    if (!floats_only(call, w))
         return true;
-    double *v = range_scratch(c, w->n);
+    double *v = range_scratch(call, w->n);
     if (!v)
         return false;
 
@@ -312,57 +313,69 @@ static bool mad_eval(struct range_call *c, const struct window *w, struct point 
 
 /* ---- Changes and resets ---- */
 
+static bool float_was_reset(const struct window *w, size_t i, bool use_starts)
+{
+    return w->v[i] < w->v[i - 1] ||
+           (use_starts && w->st && start_time_reset(w->t[i - 1], w->st[i - 1], w->t[i], w->st[i]));
+}
+
+static bool histogram_was_reset(struct eval *ev, const struct window *w, size_t i, bool use_starts)
+{
+    return eval_is_histogram_reset(ev, w->h[i], w->h[i - 1]) ||
+           (use_starts && w->hst &&
+            start_time_reset(w->ht[i - 1], w->hst[i - 1], w->ht[i], w->hst[i]));
+}
+
 /* Counts the resets or changes between consecutive samples, visiting floats and histograms in time
  * order. A switch between the two types always counts. */
-static bool count_transitions(struct range_call *c, const struct window *whole, bool resets,
+static bool count_transitions(struct range_call *call, const struct window *whole, bool resets,
                               struct point *out)
 {
     struct window narrowed;
     const struct window *w = whole;
-    if (c->modifiers->anchored) {
+    if (call->modifiers->anchored) {
         if (!extended_window(whole, &narrowed))
             return true;
         w = &narrowed;
     }
 
     size_t i = 0, k = 0, count = 0;
-    bool use_starts = resets && c->ev->features & PROMQL_START_TIMES;
+    bool use_starts = resets && call->ev->features & PROMQL_START_TIMES;
     enum cell prev = CELL_NONE;
     while (i < w->n || k < w->hn) {
         bool is_float = k >= w->hn || (i < w->n && w->t[i] < w->ht[k]);
-        if (prev != CELL_NONE && (prev == CELL_FLOAT) != is_float) {
+        const enum cell kind = is_float ? CELL_FLOAT : CELL_HISTOGRAM;
+        bool is_transition;
+        if (prev != kind)
+            is_transition = prev != CELL_NONE;
+        else if (resets && is_float)
+            is_transition = float_was_reset(w, i, use_starts);
+        else if (resets)
+            is_transition = histogram_was_reset(call->ev, w, k, use_starts);
+        else if (is_float)
+            is_transition = w->v[i] != w->v[i - 1] && !(isnan(w->v[i]) && isnan(w->v[i - 1]));
+        else
+            is_transition = !float_histogram_eq(w->h[k], w->h[k - 1]);
+        if (is_transition)
             count++;
-        } else if (prev == CELL_FLOAT) {
-            double v = w->v[i], p = w->v[i - 1];
-            if (resets)
-                count += v < p || (use_starts && w->st &&
-                                   start_time_reset(w->t[i - 1], w->st[i - 1], w->t[i], w->st[i]));
-            else
-                count += v != p && !(isnan(v) && isnan(p));
-        } else if (prev == CELL_HISTOGRAM) {
-            const struct float_histogram *h = w->h[k], *p = w->h[k - 1];
-            if (resets)
-                count += histogram_is_reset(c->ev, h, p) ||
-                         (use_starts && w->hst &&
-                          start_time_reset(w->ht[k - 1], w->hst[k - 1], w->ht[k], w->hst[k]));
-            else
-                count += !float_histogram_eq(h, p);
-        }
 
-        prev = is_float ? CELL_FLOAT : CELL_HISTOGRAM;
-        *(is_float ? &i : &k) += 1;
+        prev = kind;
+        if (is_float)
+            i++;
+        else
+            k++;
     }
     return set_float(out, (double)count);
 }
 
-static bool changes_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool changes_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return count_transitions(c, w, false, out);
+    return count_transitions(call, w, false, out);
 }
 
-static bool resets_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool resets_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return count_transitions(c, w, true, out);
+    return count_transitions(call, w, true, out);
 }
 
 /* ---- Regression and smoothing ---- */
@@ -397,24 +410,26 @@ static struct line fit_line(const struct window *w, int64_t origin_ms)
         kahan_add(&products, seconds * w->v[i]);
     }
 
-    double n = (double)w->n, t = kahan_total(times), v = kahan_total(values);
+    double n = (double)w->n;
+    double t = kahan_total(times);
+    double v = kahan_total(values);
     double slope = (kahan_total(products) - t * v / n) / (kahan_total(squares) - t * t / n);
     return (struct line){ slope, v / n - slope * t / n };
 }
 
-static bool deriv_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool deriv_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (!floats_only(c, w) || w->n < 2)
+    if (!floats_only(call, w) || w->n < 2)
         return true;
     return set_float(out, fit_line(w, w->t[0]).slope);
 }
 
-static bool predict_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool predict_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (!floats_only(c, w) || w->n < 2)
+    if (!floats_only(call, w) || w->n < 2)
         return true;
     const struct line line = fit_line(w, w->now);
-    return set_float(out, line.slope * c->params[1][c->step] + line.intercept);
+    return set_float(out, line.slope * call->params[1][call->step] + line.intercept);
 }
 
 static bool check_factor(struct eval *ev, const char *name, const char *symbol, double factor)
@@ -426,12 +441,13 @@ static bool check_factor(struct eval *ev, const char *name, const char *symbol, 
 }
 
 /* Computes the final level of Holt's linear trend method (Holt, 1957). */
-static bool smoothing_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool smoothing_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    double alpha = c->params[1][c->step], beta = c->params[2][c->step];
-    if (!check_factor(c->ev, "smoothing", "sf", alpha) || !check_factor(c->ev, "trend", "tf", beta))
+    double alpha = call->params[1][call->step], beta = call->params[2][call->step];
+    if (!check_factor(call->ev, "smoothing", "sf", alpha) ||
+        !check_factor(call->ev, "trend", "tf", beta))
         return false;
-    if (!floats_only(c, w) || w->n < 2)
+    if (!floats_only(call, w) || w->n < 2)
         return true;
 
     double level = w->v[0], trend = w->v[1] - w->v[0];
@@ -443,24 +459,24 @@ static bool smoothing_eval(struct range_call *c, const struct window *w, struct 
     return set_float(out, level);
 }
 
-const struct range_function range_sum = { sum_eval, NULL, NULL },
-                            range_avg = { avg_eval, NULL, NULL },
-                            range_count = { count_eval, NULL, count_all },
-                            range_present = { present_eval, NULL, NULL },
-                            range_min = { min_eval, NULL, min_all },
-                            range_max = { max_eval, NULL, max_all },
-                            range_ts_min = { ts_min_eval, NULL, NULL },
-                            range_ts_max = { ts_max_eval, NULL, NULL },
-                            range_first = { first_eval, NULL, NULL },
-                            range_last = { last_eval, NULL, last_all },
-                            range_ts_first = { ts_first_eval, NULL, NULL },
-                            range_ts_last = { ts_last_eval, NULL, NULL },
-                            range_stddev = { stddev_eval, NULL, NULL },
-                            range_stdvar = { stdvar_eval, NULL, NULL },
-                            range_quantile = { quantile_eval, NULL, NULL },
-                            range_mad = { mad_eval, NULL, NULL },
-                            range_changes = { changes_eval, NULL, NULL },
-                            range_resets = { resets_eval, NULL, NULL },
-                            range_deriv = { deriv_eval, NULL, NULL },
-                            range_predict = { predict_eval, NULL, NULL },
-                            range_smoothing = { smoothing_eval, NULL, NULL };
+const struct range_function range_sum = { .eval = sum_eval };
+const struct range_function range_avg = { .eval = avg_eval };
+const struct range_function range_count = { .eval = count_eval, .column = count_column };
+const struct range_function range_present = { .eval = present_eval };
+const struct range_function range_min = { .eval = min_eval, .column = min_column };
+const struct range_function range_max = { .eval = max_eval, .column = max_column };
+const struct range_function range_ts_min = { .eval = ts_min_eval };
+const struct range_function range_ts_max = { .eval = ts_max_eval };
+const struct range_function range_first = { .eval = first_eval };
+const struct range_function range_last = { .eval = last_eval, .column = last_column };
+const struct range_function range_ts_first = { .eval = ts_first_eval };
+const struct range_function range_ts_last = { .eval = ts_last_eval };
+const struct range_function range_stddev = { .eval = stddev_eval };
+const struct range_function range_stdvar = { .eval = stdvar_eval };
+const struct range_function range_quantile = { .eval = quantile_eval };
+const struct range_function range_mad = { .eval = mad_eval };
+const struct range_function range_changes = { .eval = changes_eval };
+const struct range_function range_resets = { .eval = resets_eval };
+const struct range_function range_deriv = { .eval = deriv_eval };
+const struct range_function range_predict = { .eval = predict_eval };
+const struct range_function range_smoothing = { .eval = smoothing_eval };

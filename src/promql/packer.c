@@ -5,6 +5,8 @@
  * are joined at the end. Until then, the newest pieces can be discarded by lowering the count. */
 #include "promql/eval_int.h"
 
+#include "base/minmax.h"
+
 struct packed_piece {
     struct promql_series series;
     struct label_entry *entry;  /* NULL if the piece is known to be the only one of its series. */
@@ -12,207 +14,233 @@ struct packed_piece {
     bool follows;               /* An earlier piece has the same labels. */
 };
 
-bool packer_init(struct packer *p, struct eval *ev, const struct frame *f)
+bool packer_init(struct packer *packer, struct eval *ev, const struct frame *frame)
 {
-    *p = (struct packer){ .ev = ev, .frame = f, .times = eval_alloc(ev, f->n, sizeof *p->times) };
-    for (size_t i = 0; p->times && i < f->n; i++)
-        p->times[i] = frame_time(f, i);
-    return p->times != NULL;
+    *packer = (struct packer){ .ev = ev,
+                               .frame = frame,
+                               .times = eval_alloc(ev, frame->n, sizeof *packer->times) };
+    for (size_t i = 0; packer->times && i < frame->n; i++)
+        packer->times[i] = frame_time(frame, i);
+    return packer->times != NULL;
 }
 
-void packer_deinit(struct packer *p)
+void packer_deinit(struct packer *packer)
 {
-    label_index_deinit(&p->by_labels);
+    label_index_deinit(&packer->by_labels);
 }
 
-/* Appends a piece without samples. */
-static struct promql_series *add_piece(struct packer *p, struct labels labels, bool is_only)
+/* Appends a piece without samples. is_only means that no other piece can have these labels, which
+ * saves the lookup. */
+static struct promql_series *add_piece(struct packer *packer, struct labels labels, bool is_only)
 {
-    struct eval *ev = p->ev;
-    if (!(p->pieces = eval_grow(ev, p->pieces, p->n, &p->capacity, sizeof *p->pieces)))
+    struct eval *ev = packer->ev;
+    packer->pieces =
+        eval_grow(ev, packer->pieces, packer->n, &packer->capacity, sizeof *packer->pieces);
+    if (!packer->pieces)
         return NULL;
 
-    struct label_entry *entry = is_only ? NULL : label_index_get(ev, &p->by_labels, labels, NULL);
+    struct label_entry *entry =
+        is_only ? NULL : label_index_get(ev, &packer->by_labels, labels, NULL);
+    /* Until packer_finish(), a value of packer only marks an entry that owns its labels. */
     if (!entry || !entry->value)
-        labels = labels_copy(ev->a, labels);
+        labels = labels_copy(ev->arena, labels);
     if (entry && !entry->value) {
         entry->labels = labels;
-        entry->value = p;
+        entry->value = packer;
     }
 
-    p->pieces[p->n] =
+    packer->pieces[packer->n] =
         (struct packed_piece){ .series.labels = entry ? entry->labels : labels, .entry = entry };
-    return &p->pieces[p->n++].series;
+    return &packer->pieces[packer->n++].series;
 }
 
 /* Copies the samples of n cells, the first of which belongs to step `first`, into s. */
-static bool pack_cells(struct packer *p, const struct column *c, size_t first, size_t n,
+static bool pack_cells(struct packer *packer, const struct column *column, size_t first, size_t n,
                        struct promql_series *s)
 {
-    const struct step_range extent = column_extent(c, n);
+    const struct step_range extent = column_extent(column, n);
     const size_t begin = extent.begin, end = extent.end;
-    s->n = s->hn = 0;
+    size_t float_cells = 0, histogram_cells = 0;
     for (size_t i = begin; i < end; i++) {
-        s->n += c->kind[i] == CELL_FLOAT;
-        s->hn += c->kind[i] == CELL_HISTOGRAM;
+        if (column->kind[i] == CELL_FLOAT)
+            float_cells++;
+        if (column->kind[i] == CELL_HISTOGRAM)
+            histogram_cells++;
     }
+    s->n = float_cells;
+    s->hn = histogram_cells;
 
-    double *v = eval_alloc(p->ev, s->n, sizeof *v);
+    double *v = eval_alloc(packer->ev, s->n, sizeof *v);
     if (!v)
         return false;
     s->v = v;
+    /* Floats without gaps share the timestamps of the frame. */
     if (s->n == end - begin) {
-        s->t = p->times + first + begin;
-        memcpy(v, c->v + begin, s->n * sizeof *v);
+        s->t = packer->times + first + begin;
+        memcpy(v, column->v + begin, s->n * sizeof *v);
         return true;
     }
 
-    int64_t *t = eval_alloc(p->ev, s->n + s->hn, sizeof *t);
-    const struct float_histogram **h = eval_alloc(p->ev, s->hn, sizeof *h);
+    int64_t *t = eval_alloc(packer->ev, s->n + s->hn, sizeof *t);
+    const struct float_histogram **h = eval_alloc(packer->ev, s->hn, sizeof *h);
     if (!t || !h)
         return false;
     s->t = t;
     s->ht = t + s->n;
     s->h = h;
     for (size_t i = begin, floats = 0, histograms = 0; i < end; i++) {
-        if (c->kind[i] == CELL_FLOAT) {
-            t[floats] = p->times[first + i];
-            v[floats++] = c->v[i];
-        } else if (c->kind[i] == CELL_HISTOGRAM) {
-            t[s->n + histograms] = p->times[first + i];
-            h[histograms++] = c->h[i];
+        if (column->kind[i] == CELL_FLOAT) {
+            t[floats] = packer->times[first + i];
+            v[floats++] = column->v[i];
+        } else if (column->kind[i] == CELL_HISTOGRAM) {
+            t[s->n + histograms] = packer->times[first + i];
+            h[histograms++] = column->h[i];
         }
     }
     return true;
 }
 
 /* Replaces the histograms of s, which belong to another arena, with copies. */
-static bool copy_histograms(struct packer *p, struct promql_series *s)
+static bool copy_histograms(struct packer *packer, struct promql_series *s)
 {
-    const struct float_histogram **h = s->hn ? eval_alloc(p->ev, s->hn, sizeof *h) : NULL;
+    const struct float_histogram **h = s->hn ? eval_alloc(packer->ev, s->hn, sizeof *h) : NULL;
     if (s->hn && !h)
         return false;
     for (size_t i = 0; i < s->hn; i++)
-        h[i] = i > 0 && s->h[i] == s->h[i - 1] ? h[i - 1] : histogram_clone(p->ev->a, s->h[i]);
+        h[i] = i > 0 && s->h[i] == s->h[i - 1] ? h[i - 1]
+                                               : eval_clone_histogram(packer->ev->arena, s->h[i]);
     s->h = h;
     return true;
 }
 
-bool packer_add(struct packer *p, const struct column *c, size_t first, size_t n)
+bool packer_add(struct packer *packer, const struct column *column, size_t first, size_t n)
 {
-    const bool drops_now = c->drop_name && p->is_result;
-    struct promql_series *s =
-        add_piece(p, drops_now ? labels_without_name(p->ev, c->labels) : c->labels,
-                  p->distinct && n == p->frame->n);
-    if (!s || !pack_cells(p, c, first, n, s))
+    const bool drops_now = column->drop_name && packer->is_result;
+    struct promql_series *s = add_piece(
+        packer, drops_now ? eval_labels_without_name(packer->ev, column->labels) : column->labels,
+        packer->distinct && n == packer->frame->n);
+    if (!s || !pack_cells(packer, column, first, n, s))
         return false;
-    s->drop_name = c->drop_name && !drops_now;
-    return copy_histograms(p, s);
+    s->drop_name = column->drop_name && !drops_now;
+    return copy_histograms(packer, s);
 }
 
 /* Sets *begin and *end to the indexes of the n ascending timestamps that lie in [mint, maxt]. */
 static void find_times(const int64_t *t, size_t n, int64_t mint, int64_t maxt, size_t *begin,
                        size_t *end)
 {
-    for (*begin = 0; *begin < n && t[*begin] < mint;)
+    *begin = 0;
+    while (*begin < n && t[*begin] < mint)
         ++*begin;
-    for (*end = n; *end > *begin && t[*end - 1] > maxt;)
+    *end = n;
+    while (*end > *begin && t[*end - 1] > maxt)
         --*end;
 }
 
-static size_t step_of(const struct packer *p, int64_t t)
+static size_t step_of(const struct packer *packer, int64_t t)
 {
-    return (size_t)((t - p->frame->start) / p->frame->step);
+    return (size_t)((t - packer->frame->start) / packer->frame->step);
 }
 
-/* Returns the n > 0 timestamps as part of p->times if they have no gaps, or else as a copy. */
-static const int64_t *copy_times(struct packer *p, const int64_t *t, size_t n)
+/* Returns the n > 0 timestamps as part of packer->times if they have no gaps, or else as a copy. */
+static const int64_t *copy_times(struct packer *packer, const int64_t *t, size_t n)
 {
-    if (step_of(p, t[n - 1]) - step_of(p, t[0]) == n - 1)
-        return p->times + step_of(p, t[0]);
-    int64_t *copy = eval_alloc(p->ev, n, sizeof *copy);
+    if (step_of(packer, t[n - 1]) - step_of(packer, t[0]) == n - 1)
+        return packer->times + step_of(packer, t[0]);
+    int64_t *copy = eval_alloc(packer->ev, n, sizeof *copy);
     return copy ? memcpy(copy, t, n * sizeof *t) : NULL;
 }
 
-bool packer_add_series(struct packer *p, const struct promql_series *from, size_t steps)
+bool packer_add_series(struct packer *packer, const struct promql_series *from, size_t steps)
 {
     size_t begin, end, h_begin, h_end;
-    find_times(from->t, from->n, p->times[0], p->times[steps - 1], &begin, &end);
-    find_times(from->ht, from->hn, p->times[0], p->times[steps - 1], &h_begin, &h_end);
+    find_times(from->t, from->n, packer->times[0], packer->times[steps - 1], &begin, &end);
+    find_times(from->ht, from->hn, packer->times[0], packer->times[steps - 1], &h_begin, &h_end);
     if (begin == end && h_begin == h_end)
         return true;
 
-    struct promql_series *s = add_piece(p, from->labels, p->distinct && steps == p->frame->n);
+    struct promql_series *s =
+        add_piece(packer, from->labels, packer->distinct && steps == packer->frame->n);
     if (!s)
         return false;
     s->n = end - begin;
     s->hn = h_end - h_begin;
     if (s->n) {
-        double *v = eval_alloc(p->ev, s->n, sizeof *v);
-        if (!v || !(s->t = copy_times(p, from->t + begin, s->n)))
+        double *v = eval_alloc(packer->ev, s->n, sizeof *v);
+        if (!v)
+            return false;
+        s->t = copy_times(packer, from->t + begin, s->n);
+        if (!s->t)
             return false;
         s->v = memcpy(v, from->v + begin, s->n * sizeof *v);
     }
     if (s->hn) {
-        if (!(s->ht = copy_times(p, from->ht + h_begin, s->hn)))
+        s->ht = copy_times(packer, from->ht + h_begin, s->hn);
+        if (!s->ht)
             return false;
         s->h = from->h + h_begin;
     }
-    return copy_histograms(p, s) && eval_count(p->ev, s->n + s->hn);
+    return copy_histograms(packer, s) && eval_count(packer->ev, s->n + s->hn);
 }
 
-/* Marks the cell of time t in c and stores its index. Fails if the cell already has a sample. */
-static bool claim_cell(struct packer *p, struct column *c, int64_t t, enum cell kind,
+/* Marks the cell of time t in the column and stores its index. Fails if the cell already has a
+ * sample. */
+static bool claim_cell(struct packer *packer, struct column *column, int64_t t, enum cell kind,
                        struct step_range *written, size_t *step)
 {
     /* Consecutive samples are the common case, and a division would dominate their cost. */
-    *step = *step + 1 < p->frame->n && p->times[*step + 1] == t ? *step + 1 : step_of(p, t);
-    if (c->kind[*step] != CELL_NONE)
-        return eval_collision(p->ev);
+    if (*step + 1 < packer->frame->n && packer->times[*step + 1] == t)
+        ++*step;
+    else
+        *step = step_of(packer, t);
+    if (column->kind[*step] != CELL_NONE)
+        return eval_collision(packer->ev);
 
-    c->kind[*step] = (uint8_t)kind;
-    written->begin = *step < written->begin ? *step : written->begin;
-    written->end = *step >= written->end ? *step + 1 : written->end;
+    column->kind[*step] = (uint8_t)kind;
+    written->begin = min_size(*step, written->begin);
+    written->end = max_size(written->end, *step + 1);
     return true;
 }
 
-/* Stores the samples of all pieces of a series in its first piece. c is an empty scratch column
- * with room for histograms, and is left empty. */
-static bool join_pieces(struct packer *p, struct packed_piece *first, struct column *c)
+/* Stores the samples of all pieces of a series in its first piece. column is an empty scratch
+ * column with room for histograms, and is left empty. */
+static bool join_pieces(struct packer *packer, struct packed_piece *first, struct column *column)
 {
     struct step_range written = { .begin = SIZE_MAX };
     size_t step = 0;
     for (const struct packed_piece *piece = first; piece; piece = piece->later) {
         const struct promql_series *s = &piece->series;
         for (size_t i = 0; i < s->n; i++) {
-            if (!claim_cell(p, c, s->t[i], CELL_FLOAT, &written, &step))
+            if (!claim_cell(packer, column, s->t[i], CELL_FLOAT, &written, &step))
                 return false;
-            memcpy(&c->v[step], &s->v[i], sizeof *c->v);
+            memcpy(&column->v[step], &s->v[i], sizeof *column->v);
         }
         for (size_t i = 0; i < s->hn; i++) {
-            if (!claim_cell(p, c, s->ht[i], CELL_HISTOGRAM, &written, &step))
+            if (!claim_cell(packer, column, s->ht[i], CELL_HISTOGRAM, &written, &step))
                 return false;
-            c->h[step] = s->h[i];
+            column->h[step] = s->h[i];
         }
     }
 
     const size_t at = written.begin, n = written.end - at;
-    const struct column part = { .kind = c->kind + at, .v = c->v + at, .h = c->h + at };
-    bool ok = pack_cells(p, &part, at, n, &first->series);
+    const struct column part = { .kind = column->kind + at,
+                                 .v = column->v + at,
+                                 .h = column->h + at };
+    bool ok = pack_cells(packer, &part, at, n, &first->series);
     memset(part.kind, CELL_NONE, n);
     return ok;
 }
 
-bool packer_finish(struct packer *p, struct promql_series **series, size_t *count)
+bool packer_finish(struct packer *packer, struct promql_series **series, size_t *count)
 {
-    struct eval *ev = p->ev;
+    struct eval *ev = packer->ev;
     struct column *scratch = NULL;
-    *count = p->n;
+    *count = packer->n;
 
     /* The value of an entry now becomes the latest piece with its labels. */
-    for (size_t i = 0; i < p->n; i++) {
-        struct packed_piece *piece = &p->pieces[i];
-        if (piece->entry && piece->entry->value != p) {
+    for (size_t i = 0; i < packer->n; i++) {
+        struct packed_piece *piece = &packer->pieces[i];
+        if (piece->entry && piece->entry->value != packer) {
             ((struct packed_piece *)piece->entry->value)->later = piece;
             piece->follows = true;
             --*count;
@@ -221,17 +249,23 @@ bool packer_finish(struct packer *p, struct promql_series **series, size_t *coun
             piece->entry->value = piece;
     }
 
-    if (*count < p->n && (!(scratch = column_new(ev, p->frame->n)) ||
-                          !(scratch->h = eval_alloc(ev, p->frame->n, sizeof *scratch->h))))
-        return false;
-    if (!(*series = eval_alloc(ev, *count, sizeof **series)))
+    if (*count < packer->n) {
+        scratch = column_new(ev, packer->frame->n);
+        if (!scratch)
+            return false;
+        scratch->h = eval_alloc(ev, packer->frame->n, sizeof *scratch->h);
+        if (!scratch->h)
+            return false;
+    }
+    *series = eval_alloc(ev, *count, sizeof **series);
+    if (!*series)
         return false;
 
-    for (size_t i = 0, n = 0; i < p->n; i++) {
-        struct packed_piece *piece = &p->pieces[i];
+    for (size_t i = 0, n = 0; i < packer->n; i++) {
+        struct packed_piece *piece = &packer->pieces[i];
         if (piece->follows)
             continue;
-        if (piece->later && !join_pieces(p, piece, scratch))
+        if (piece->later && !join_pieces(packer, piece, scratch))
             return false;
         (*series)[n++] = piece->series;
     }

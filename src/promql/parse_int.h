@@ -17,14 +17,15 @@ struct promql_expr {
 };
 
 struct parser {
-    struct promql_expr *e;
-    struct arena *a;
+    struct promql_expr *expr;
+    struct arena *arena;
     struct tokens tokens;
 
     /* Index of the next token. */
-    size_t at;
+    size_t next_token;
     int depth;
     size_t nodes, regex_effort;
+    bool compact_regexes; /* Further regular expressions get a small DFA cache. */
     bool failed;
     struct err *err;
 };
@@ -34,64 +35,65 @@ struct parser {
 void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* Allocates a node. Fails if there would be more than PROMQL_NODES_MAX. */
-struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type,
-                               uint32_t start);
+struct promql_node *parse_new_node(struct parser *p, enum promql_kind kind, enum promql_type type,
+                                   uint32_t start);
 
-/* Compiles an anchored regular expression that lives as long as p->e. If the pattern is invalid,
+/* Compiles an anchored regular expression that lives as long as p->expr. If the pattern is invalid,
  * sets *re to NULL and *why to the reason. Fails only if the total compilation effort exceeds its
  * limit. */
 MUST_CHECK bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at,
                             struct regex **re, struct err *why);
 
-/* Checks the types, arguments and modifiers in the subtree n. */
-MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
+/* Checks the types, arguments and modifiers in the subtree node. */
+MUST_CHECK bool parse_check(struct parser *p, struct promql_node *node);
 
 /* Parses the duration after the `offset` keyword if offset is true, or one inside [] otherwise. */
-MUST_CHECK bool parse_duration(struct parser *p, bool offset, struct promql_duration *out);
+MUST_CHECK bool parse_duration_value(struct parser *p, bool offset, struct promql_duration *out);
 
 /* Converts a number literal. Returns false if it is invalid or out of range. */
 MUST_CHECK bool parse_number_text(struct str text, double *v);
 
 /* Parses the next token as a number or duration. in_duration selects the error text that Prometheus
  * uses inside duration expressions. */
-struct promql_node *parse_number(struct parser *p, bool in_duration);
+struct promql_node *parse_number_literal(struct parser *p, bool in_duration);
 /* Consumes one token of this kind. Returns false and consumes nothing if another kind follows. */
 bool parse_accept(struct parser *p, enum token_kind kind);
 
-/* Ends n at the last consumed token and makes it deeper than child, which may be NULL. Returns n,
- * or fails if the depth exceeds PROMQL_DEPTH_MAX. */
-struct promql_node *parse_close(struct parser *p, struct promql_node *n,
-                                const struct promql_node *child);
+/* Ends node at the last consumed token and makes it deeper than child, which may be NULL. Returns
+ * the node, or fails if the depth exceeds PROMQL_DEPTH_MAX. */
+struct promql_node *parse_finish_node(struct parser *p, struct promql_node *node,
+                                      const struct promql_node *child);
 
 /* Records the error for excessive nesting and returns NULL. */
 void *parse_too_deep(struct parser *p, uint32_t at);
+
+/* Operator precedence. A higher level binds more tightly. */
+enum { LEVEL_ANY, LEVEL_OR, LEVEL_AND, LEVEL_COMPARISON, LEVEL_SUM, LEVEL_PRODUCT, LEVEL_POWER };
 
 struct binary_operator {
     enum token_kind token;
     enum promql_op op;
 
-    /* Precedence; a higher level binds more tightly. */
     int level;
 
-    /* The operator is right-associative. */
-    bool right;
+    bool right_associative;
 };
 
 /* Returns the descriptor of a binary operator, or NULL for any other token. */
-const struct binary_operator *parse_find_operator(enum token_kind k);
+const struct binary_operator *parse_find_operator(enum token_kind kind);
 
 static inline const struct token *parse_peek(const struct parser *p)
 {
-    return &p->tokens.v[p->at];
+    return &p->tokens.v[p->next_token];
 }
 
 /* Consumes and returns the next token. The final token is never consumed. */
 static inline const struct token *parse_next(struct parser *p)
 {
-    const struct token *t = &p->tokens.v[p->at];
-    if (p->at + 1 < p->tokens.n)
-        p->at++;
-    return t;
+    const struct token *token = &p->tokens.v[p->next_token];
+    if (p->next_token + 1 < p->tokens.n)
+        p->next_token++;
+    return token;
 }
 
 /* Fails with `unexpected X[ in context][, expected ...]` for the next token, or with the lexer's

@@ -20,45 +20,45 @@ static void print_label(struct buf *out, struct str name)
         go_quote(out, name);
 }
 
-static void print_labels(struct buf *out, const struct str_list *l)
+static void print_labels(struct buf *out, const struct str_list *names)
 {
-    for (size_t i = 0; i < l->n; i++) {
+    for (size_t i = 0; i < names->n; i++) {
         buf_c(out, i ? ", " : "");
-        print_label(out, l->v[i]);
+        print_label(out, names->v[i]);
     }
 }
 
-static void print_number(struct buf *out, const struct promql_node *n)
+static void print_number(struct buf *out, const struct promql_node *node)
 {
-    if (n->u.number.is_duration)
-        duration_write(out, (int64_t)llround(n->u.number.value * 1000));
+    if (node->u.number.is_duration)
+        duration_write(out, (int64_t)llround(node->u.number.value * 1000));
     else
-        num_write_f64(out, n->u.number.value, 'f', -1);
+        num_write_f64(out, node->u.number.value, 'f', -1);
 }
 
-static void print_dur(struct buf *out, const struct promql_node *n)
+static void print_duration_expr(struct buf *out, const struct promql_node *node)
 {
-    if (n->kind == NODE_NUMBER) {
-        print_number(out, n);
+    if (node->kind == NODE_NUMBER) {
+        print_number(out, node);
         return;
     }
-    const struct promql_node *l = n->u.duration.l, *r = n->u.duration.r;
-    switch (n->u.duration.what) {
+    const struct promql_node *lhs = node->u.duration.lhs, *r = node->u.duration.rhs;
+    switch (node->u.duration.kind) {
     case DUR_OP:
-        print_dur(out, l);
+        print_duration_expr(out, lhs);
         buf_byte(out, ' ');
-        buf_str(out, promql_op_text(n->u.duration.op));
+        buf_str(out, promql_op_text(node->u.duration.op));
         buf_byte(out, ' ');
-        print_dur(out, r);
+        print_duration_expr(out, r);
         break;
     case DUR_NEG:
     case DUR_POS:
-        buf_byte(out, n->u.duration.what == DUR_NEG ? '-' : '+');
-        print_dur(out, l);
+        buf_byte(out, node->u.duration.kind == DUR_NEG ? '-' : '+');
+        print_duration_expr(out, lhs);
         break;
     case DUR_PAREN:
         buf_byte(out, '(');
-        print_dur(out, l);
+        print_duration_expr(out, lhs);
         buf_byte(out, ')');
         break;
     case DUR_STEP:
@@ -69,10 +69,10 @@ static void print_dur(struct buf *out, const struct promql_node *n)
         break;
     case DUR_MIN:
     case DUR_MAX:
-        buf_c(out, n->u.duration.what == DUR_MIN ? "min_of(" : "max_of(");
-        print_dur(out, l);
+        buf_c(out, node->u.duration.kind == DUR_MIN ? "min_of(" : "max_of(");
+        print_duration_expr(out, lhs);
         buf_c(out, ", ");
-        print_dur(out, r);
+        print_duration_expr(out, r);
         buf_byte(out, ')');
         break;
     }
@@ -81,42 +81,47 @@ static void print_dur(struct buf *out, const struct promql_node *n)
 static void print_duration(struct buf *out, const struct promql_duration *d)
 {
     if (d->expr)
-        print_dur(out, d->expr);
+        print_duration_expr(out, d->expr);
     else
         duration_write(out, d->ms);
 }
 
 /* Prints the modifiers. extended_first places `anchored` or `smoothed` before @ instead of after
  * it. */
-static void print_modifiers(struct buf *out, const struct promql_time_modifiers *p,
+static void print_modifiers(struct buf *out, const struct promql_time_modifiers *modifiers,
                             bool extended_first)
 {
-    const char *extended = p->anchored ? " anchored" : p->smoothed ? " smoothed" : "";
+    const char *extended = "";
+    if (modifiers->anchored)
+        extended = " anchored";
+    else if (modifiers->smoothed)
+        extended = " smoothed";
     if (extended_first)
         buf_c(out, extended);
-    if (p->at == AT_TIME) {
+    if (modifiers->at == AT_TIME) {
         buf_c(out, " @ ");
-        num_write_f64(out, (double)p->at_ms / 1000, 'f', 3);
-    } else if (p->at != AT_NONE) {
-        buf_c(out, p->at == AT_START ? " @ start()" : " @ end()");
+        num_write_f64(out, (double)modifiers->at_ms / 1000, 'f', 3);
+    } else if (modifiers->at != AT_NONE) {
+        buf_c(out, modifiers->at == AT_START ? " @ start()" : " @ end()");
     }
     if (!extended_first)
         buf_c(out, extended);
-    if (p->offset.expr || p->offset.ms) {
+    if (modifiers->offset.expr || modifiers->offset.ms) {
         buf_c(out, " offset ");
-        print_duration(out, &p->offset);
+        print_duration(out, &modifiers->offset);
     }
 }
 
-/* Prints name{m1,m2}. Up to 64 matchers are sorted by their text; more keep their original order.
- */
+/* Prints name{m1,m2}. Up to 64 matchers are sorted by their text; more keep their original
+ * order. */
 static void print_bare_selector(struct buf *out, const struct promql_selector *s)
 {
     buf_str(out, s->name);
 
     struct str texts[64];
     struct buf all = { 0 };
-    size_t ends[64], n = 0;
+    size_t ends[ARRAY_LEN(texts)];
+    size_t n = 0;
     bool sorted = s->matchers.n <= ARRAY_LEN(texts);
     for (size_t i = 0; i < s->matchers.n; i++) {
         const struct matcher *m = &s->matchers.v[i];
@@ -131,8 +136,10 @@ static void print_bare_selector(struct buf *out, const struct promql_selector *s
             ends[n++] = all.n;
     }
 
-    for (size_t i = 0; i < n; i++)
-        texts[i] = str_of(all.p + (i ? ends[i - 1] : 0), ends[i] - (i ? ends[i - 1] : 0));
+    for (size_t i = 0; i < n; i++) {
+        const size_t start = i ? ends[i - 1] : 0;
+        texts[i] = str_of(all.p + start, ends[i] - start);
+    }
     str_sort(texts, n);
 
     if (all.n || s->name.n == 0) {
@@ -155,111 +162,112 @@ static void print_fill(struct buf *out, const char *opening, double v)
     buf_byte(out, ')');
 }
 
-static void print_matching(struct buf *out, const struct promql_node *n)
+/* Prints the modifiers of a binary operator. */
+static void print_matching(struct buf *out, const struct promql_node *node)
 {
-    const struct promql_matching *m = &n->u.binary.matching;
-    bool group = m->card == CARD_MANY_TO_ONE || m->card == CARD_ONE_TO_MANY;
-    if (n->u.binary.return_bool)
+    const struct promql_matching *matching = &node->u.binary.matching;
+    bool group = matching->card == CARD_MANY_TO_ONE || matching->card == CARD_ONE_TO_MANY;
+    if (node->u.binary.return_bool)
         buf_c(out, " bool");
 
-    if (m->labels.n || m->on || group) {
-        buf_c(out, m->on ? " on (" : " ignoring (");
-        print_labels(out, &m->labels);
+    if (matching->labels.n || matching->on || group) {
+        buf_c(out, matching->on ? " on (" : " ignoring (");
+        print_labels(out, &matching->labels);
         buf_byte(out, ')');
     }
 
     if (group) {
-        buf_c(out, m->card == CARD_MANY_TO_ONE ? " group_left (" : " group_right (");
-        print_labels(out, &m->include);
+        buf_c(out, matching->card == CARD_MANY_TO_ONE ? " group_left (" : " group_right (");
+        print_labels(out, &matching->include);
         buf_byte(out, ')');
     }
 
-    if (m->fill_left && m->fill_right &&
-        f64_bits(m->fill_left_value) == f64_bits(m->fill_right_value)) {
-        print_fill(out, " fill (", m->fill_left_value);
+    if (matching->fill_left && matching->fill_right &&
+        f64_bits(matching->fill_left_value) == f64_bits(matching->fill_right_value)) {
+        print_fill(out, " fill (", matching->fill_left_value);
         return;
     }
-    if (m->fill_left)
-        print_fill(out, " fill_left (", m->fill_left_value);
-    if (m->fill_right)
-        print_fill(out, " fill_right (", m->fill_right_value);
+    if (matching->fill_left)
+        print_fill(out, " fill_left (", matching->fill_left_value);
+    if (matching->fill_right)
+        print_fill(out, " fill_right (", matching->fill_right_value);
 }
 
 /* Prints the text before the opening parenthesis of a call or aggregation. Prints nothing for other
  * nodes. */
-static void print_call_prefix(struct buf *out, const struct promql_node *n)
+static void print_call_prefix(struct buf *out, const struct promql_node *node)
 {
-    if (n->kind == NODE_CALL)
-        buf_c(out, n->u.call.fn->name);
-    if (n->kind != NODE_AGGREGATE)
+    if (node->kind == NODE_CALL)
+        buf_c(out, node->u.call.fn->name);
+    if (node->kind != NODE_AGGREGATE)
         return;
 
-    buf_str(out, promql_aggregation_text(n->u.aggregate.op));
-    if (n->u.aggregate.without || n->u.aggregate.grouping.n) {
-        buf_c(out, n->u.aggregate.without ? " without (" : " by (");
-        print_labels(out, &n->u.aggregate.grouping);
+    buf_str(out, promql_aggregation_text(node->u.aggregate.op));
+    if (node->u.aggregate.without || node->u.aggregate.grouping.n) {
+        buf_c(out, node->u.aggregate.without ? " without (" : " by (");
+        print_labels(out, &node->u.aggregate.grouping);
         buf_c(out, ") ");
     }
 }
 
-static void print_subquery_tail(struct buf *out, const struct promql_node *n)
+static void print_subquery_tail(struct buf *out, const struct promql_node *node)
 {
     buf_byte(out, '[');
-    print_duration(out, &n->u.subquery.range);
+    print_duration(out, &node->u.subquery.range);
     buf_byte(out, ':');
-    if (n->u.subquery.has_step)
-        print_duration(out, &n->u.subquery.step);
+    if (node->u.subquery.has_step)
+        print_duration(out, &node->u.subquery.step);
     buf_byte(out, ']');
-    print_modifiers(out, &n->u.subquery.place, true);
+    print_modifiers(out, &node->u.subquery.modifiers, true);
 }
 
-void promql_print(struct buf *out, const struct promql_node *n)
+void promql_print(struct buf *out, const struct promql_node *node)
 {
-    switch (n->kind) {
+    switch (node->kind) {
     case NODE_NUMBER:
-        print_number(out, n);
+        print_number(out, node);
         break;
     case NODE_STRING:
-        go_quote(out, n->u.string.value);
+        go_quote(out, node->u.string.value);
         break;
     case NODE_DURATION:
-        print_dur(out, n);
+        print_duration_expr(out, node);
         break;
     case NODE_SELECTOR:
-        print_bare_selector(out, &n->u.selector);
-        print_modifiers(out, &n->u.selector.modifiers, false);
+        print_bare_selector(out, &node->u.selector);
+        print_modifiers(out, &node->u.selector.modifiers, false);
         break;
     case NODE_MATRIX:
-        print_bare_selector(out, &n->u.matrix.selector->u.selector);
+        print_bare_selector(out, &node->u.matrix.selector->u.selector);
         buf_byte(out, '[');
-        print_duration(out, &n->u.matrix.range);
+        print_duration(out, &node->u.matrix.range);
         buf_byte(out, ']');
-        print_modifiers(out, &n->u.matrix.selector->u.selector.modifiers, true);
+        print_modifiers(out, &node->u.matrix.selector->u.selector.modifiers, true);
         break;
     case NODE_SUBQUERY:
-        promql_print(out, n->u.subquery.expr);
-        print_subquery_tail(out, n);
+        promql_print(out, node->u.subquery.expr);
+        print_subquery_tail(out, node);
         break;
     case NODE_UNARY:
-        buf_byte(out, n->u.unary.minus ? '-' : '+');
-        promql_print(out, n->u.unary.expr);
+        buf_byte(out, node->u.unary.minus ? '-' : '+');
+        promql_print(out, node->u.unary.expr);
         break;
     case NODE_BINARY:
-        promql_print(out, n->u.binary.l);
+        promql_print(out, node->u.binary.lhs);
         buf_byte(out, ' ');
-        buf_str(out, promql_op_text(n->u.binary.op));
-        print_matching(out, n);
+        buf_str(out, promql_op_text(node->u.binary.op));
+        print_matching(out, node);
         buf_byte(out, ' ');
-        promql_print(out, n->u.binary.r);
+        promql_print(out, node->u.binary.rhs);
         break;
     case NODE_PAREN:
     case NODE_CALL:
     case NODE_AGGREGATE:
-        print_call_prefix(out, n);
+        print_call_prefix(out, node);
         buf_byte(out, '(');
-        for (size_t i = 0; promql_child(n, i); i++) {
+        for (size_t i = 0; promql_child(node, i); i++) {
             buf_c(out, i ? ", " : "");
-            promql_print(out, promql_child(n, i));
+            promql_print(out, promql_child(node, i));
         }
         buf_byte(out, ')');
         break;
@@ -273,46 +281,47 @@ static void indent(struct buf *out, int level)
     buf_fill(out, ' ', 2 * (size_t)level);
 }
 
-static bool pretty(struct buf *out, const struct promql_node *n, int level);
+static bool print_indented(struct buf *out, const struct promql_node *node, int level);
 
-/* Prints n with each child on separate lines. Returns true if every child fits on one line. */
-static bool pretty_multiline(struct buf *out, const struct promql_node *n, int level)
+/* Prints the node with each child on separate lines. Returns true if every child fits on one
+ * line. */
+static bool print_multiline(struct buf *out, const struct promql_node *node, int level)
 {
     bool fit = true;
-    switch (n->kind) {
+    switch (node->kind) {
     case NODE_BINARY:
-        fit = pretty(out, n->u.binary.l, level + 1);
+        fit = print_indented(out, node->u.binary.lhs, level + 1);
         buf_byte(out, '\n');
         indent(out, level);
-        buf_str(out, promql_op_text(n->u.binary.op));
-        print_matching(out, n);
+        buf_str(out, promql_op_text(node->u.binary.op));
+        print_matching(out, node);
         buf_byte(out, '\n');
-        fit &= pretty(out, n->u.binary.r, level + 1);
+        fit &= print_indented(out, node->u.binary.rhs, level + 1);
         break;
     case NODE_PAREN:
     case NODE_CALL:
     case NODE_AGGREGATE:
         indent(out, level);
-        print_call_prefix(out, n);
+        print_call_prefix(out, node);
         buf_c(out, "(\n");
-        for (size_t i = 0; promql_child(n, i); i++) {
+        for (size_t i = 0; promql_child(node, i); i++) {
             buf_c(out, i ? ",\n" : "");
-            fit &= pretty(out, promql_child(n, i), level + 1);
+            fit &= print_indented(out, promql_child(node, i), level + 1);
         }
         buf_byte(out, '\n');
         indent(out, level);
         buf_byte(out, ')');
         break;
     case NODE_SUBQUERY:
-        fit = pretty(out, n->u.subquery.expr, level);
-        print_subquery_tail(out, n);
+        fit = print_indented(out, node->u.subquery.expr, level);
+        print_subquery_tail(out, node);
         break;
     case NODE_UNARY: {
         struct buf inner = { .limit_bytes = out->limit_bytes };
-        fit = pretty(&inner, n->u.unary.expr, level);
+        fit = print_indented(&inner, node->u.unary.expr, level);
         out->overflow |= inner.overflow;
         indent(out, level);
-        buf_byte(out, n->u.unary.minus ? '-' : '+');
+        buf_byte(out, node->u.unary.minus ? '-' : '+');
         buf_str(out, str_trim(buf_view(&inner)));
         buf_deinit(&inner);
         break;
@@ -323,23 +332,23 @@ static bool pretty_multiline(struct buf *out, const struct promql_node *n, int l
     case NODE_MATRIX:
     case NODE_DURATION:
         indent(out, level);
-        promql_print(out, n);
+        promql_print(out, node);
         break;
     }
     return fit;
 }
 
-/* Prints n and returns true if it fits on one line. As in Prometheus, the limit applies to the
- * bytes of the text without indentation. Children are printed first, so a long subtree is printed
- * once instead of once per ancestor. */
-static bool pretty(struct buf *out, const struct promql_node *n, int level)
+/* Prints the node and returns true if it fits on one line. As in Prometheus, the limit applies to
+ * the bytes of the text without indentation. Children are printed first, so a long subtree is
+ * printed once instead of once per ancestor. */
+static bool print_indented(struct buf *out, const struct promql_node *node, int level)
 {
     const size_t start = out->n;
-    if (!pretty_multiline(out, n, level))
+    if (!print_multiline(out, node, level))
         return false;
 
     struct buf line = { 0 };
-    promql_print(&line, n);
+    promql_print(&line, node);
     const bool fits = line.n <= LINE_MAX_CHARS;
     if (fits) {
         buf_truncate(out, start);
@@ -350,7 +359,7 @@ static bool pretty(struct buf *out, const struct promql_node *n, int level)
     return fits;
 }
 
-void promql_print_pretty(struct buf *out, const struct promql_node *n)
+void promql_print_pretty(struct buf *out, const struct promql_node *node)
 {
-    pretty(out, n, 0);
+    print_indented(out, node, 0);
 }

@@ -41,6 +41,9 @@
 #define PROMQL_STEPS_MAX        11000 /* Limit on (end - start) / step in the HTTP API. */
 #define PROMQL_MEMORY_MAX       ((size_t)2 << 30)
 
+/* As in Prometheus, a duration must fit into 64 bits of nanoseconds. */
+#define PROMQL_DURATION_MAX_S 9223372036.854775
+
 enum promql_features { /* Bits for the values of --enable-feature. */
                        PROMQL_EXPERIMENTAL_FUNCTIONS = 1, /* promql-experimental-functions */
                        PROMQL_DELAYED_NAME_REMOVAL = 2,   /* promql-delayed-name-removal */
@@ -75,32 +78,32 @@ MUST_CHECK struct promql_expr *promql_parse(struct str text, unsigned features, 
  * expressions (base/regex/effort.h). Adds the cost to *effort, even on failure. */
 MUST_CHECK struct promql_expr *promql_parse_within(struct str text, unsigned features,
                                                    size_t *effort, struct err *err);
-void promql_expr_free(struct promql_expr *e);
+void promql_expr_free(struct promql_expr *expr);
 
-/* Returns an estimate of the memory of e, including its regular expressions. */
-size_t promql_expr_bytes(const struct promql_expr *e);
-const struct promql_node *promql_root(const struct promql_expr *e);
+/* Returns an estimate of the memory of expr, including its regular expressions. */
+size_t promql_expr_bytes(const struct promql_expr *expr);
+const struct promql_node *promql_root(const struct promql_expr *expr);
 
-/* Returns the text that was parsed, which belongs to e. */
-struct str promql_text(const struct promql_expr *e);
-enum promql_type promql_expr_type(const struct promql_expr *e);
+/* Returns the text that was parsed, which belongs to expr. */
+struct str promql_text(const struct promql_expr *expr);
+enum promql_type promql_expr_type(const struct promql_expr *expr);
 
 /* Parses one selector, such as name{a="b"} in a match[] parameter. The matchers are allocated in
  * the arena and must be released with matchers_deinit(). Selectors that match the empty label set,
  * such as {} and {a=""}, are accepted; the caller must reject them if necessary. */
-MUST_CHECK bool promql_parse_selector(struct arena *a, struct str text, struct matchers *out,
+MUST_CHECK bool promql_parse_selector(struct arena *arena, struct str text, struct matchers *out,
                                       struct err *err);
 
 /* Parses a series name such as name{a="b"}, which may use only the = operator. The labels are
  * allocated in the arena. */
-MUST_CHECK bool promql_parse_metric(struct arena *a, struct str text, struct labels *out,
+MUST_CHECK bool promql_parse_metric(struct arena *arena, struct str text, struct labels *out,
                                     struct err *err);
 
-/* These functions append n as canonical one-line text, as indented text, and as the JSON of
+/* These functions append the node as canonical one-line text, as indented text, and as the JSON of
  * /api/v1/parse_query. */
-void promql_print(struct buf *out, const struct promql_node *n);
-void promql_print_pretty(struct buf *out, const struct promql_node *n);
-void promql_print_json(struct json_writer *w, const struct promql_node *n);
+void promql_print(struct buf *out, const struct promql_node *node);
+void promql_print_pretty(struct buf *out, const struct promql_node *node);
+void promql_print_json(struct json_writer *w, const struct promql_node *node);
 
 /* ---- Query execution ---- */
 
@@ -176,16 +179,16 @@ struct promql_result {
     struct memory_reservation memory;
 };
 
-/* Evaluates e. The caller frees *out with promql_result_free().
+/* Evaluates expr. The caller frees *out with promql_result_free().
  *
  * If other work holds the memory that the query needs, it frees its own, waits and starts again.
  *
  * On failure, *out is NULL. ERR_INVALID is an execution error or an expression type that a range
  * query does not accept. ERR_LIMIT, ERR_CANCELLED and ERR_TIMEOUT use Prometheus's messages where
  * those exist. Storage errors are passed through. */
-MUST_CHECK bool promql_run(const struct promql_expr *e, const struct promql_run *run,
+MUST_CHECK bool promql_run(const struct promql_expr *expr, const struct promql_run *run,
                            struct promql_result **out, struct err *err);
-void promql_result_free(struct promql_result *r);
+void promql_result_free(struct promql_result *result);
 
 /* Appends v as the HTTP API formats it: in decimal notation if 0.000001 <= |v| < 1e21, and
  * otherwise with an exponent. */

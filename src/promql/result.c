@@ -8,16 +8,17 @@
 
 struct result_builder {
     struct eval *ev;
-    const struct frame *f;
-    struct promql_result *r;
+    const struct frame *frame;
+    struct promql_result *result;
     size_t capacity;
 };
 
-static struct promql_series *series_add(struct result_builder *z)
+static struct promql_series *series_add(struct result_builder *builder)
 {
-    struct promql_result *r = z->r;
-    r->series = eval_grow(z->ev, r->series, r->n, &z->capacity, sizeof *r->series);
-    return r->series ? &r->series[r->n++] : NULL;
+    struct promql_result *result = builder->result;
+    result->series = eval_grow(builder->ev, result->series, result->n, &builder->capacity,
+                               sizeof *result->series);
+    return result->series ? &result->series[result->n++] : NULL;
 }
 
 static int series_order(const void *a, const void *b)
@@ -26,14 +27,14 @@ static int series_order(const void *a, const void *b)
     return labels_cmp_prometheus(x->labels, y->labels);
 }
 
-static void sort_series(struct promql_result *r)
+static void sort_series(struct promql_result *result)
 {
-    mem_sort(r->series, r->n, sizeof *r->series, series_order);
+    mem_sort(result->series, result->n, sizeof *result->series, series_order);
 }
 
 /* The state for returning the raw samples of a range selector or subquery. */
 struct raw_range {
-    struct result_builder *z;
+    struct result_builder *builder;
     const struct promql_node *node;
     int64_t from, to;
 };
@@ -42,18 +43,17 @@ struct raw_range {
 static bool add_raw_series(void *arg, const struct range_series *s)
 {
     struct raw_range *raw = arg;
-    struct result_builder *z = raw->z;
-    struct eval *ev = z->ev;
-    size_t a = 0, c = 0; /* The range excludes its start. No samples after its end were read. */
-    const struct promql_time_modifiers *p = range_modifiers(raw->node);
-    struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels)
+    struct result_builder *builder = raw->builder;
+    struct eval *ev = builder->ev;
+    const struct promql_time_modifiers *modifiers = range_modifiers(raw->node);
+    struct promql_series out = { .labels = s->drop_name ? eval_labels_without_name(ev, s->labels)
                                                         : s->labels };
-    out.labels = labels_copy(ev->a, out.labels);
+    out.labels = labels_copy(ev->arena, out.labels);
 
     int64_t *t = NULL;
     double *v = NULL;
     struct float_histogram **h = NULL;
-    if (p->anchored || p->smoothed) {
+    if (modifiers->anchored || modifiers->smoothed) {
         struct window w = { .t = s->t,
                             .v = s->v,
                             .n = s->n,
@@ -67,13 +67,15 @@ static bool add_raw_series(void *arg, const struct range_series *s)
         out.t = t;
         out.v = v;
     } else {
-        while (a < s->n && s->t[a] <= raw->from)
-            a++;
-        while (c < s->hn && s->ht[c] <= raw->from)
-            c++;
+        /* The range excludes its start. No samples after its end were read. */
+        size_t first_float = 0, first_histogram = 0;
+        while (first_float < s->n && s->t[first_float] <= raw->from)
+            first_float++;
+        while (first_histogram < s->hn && s->ht[first_histogram] <= raw->from)
+            first_histogram++;
 
-        out.n = s->n - a;
-        out.hn = s->hn - c;
+        out.n = s->n - first_float;
+        out.hn = s->hn - first_histogram;
         t = eval_alloc(ev, out.n + out.hn, sizeof *t);
         v = eval_alloc(ev, out.n, sizeof *v);
         h = eval_alloc(ev, out.hn, sizeof(struct float_histogram *));
@@ -81,12 +83,12 @@ static bool add_raw_series(void *arg, const struct range_series *s)
             return false;
 
         if (out.n) {
-            memcpy(t, s->t + a, out.n * sizeof *t);
-            memcpy(v, s->v + a, out.n * sizeof *v);
+            memcpy(t, s->t + first_float, out.n * sizeof *t);
+            memcpy(v, s->v + first_float, out.n * sizeof *v);
         }
         for (size_t i = 0; i < out.hn; i++) {
-            t[out.n + i] = s->ht[c + i];
-            h[i] = histogram_clone(ev->a, s->h[c + i]);
+            t[out.n + i] = s->ht[first_histogram + i];
+            h[i] = eval_clone_histogram(ev->arena, s->h[first_histogram + i]);
         }
         out.t = t;
         out.v = v;
@@ -96,104 +98,111 @@ static bool add_raw_series(void *arg, const struct range_series *s)
 
     if (out.n + out.hn == 0)
         return true;
-    struct promql_series *slot = series_add(z);
+    struct promql_series *slot = series_add(builder);
     if (!slot)
         return false;
     *slot = out;
-    ev->samples_total += out.n + out.hn;
+    ev->samples.read += out.n + out.hn;
     return eval_count(ev, out.n + out.hn);
 }
 
-/* Merges the series of subquery n that became equal when their names were removed. */
-static bool merge_subquery_series(struct result_builder *z, const struct promql_node *n)
+/* Merges the series of subquery node that became equal when their names were removed. */
+static bool merge_subquery_series(struct result_builder *builder, const struct promql_node *node)
 {
     struct frame sub;
-    struct packer p;
-    subquery_frame(z->ev, z->f, n, &sub);
-    eval_uncount(z->ev, 0);
+    struct packer packer;
+    plan_subquery_frame(builder->ev, builder->frame, node, &sub);
+    eval_uncount(builder->ev, 0);
 
-    bool ok = packer_init(&p, z->ev, &sub);
-    for (size_t i = 0; i < z->r->n && ok; i++)
-        ok = packer_add_series(&p, &z->r->series[i], sub.n);
-    ok = ok && packer_finish(&p, &z->r->series, &z->r->n);
-    packer_deinit(&p);
+    bool ok = packer_init(&packer, builder->ev, &sub);
+    for (size_t i = 0; i < builder->result->n && ok; i++)
+        ok = packer_add_series(&packer, &builder->result->series[i], sub.n);
+    ok = ok && packer_finish(&packer, &builder->result->series, &builder->result->n);
+    packer_deinit(&packer);
     return ok;
 }
 
-static bool run_matrix(struct result_builder *z, const struct promql_node *n)
+static bool run_matrix(struct result_builder *builder, const struct promql_node *node)
 {
-    int64_t end = modified_time(z->f, range_modifiers(n), 0);
-    struct raw_range raw = { z, n, end - range_length(n), end };
-    if (!range_each(z->ev, z->f, n, add_raw_series, &raw))
+    int64_t end = modified_time(builder->frame, range_modifiers(node), 0);
+    struct raw_range raw = { builder, node, end - range_length(node), end };
+    if (!range_each(builder->ev, builder->frame, node, add_raw_series, &raw))
         return false;
 
-    sort_series(z->r);
-    return n->kind == NODE_MATRIX || !z->ev->delayed || merge_subquery_series(z, n);
+    sort_series(builder->result);
+    return node->kind == NODE_MATRIX || !builder->ev->delays_name_removal ||
+           merge_subquery_series(builder, node);
 }
 
-static bool pack_scalar(struct eval *ev, const struct promql_node *root, struct packer *p,
-                        struct promql_result *r)
+static bool pack_scalar(struct eval *ev, const struct promql_node *root, struct packer *packer,
+                        struct promql_result *result)
 {
-    struct column *c = column_new(ev, p->frame->n);
-    if (!c || !eval_scalar(ev, p->frame, root, c->v))
+    struct column *column = column_new(ev, packer->frame->n);
+    if (!column || !eval_scalar(ev, packer->frame, root, column->v))
         return false;
-    r->scalar = c->v[0];
-    memset(c->kind, CELL_FLOAT, p->frame->n);
-    return !ev->run->is_range ||
-           (packer_add(p, c, 0, p->frame->n) && packer_finish(p, &r->series, &r->n));
+    result->scalar = column->v[0];
+    memset(column->kind, CELL_FLOAT, packer->frame->n);
+    return !ev->run->is_range || (packer_add(packer, column, 0, packer->frame->n) &&
+                                  packer_finish(packer, &result->series, &result->n));
 }
 
-/* Returns whether the evaluator of n never emits two columns with equal labels. */
-static bool emits_distinct_labels(const struct eval *ev, const struct promql_node *n,
-                                  const struct frame *f)
+/* Returns whether the evaluator of the node never emits two columns with equal labels. */
+static bool emits_distinct_labels(const struct eval *ev, const struct promql_node *node,
+                                  const struct frame *frame)
 {
-    if (n->kind == NODE_SELECTOR)
+    if (node->kind == NODE_SELECTOR)
         return true;
-    if (n->kind == NODE_AGGREGATE)
-        return !ev->delayed && !promql_aggregation_selects(n->u.aggregate.op);
+    if (node->kind == NODE_AGGREGATE)
+        return !ev->delays_name_removal && !promql_aggregation_selects(node->u.aggregate.op);
 
     /* Vector matching enforces E2, which is sufficient if there is only one step. */
-    return n->kind == NODE_BINARY && !ev->delayed && f->n == 1 &&
-           !promql_op_is_set(n->u.binary.op) && n->u.binary.l->type == PROMQL_VECTOR &&
-           n->u.binary.r->type == PROMQL_VECTOR;
+    return node->kind == NODE_BINARY && !ev->delays_name_removal && frame->n == 1 &&
+           !promql_op_is_set(node->u.binary.op) && node->u.binary.lhs->type == PROMQL_VECTOR &&
+           node->u.binary.rhs->type == PROMQL_VECTOR;
 }
 
-static bool pack_vector(struct eval *ev, const struct promql_node *root, struct packer *p,
-                        struct promql_result *r)
+/* Takes the first steps from the result cache where possible, and evaluates the others. */
+static bool pack_vector(struct eval *ev, const struct promql_node *root, struct packer *packer,
+                        struct promql_result *result)
 {
-    const struct str key = result_cache_key(ev, root, p->frame);
+    const struct str key = result_cache_key(ev, root, packer->frame);
     size_t reused = 0;
-    p->distinct = emits_distinct_labels(ev, promql_unparen(root), p->frame);
-    if ((key.n && !result_cache_load(ev, key, root, p, &reused)) ||
-        (reused < p->frame->n && !eval_packed(ev, root, p, reused)) ||
-        !packer_finish(p, &r->series, &r->n))
+    packer->distinct = emits_distinct_labels(ev, promql_unparen(root), packer->frame);
+    if (key.n && !result_cache_load(ev, key, root, packer, &reused))
+        return false;
+    if (reused < packer->frame->n && !eval_packed(ev, root, packer, reused))
+        return false;
+    if (!packer_finish(packer, &result->series, &result->n))
         return false;
 
     if (ev->run->is_range)
-        sort_series(r);
-    if (key.n && reused < p->frame->n)
-        result_cache_store(ev, key, p->frame, r);
+        sort_series(result);
+    if (key.n && reused < packer->frame->n)
+        result_cache_store(ev, key, packer->frame, result);
     return true;
 }
 
-bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *f,
-                    struct promql_result *r)
+bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *frame,
+                    struct promql_result *result)
 {
-    const struct promql_node *n = promql_unparen(root);
-    r->type = ev->run->is_range ? PROMQL_MATRIX : root->type;
-    r->t = ev->run->start_ms;
+    const struct promql_node *node = promql_unparen(root);
+    result->type = ev->run->is_range ? PROMQL_MATRIX : root->type;
+    result->t = ev->run->start_ms;
 
     if (root->type == PROMQL_STRING) {
-        r->string = arena_str(ev->a, n->u.string.value);
+        result->string = arena_str(ev->arena, node->u.string.value);
         return true;
     }
     if (root->type == PROMQL_MATRIX)
-        return run_matrix(&(struct result_builder){ .ev = ev, .f = f, .r = r }, n);
+        return run_matrix(&(struct result_builder){ .ev = ev, .frame = frame, .result = result },
+                          node);
 
-    struct packer p;
-    bool ok = packer_init(&p, ev, f);
-    p.is_result = true;
-    ok = ok && (root->type == PROMQL_SCALAR ? pack_scalar : pack_vector)(ev, root, &p, r);
-    packer_deinit(&p);
+    struct packer packer;
+    bool ok = packer_init(&packer, ev, frame);
+    packer.is_result = true;
+    if (ok)
+        ok = root->type == PROMQL_SCALAR ? pack_scalar(ev, root, &packer, result)
+                                         : pack_vector(ev, root, &packer, result);
+    packer_deinit(&packer);
     return ok;
 }

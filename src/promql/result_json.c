@@ -17,6 +17,15 @@ static void write_quoted(struct buf *out, double v)
     buf_byte(out, '"');
 }
 
+/* Returns the number with which the API states which bounds belong to a bucket. */
+static int boundary_rule(const struct histogram_bucket *b)
+{
+    enum { OPEN_LEFT, OPEN_RIGHT, OPEN_BOTH, CLOSED_BOTH };
+    if (b->lower_inclusive)
+        return b->upper_inclusive ? CLOSED_BOTH : OPEN_RIGHT;
+    return b->upper_inclusive ? OPEN_LEFT : OPEN_BOTH;
+}
+
 void promql_write_histogram(struct buf *out, const struct float_histogram *h)
 {
     struct histogram_walk w;
@@ -33,10 +42,7 @@ void promql_write_histogram(struct buf *out, const struct float_histogram *h)
         if (b.count == 0)
             continue;
 
-        /* The API's boundary rule: 0 is open left, 1 is open right, 2 is open on both sides, and 3
-         * is closed. */
-        int edges = b.lower_inclusive ? (b.upper_inclusive ? 3 : 1) : b.upper_inclusive ? 0 : 2;
-        buf_printf(out, "%s[%d,", any ? "," : ",\"buckets\":[", edges);
+        buf_printf(out, "%s[%d,", any ? "," : ",\"buckets\":[", boundary_rule(&b));
         any = true;
         write_quoted(out, b.lower);
         buf_byte(out, ',');

@@ -13,11 +13,15 @@
  * Step-invariant vectors also use that querier, and are evaluated once for all slices (eval.c). */
 #include "promql/eval_int.h"
 
+#include "base/minmax.h"
+
 #define SLICE_STEPS_MIN 32
 #define SLICE_BYTES     ((size_t)64 << 20)
 
 /* Sparse columns are tolerated until their arrays would take this fraction of SLICE_BYTES. */
 #define SPARSE_FRACTION 8
+/* Columns are sparse if they have more cells than this for each step that their series cover. */
+#define CELLS_PER_COVERED_STEP_MAX 8
 
 /* ---- Deciding to split ---- */
 
@@ -25,42 +29,49 @@ size_t slice_bytes_max(const struct eval *ev)
 {
     if (ev->run->slice_bytes)
         return ev->run->slice_bytes;
-    return ev->memory_max / 4 < SLICE_BYTES ? ev->memory_max / 4 : SLICE_BYTES;
+    return min_size(ev->memory_max / 4, SLICE_BYTES);
 }
 
+/* Abandons the current slice and proposes a length for the next attempt. Returns false. */
 static bool request_shorter(struct eval *ev, size_t steps)
 {
-    struct slice *s = ev->slice;
-    steps = steps < s->frame.n / 2 ? steps : s->frame.n / 2;
-    s->retry_steps = steps > s->steps_min ? steps : s->steps_min;
+    struct slice *slice = ev->slice;
+    steps = min_size(steps, slice->frame.n / 2);
+    slice->retry_steps = max_size(steps, slice->steps_min);
     return err_set(ev->err, ERR_LIMIT, "the time slice must be shorter");
 }
 
-static bool can_split(const struct slice *s)
+static bool can_split(const struct slice *slice)
 {
-    return s && s->frame.n / 2 >= s->steps_min;
+    return slice && slice->frame.n / 2 >= slice->steps_min;
 }
 
 bool slice_count_bytes(struct eval *ev, size_t bytes)
 {
-    struct slice *s = ev->slice;
-    if (!can_split(s))
+    struct slice *slice = ev->slice;
+    if (!can_split(slice))
         return true;
-    s->array_bytes += bytes;
-    return s->array_bytes <= s->bytes_max || request_shorter(ev, s->frame.n / 4);
+    slice->array_bytes += bytes;
+    return slice->array_bytes <= slice->bytes_max || request_shorter(ev, slice->frame.n / 4);
 }
 
-bool slice_count_column(struct eval *ev, const struct frame *f, const struct column *c)
+bool slice_count_column(struct eval *ev, const struct frame *frame, const struct column *column)
 {
-    struct slice *s = ev->slice;
-    if (!can_split(s) || f != &s->frame)
+    struct slice *slice = ev->slice;
+    if (!can_split(slice) || frame != &slice->frame)
         return true;
 
-    const struct step_range extent = column_extent(c, f->n);
-    s->covered_steps += extent.end - extent.begin;
-    const size_t cells = ++s->columns * f->n;
-    return cells * sizeof(double) <= s->bytes_max / SPARSE_FRACTION ||
-           s->covered_steps >= cells / 8 || request_shorter(ev, 2 * s->covered_steps / s->columns);
+    const struct step_range extent = column_extent(column, frame->n);
+    slice->covered_steps += extent.end - extent.begin;
+    slice->columns++;
+
+    const size_t cells = slice->columns * frame->n;
+    const bool is_small = cells * sizeof(double) <= slice->bytes_max / SPARSE_FRACTION;
+    const bool is_dense = slice->covered_steps >= cells / CELLS_PER_COVERED_STEP_MAX;
+    if (is_small || is_dense)
+        return true;
+    /* Try twice the average lifetime of a series. */
+    return request_shorter(ev, 2 * slice->covered_steps / slice->columns);
 }
 
 /* ---- Evaluating the slices ---- */
@@ -70,54 +81,59 @@ struct slice_output {
     size_t first, steps;
 };
 
-static bool pack_column(void *arg, struct column *c)
+static bool pack_column(void *arg, struct column *column)
 {
     struct slice_output *out = arg;
-    return packer_add(out->packer, c, out->first, out->steps);
+    return packer_add(out->packer, column, out->first, out->steps);
 }
 
 /* Forgets the results of repeated subexpressions, which belong to the arena of a slice. */
 static void forget_shared_results(struct eval *ev)
 {
     struct cached *c;
-    for (size_t cursor = 0; (c = map_next(&ev->cache, &cursor));)
+    size_t cursor = 0;
+    while ((c = map_next(&ev->cache, &cursor)))
         *c = (struct cached){ .key = c->key, .uses = c->uses };
 }
 
-/* Opens a querier for the time range that n reads in the slice, if it reads anything. */
-static bool open_querier(struct eval *inner, const struct promql_node *n)
+/* Opens a querier for the time range that the node reads in the slice, if it reads anything. */
+static bool open_querier(struct eval *inner, const struct promql_node *node)
 {
     int64_t mint, maxt;
     inner->querier = NULL;
-    return !plan_bounds(inner, n, &inner->slice->frame, &mint, &maxt) ||
-           storage_querier(inner->run->storage, inner->a, mint, maxt, &inner->querier, inner->err);
+    return !plan_bounds(inner, node, &inner->slice->frame, &mint, &maxt) ||
+           storage_querier(inner->run->storage, inner->arena, mint, maxt, &inner->querier,
+                           inner->err);
 }
 
-/* Evaluates n over one slice, which begins at step `first` of the packer's frame. If the slice is
- * abandoned, the function fails with s->retry_steps set and leaves no trace in ev or p. */
-static bool eval_slice(struct eval *ev, const struct promql_node *n, struct packer *p, size_t first,
-                       struct slice *s)
+/* Evaluates the node over one slice, which begins at step `first` of the packer's frame. If the
+ * slice is abandoned, the function fails with slice->retry_steps set and leaves no trace in ev or
+ * packer. */
+static bool eval_slice(struct eval *ev, const struct promql_node *node, struct packer *packer,
+                       size_t first, struct slice *slice)
 {
-    const bool is_query = p->frame == ev->query_frame, is_whole = s->frame.n == p->frame->n;
-    const size_t pieces_before = p->n;
-    struct slice_output out = { p, first, s->frame.n };
+    const bool is_query = packer->frame == ev->query_frame;
+    const bool is_whole = slice->frame.n == packer->frame->n;
+    const size_t pieces_before = packer->n;
+    struct slice_output out = { packer, first, slice->frame.n };
     struct arena arena;
     arena_init_recycled(&arena, ARENA_NO_LIMIT);
 
     struct eval inner = *ev;
     inner.parent = ev;
-    inner.a = &arena;
-    inner.slice = s;
+    inner.arena = &arena;
+    inner.slice = slice;
     inner.is_partial |= !is_whole;
     inner.annotations = (struct query_annotations){ 0 };
     inner.storage_warnings = (struct strs){ 0 };
     if (is_query) {
-        inner.query_frame = &s->frame;
-        inner.per_step = ev->per_step ? ev->per_step + first : NULL;
+        inner.query_frame = &slice->frame;
+        inner.samples.read_per_step =
+            ev->samples.read_per_step ? ev->samples.read_per_step + first : NULL;
     }
 
-    bool ok = (is_whole || open_querier(&inner, n)) &&
-              eval_vector(&inner, &s->frame, n, pack_column, &out);
+    bool ok = (is_whole || open_querier(&inner, node)) &&
+              eval_vector(&inner, &slice->frame, node, pack_column, &out);
     if (!is_whole && inner.querier) {
         eval_add_storage_warnings(&inner, querier_warnings(inner.querier));
         querier_close(inner.querier);
@@ -126,14 +142,15 @@ static bool eval_slice(struct eval *ev, const struct promql_node *n, struct pack
     if (ok) {
         annotations_merge(ev, &inner.annotations);
         eval_add_storage_warnings(ev, inner.storage_warnings);
-        ev->samples = inner.samples;
-        ev->samples_peak = inner.samples_peak;
-        ev->samples_total = inner.samples_total;
+        ev->samples.held = inner.samples.held;
+        ev->samples.held_peak = inner.samples.held_peak;
+        ev->samples.read = inner.samples.read;
         ev->depends_on_order |= inner.depends_on_order;
     } else {
-        p->n = pieces_before;
-        if (is_query && inner.per_step)
-            memset(inner.per_step, 0, s->frame.n * sizeof *inner.per_step);
+        packer->n = pieces_before;
+        if (is_query && inner.samples.read_per_step)
+            memset(inner.samples.read_per_step, 0,
+                   slice->frame.n * sizeof *inner.samples.read_per_step);
     }
 
     if (is_query)
@@ -143,36 +160,39 @@ static bool eval_slice(struct eval *ev, const struct promql_node *n, struct pack
     return ok;
 }
 
-/* Returns the length below which slices are not worthwhile, or SIZE_MAX if n must be evaluated in
- * one piece. Neighboring slices both read the samples of the longest range in the expression. */
-static size_t shortest_slice(const struct eval *ev, const struct promql_node *n,
-                             const struct frame *f)
+/* Returns the length below which slices are not worthwhile, or SIZE_MAX if the node must be
+ * evaluated in one piece. Neighboring slices both read the samples of the longest range in the
+ * expression. */
+static size_t shortest_slice(const struct eval *ev, const struct promql_node *node,
+                             const struct frame *frame)
 {
-    if (ev->run->unoptimized || !plan_steps_are_independent(n))
+    if (ev->run->unoptimized || !plan_steps_are_independent(node))
         return SIZE_MAX;
     const size_t least = ev->run->slice_bytes ? 2 : SLICE_STEPS_MIN;
-    const size_t overlap = (size_t)(plan_longest_range(n) / f->step);
-    return overlap > least ? overlap : least;
+    const size_t overlap = (size_t)(plan_longest_range(node) / frame->step);
+    return max_size(overlap, least);
 }
 
-bool eval_packed(struct eval *ev, const struct promql_node *n, struct packer *p, size_t first)
+bool eval_packed(struct eval *ev, const struct promql_node *node, struct packer *packer,
+                 size_t first)
 {
-    const struct frame *f = p->frame;
-    if (f->n == 1 && f == ev->query_frame)
-        return eval_vector(ev, f, n, pack_column, &(struct slice_output){ p, 0, 1 });
+    const struct frame *frame = packer->frame;
+    if (frame->n == 1 && frame == ev->query_frame)
+        return eval_vector(ev, frame, node, pack_column, &(struct slice_output){ packer, 0, 1 });
 
-    const size_t steps_min = shortest_slice(ev, n, f);
+    const size_t steps_min = shortest_slice(ev, node, frame);
 
-    for (size_t length = f->n - first; first < f->n;) {
+    for (size_t length = frame->n - first; first < frame->n;) {
         /* The last slice absorbs a short remainder. */
-        const size_t left = f->n - first, steps = left / 2 < length ? left : length;
-        struct slice s = { .frame = { frame_time(f, first), f->step, steps },
-                           .steps_min = steps_min,
-                           .bytes_max = slice_bytes_max(ev) };
-        if (eval_slice(ev, n, p, first, &s))
+        const size_t left = frame->n - first;
+        const size_t steps = left / 2 < length ? left : length;
+        struct slice slice = { .frame = { frame_time(frame, first), frame->step, steps },
+                               .steps_min = steps_min,
+                               .bytes_max = slice_bytes_max(ev) };
+        if (eval_slice(ev, node, packer, first, &slice))
             first += steps;
-        else if (s.retry_steps)
-            length = s.retry_steps;
+        else if (slice.retry_steps)
+            length = slice.retry_steps;
         else
             return false;
     }

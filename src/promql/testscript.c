@@ -63,25 +63,25 @@ struct block {
 /* ---- Reading lines ---- */
 
 /* Reads the next line and trims it. A comment is returned as an empty line. */
-static bool next_line(struct script *s, struct str *line)
+static bool next_line(struct script *script, struct str *line)
 {
-    if (!str_split(&s->text, '\n', line))
+    if (!str_split(&script->text, '\n', line))
         return false;
-    s->line_number++;
+    script->line_number++;
     *line = str_trim(*line);
     if (line->n && line->p[0] == '#')
         *line = STR_EMPTY;
     return true;
 }
 
-static bool PRINTF_LIKE(2, 3) script_fail(struct script *s, const char *fmt, ...)
+static bool PRINTF_LIKE(2, 3) script_fail(struct script *script, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    err_vset(s->err, ERR_INVALID, fmt, ap);
+    err_vset(script->err, ERR_INVALID, fmt, ap);
     va_end(ap);
-    s->err->line = (uint32_t)s->line_number;
-    return err_wrap(s->err, "line %zu", s->line_number);
+    script->err->line = (uint32_t)script->line_number;
+    return err_wrap(script->err, "line %zu", script->line_number);
 }
 
 static struct str next_word(struct str *line)
@@ -96,7 +96,7 @@ static struct str next_word(struct str *line)
 }
 
 /* Consumes a duration or a number of seconds. */
-static bool parse_time_ms(struct script *s, struct str *line, int64_t *ms)
+static bool parse_time_ms(struct script *script, struct str *line, int64_t *ms)
 {
     struct str word = next_word(line);
     struct err err = { 0 };
@@ -107,14 +107,14 @@ static bool parse_time_ms(struct script *s, struct str *line, int64_t *ms)
         *ms = (int64_t)(v * 1000);
         return true;
     }
-    return script_fail(s, "bad time \"%.*s\"", STR_ARG(word));
+    return script_fail(script, "bad time \"%.*s\"", STR_ARG(word));
 }
 
-static bool expect_keyword(struct script *s, struct str *line, const char *word)
+static bool expect_keyword(struct script *script, struct str *line, const char *word)
 {
     struct str got = next_word(line);
     return str_eq_nocase(got, str_c(word)) ||
-           script_fail(s, "expected \"%s\", got \"%.*s\"", word, STR_ARG(got));
+           script_fail(script, "expected \"%s\", got \"%.*s\"", word, STR_ARG(got));
 }
 
 /* ---- load ---- */
@@ -124,25 +124,25 @@ struct loaded {
     struct script_line starts; /* Valid if is_start_times is set. */
 };
 
-/* Stores the samples of one line at intervals of gap milliseconds, starting at 0. */
-static bool append_line(struct script *s, const struct loaded *loaded, int64_t gap)
+/* Stores the samples of one line at a fixed interval, starting at 0. */
+static bool append_line(struct script *script, const struct loaded *loaded, int64_t interval_ms)
 {
-    const struct script_line *l = &loaded->line,
-                             *starts = loaded->starts.is_start_times ? &loaded->starts : NULL;
-    if (starts && starts->n != l->n)
-        return script_fail(s, "%zu start times for %zu samples", starts->n, l->n);
+    const struct script_line *line = &loaded->line;
+    const struct script_line *starts = loaded->starts.is_start_times ? &loaded->starts : NULL;
+    if (starts && starts->n != line->n)
+        return script_fail(script, "%zu start times for %zu samples", starts->n, line->n);
 
-    for (size_t i = 0; i < l->n; i++) {
-        int64_t t = (int64_t)i * gap;
+    for (size_t i = 0; i < line->n; i++) {
+        int64_t t = (int64_t)i * interval_ms;
         struct err err = { 0 };
-        if (l->v[i].omitted)
+        if (line->v[i].omitted)
             continue;
         int64_t start = starts && starts->has_start[i] ? t + starts->starts[i] : 0;
         const struct memory_sample sample = {
-            .t = t, .start_ms = start, .v = l->v[i].v, .h = l->v[i].h
+            .t = t, .start_ms = start, .v = line->v[i].v, .h = line->v[i].h
         };
-        if (!memory_storage_load(s->store, l->labels, &sample, &err))
-            return script_fail(s, "cannot load: %s", err.text);
+        if (!memory_storage_load(script->store, line->labels, &sample, &err))
+            return script_fail(script, "cannot load: %s", err.text);
     }
     return true;
 }
@@ -159,20 +159,20 @@ struct classic {
     const struct script_line *count, *sum;
 };
 
-static struct classic *classic_of(struct script *s, struct classic *v, size_t *n,
+static struct classic *classic_of(struct script *script, struct classic *histograms, size_t *n,
                                   struct labels labels)
 {
     for (size_t i = 0; i < *n; i++)
-        if (labels_eq(v[i].labels, labels))
-            return &v[i];
-    struct classic *c = &v[(*n)++];
-    *c = (struct classic){ .labels = labels_copy(&s->arena, labels) };
-    return c;
+        if (labels_eq(histograms[i].labels, labels))
+            return &histograms[i];
+    struct classic *classic = &histograms[(*n)++];
+    *classic = (struct classic){ .labels = labels_copy(&script->arena, labels) };
+    return classic;
 }
 
-static struct labels classic_labels(struct script *s, struct labels ls, struct str base)
+static struct labels classic_labels(struct script *script, struct labels ls, struct str base)
 {
-    struct label *v = arena_alloc_array(&s->arena, ls.n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(&script->arena, ls.n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++) {
         if (str_eq(ls.v[i].name, STR("le")))
@@ -186,98 +186,106 @@ static struct labels classic_labels(struct script *s, struct labels ls, struct s
 }
 
 /* Groups the _bucket, _count and _sum lines into classic histograms with sorted buckets. */
-static void collect_classic(struct script *s, const struct loaded *lines, size_t lines_count,
-                            struct classic *v, size_t *n)
+static void collect_classic(struct script *script, const struct loaded *lines, size_t lines_count,
+                            struct classic *histograms, size_t *n)
 {
     for (size_t i = 0; i < lines_count; i++) {
         struct str name = labels_get(lines[i].line.labels, STR("__name__"));
+        enum { BUCKET, COUNT, SUM };
         static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"),
                                                STR_INIT("_sum") };
-        for (size_t k = 0; k < ARRAY_LEN(suffixes); k++) {
-            if (!str_ends(name, suffixes[k]))
+        for (size_t suffix = 0; suffix < ARRAY_LEN(suffixes); suffix++) {
+            if (!str_ends(name, suffixes[suffix]))
                 continue;
 
             double upper = 0;
-            bool range = false;
-            if (k == 0 &&
-                ((!num_parse_f64(labels_get(lines[i].line.labels, STR("le")), &upper, &range) &&
-                  !range) ||
-                 isnan(upper)))
+            bool out_of_range = false;
+            if (suffix == BUCKET && ((!num_parse_f64(labels_get(lines[i].line.labels, STR("le")),
+                                                     &upper, &out_of_range) &&
+                                      !out_of_range) ||
+                                     isnan(upper)))
                 continue;
 
-            struct labels ls =
-                classic_labels(s, lines[i].line.labels, str_sub(name, 0, name.n - suffixes[k].n));
-            struct classic *c = classic_of(s, v, n, ls);
-            if (k == 1)
-                c->count = &lines[i].line;
-            else if (k == 2)
-                c->sum = &lines[i].line;
-            if (k != 0)
+            struct labels ls = classic_labels(script, lines[i].line.labels,
+                                              str_sub(name, 0, name.n - suffixes[suffix].n));
+            struct classic *classic = classic_of(script, histograms, n, ls);
+            if (suffix == COUNT)
+                classic->count = &lines[i].line;
+            else if (suffix == SUM)
+                classic->sum = &lines[i].line;
+            if (suffix != BUCKET)
                 continue;
 
             size_t at = 0;
-            while (at < c->buckets_count && c->buckets[at].upper < upper)
+            while (at < classic->buckets_count && classic->buckets[at].upper < upper)
                 at++;
-            if (at < c->buckets_count && c->buckets[at].upper == upper)
+            if (at < classic->buckets_count && classic->buckets[at].upper == upper)
                 continue;
-            ARENA_RESERVE(&s->arena, c->buckets, c->capacity, c->buckets_count + 1);
-            for (size_t m = c->buckets_count; m > at; m--)
-                c->buckets[m] = c->buckets[m - 1];
-            c->buckets[at].upper = upper;
-            c->buckets[at].line = &lines[i].line;
-            c->buckets_count++;
+            ARENA_RESERVE(&script->arena, classic->buckets, classic->capacity,
+                          classic->buckets_count + 1);
+            for (size_t m = classic->buckets_count; m > at; m--)
+                classic->buckets[m] = classic->buckets[m - 1];
+            classic->buckets[at].upper = upper;
+            classic->buckets[at].line = &lines[i].line;
+            classic->buckets_count++;
         }
     }
 }
 
-static bool value_at(const struct script_line *l, size_t i, double *v)
+static bool value_at(const struct script_line *line, size_t i, double *v)
 {
-    if (!l || i >= l->n || l->v[i].omitted || l->v[i].h)
+    if (!line || i >= line->n || line->v[i].omitted || line->v[i].h)
         return false;
-    memcpy(v, &l->v[i].v, sizeof *v);
+    memcpy(v, &line->v[i].v, sizeof *v);
     return true;
 }
 
 /* Converts position i of a classic histogram to a native one with custom buckets. Sets *any to
  * false if no series has a sample there. */
-static bool convert_step(struct script *s, const struct classic *c, size_t i, bool *any,
+static bool convert_step(struct script *script, const struct classic *classic, size_t i, bool *any,
                          struct float_histogram *out)
 {
-    size_t most = c->buckets_count + 1, n = 0;
-    double *bounds = arena_alloc_array(&s->arena, most, sizeof *bounds),
-           *counts = arena_alloc_array(&s->arena, most, sizeof *counts);
+    size_t most = classic->buckets_count + 1, n = 0;
+    double *bounds = arena_alloc_array(&script->arena, most, sizeof *bounds);
+    double *counts = arena_alloc_array(&script->arena, most, sizeof *counts);
     double cumulative = 0, count = 0, sum = 0, v, inf_count = 0;
-    bool has_inf = false, stale = false, has_count = value_at(c->count, i, &count),
-         has_sum = value_at(c->sum, i, &sum);
+    bool has_inf = false;
+    bool stale = false;
+    bool has_count = value_at(classic->count, i, &count);
+    bool has_sum = value_at(classic->sum, i, &sum);
     *any = has_count || has_sum;
     stale = (has_count && is_stale_nan(count)) || (has_sum && is_stale_nan(sum));
 
-    for (size_t k = 0; k < c->buckets_count; k++) {
-        if (!value_at(c->buckets[k].line, i, &v))
+    for (size_t k = 0; k < classic->buckets_count; k++) {
+        if (!value_at(classic->buckets[k].line, i, &v))
             continue;
         *any = true;
         stale |= is_stale_nan(v);
-        if (isinf(c->buckets[k].upper) && c->buckets[k].upper > 0) {
+        if (isinf(classic->buckets[k].upper) && classic->buckets[k].upper > 0) {
             has_inf = true;
             inf_count = v;
             continue;
         }
 
         if (v < cumulative && !stale)
-            return script_fail(s, "buckets are not cumulative");
-        bounds[n] = c->buckets[k].upper;
+            return script_fail(script, "buckets are not cumulative");
+        bounds[n] = classic->buckets[k].upper;
         counts[n++] = v - cumulative;
         cumulative = v;
     }
 
     if (!*any)
         return true;
-    double total = has_count ? count : has_inf ? inf_count : cumulative;
+    double total = cumulative;
+    if (has_count)
+        total = count;
+    else if (has_inf)
+        total = inf_count;
     if (!stale && ((has_inf && has_count && inf_count != count) || total < cumulative))
-        return script_fail(s, "the count does not agree with the buckets");
+        return script_fail(script, "the count does not agree with the buckets");
     counts[n] = total - cumulative;
 
-    struct histogram_span *span = ARENA_NEW(&s->arena, struct histogram_span);
+    struct histogram_span *span = ARENA_NEW(&script->arena, struct histogram_span);
     *span = (struct histogram_span){ 0, u32_from_size(n + 1) };
     *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
                                      .count = total,
@@ -287,86 +295,89 @@ static bool convert_step(struct script *s, const struct classic *c, size_t i, bo
                                      .custom_values_count = n };
     if (stale)
         out->sum = stale_nan();
-    float_histogram_compact(&s->arena, out);
+    float_histogram_compact(&script->arena, out);
     return true;
 }
 
-static bool load_classic(struct script *s, const struct loaded *lines, size_t n, int64_t gap)
+/* Stores a native histogram with custom buckets for each classic histogram among the lines. */
+static bool load_classic(struct script *script, const struct loaded *lines, size_t n,
+                         int64_t interval_ms)
 {
-    struct classic *v = arena_alloc_array(&s->arena, n + 1, sizeof *v);
+    struct classic *histograms = arena_alloc_array(&script->arena, n + 1, sizeof *histograms);
     size_t count = 0;
-    collect_classic(s, lines, n, v, &count);
+    collect_classic(script, lines, n, histograms, &count);
 
     for (size_t k = 0; k < count; k++) {
-        const struct classic *c = &v[k];
-        size_t steps = c->count ? c->count->n : 0;
-        if (c->sum && c->sum->n > steps)
-            steps = c->sum->n;
-        for (size_t b = 0; b < c->buckets_count; b++)
-            if (c->buckets[b].line->n > steps)
-                steps = c->buckets[b].line->n;
+        const struct classic *classic = &histograms[k];
+        size_t steps = classic->count ? classic->count->n : 0;
+        if (classic->sum && classic->sum->n > steps)
+            steps = classic->sum->n;
+        for (size_t b = 0; b < classic->buckets_count; b++)
+            if (classic->buckets[b].line->n > steps)
+                steps = classic->buckets[b].line->n;
 
         for (size_t i = 0; i < steps; i++) {
             bool any;
             struct float_histogram h;
             struct err err = { 0 };
-            if (!convert_step(s, c, i, &any, &h))
+            if (!convert_step(script, classic, i, &any, &h))
                 return false;
             if (!any)
                 continue;
-            const struct memory_sample sample = { .t = (int64_t)i * gap, .h = &h };
-            if (!memory_storage_load(s->store, c->labels, &sample, &err))
-                return script_fail(s, "cannot load: %s", err.text);
+            const struct memory_sample sample = { .t = (int64_t)i * interval_ms, .h = &h };
+            if (!memory_storage_load(script->store, classic->labels, &sample, &err))
+                return script_fail(script, "cannot load: %s", err.text);
         }
     }
     return true;
 }
 
 /* Runs a load command. A later line replaces an earlier one that has the same labels. */
-static bool run_load(struct script *s, struct str rest, bool nhcb)
+static bool run_load(struct script *script, struct str rest, bool nhcb)
 {
-    int64_t gap;
+    int64_t interval_ms;
     struct str line;
     struct loaded *lines = NULL;
     size_t n = 0, capacity = 0;
-    if (!parse_time_ms(s, &rest, &gap))
+    if (!parse_time_ms(script, &rest, &interval_ms))
         return false;
 
     struct script_line starts = { 0 }; /* Applies to the next line. */
-    while (next_line(s, &line) && line.n) {
-        struct script_line l;
+    while (next_line(script, &line) && line.n) {
+        struct script_line parsed;
         struct err err = { 0 };
-        if (!script_line_parse(&s->arena, line, &l, &err))
-            return script_fail(s, "%s", err.text);
-        if (l.is_start_times) {
-            starts = l;
+        if (!script_line_parse(&script->arena, line, &parsed, &err))
+            return script_fail(script, "%s", err.text);
+        if (parsed.is_start_times) {
+            starts = parsed;
             continue;
         }
 
-        ARENA_RESERVE(&s->arena, lines, capacity, n + 1);
+        ARENA_RESERVE(&script->arena, lines, capacity, n + 1);
         size_t at = 0;
-        while (at < n && !labels_eq(lines[at].line.labels, l.labels))
+        while (at < n && !labels_eq(lines[at].line.labels, parsed.labels))
             at++;
-        lines[at] = (struct loaded){ l, labels_eq(starts.labels, l.labels)
-                                            ? starts
-                                            : (struct script_line){ .n = 0 } };
+        lines[at] = (struct loaded){ parsed, labels_eq(starts.labels, parsed.labels)
+                                                 ? starts
+                                                 : (struct script_line){ .n = 0 } };
         starts = (struct script_line){ .n = 0 };
-        n += at == n;
+        if (at == n)
+            n++;
     }
 
     for (size_t i = 0; i < n; i++)
-        if (!append_line(s, &lines[i], gap))
+        if (!append_line(script, &lines[i], interval_ms))
             return false;
-    return !nhcb || load_classic(s, lines, n, gap);
+    return !nhcb || load_classic(script, lines, n, interval_ms);
 }
 
 /* ---- eval: parsing expectations ---- */
 
-static bool add_expect(struct script *s, struct expects *list, struct str rest)
+static bool add_expect(struct script *script, struct expects *list, struct str rest)
 {
     struct expect e = { .kind = EXPECT_ANY };
     if (list->n == EXPECTS_MAX)
-        return script_fail(s, "more than %d expectations", EXPECTS_MAX);
+        return script_fail(script, "more than %d expectations", EXPECTS_MAX);
     if (str_starts(rest, STR("msg:"))) {
         e.kind = EXPECT_MESSAGE;
         e.text = str_trim(str_from(rest, 4));
@@ -374,57 +385,58 @@ static bool add_expect(struct script *s, struct expects *list, struct str rest)
         e.kind = EXPECT_REGEX;
         e.text = str_trim(str_from(rest, 6));
     } else if (rest.n) {
-        return script_fail(s, "bad expectation \"%.*s\"", STR_ARG(rest));
+        return script_fail(script, "bad expectation \"%.*s\"", STR_ARG(rest));
     }
     list->v[list->n++] = e;
     return true;
 }
 
-static bool read_expect(struct script *s, struct block *b, struct str rest)
+/* Parses the rest of a line that starts with `expect`. */
+static bool read_expect(struct script *script, struct block *block, struct str rest)
 {
     struct str what = next_word(&rest);
     if (str_eq(what, STR("ordered")))
-        b->ordered = true;
+        block->ordered = true;
     else if (str_eq(what, STR("no_warn")))
-        b->no_warn = true;
+        block->no_warn = true;
     else if (str_eq(what, STR("no_info")))
-        b->no_info = true;
+        block->no_info = true;
     else if (str_eq(what, STR("fail")))
-        return add_expect(s, &b->fail, rest);
+        return add_expect(script, &block->fail, rest);
     else if (str_eq(what, STR("warn")))
-        return add_expect(s, &b->warn, rest);
+        return add_expect(script, &block->warn, rest);
     else if (str_eq(what, STR("info")))
-        return add_expect(s, &b->info, rest);
+        return add_expect(script, &block->info, rest);
     else if (str_eq(what, STR("string"))) {
         struct buf text = { 0 };
         bool ok = go_unquote(&text, rest, true);
-        b->string_expected = true;
-        b->string = arena_str_take(&s->arena, &text);
-        return ok || script_fail(s, "bad string %.*s", STR_ARG(rest));
+        block->string_expected = true;
+        block->string = arena_str_take(&script->arena, &text);
+        return ok || script_fail(script, "bad string %.*s", STR_ARG(rest));
     } else if (str_eq(what, STR("range"))) {
-        b->range_vector = true;
-        return expect_keyword(s, &rest, "vector") && expect_keyword(s, &rest, "from") &&
-               parse_time_ms(s, &rest, &b->vector_from) && expect_keyword(s, &rest, "to") &&
-               parse_time_ms(s, &rest, &b->to) && expect_keyword(s, &rest, "step") &&
-               parse_time_ms(s, &rest, &b->step);
+        block->range_vector = true;
+        return expect_keyword(script, &rest, "vector") && expect_keyword(script, &rest, "from") &&
+               parse_time_ms(script, &rest, &block->vector_from) &&
+               expect_keyword(script, &rest, "to") && parse_time_ms(script, &rest, &block->to) &&
+               expect_keyword(script, &rest, "step") && parse_time_ms(script, &rest, &block->step);
     } else {
-        return script_fail(s, "unknown expectation \"%.*s\"", STR_ARG(what));
+        return script_fail(script, "unknown expectation \"%.*s\"", STR_ARG(what));
     }
     return true;
 }
 
-static bool read_result_line(struct script *s, struct block *b, struct str line)
+static bool read_result_line(struct script *script, struct block *block, struct str line)
 {
-    ARENA_RESERVE(&s->arena, b->lines, b->lines_capacity, b->lines_count + 1);
+    ARENA_RESERVE(&script->arena, block->lines, block->lines_capacity, block->lines_count + 1);
     struct err err = { 0 };
-    return script_line_parse(&s->arena, line, &b->lines[b->lines_count++], &err) ||
-           script_fail(s, "%s", err.text);
+    return script_line_parse(&script->arena, line, &block->lines[block->lines_count++], &err) ||
+           script_fail(script, "%s", err.text);
 }
 
 /* Stores a line that can only be the last of its block: a scalar result, or the older notation for
  * an expected error. The latter replaces all earlier expectations of an error. Returns false for
  * any other line. */
-static bool read_closing_line(struct block *b, struct str line)
+static bool read_closing_line(struct block *block, struct str line)
 {
     static const struct {
         struct str keyword;
@@ -433,11 +445,12 @@ static bool read_closing_line(struct block *b, struct str line)
         { STR_INIT("expected_fail_message"), EXPECT_MESSAGE },
         { STR_INIT("expected_fail_regexp"), EXPECT_REGEX },
     };
-    struct str text = line, keyword = next_word(&text);
+    struct str text = line;
+    struct str keyword = next_word(&text);
 
     for (size_t i = 0; i < ARRAY_LEN(errors); i++) {
         if (str_eq(keyword, errors[i].keyword)) {
-            b->fail = (struct expects){ .v = { { errors[i].kind, text } }, .n = 1 };
+            block->fail = (struct expects){ .v = { { errors[i].kind, text } }, .n = 1 };
             return true;
         }
     }
@@ -445,21 +458,21 @@ static bool read_closing_line(struct block *b, struct str line)
     double number;
     if (!parse_number_text(line, &number))
         return false;
-    b->scalar = number;
-    b->scalar_expected = true;
+    block->scalar = number;
+    block->scalar_expected = true;
     return true;
 }
 
-/* Reads the lines after an eval command into b, up to an empty line or a closing line. */
-static bool read_block(struct script *s, struct block *b)
+/* Reads the lines after an eval command into block, up to an empty line or a closing line. */
+static bool read_block(struct script *script, struct block *block)
 {
     struct str line;
     bool ok = true;
 
-    while (ok && next_line(s, &line) && line.n && !read_closing_line(b, line)) {
+    while (ok && next_line(script, &line) && line.n && !read_closing_line(block, line)) {
         struct str rest = line;
-        ok = str_eq(next_word(&rest), STR("expect")) ? read_expect(s, b, rest)
-                                                     : read_result_line(s, b, line);
+        ok = str_eq(next_word(&rest), STR("expect")) ? read_expect(script, block, rest)
+                                                     : read_result_line(script, block, line);
     }
     return ok;
 }
@@ -499,7 +512,8 @@ static bool text_matches(const struct expect *e, struct str text)
  * include the suffix in some releases only. */
 static bool annotation_matches(const struct expect *e, struct str text)
 {
-    size_t end = str_find(text, STR(", from buckets ")), position = str_rfind_byte(text, '(');
+    size_t end = str_find(text, STR(", from buckets "));
+    size_t position = str_rfind_byte(text, '(');
     if (end == STR_NPOS && position != STR_NPOS &&
         str_eq(str_trim_set(str_from(text, position + 1), STR("0123456789:")), STR(")")))
         end = position - 1;
@@ -552,14 +566,14 @@ static bool sides_near(const struct float_side *a, const struct float_side *b)
     return true;
 }
 
-static bool histograms_near(struct script *s, const struct script_item *want,
+static bool histograms_near(struct script *script, const struct script_item *want,
                             const struct float_histogram *got)
 {
     struct float_histogram a, b;
-    float_histogram_copy(&s->arena, want->h, &a);
-    float_histogram_copy(&s->arena, got, &b);
-    float_histogram_compact(&s->arena, &a);
-    float_histogram_compact(&s->arena, &b);
+    float_histogram_copy(&script->arena, want->h, &a);
+    float_histogram_copy(&script->arena, got, &b);
+    float_histogram_compact(&script->arena, &a);
+    float_histogram_compact(&script->arena, &b);
 
     if (a.schema != b.schema || a.custom_values_count != b.custom_values_count)
         return false;
@@ -584,40 +598,42 @@ static void show_sample(struct buf *out, bool present, const struct float_histog
         num_write_f64(out, v, 'g', -1);
 }
 
-/* Compares the sample of p at time t with want, which is NULL if no sample is expected. */
-static bool check_point(struct script *s, const struct promql_series *p, int64_t t,
+/* Compares the sample of series at time t with want, which is NULL if no sample is expected. */
+static bool check_point(struct script *script, const struct promql_series *series, int64_t t,
                         const struct script_item *want, struct buf *why)
 {
     size_t i = 0, k = 0;
-    while (i < p->n && p->t[i] != t)
+    while (i < series->n && series->t[i] != t)
         i++;
-    while (k < p->hn && p->ht[k] != t)
+    while (k < series->hn && series->ht[k] != t)
         k++;
 
-    bool has_float = i < p->n, has_histogram = k < p->hn, ok;
+    bool has_float = i < series->n;
+    bool has_histogram = k < series->hn;
+    bool ok;
     if (!want || want->omitted)
         ok = !has_float && !has_histogram;
     else if (want->h)
-        ok = has_histogram && !has_float && histograms_near(s, want, p->h[k]);
+        ok = has_histogram && !has_float && histograms_near(script, want, series->h[k]);
     else
-        ok = has_float && !has_histogram && near(want->v, p->v[i]);
+        ok = has_float && !has_histogram && near(want->v, series->v[i]);
     if (ok)
         return true;
 
-    labels_write_prometheus(why, p->labels);
+    labels_write_prometheus(why, series->labels);
     mismatch(why, " at %lld: want ", (long long)t);
     show_sample(why, want && !want->omitted, want ? want->h : NULL, want ? want->v : 0);
     buf_c(why, ", got ");
-    show_sample(why, has_float || has_histogram, !has_float && has_histogram ? p->h[k] : NULL,
-                has_float ? p->v[i] : 0);
+    show_sample(why, has_float || has_histogram, !has_float && has_histogram ? series->h[k] : NULL,
+                has_float ? series->v[i] : 0);
     return false;
 }
 
-static const struct promql_series *find_series(const struct promql_result *r, struct labels ls)
+static const struct promql_series *find_series(const struct promql_result *result, struct labels ls)
 {
-    for (size_t i = 0; i < r->n; i++)
-        if (labels_eq(r->series[i].labels, ls))
-            return &r->series[i];
+    for (size_t i = 0; i < result->n; i++)
+        if (labels_eq(result->series[i].labels, ls))
+            return &result->series[i];
     return NULL;
 }
 
@@ -629,158 +645,171 @@ static bool mismatch_of(struct buf *why, const char *what, struct labels ls)
     return false;
 }
 
-static bool check_vector(struct script *s, const struct block *b, const struct promql_result *r,
-                         int64_t t, bool ordered, struct buf *why)
+/* Compares the samples that the result has at time t with the expected lines. */
+static bool check_vector(struct script *script, const struct block *block,
+                         const struct promql_result *result, int64_t t, bool ordered,
+                         struct buf *why)
 {
     size_t present = 0;
-    for (size_t i = 0; i < r->n; i++) {
+    for (size_t i = 0; i < result->n; i++) {
         bool here = false;
-        for (size_t k = 0; k < r->series[i].n; k++)
-            here |= r->series[i].t[k] == t;
-        for (size_t k = 0; k < r->series[i].hn; k++)
-            here |= r->series[i].ht[k] == t;
-        present += here;
+        for (size_t k = 0; k < result->series[i].n; k++)
+            here |= result->series[i].t[k] == t;
+        for (size_t k = 0; k < result->series[i].hn; k++)
+            here |= result->series[i].ht[k] == t;
+        if (here)
+            present++;
     }
 
-    for (size_t i = 0; i < b->lines_count; i++) {
-        const struct script_line *l = &b->lines[i];
-        const struct promql_series *p = find_series(r, l->labels);
-        if (!p) {
-            mismatch_of(why, "missing ", l->labels);
-            return r->n && mismatch_of(why, ", got ", r->series[0].labels);
+    for (size_t i = 0; i < block->lines_count; i++) {
+        const struct script_line *line = &block->lines[i];
+        const struct promql_series *series = find_series(result, line->labels);
+        if (!series) {
+            mismatch_of(why, "missing ", line->labels);
+            return result->n && mismatch_of(why, ", got ", result->series[0].labels);
         }
-        if (ordered && (size_t)(p - r->series) != i)
-            return mismatch_of(why, "wrong order at ", l->labels);
-        if (!check_point(s, p, t, l->n ? &l->v[0] : NULL, why))
+        if (ordered && (size_t)(series - result->series) != i)
+            return mismatch_of(why, "wrong order at ", line->labels);
+        if (!check_point(script, series, t, line->n ? &line->v[0] : NULL, why))
             return false;
     }
 
-    if (present != b->lines_count) {
-        mismatch(why, "want %zu elements, got %zu", b->lines_count, present);
-        for (size_t i = 0; i < r->n && i < 5; i++)
-            mismatch_of(why, " ", r->series[i].labels);
+    if (present != block->lines_count) {
+        mismatch(why, "want %zu elements, got %zu", block->lines_count, present);
+        for (size_t i = 0; i < result->n && i < 5; i++)
+            mismatch_of(why, " ", result->series[i].labels);
         return false;
     }
     return true;
 }
 
-static bool check_matrix(struct script *s, const struct block *b, const struct promql_result *r,
-                         struct buf *why)
+/* Compares each step of each series with the expected lines, and checks the order of the series. */
+static bool check_matrix(struct script *script, const struct block *block,
+                         const struct promql_result *result, struct buf *why)
 {
-    int64_t from = b->range_vector ? b->vector_from : b->from;
-    size_t steps = b->step > 0 ? (size_t)((b->to - from) / b->step) + 1 : 1, expected = 0;
+    int64_t from = block->range_vector ? block->vector_from : block->from;
+    size_t steps = block->step > 0 ? (size_t)((block->to - from) / block->step) + 1 : 1;
+    size_t expected = 0;
 
-    for (size_t i = 0; i < b->lines_count; i++) {
-        const struct script_line *l = &b->lines[i];
-        const struct promql_series *p = find_series(r, l->labels);
+    for (size_t i = 0; i < block->lines_count; i++) {
+        const struct script_line *line = &block->lines[i];
+        const struct promql_series *series = find_series(result, line->labels);
         size_t count = 0;
-        for (size_t k = 0; k < l->n; k++)
-            count += !l->v[k].omitted;
-        expected += count > 0;
+        for (size_t k = 0; k < line->n; k++)
+            if (!line->v[k].omitted)
+                count++;
+        if (count > 0)
+            expected++;
 
-        if (!p && count)
-            return mismatch_of(why, "missing ", l->labels);
-        for (size_t k = 0; p && k < steps; k++)
-            if (!check_point(s, p, from + (int64_t)k * b->step, k < l->n ? &l->v[k] : NULL, why))
+        if (!series && count)
+            return mismatch_of(why, "missing ", line->labels);
+        for (size_t k = 0; series && k < steps; k++)
+            if (!check_point(script, series, from + (int64_t)k * block->step,
+                             k < line->n ? &line->v[k] : NULL, why))
                 return false;
-        if (p && p->n + p->hn != count) {
-            labels_write_prometheus(why, l->labels);
-            mismatch(why, ": want %zu points, got %zu", count, p->n + p->hn);
+        if (series && series->n + series->hn != count) {
+            labels_write_prometheus(why, line->labels);
+            mismatch(why, ": want %zu points, got %zu", count, series->n + series->hn);
             return false;
         }
     }
 
-    if (r->n != expected)
-        return mismatch(why, "want %zu series, got %zu", expected, r->n);
-    for (size_t i = 1; i < r->n; i++) {
-        if (labels_cmp_prometheus(r->series[i - 1].labels, r->series[i].labels) > 0)
+    if (result->n != expected)
+        return mismatch(why, "want %zu series, got %zu", expected, result->n);
+    for (size_t i = 1; i < result->n; i++) {
+        if (labels_cmp_prometheus(result->series[i - 1].labels, result->series[i].labels) > 0)
             return mismatch(why, "series are not sorted");
     }
     return true;
 }
 
-static bool check_result(struct script *s, const struct block *b, const struct promql_result *r,
-                         struct buf *why)
+static bool check_result(struct script *script, const struct block *block,
+                         const struct promql_result *result, struct buf *why)
 {
-    if (b->is_range)
-        return check_matrix(s, b, r, why);
-    if (b->string_expected || r->type == PROMQL_STRING)
-        return (b->string_expected && r->type == PROMQL_STRING && str_eq(r->string, b->string)) ||
-               mismatch(why, "want string \"%.*s\", got \"%.*s\"", STR_ARG(b->string),
-                        STR_ARG(r->string));
-    if (b->scalar_expected || r->type == PROMQL_SCALAR)
-        return (b->scalar_expected && r->type == PROMQL_SCALAR && near(b->scalar, r->scalar)) ||
-               mismatch(why, "want scalar %g, got %.*s %g", b->scalar,
-                        STR_ARG(promql_type_text(r->type)), r->scalar);
-    if (r->type == PROMQL_MATRIX)
-        return check_matrix(s, b, r, why);
-    return check_vector(s, b, r, r->t, b->ordered, why);
+    if (block->is_range)
+        return check_matrix(script, block, result, why);
+    if (block->string_expected || result->type == PROMQL_STRING)
+        return (block->string_expected && result->type == PROMQL_STRING &&
+                str_eq(result->string, block->string)) ||
+               mismatch(why, "want string \"%.*s\", got \"%.*s\"", STR_ARG(block->string),
+                        STR_ARG(result->string));
+    if (block->scalar_expected || result->type == PROMQL_SCALAR)
+        return (block->scalar_expected && result->type == PROMQL_SCALAR &&
+                near(block->scalar, result->scalar)) ||
+               mismatch(why, "want scalar %g, got %.*s %g", block->scalar,
+                        STR_ARG(promql_type_text(result->type)), result->scalar);
+    if (result->type == PROMQL_MATRIX)
+        return check_matrix(script, block, result, why);
+    return check_vector(script, block, result, result->t, block->ordered, why);
 }
 
-static bool check_failure(const struct block *b, const struct outcome *o, struct buf *why)
+static bool check_failure(const struct block *block, const struct outcome *outcome, struct buf *why)
 {
-    if (o->result)
+    if (outcome->result)
         return mismatch(why, "should fail");
-    for (size_t i = 0; i < b->fail.n; i++) {
-        if (!text_matches(&b->fail.v[i], err_text(&o->err)))
-            return mismatch(why, "want failure \"%.*s\", got \"%s\"", STR_ARG(b->fail.v[i].text),
-                            o->err.text);
+    for (size_t i = 0; i < block->fail.n; i++) {
+        if (!text_matches(&block->fail.v[i], err_text(&outcome->err)))
+            return mismatch(why, "want failure \"%.*s\", got \"%s\"",
+                            STR_ARG(block->fail.v[i].text), outcome->err.text);
     }
     return true;
 }
 
-static bool check_outcome(struct script *s, const struct block *b, const struct outcome *o,
-                          struct buf *why)
+static bool check_outcome(struct script *script, const struct block *block,
+                          const struct outcome *outcome, struct buf *why)
 {
-    if (b->fail.n)
-        return check_failure(b, o, why);
-    if (!o->result)
-        return mismatch(why, "failed: %s", o->err.text);
-    return check_annotations(&b->warn, b->no_warn, &o->result->warnings, "warning", why) &&
-           check_annotations(&b->info, b->no_info, &o->result->infos, "info", why) &&
-           check_result(s, b, o->result, why);
+    if (block->fail.n)
+        return check_failure(block, outcome, why);
+    if (!outcome->result)
+        return mismatch(why, "failed: %s", outcome->err.text);
+    return check_annotations(&block->warn, block->no_warn, &outcome->result->warnings, "warning",
+                             why) &&
+           check_annotations(&block->info, block->no_info, &outcome->result->infos, "info", why) &&
+           check_result(script, block, outcome->result, why);
 }
 
 /* ---- eval: running queries ---- */
 
-static void run_query(struct script *s, struct str query, int64_t from, int64_t to, int64_t step,
-                      bool range, struct outcome *o)
+static void run_query(struct script *script, struct str query, int64_t from, int64_t to,
+                      int64_t step, bool range, struct outcome *outcome)
 {
-    *o = (struct outcome){ 0 };
-    struct promql_expr *e = promql_parse(query, SCRIPT_FEATURES, &o->err);
-    if (!e)
+    *outcome = (struct outcome){ 0 };
+    struct promql_expr *expr = promql_parse(query, SCRIPT_FEATURES, &outcome->err);
+    if (!expr)
         return;
 
-    const struct promql_run run = { .storage = s->store,
+    const struct promql_run run = { .storage = script->store,
                                     .start_ms = from,
                                     .end_ms = to,
                                     .step_ms = step,
                                     .is_range = range,
                                     .samples_max = SCRIPT_SAMPLES_MAX,
                                     .features = SCRIPT_FEATURES };
-    if (!promql_run(e, &run, &o->result, &o->err))
-        o->result = NULL;
-    promql_expr_free(e);
+    if (!promql_run(expr, &run, &outcome->result, &outcome->err))
+        outcome->result = NULL;
+    promql_expr_free(expr);
 }
 
 /* Adds `@ t` to each selector and subquery that has no fixed timestamp, replacing start() and
  * end(). The bodies of subqueries are not changed. */
-static void add_at_modifiers(struct promql_node *n, int64_t t)
+static void add_at_modifiers(struct promql_node *node, int64_t t)
 {
-    struct promql_time_modifiers *p = n->kind == NODE_SELECTOR   ? &n->u.selector.modifiers
-                                      : n->kind == NODE_SUBQUERY ? &n->u.subquery.place
-                                                                 : NULL;
-    if (p && p->at != AT_TIME) {
-        p->at = AT_TIME;
-        p->at_ms = t;
+    struct promql_time_modifiers *modifiers = NULL;
+    if (node->kind == NODE_SELECTOR)
+        modifiers = &node->u.selector.modifiers;
+    else if (node->kind == NODE_SUBQUERY)
+        modifiers = &node->u.subquery.modifiers;
+    if (modifiers && modifiers->at != AT_TIME) {
+        modifiers->at = AT_TIME;
+        modifiers->at_ms = t;
     }
-    for (size_t i = 0; n->kind != NODE_SUBQUERY && promql_child(n, i); i++)
-        add_at_modifiers(promql_child(n, i), t);
+    for (size_t i = 0; node->kind != NODE_SUBQUERY && promql_child(node, i); i++)
+        add_at_modifiers(promql_child(node, i), t);
 }
 
-static bool find_unsafe(void *arg, const struct promql_node *n)
+static bool find_unsafe(void *arg, const struct promql_node *node)
 {
-    if (n->kind == NODE_CALL && n->u.call.fn->at_unsafe)
+    if (node->kind == NODE_CALL && node->u.call.fn->at_unsafe)
         *(bool *)arg = true;
     return true;
 }
@@ -790,15 +819,15 @@ static bool find_unsafe(void *arg, const struct promql_node *n)
 static bool pinned_text(struct str query, int64_t t, struct buf *out)
 {
     struct err err = { 0 };
-    struct promql_expr *e = promql_parse(query, SCRIPT_FEATURES, &err);
+    struct promql_expr *expr = promql_parse(query, SCRIPT_FEATURES, &err);
     bool unsafe = false;
-    if (!e)
+    if (!expr)
         return false;
 
-    promql_walk(e->root, find_unsafe, &unsafe);
-    add_at_modifiers(e->root, t);
-    promql_print(out, e->root);
-    promql_expr_free(e);
+    promql_walk(expr->root, find_unsafe, &unsafe);
+    add_at_modifiers(expr->root, t);
+    promql_print(out, expr->root);
+    promql_expr_free(expr);
     return !unsafe;
 }
 
@@ -815,55 +844,57 @@ static bool reads_query_parameters(struct str query)
 
 /* Compares the step at time t of a range query with the expected result of the instant query, which
  * had the given type. */
-static bool check_step(struct script *s, const struct block *b, const struct promql_result *r,
-                       int64_t t, enum promql_type type, struct buf *why)
+static bool check_step(struct script *script, const struct block *block,
+                       const struct promql_result *result, int64_t t, enum promql_type type,
+                       struct buf *why)
 {
     /* A range query sorts its series by labels, so an ordered vector is not compared. */
     if (type == PROMQL_VECTOR)
-        return b->ordered || check_vector(s, b, r, t, false, why);
+        return block->ordered || check_vector(script, block, result, t, false, why);
 
     /* A range query returns a scalar as one series with a sample at each of the three steps. */
-    return (r->n == 1 && r->series[0].n == 3 && near(b->scalar, r->series[0].v[1])) ||
+    return (result->n == 1 && result->series[0].n == 3 &&
+            near(block->scalar, result->series[0].v[1])) ||
            mismatch(why, "another scalar");
 }
 
 /* Checks the query as the middle step of a range query. Skips queries for which that comparison is
  * not meaningful. */
-static bool check_as_range_step(struct script *s, const struct block *b, struct str query,
+static bool check_as_range_step(struct script *script, const struct block *block, struct str query,
                                 int64_t t, enum promql_type type, struct buf *why)
 {
     bool has_steps = type == PROMQL_SCALAR || type == PROMQL_VECTOR;
-    if (!has_steps || b->range_vector || reads_query_parameters(query))
+    if (!has_steps || block->range_vector || reads_query_parameters(query))
         return true;
 
-    struct outcome o;
-    run_query(s, query, t - RANGE_STEP_MS, t + RANGE_STEP_MS, RANGE_STEP_MS, true, &o);
+    struct outcome outcome;
+    run_query(script, query, t - RANGE_STEP_MS, t + RANGE_STEP_MS, RANGE_STEP_MS, true, &outcome);
 
     struct buf difference = { 0 };
-    bool ok = o.result ? check_step(s, b, o.result, t, type, &difference)
-                       : mismatch(&difference, "failed: %s", o.err.text);
+    bool ok = outcome.result ? check_step(script, block, outcome.result, t, type, &difference)
+                             : mismatch(&difference, "failed: %s", outcome.err.text);
     if (!ok)
         mismatch(why, "as a range query: %.*s", STR_ARG(buf_view(&difference)));
 
     buf_deinit(&difference);
-    promql_result_free(o.result);
+    promql_result_free(outcome.result);
     return ok;
 }
 
-static bool run_instant(struct script *s, const struct block *b, struct str query, int64_t t,
-                        struct buf *why)
+static bool run_instant(struct script *script, const struct block *block, struct str query,
+                        int64_t t, struct buf *why)
 {
-    struct outcome o;
-    run_query(s, query, t, t, 0, false, &o);
-    enum promql_type type = o.result ? o.result->type : PROMQL_NONE;
-    bool ok = check_outcome(s, b, &o, why);
-    promql_result_free(o.result);
-    return ok && check_as_range_step(s, b, query, t, type, why);
+    struct outcome outcome;
+    run_query(script, query, t, t, 0, false, &outcome);
+    enum promql_type type = outcome.result ? outcome.result->type : PROMQL_NONE;
+    bool ok = check_outcome(script, block, &outcome, why);
+    promql_result_free(outcome.result);
+    return ok && check_as_range_step(script, block, query, t, type, why);
 }
 
 /* Runs an instant query as written, and then with its selectors pinned to that time. The pinned
  * query must have the same result at every evaluation time. Stops at the first difference. */
-static bool run_variants(struct script *s, const struct block *b, struct buf *why)
+static bool run_variants(struct script *script, const struct block *block, struct buf *why)
 {
     /* The other evaluation times, in fifths of the block's time. They lie on both sides of that
      * time and of the epoch. Multiples of 0 would all be equal, so that time has fixed offsets. */
@@ -872,16 +903,16 @@ static bool run_variants(struct script *s, const struct block *b, struct buf *wh
         int64_t at_epoch_ms;
     } shifts[] = { { -50, -1000 }, { 0, 0 }, { 1, 0 }, { 5, 0 }, { 50, 1000 } };
 
-    int64_t t = b->to;
-    if (!run_instant(s, b, b->query, t, why))
+    int64_t t = block->to;
+    if (!run_instant(script, block, block->query, t, why))
         return false;
 
     struct buf pinned = { 0 };
-    size_t count = pinned_text(b->query, t, &pinned) ? ARRAY_LEN(shifts) : 0;
+    size_t count = pinned_text(block->query, t, &pinned) ? ARRAY_LEN(shifts) : 0;
     bool ok = true;
     for (size_t i = 0; ok && i < count; i++) {
         int64_t at = t != 0 ? t * shifts[i].fifths / 5 : shifts[i].at_epoch_ms;
-        ok = run_instant(s, b, buf_view(&pinned), at, why) ||
+        ok = run_instant(script, block, buf_view(&pinned), at, why) ||
              mismatch(why, " [%.*s at %lld]", STR_ARG(buf_view(&pinned)), (long long)at);
     }
 
@@ -890,100 +921,104 @@ static bool run_variants(struct script *s, const struct block *b, struct buf *wh
 }
 
 /* Parses and runs an eval block. A failed case is reported and does not cause a false result. */
-static bool run_eval(struct script *s, struct str rest, struct str command)
+static bool run_eval(struct script *script, struct str rest, struct str command)
 {
-    struct block b = { .line_number = s->line_number };
+    struct block block = { .line_number = script->line_number };
     struct str kind = next_word(&rest);
     if (str_eq_nocase(kind, STR("instant"))) {
-        if (!expect_keyword(s, &rest, "at") || !parse_time_ms(s, &rest, &b.from))
+        if (!expect_keyword(script, &rest, "at") || !parse_time_ms(script, &rest, &block.from))
             return false;
-        b.to = b.from;
+        block.to = block.from;
     } else if (str_eq_nocase(kind, STR("range"))) {
-        b.is_range = true;
-        if (!expect_keyword(s, &rest, "from") || !parse_time_ms(s, &rest, &b.from) ||
-            !expect_keyword(s, &rest, "to") || !parse_time_ms(s, &rest, &b.to) ||
-            !expect_keyword(s, &rest, "step") || !parse_time_ms(s, &rest, &b.step))
+        block.is_range = true;
+        if (!expect_keyword(script, &rest, "from") || !parse_time_ms(script, &rest, &block.from) ||
+            !expect_keyword(script, &rest, "to") || !parse_time_ms(script, &rest, &block.to) ||
+            !expect_keyword(script, &rest, "step") || !parse_time_ms(script, &rest, &block.step))
             return false;
-        if (b.to < b.from || b.step <= 0)
-            return script_fail(s, "bad range");
+        if (block.to < block.from || block.step <= 0)
+            return script_fail(script, "bad range");
     } else {
-        return script_fail(s, "unknown evaluation \"%.*s\"", STR_ARG(kind));
+        return script_fail(script, "unknown evaluation \"%.*s\"", STR_ARG(kind));
     }
 
-    b.query = rest;
+    block.query = rest;
     if (str_eq_nocase(command, STR("eval_fail")))
-        b.fail.v[b.fail.n++] = (struct expect){ .kind = EXPECT_ANY };
+        block.fail.v[block.fail.n++] = (struct expect){ .kind = EXPECT_ANY };
     else if (str_eq_nocase(command, STR("eval_warn")))
-        b.warn.v[b.warn.n++] = (struct expect){ .kind = EXPECT_ANY };
+        block.warn.v[block.warn.n++] = (struct expect){ .kind = EXPECT_ANY };
     else if (str_eq_nocase(command, STR("eval_info")))
-        b.info.v[b.info.n++] = (struct expect){ .kind = EXPECT_ANY };
-    b.ordered = str_eq_nocase(command, STR("eval_ordered"));
+        block.info.v[block.info.n++] = (struct expect){ .kind = EXPECT_ANY };
+    block.ordered = str_eq_nocase(command, STR("eval_ordered"));
 
-    if (!read_block(s, &b))
+    if (!read_block(script, &block))
         return false;
-    if ((b.no_warn && b.warn.n) || (b.no_info && b.info.n) || (b.is_range && b.ordered))
-        return script_fail(s, "expectations contradict each other");
+    if ((block.no_warn && block.warn.n) || (block.no_info && block.info.n) ||
+        (block.is_range && block.ordered))
+        return script_fail(script, "expectations contradict each other");
 
     struct buf why = { 0 };
     bool ok;
-    if (b.is_range) {
-        struct outcome o;
-        run_query(s, b.query, b.from, b.to, b.step, true, &o);
-        ok = check_outcome(s, &b, &o, &why);
-        promql_result_free(o.result);
+    if (block.is_range) {
+        struct outcome outcome;
+        run_query(script, block.query, block.from, block.to, block.step, true, &outcome);
+        ok = check_outcome(script, &block, &outcome, &why);
+        promql_result_free(outcome.result);
     } else {
-        ok = run_variants(s, &b, &why);
+        ok = run_variants(script, &block, &why);
     }
 
-    s->counts->passed += ok;
-    s->counts->failed += !ok;
-    if (!ok)
-        buf_printf(s->report, "line %zu: %.*s: %.*s\n", b.line_number, STR_ARG(b.query),
-                   STR_ARG(buf_view(&why)));
+    if (ok) {
+        script->counts->passed++;
+    } else {
+        script->counts->failed++;
+        buf_printf(script->report, "line %zu: %.*s: %.*s\n", block.line_number,
+                   STR_ARG(block.query), STR_ARG(buf_view(&why)));
+    }
     buf_deinit(&why);
     return true;
 }
 
-static bool run_command(struct script *s, struct str line)
+static bool run_command(struct script *script, struct str line)
 {
-    struct str rest = line, word = next_word(&rest);
+    struct str rest = line;
+    struct str word = next_word(&rest);
     if (str_eq_nocase(word, STR("clear"))) {
-        memory_storage_free(s->store);
-        s->store = memory_storage_new();
+        memory_storage_free(script->store);
+        script->store = memory_storage_new();
         return true;
     }
     if (str_eq_nocase(word, STR("load")))
-        return run_load(s, rest, false);
+        return run_load(script, rest, false);
     if (str_eq_nocase(word, STR("load_with_nhcb")))
-        return run_load(s, rest, true);
+        return run_load(script, rest, true);
 
     static const struct str evals[] = { STR_INIT("eval"), STR_INIT("eval_fail"),
                                         STR_INIT("eval_warn"), STR_INIT("eval_info"),
                                         STR_INIT("eval_ordered") };
     for (size_t i = 0; i < ARRAY_LEN(evals); i++)
         if (str_eq_nocase(word, evals[i]))
-            return run_eval(s, rest, word);
-    return script_fail(s, "unknown command \"%.*s\"", STR_ARG(word));
+            return run_eval(script, rest, word);
+    return script_fail(script, "unknown command \"%.*s\"", STR_ARG(word));
 }
 
 bool testscript_run(struct str text, struct buf *report, struct testscript_counts *counts,
                     struct err *err)
 {
-    struct script s = {
+    struct script script = {
         .text = text, .store = memory_storage_new(), .report = report, .counts = counts, .err = err
     };
     struct str line;
     bool ok = true;
 
-    arena_init(&s.arena, ARENA_NO_LIMIT);
-    while (ok && next_line(&s, &line)) {
+    arena_init(&script.arena, ARENA_NO_LIMIT);
+    while (ok && next_line(&script, &line)) {
         if (line.n == 0)
             continue;
-        ok = run_command(&s, line);
-        arena_reset(&s.arena);
+        ok = run_command(&script, line);
+        arena_reset(&script.arena);
     }
 
-    arena_deinit(&s.arena);
-    memory_storage_free(s.store);
+    arena_deinit(&script.arena);
+    memory_storage_free(script.store);
     return ok;
 }

@@ -49,12 +49,12 @@ struct script_line {
 
 /* Parses a line such as `metric{a="b"} 1 2+1x5 _ stale {{sum:1 count:1}}` into the arena. Fails on
  * a syntax error, or with ERR_LIMIT above SCRIPT_ITEMS_MAX samples. */
-MUST_CHECK bool script_line_parse(struct arena *a, struct str text, struct script_line *out,
+MUST_CHECK bool script_line_parse(struct arena *arena, struct str text, struct script_line *out,
                                   struct err *err);
 
 /* Like script_line_parse(), but keeps only the first `wanted` samples. Only those count towards the
  * limit, because users write "0x10000000" for a series that never ends. */
-MUST_CHECK bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
+MUST_CHECK bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted,
                                         struct script_line *out, struct err *err);
 
 /* Appends h in series notation, with its fields in a fixed order. */

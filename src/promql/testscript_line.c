@@ -13,51 +13,54 @@
 struct cursor {
     struct str text;
     size_t at;
-    struct arena *a;
+    struct arena *arena;
     struct script_line *out;
     size_t capacity, has_start_capacity;
     size_t wanted; /* Later samples are parsed but not kept. */
     struct err *err;
 };
 
-static bool wants_more(const struct cursor *c)
+static bool wants_more(const struct cursor *cursor)
 {
-    return c->out->n < c->wanted;
+    return cursor->out->n < cursor->wanted;
 }
 
-static bool fail_bad_sample(struct cursor *c, struct str item)
+static bool fail_bad_sample(struct cursor *cursor, struct str item)
 {
-    return err_set(c->err, ERR_INVALID, "bad sample \"%.*s\"", STR_ARG(item));
+    return err_set(cursor->err, ERR_INVALID, "bad sample \"%.*s\"", STR_ARG(item));
 }
 
-static bool append_item(struct cursor *c, struct script_item item)
+static bool append_item(struct cursor *cursor, struct script_item item)
 {
-    struct script_line *l = c->out;
-    if (!wants_more(c))
+    struct script_line *line = cursor->out;
+    if (!wants_more(cursor))
         return true;
-    if (l->n >= SCRIPT_ITEMS_MAX)
-        return err_set(c->err, ERR_LIMIT, "more than %d samples in a line", SCRIPT_ITEMS_MAX);
-    ARENA_RESERVE(c->a, l->v, c->capacity, l->n + 1);
-    l->v[l->n++] = item;
+    if (line->n >= SCRIPT_ITEMS_MAX)
+        return err_set(cursor->err, ERR_LIMIT, "more than %d samples in a line", SCRIPT_ITEMS_MAX);
+    ARENA_RESERVE(cursor->arena, line->v, cursor->capacity, line->n + 1);
+    line->v[line->n++] = item;
     return true;
 }
 
 /* Returns the next item, which ends at white space outside {{ }}. It is empty at the end of the
  * line. */
-static struct str next_item(struct cursor *c)
+static struct str next_item(struct cursor *cursor)
 {
-    while (c->at < c->text.n && ascii_is_space(c->text.p[c->at]))
-        c->at++;
+    while (cursor->at < cursor->text.n && ascii_is_space(cursor->text.p[cursor->at]))
+        cursor->at++;
 
-    size_t start = c->at;
+    size_t start = cursor->at;
     int depth = 0;
-    for (; c->at < c->text.n; c->at++) {
-        char ch = c->text.p[c->at];
-        depth += ch == '{' ? 1 : ch == '}' ? -1 : 0;
+    for (; cursor->at < cursor->text.n; cursor->at++) {
+        char ch = cursor->text.p[cursor->at];
+        if (ch == '{')
+            depth++;
+        else if (ch == '}')
+            depth--;
         if (ascii_is_space(ch) && depth <= 0)
             break;
     }
-    return str_of(c->text.p + start, c->at - start);
+    return str_of(cursor->text.p + start, cursor->at - start);
 }
 
 /* Parses an optionally signed number, Inf or NaN at the start of s. Sets *used to its length. */
@@ -80,7 +83,7 @@ static bool scan_number(struct str s, double *v, size_t *used)
     while (n < rest.n &&
            (ascii_is_digit(rest.p[n]) || rest.p[n] == '.' || rest.p[n] == '_' || rest.p[n] == 'e' ||
             rest.p[n] == 'E' ||
-            ((rest.p[n] == '+' || rest.p[n] == '-') && n > 0 && (rest.p[n - 1] | 32) == 'e')))
+            ((rest.p[n] == '+' || rest.p[n] == '-') && n > 0 && ascii_lower(rest.p[n - 1]) == 'e')))
         n++;
 
     *used = i + n;
@@ -101,29 +104,29 @@ static bool parse_repeat_count(struct str s, size_t *n)
 }
 
 /* Expands an item of the form v, vxN or v+dxN. A repeat count of N yields N + 1 samples. */
-static bool parse_float_item(struct cursor *c, struct str item)
+static bool parse_float_item(struct cursor *cursor, struct str item)
 {
-    double v, d = 0;
-    size_t used, n = 0;
+    double v, increment = 0;
+    size_t used, repeats = 0;
     if (!scan_number(item, &v, &used))
-        return fail_bad_sample(c, item);
+        return fail_bad_sample(cursor, item);
 
     struct str rest = str_from(item, used);
     if (rest.n && (rest.p[0] == '+' || rest.p[0] == '-')) {
-        if (!scan_number(rest, &d, &used))
-            return fail_bad_sample(c, item);
+        if (!scan_number(rest, &increment, &used))
+            return fail_bad_sample(cursor, item);
         rest = str_from(rest, used);
-        if (!parse_repeat_count(rest, &n))
-            return fail_bad_sample(c, item);
-    } else if (rest.n && !parse_repeat_count(rest, &n)) {
-        return fail_bad_sample(c, item);
+        if (!parse_repeat_count(rest, &repeats))
+            return fail_bad_sample(cursor, item);
+    } else if (rest.n && !parse_repeat_count(rest, &repeats)) {
+        return fail_bad_sample(cursor, item);
     }
 
-    for (size_t i = 0; i <= n && wants_more(c); i++) {
-        if (!append_item(c, (struct script_item){ .v = v }))
+    for (size_t i = 0; i <= repeats && wants_more(cursor); i++) {
+        if (!append_item(cursor, (struct script_item){ .v = v }))
             return false;
-        if (d != 0)
-            v += d;
+        if (increment != 0)
+            v += increment;
     }
     return true;
 }
@@ -135,11 +138,11 @@ struct histogram_literal {
     bool hint_stated;
 };
 
-static bool parse_number_list(struct cursor *c, struct str text, double **v, size_t *n)
+static bool parse_number_list(struct cursor *cursor, struct str text, double **v, size_t *n)
 {
-    *v = arena_alloc_array(c->a, text.n / 2 + 2, sizeof **v);
+    *v = arena_alloc_array(cursor->arena, text.n / 2 + 2, sizeof **v);
     *n = 0;
-    while ((text = str_trim(text)).n) {
+    for (text = str_trim(text); text.n; text = str_trim(text)) {
         size_t end = 0, used;
         while (end < text.n && !ascii_is_space(text.p[end]))
             end++;
@@ -151,9 +154,10 @@ static bool parse_number_list(struct cursor *c, struct str text, double **v, siz
     return true;
 }
 
-static void one_span(struct cursor *c, struct float_side *side, double *v, size_t n, int32_t offset)
+static void one_span(struct cursor *cursor, struct float_side *side, double *v, size_t n,
+                     int32_t offset)
 {
-    struct histogram_span *span = ARENA_NEW(c->a, struct histogram_span);
+    struct histogram_span *span = ARENA_NEW(cursor->arena, struct histogram_span);
     *span = (struct histogram_span){ offset, u32_from_size(n) };
     *side = (struct float_side){ span, n ? 1 : 0, v, n };
 }
@@ -179,7 +183,8 @@ static bool is_schema(int64_t v)
 }
 
 /* Parses the key:value fields between {{ and }}. */
-static bool parse_histogram_fields(struct cursor *c, struct str text, struct histogram_literal *out)
+static bool parse_histogram_fields(struct cursor *cursor, struct str text,
+                                   struct histogram_literal *out)
 {
     double *positive = NULL, *negative = NULL, v = 0;
     size_t positive_n = 0, negative_n = 0;
@@ -187,11 +192,12 @@ static bool parse_histogram_fields(struct cursor *c, struct str text, struct his
     *out = (struct histogram_literal){ 0 };
     struct float_histogram *h = &out->h;
 
-    while ((text = str_trim(text)).n) {
+    for (text = str_trim(text); text.n; text = str_trim(text)) {
         size_t colon = str_find_byte(text, ':');
         if (colon == STR_NPOS)
             return false;
-        struct str key = str_sub(text, 0, colon), value;
+        struct str key = str_sub(text, 0, colon);
+        struct str value;
         text = str_from(text, colon + 1);
 
         bool list = text.n && text.p[0] == '[';
@@ -206,12 +212,12 @@ static bool parse_histogram_fields(struct cursor *c, struct str text, struct his
         bool ok = true;
         size_t used = 0;
         if (str_eq_nocase(key, STR("buckets")))
-            ok = list && parse_number_list(c, value, &positive, &positive_n);
+            ok = list && parse_number_list(cursor, value, &positive, &positive_n);
         else if (str_eq_nocase(key, STR("n_buckets")))
-            ok = list && parse_number_list(c, value, &negative, &negative_n);
+            ok = list && parse_number_list(cursor, value, &negative, &negative_n);
         else if (str_eq_nocase(key, STR("custom_values"))) {
             double *bounds;
-            ok = list && parse_number_list(c, value, &bounds, &h->custom_values_count);
+            ok = list && parse_number_list(cursor, value, &bounds, &h->custom_values_count);
             h->custom_values = ok ? bounds : NULL;
         } else if (str_eq_nocase(key, STR("schema")))
             ok = num_parse_i64(value, 10, &schema) && is_schema(schema);
@@ -240,54 +246,55 @@ static bool parse_histogram_fields(struct cursor *c, struct str text, struct his
     }
 
     h->schema = (int32_t)schema;
-    one_span(c, &h->positive, positive, positive_n, (int32_t)offset);
-    one_span(c, &h->negative, negative, negative_n, (int32_t)n_offset);
+    one_span(cursor, &h->positive, positive, positive_n, (int32_t)offset);
+    one_span(cursor, &h->negative, negative, negative_n, (int32_t)n_offset);
     return true;
 }
 
 /* Parses {{...}} at the start of s and sets *rest to the text after it. */
-static bool parse_histogram_literal(struct cursor *c, struct str s, struct histogram_literal *out,
-                                    struct str *rest)
+static bool parse_histogram_literal(struct cursor *cursor, struct str s,
+                                    struct histogram_literal *out, struct str *rest)
 {
     size_t end = str_find(s, STR("}}"));
     if (!str_starts(s, STR("{{")) || end == STR_NPOS)
         return false;
     *rest = str_from(s, end + 2);
-    return parse_histogram_fields(c, str_sub(s, 2, end - 2), out);
+    return parse_histogram_fields(cursor, str_sub(s, 2, end - 2), out);
 }
 
 /* Expands a histogram item, which can have an increment and a repeat count like a float. */
-static bool parse_histogram_item(struct cursor *c, struct str item)
+static bool parse_histogram_item(struct cursor *cursor, struct str item)
 {
     struct histogram_literal first, delta = { 0 };
     struct str rest;
-    size_t n = 0;
+    size_t repeats = 0;
     char op = 0;
 
-    if (!parse_histogram_literal(c, item, &first, &rest))
-        return fail_bad_sample(c, item);
+    if (!parse_histogram_literal(cursor, item, &first, &rest))
+        return fail_bad_sample(cursor, item);
     if (rest.n && (rest.p[0] == '+' || rest.p[0] == '-')) {
         op = rest.p[0];
-        if (!parse_histogram_literal(c, str_from(rest, 1), &delta, &rest) ||
-            !parse_repeat_count(rest, &n))
-            return fail_bad_sample(c, item);
-    } else if (rest.n && !parse_repeat_count(rest, &n)) {
-        return fail_bad_sample(c, item);
+        if (!parse_histogram_literal(cursor, str_from(rest, 1), &delta, &rest) ||
+            !parse_repeat_count(rest, &repeats))
+            return fail_bad_sample(cursor, item);
+    } else if (rest.n && !parse_repeat_count(rest, &repeats)) {
+        return fail_bad_sample(cursor, item);
     }
 
     struct float_histogram cur = first.h;
-    for (size_t i = 0; i <= n && wants_more(c); i++) {
-        struct float_histogram *h = ARENA_NEW(c->a, struct float_histogram);
-        float_histogram_copy(c->a, &cur, h);
-        if (!append_item(c, (struct script_item){
-                                .h = h, .hint_stated = first.hint_stated || delta.hint_stated }))
+    for (size_t i = 0; i <= repeats && wants_more(cursor); i++) {
+        struct float_histogram *h = ARENA_NEW(cursor->arena, struct float_histogram);
+        float_histogram_copy(cursor->arena, &cur, h);
+        if (!append_item(cursor,
+                         (struct script_item){
+                             .h = h, .hint_stated = first.hint_stated || delta.hint_stated }))
             return false;
 
         struct histogram_notes notes = { 0 };
-        if (op == '+' && !float_histogram_add(c->a, &cur, &delta.h, &notes))
-            return fail_bad_sample(c, item);
-        if (op == '-' && !float_histogram_sub(c->a, &cur, &delta.h, &notes))
-            return fail_bad_sample(c, item);
+        if (op == '+' && !float_histogram_add(cursor->arena, &cur, &delta.h, &notes))
+            return fail_bad_sample(cursor, item);
+        if (op == '-' && !float_histogram_sub(cursor->arena, &cur, &delta.h, &notes))
+            return fail_bad_sample(cursor, item);
         if (op)
             cur.hint = delta.hint_stated ? delta.h.hint : first.h.hint;
     }
@@ -296,15 +303,16 @@ static bool parse_histogram_item(struct cursor *c, struct str item)
 
 /* ---- Start timestamps ---- */
 
-static bool push_start(struct cursor *c, bool has, int64_t ms)
+static bool push_start(struct cursor *cursor, bool has, int64_t ms)
 {
-    struct script_line *l = c->out;
-    if (l->n >= SCRIPT_ITEMS_MAX)
-        return err_set(c->err, ERR_LIMIT, "more than %d start times in a line", SCRIPT_ITEMS_MAX);
-    ARENA_RESERVE(c->a, l->starts, c->capacity, l->n + 1);
-    ARENA_RESERVE(c->a, l->has_start, c->has_start_capacity, l->n + 1);
-    l->starts[l->n] = ms;
-    l->has_start[l->n++] = has;
+    struct script_line *line = cursor->out;
+    if (line->n >= SCRIPT_ITEMS_MAX)
+        return err_set(cursor->err, ERR_LIMIT, "more than %d start times in a line",
+                       SCRIPT_ITEMS_MAX);
+    ARENA_RESERVE(cursor->arena, line->starts, cursor->capacity, line->n + 1);
+    ARENA_RESERVE(cursor->arena, line->has_start, cursor->has_start_capacity, line->n + 1);
+    line->starts[line->n] = ms;
+    line->has_start[line->n++] = has;
     return true;
 }
 
@@ -330,32 +338,34 @@ static bool scan_duration(struct str s, int64_t *ms, size_t *used)
     return true;
 }
 
-static bool parse_start_item(struct cursor *c, struct str item)
+/* Expands an item of a metric@st line, which is `_` or a duration, with an optional increment and
+ * repeat count. */
+static bool parse_start_item(struct cursor *cursor, struct str item)
 {
     int64_t ms, delta = 0;
-    size_t used, n = 0;
+    size_t used, repeats = 0;
     if (item.p[0] == '_') {
-        if (item.n > 1 && !parse_repeat_count(str_from(item, 1), &n))
-            return fail_bad_sample(c, item);
-        for (size_t i = 0; i < (item.n > 1 ? n : 1); i++)
-            if (!push_start(c, false, 0))
+        if (item.n > 1 && !parse_repeat_count(str_from(item, 1), &repeats))
+            return fail_bad_sample(cursor, item);
+        for (size_t i = 0; i < (item.n > 1 ? repeats : 1); i++)
+            if (!push_start(cursor, false, 0))
                 return false;
         return true;
     }
 
     if (!scan_duration(item, &ms, &used))
-        return fail_bad_sample(c, item);
+        return fail_bad_sample(cursor, item);
     struct str rest = str_from(item, used);
     if (rest.n && (rest.p[0] == '+' || rest.p[0] == '-')) {
         if (!scan_duration(rest, &delta, &used))
-            return fail_bad_sample(c, item);
+            return fail_bad_sample(cursor, item);
         rest = str_from(rest, used);
     }
-    if (rest.n && !parse_repeat_count(rest, &n))
-        return fail_bad_sample(c, item);
+    if (rest.n && !parse_repeat_count(rest, &repeats))
+        return fail_bad_sample(cursor, item);
 
-    for (size_t i = 0; i <= n; i++, ms += delta)
-        if (!push_start(c, true, ms))
+    for (size_t i = 0; i <= repeats; i++, ms += delta)
+        if (!push_start(cursor, true, ms))
             return false;
     return true;
 }
@@ -394,41 +404,43 @@ static size_t metric_end(struct str s)
     return s.n;
 }
 
-bool script_line_parse(struct arena *a, struct str text, struct script_line *out, struct err *err)
+bool script_line_parse(struct arena *arena, struct str text, struct script_line *out,
+                       struct err *err)
 {
-    return script_line_parse_first(a, text, SIZE_MAX, out, err);
+    return script_line_parse_first(arena, text, SIZE_MAX, out, err);
 }
 
-bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
+bool script_line_parse_first(struct arena *arena, struct str text, size_t wanted,
                              struct script_line *out, struct err *err)
 {
     size_t end = metric_end(text);
     *out = (struct script_line){ 0 };
-    if (!promql_parse_metric(a, str_sub(text, 0, end), &out->labels, err))
+    if (!promql_parse_metric(arena, str_sub(text, 0, end), &out->labels, err))
         return false;
 
-    struct cursor c = {
-        .text = str_from(text, end), .a = a, .out = out, .wanted = wanted, .err = err
+    struct cursor cursor = {
+        .text = str_from(text, end), .arena = arena, .out = out, .wanted = wanted, .err = err
     };
-    if (str_starts(c.text, STR("@st"))) {
+    if (str_starts(cursor.text, STR("@st"))) {
         out->is_start_times = true;
-        c.text = str_from(c.text, 3);
+        cursor.text = str_from(cursor.text, 3);
     }
 
-    for (struct str item; (item = next_item(&c)).n;) {
+    for (struct str item = next_item(&cursor); item.n; item = next_item(&cursor)) {
         bool ok = true;
-        size_t n = 1;
+        size_t repeats = 1;
         if (out->is_start_times) {
-            ok = parse_start_item(&c, item);
+            ok = parse_start_item(&cursor, item);
         } else if (item.p[0] == '_') {
-            ok = item.n == 1 || parse_repeat_count(str_from(item, 1), &n) ||
-                 fail_bad_sample(&c, item);
-            for (size_t i = 0; i < n && ok && wants_more(&c); i++)
-                ok = append_item(&c, (struct script_item){ .omitted = true });
+            ok = item.n == 1 || parse_repeat_count(str_from(item, 1), &repeats) ||
+                 fail_bad_sample(&cursor, item);
+            for (size_t i = 0; i < repeats && ok && wants_more(&cursor); i++)
+                ok = append_item(&cursor, (struct script_item){ .omitted = true });
         } else if (str_eq(item, STR("stale"))) {
-            ok = append_item(&c, (struct script_item){ .v = stale_nan() });
+            ok = append_item(&cursor, (struct script_item){ .v = stale_nan() });
         } else {
-            ok = item.p[0] == '{' ? parse_histogram_item(&c, item) : parse_float_item(&c, item);
+            ok = item.p[0] == '{' ? parse_histogram_item(&cursor, item)
+                                  : parse_float_item(&cursor, item);
         }
         if (!ok)
             return false;
@@ -465,21 +477,21 @@ static void write_side(struct buf *out, const char *offset_key, const char *key,
                        const struct float_side *side)
 {
     struct buf buckets = { 0 };
-    size_t at = 0, n = 0;
+    size_t at = 0;
     if (side->buckets_count && side->spans[0].offset)
         buf_printf(out, " %s:%d", offset_key, side->spans[0].offset);
 
     for (size_t i = 0; i < side->spans_count; i++) {
         for (int32_t gap = 0; i && gap < side->spans[i].offset; gap++)
-            buf_printf(&buckets, "%s0", n++ ? " " : "");
+            buf_printf(&buckets, "%s0", buckets.n ? " " : "");
         for (uint32_t k = 0; k < side->spans[i].length; k++) {
-            if (n++)
+            if (buckets.n)
                 buf_byte(&buckets, ' ');
             num_write_f64(&buckets, side->buckets[at++], 'g', -1);
         }
     }
 
-    if (n)
+    if (buckets.n)
         buf_printf(out, " %s:[%.*s]", key, STR_ARG(buf_view(&buckets)));
     buf_deinit(&buckets);
 }

@@ -4,20 +4,23 @@
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
 #include <math.h>
 #include <stdlib.h>
 
-struct str string_arg(const struct promql_node *call, size_t i)
+struct str eval_string_arg(const struct promql_node *call, size_t i)
 {
     return promql_unparen(call->u.call.args[i])->u.string.value;
 }
 
 double fn_sgn(double v)
 {
-    return v < 0 ? -1 : v > 0 ? 1 : v;
+    if (v < 0)
+        return -1;
+    return v > 0 ? 1 : v;
 }
 
 double fn_deg(double v)
@@ -35,136 +38,169 @@ double fn_rad(double v)
  * Prometheus. */
 double fn_ln(double v)
 {
+    enum { FRACTION_BITS = 52, EXPONENT_OF_HALF = 1022 };
     uint64_t bits = f64_bits(v);
-    if (bits == 0 || bits >> 52 != 0)
+    if (bits == 0 || bits >> FRACTION_BITS != 0)
         return log(v);
-    return log(f64_from_bits(bits | UINT64_C(0x3FE) << 52)) - 1022 * M_LN2;
+    return log(f64_from_bits(bits | (uint64_t)EXPONENT_OF_HALF << FRACTION_BITS)) -
+           EXPONENT_OF_HALF * M_LN2;
 }
 
 /* ---- Element-wise functions ---- */
 
 struct elements;
-typedef double element_fn(const struct elements *e, size_t step, double v);
+typedef double element_fn(const struct elements *call, size_t step, double v);
+/* One call of an element-wise function. Each function sets only the parameters that it needs. */
 struct elements {
     struct eval *ev;
-    const struct frame *f;
+    const struct frame *frame;
     element_fn *fn;
     double (*math)(double);
-    int which;        /* Index into date_names. */
-    const char *name; /* The name of the histogram function. */
-    const double *a, *b;
+    int date_field;           /* Index into date_names. */
+    const char *name;         /* The name of the histogram function. */
+    const double *to_nearest; /* The argument of round() per step, or NULL. */
+    const double *min, *max;  /* The bounds of clamp() per step, or NULL. */
     struct uniqueness unique;
     column_emit *emit;
     void *arg;
 };
 
 /* Drops the metric name from a column that now has only floats, and emits it. */
-static bool emit_without_name(struct elements *e, struct column *c)
+static bool emit_without_name(struct elements *call, struct column *column)
 {
-    c->h = NULL;
-    column_drop_name(e->ev, c);
-    return uniqueness_check(e->ev, &e->unique, c, e->f->n) && e->emit(e->arg, c);
+    column->h = NULL;
+    column_drop_name(call->ev, column);
+    return uniqueness_check(call->ev, &call->unique, column, call->frame->n) &&
+           call->emit(call->arg, column);
 }
 
-/* Applies e->fn to each float and removes the histograms. */
-static bool apply_to_column(void *arg, struct column *c)
+/* Applies call->fn to each float and removes the histograms. */
+static bool apply_to_column(void *arg, struct column *column)
 {
-    struct elements *e = arg;
+    struct elements *call = arg;
     size_t cells = 0;
-    const struct step_range extent = column_extent(c, e->f->n);
+    const struct step_range extent = column_extent(column, call->frame->n);
     for (size_t i = extent.begin; i < extent.end; i++) {
-        if (c->kind[i] == CELL_FLOAT) {
-            c->v[i] = e->fn(e, i, c->v[i]);
+        if (column->kind[i] == CELL_FLOAT) {
+            column->v[i] = call->fn(call, i, column->v[i]);
             cells++;
         } else {
-            c->kind[i] = CELL_NONE;
+            column->kind[i] = CELL_NONE;
         }
     }
-    return !cells || emit_without_name(e, c);
+    return !cells || emit_without_name(call, column);
 }
 
-static double element_math(const struct elements *e, size_t i, double v)
+static double element_math(const struct elements *call, size_t i, double v)
 {
     (void)i;
-    return e->math(v);
+    return call->math(v);
 }
 
-bool fn_math(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
-             void *arg)
+bool fn_math(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+             column_emit *emit, void *arg)
 {
-    struct elements e = {
-        .ev = ev, .f = f, .fn = element_math, .math = n->u.call.fn->math, .emit = emit, .arg = arg
-    };
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_to_column, &e);
+    struct elements call = { .ev = ev,
+                             .frame = frame,
+                             .fn = element_math,
+                             .math = node->u.call.fn->math,
+                             .emit = emit,
+                             .arg = arg };
+    return eval_dropping_names(ev, frame, node->u.call.args[0], &call.unique, apply_to_column,
+                               &call);
 }
 
-static double element_round(const struct elements *e, size_t i, double v)
+static double element_round(const struct elements *call, size_t i, double v)
 {
-    double inverse = 1 / (e->a ? e->a[i] : 1);
+    double inverse = 1 / (call->to_nearest ? call->to_nearest[i] : 1);
     return floor(v * inverse + 0.5) / inverse;
 }
 
-bool fn_round(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_round(struct eval *ev, const struct frame *frame, const struct promql_node *node,
               column_emit *emit, void *arg)
 {
-    struct elements e = { .ev = ev, .f = f, .fn = element_round, .emit = emit, .arg = arg };
-    if (n->u.call.args_count > 1 && !(e.a = eval_scalar_new(ev, f, n->u.call.args[1])))
-        return false;
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_to_column, &e);
+    struct elements call = {
+        .ev = ev, .frame = frame, .fn = element_round, .emit = emit, .arg = arg
+    };
+    if (node->u.call.args_count > 1) {
+        call.to_nearest = eval_scalar_new(ev, frame, node->u.call.args[1]);
+        if (!call.to_nearest)
+            return false;
+    }
+    return eval_dropping_names(ev, frame, node->u.call.args[0], &call.unique, apply_to_column,
+                               &call);
 }
 
-static double element_clamp(const struct elements *e, size_t i, double v)
+static double element_clamp(const struct elements *call, size_t i, double v)
 {
-    double min = e->a ? e->a[i] : -F64_INF, max = e->b ? e->b[i] : F64_INF;
+    double min = call->min ? call->min[i] : -F64_INF;
+    double max = call->max ? call->max[i] : F64_INF;
     return math_max(min, math_min(max, v));
 }
 
 /* There is no result at a step where max < min. */
-static bool clamp_one(void *arg, struct column *c)
+static bool clamp_column(void *arg, struct column *column)
 {
-    struct elements *e = arg;
-    const struct step_range extent = column_extent(c, e->f->n);
+    struct elements *call = arg;
+    const struct step_range extent = column_extent(column, call->frame->n);
     for (size_t i = extent.begin; i < extent.end; i++)
-        if (e->a && e->b && e->b[i] < e->a[i])
-            c->kind[i] = CELL_NONE;
-    return apply_to_column(e, c);
+        if (call->min && call->max && call->max[i] < call->min[i])
+            column->kind[i] = CELL_NONE;
+    return apply_to_column(call, column);
 }
 
 /* min and max are the argument indexes of the bounds, or 0 for an absent bound. */
-static bool clamp(struct eval *ev, const struct frame *f, const struct promql_node *n, int min,
-                  int max, column_emit *emit, void *arg)
+static bool clamp(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+                  int min, int max, column_emit *emit, void *arg)
 {
-    struct elements e = { .ev = ev, .f = f, .fn = element_clamp, .emit = emit, .arg = arg };
-    if (min && !(e.a = eval_scalar_new(ev, f, n->u.call.args[min])))
-        return false;
-    if (max && !(e.b = eval_scalar_new(ev, f, n->u.call.args[max])))
-        return false;
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, clamp_one, &e);
+    struct elements call = {
+        .ev = ev, .frame = frame, .fn = element_clamp, .emit = emit, .arg = arg
+    };
+    if (min) {
+        call.min = eval_scalar_new(ev, frame, node->u.call.args[min]);
+        if (!call.min)
+            return false;
+    }
+    if (max) {
+        call.max = eval_scalar_new(ev, frame, node->u.call.args[max]);
+        if (!call.max)
+            return false;
+    }
+    return eval_dropping_names(ev, frame, node->u.call.args[0], &call.unique, clamp_column, &call);
 }
 
-bool fn_clamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_clamp(struct eval *ev, const struct frame *frame, const struct promql_node *node,
               column_emit *emit, void *arg)
 {
-    return clamp(ev, f, n, 1, 2, emit, arg);
+    return clamp(ev, frame, node, 1, 2, emit, arg);
 }
 
-bool fn_clamp_min(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_clamp_min(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                   column_emit *emit, void *arg)
 {
-    return clamp(ev, f, n, 1, 0, emit, arg);
+    return clamp(ev, frame, node, 1, 0, emit, arg);
 }
 
-bool fn_clamp_max(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_clamp_max(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                   column_emit *emit, void *arg)
 {
-    return clamp(ev, f, n, 0, 1, emit, arg);
+    return clamp(ev, frame, node, 0, 1, emit, arg);
 }
 
 /* ---- Time ---- */
 
-static const char *const date_names[] = { "days_in_month", "day_of_month", "day_of_week",
-                                          "day_of_year",   "hour",         "minute",
-                                          "month",         "year" };
+enum { DAYS_IN_MONTH, DAY_OF_MONTH, DAY_OF_WEEK, DAY_OF_YEAR, HOUR, MINUTE, MONTH, YEAR };
+
+static const char *const date_names[] = {
+    [DAYS_IN_MONTH] = "days_in_month",
+    [DAY_OF_MONTH] = "day_of_month",
+    [DAY_OF_WEEK] = "day_of_week",
+    [DAY_OF_YEAR] = "day_of_year",
+    [HOUR] = "hour",
+    [MINUTE] = "minute",
+    [MONTH] = "month",
+    [YEAR] = "year",
+};
 
 /* Returns the UTC date field date_names[which] of the Unix time v, in seconds. */
 static double date_part(int which, double v)
@@ -174,170 +210,182 @@ static double date_part(int which, double v)
     struct civil c;
     civil_from_unix((int64_t)v, 0, 0, &c);
     switch (which) {
-    case 0:
+    case DAYS_IN_MONTH:
         return days_in_month(c.year, c.month);
-    case 1:
+    case DAY_OF_MONTH:
         return c.day;
-    case 2:
+    case DAY_OF_WEEK:
         return c.weekday;
-    case 3:
+    case DAY_OF_YEAR:
         return c.yearday;
-    case 4:
+    case HOUR:
         return c.hour;
-    case 5:
+    case MINUTE:
         return c.minute;
-    case 6:
+    case MONTH:
         return c.month;
     default:
         return (double)c.year;
     }
 }
 
-static double element_date(const struct elements *e, size_t i, double v)
+static double element_date(const struct elements *call, size_t i, double v)
 {
     (void)i;
-    return date_part(e->which, v);
+    return date_part(call->date_field, v);
 }
 
-bool fn_date(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
-             void *arg)
+bool fn_date(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+             column_emit *emit, void *arg)
 {
-    struct elements e = { .ev = ev, .f = f, .fn = element_date, .emit = emit, .arg = arg };
-    while (strcmp(date_names[e.which], n->u.call.fn->name) != 0)
-        e.which++;
-    if (n->u.call.args_count)
-        return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_to_column, &e);
+    struct elements call = {
+        .ev = ev, .frame = frame, .fn = element_date, .emit = emit, .arg = arg
+    };
+    while (strcmp(date_names[call.date_field], node->u.call.fn->name) != 0)
+        call.date_field++;
+    if (node->u.call.args_count)
+        return eval_dropping_names(ev, frame, node->u.call.args[0], &call.unique, apply_to_column,
+                                   &call);
 
-    struct column *c = column_new(ev, f->n);
-    if (!c)
+    struct column *column = column_new(ev, frame->n);
+    if (!column)
         return false;
-    for (size_t i = 0; i < f->n; i++)
-        column_set(c, i, date_part(e.which, (double)(frame_time(f, i) / 1000)));
-    return eval_count(ev, f->n) && emit(arg, c);
+    for (size_t i = 0; i < frame->n; i++)
+        column_set(column, i, date_part(call.date_field, (double)(frame_time(frame, i) / 1000)));
+    return eval_count(ev, frame->n) && emit(arg, column);
 }
 
-bool fn_time(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+bool fn_time(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+             double *out)
 {
     (void)ev;
-    (void)n;
-    for (size_t i = 0; i < f->n; i++)
-        out[i] = (double)frame_time(f, i) / 1000;
+    (void)node;
+    for (size_t i = 0; i < frame->n; i++)
+        out[i] = (double)frame_time(frame, i) / 1000;
     return true;
 }
 
-bool fn_pi(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+bool fn_pi(struct eval *ev, const struct frame *frame, const struct promql_node *node, double *out)
 {
     (void)ev;
-    (void)n;
-    for (size_t i = 0; i < f->n; i++)
+    (void)node;
+    for (size_t i = 0; i < frame->n; i++)
         out[i] = M_PI;
     return true;
 }
 
 /* Implements start(), end(), range() and step(). */
-bool fn_query_constant(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_query_constant(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                        double *out)
 {
-    const struct promql_run *r = ev->run;
-    const char *name = n->u.call.fn->name;
-    int64_t ms = strcmp(name, "start") == 0   ? r->start_ms
-                 : strcmp(name, "end") == 0   ? r->end_ms
-                 : strcmp(name, "range") == 0 ? r->end_ms - r->start_ms
-                 : r->start_ms == r->end_ms   ? 0
-                                              : r->step_ms;
-    for (size_t i = 0; i < f->n; i++)
+    const struct promql_run *run = ev->run;
+    const char *name = node->u.call.fn->name;
+    int64_t ms;
+    if (strcmp(name, "start") == 0)
+        ms = run->start_ms;
+    else if (strcmp(name, "end") == 0)
+        ms = run->end_ms;
+    else if (strcmp(name, "range") == 0)
+        ms = run->end_ms - run->start_ms;
+    else
+        ms = run->start_ms == run->end_ms ? 0 : run->step_ms;
+    for (size_t i = 0; i < frame->n; i++)
         out[i] = (double)ms / 1000;
     return true;
 }
 
-bool fn_min_max_of(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+bool fn_min_max_of(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+                   double *out)
 {
-    bool min = strcmp(n->u.call.fn->name, "min_of") == 0;
-    double *b = NULL;
-    if (!eval_scalar(ev, f, n->u.call.args[0], out) ||
-        !(b = eval_scalar_new(ev, f, n->u.call.args[1])))
+    bool min = strcmp(node->u.call.fn->name, "min_of") == 0;
+    if (!eval_scalar(ev, frame, node->u.call.args[0], out))
         return false;
-    for (size_t i = 0; i < f->n; i++)
-        out[i] = min ? math_min(out[i], b[i]) : math_max(out[i], b[i]);
+    const double *second = eval_scalar_new(ev, frame, node->u.call.args[1]);
+    if (!second)
+        return false;
+    for (size_t i = 0; i < frame->n; i++)
+        out[i] = min ? math_min(out[i], second[i]) : math_max(out[i], second[i]);
     return true;
 }
 
 /* The planner makes a selector yield its sample timestamps, so they need no further work. */
-static bool emit_sample_timestamps(void *arg, struct column *c)
+static bool emit_sample_timestamps(void *arg, struct column *column)
 {
-    return emit_without_name(arg, c);
+    return emit_without_name(arg, column);
 }
 
 /* Any other expression has the timestamp of the step. */
-static bool emit_step_timestamps(void *arg, struct column *c)
+static bool emit_step_timestamps(void *arg, struct column *column)
 {
-    struct elements *e = arg;
-    const struct step_range extent = column_extent(c, e->f->n);
+    struct elements *call = arg;
+    const struct step_range extent = column_extent(column, call->frame->n);
     for (size_t i = extent.begin; i < extent.end; i++)
-        if (c->kind[i] != CELL_NONE)
-            column_set(c, i, (double)frame_time(e->f, i) / 1000);
-    return emit_without_name(e, c);
+        if (column->kind[i] != CELL_NONE)
+            column_set(column, i, (double)frame_time(call->frame, i) / 1000);
+    return emit_without_name(call, column);
 }
 
-bool fn_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_timestamp(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                   column_emit *emit, void *arg)
 {
-    const struct promql_node *operand = promql_unparen(n->u.call.args[0]);
-    struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg };
+    const struct promql_node *operand = promql_unparen(node->u.call.args[0]);
+    struct elements call = { .ev = ev, .frame = frame, .emit = emit, .arg = arg };
     return eval_dropping_names(
-        ev, f, operand, &e.unique,
-        operand->kind == NODE_SELECTOR ? emit_sample_timestamps : emit_step_timestamps, &e);
+        ev, frame, operand, &call.unique,
+        operand->kind == NODE_SELECTOR ? emit_sample_timestamps : emit_step_timestamps, &call);
 }
 
-bool fn_start_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_start_timestamp(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                         column_emit *emit, void *arg)
 {
-    const struct promql_node *operand = promql_unparen(n->u.call.args[0]);
+    const struct promql_node *operand = promql_unparen(node->u.call.args[0]);
     if (operand->kind != NODE_SELECTOR || !(ev->features & PROMQL_START_TIMES))
         return true;
-    return fn_timestamp(ev, f, n, emit, arg);
+    return fn_timestamp(ev, frame, node, emit, arg);
 }
 
 /* ---- vector, scalar, absent ---- */
 
-bool fn_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_vector(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                column_emit *emit, void *arg)
 {
-    struct column *c = column_new(ev, f->n);
-    if (!c || !eval_scalar(ev, f, n->u.call.args[0], c->v))
+    struct column *column = column_new(ev, frame->n);
+    if (!column || !eval_scalar(ev, frame, node->u.call.args[0], column->v))
         return false;
-    memset(c->kind, CELL_FLOAT, f->n);
-    return eval_count(ev, f->n) && emit(arg, c);
+    memset(column->kind, CELL_FLOAT, frame->n);
+    return eval_count(ev, frame->n) && emit(arg, column);
 }
 
 struct scalars {
-    size_t n;
+    size_t steps;
     double *out;
     uint8_t *seen;
 };
 
-static bool collect_scalar(void *arg, struct column *c)
+/* Stores the floats of a column. A step that has more than one series becomes NaN. */
+static bool collect_scalar(void *arg, struct column *column)
 {
     struct scalars *s = arg;
-    for (size_t i = 0; i < s->n; i++) {
-        if (c->kind[i] != CELL_FLOAT)
+    for (size_t i = 0; i < s->steps; i++) {
+        if (column->kind[i] != CELL_FLOAT)
             continue;
-        s->out[i] = s->seen[i] ? F64_NAN : c->v[i];
+        s->out[i] = s->seen[i] ? F64_NAN : column->v[i];
         s->seen[i] = 1;
     }
     return true;
 }
 
-bool fn_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
+bool fn_scalar(struct eval *ev, const struct frame *frame, const struct promql_node *node,
+               double *out)
 {
-    struct scalars s = { f->n, out, eval_alloc(ev, f->n, 1) };
-    size_t before = ev->samples;
+    struct scalars s = { frame->n, out, eval_alloc(ev, frame->n, 1) };
+    size_t before = ev->samples.held;
     if (!s.seen)
         return false;
 
-    for (size_t i = 0; i < f->n; i++)
+    for (size_t i = 0; i < frame->n; i++)
         out[i] = F64_NAN;
-    bool ok = eval_vector(ev, f, n->u.call.args[0], collect_scalar, &s);
+    bool ok = eval_vector(ev, frame, node->u.call.args[0], collect_scalar, &s);
     eval_uncount(ev, before);
     return ok;
 }
@@ -345,10 +393,12 @@ bool fn_scalar(struct eval *ev, const struct frame *f, const struct promql_node 
 /* Orders pointers to the matchers of one selector by label name, and then by position. */
 static int by_name_and_position(const void *x, const void *y)
 {
-    const struct matcher *a = *(const struct matcher *const *)x,
-                         *b = *(const struct matcher *const *)y;
+    const struct matcher *a = *(const struct matcher *const *)x;
+    const struct matcher *b = *(const struct matcher *const *)y;
     int order = str_cmp(a->name, b->name);
-    return order != 0 ? order : (a > b) - (a < b);
+    if (order != 0 || a == b)
+        return order;
+    return a < b ? -1 : 1;
 }
 
 /* Returns the labels of the result of absent() and absent_over_time(). If the argument is a
@@ -364,17 +414,19 @@ static struct labels absent_labels(struct eval *ev, const struct promql_node *ar
         return (struct labels){ 0 };
 
     const struct matchers *ms = &arg->u.selector.matchers;
-    const struct matcher **sorted = arena_alloc_array(ev->a, ms->n, sizeof(const struct matcher *));
+    const struct matcher **sorted =
+        arena_alloc_array(ev->arena, ms->n, sizeof(const struct matcher *));
     for (size_t i = 0; i < ms->n; i++)
         sorted[i] = &ms->v[i];
     mem_sort(sorted, ms->n, sizeof(const struct matcher *), by_name_and_position);
 
-    struct label *labels = arena_alloc_array(ev->a, ms->n, sizeof *labels);
+    struct label *labels = arena_alloc_array(ev->arena, ms->n, sizeof *labels);
     size_t count = 0, equalities = 0;
     bool excluded = false;
     for (size_t i = 0; i < ms->n; i++) {
         const struct matcher *m = sorted[i];
-        equalities += m->op == MATCH_EQ;
+        if (m->op == MATCH_EQ)
+            equalities++;
         excluded |=
             (m->op == MATCH_NE || m->op == MATCH_NRE) && matcher_matches_value(m, STR_EMPTY);
         if (i + 1 < ms->n && str_eq(sorted[i + 1]->name, m->name))
@@ -390,71 +442,77 @@ static struct labels absent_labels(struct eval *ev, const struct promql_node *ar
 }
 
 /* Emits a series with the value 1 at the steps where `any` is 0, if there are such steps. */
-static bool emit_absent(struct eval *ev, const struct frame *f, const struct promql_node *n,
+static bool emit_absent(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                         const uint8_t *any, column_emit *emit, void *arg)
 {
-    struct column *c = column_new(ev, f->n);
+    struct column *column = column_new(ev, frame->n);
     size_t cells = 0;
-    if (!c)
+    if (!column)
         return false;
-    for (size_t i = 0; i < f->n; i++) {
-        if (!any[i])
-            column_set(c, i, 1);
-        cells += !any[i];
+    for (size_t i = 0; i < frame->n; i++) {
+        if (!any[i]) {
+            column_set(column, i, 1);
+            cells++;
+        }
     }
 
-    c->labels = absent_labels(ev, n->u.call.args[0]);
-    return cells == 0 || (eval_count(ev, cells) && emit(arg, c));
+    column->labels = absent_labels(ev, node->u.call.args[0]);
+    return cells == 0 || (eval_count(ev, cells) && emit(arg, column));
 }
 
+/* The steps at which the argument of absent() or absent_over_time() has a sample. */
 struct marks {
-    const struct frame *f;
-    uint8_t *any;
-    const struct promql_time_modifiers *place;
+    const struct frame *frame;
+    uint8_t *present;
+    const struct promql_time_modifiers *modifiers;
     int64_t range_ms;
 };
 
-static bool mark_cells(void *arg, struct column *c)
+static bool mark_cells(void *arg, struct column *column)
 {
-    struct marks *m = arg;
-    for (size_t i = 0; i < m->f->n; i++)
-        m->any[i] |= c->kind[i];
+    struct marks *marks = arg;
+    for (size_t i = 0; i < marks->frame->n; i++)
+        marks->present[i] |= column->kind[i];
     return true;
 }
 
-bool fn_absent(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_absent(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                column_emit *emit, void *arg)
 {
-    struct marks m = { .f = f, .any = eval_alloc(ev, f->n, 1) };
-    size_t before = ev->samples;
-    bool ok = m.any && eval_vector(ev, f, n->u.call.args[0], mark_cells, &m);
+    struct marks marks = { .frame = frame, .present = eval_alloc(ev, frame->n, 1) };
+    size_t before = ev->samples.held;
+    bool ok = marks.present && eval_vector(ev, frame, node->u.call.args[0], mark_cells, &marks);
     eval_uncount(ev, before);
-    return ok && emit_absent(ev, f, n, m.any, emit, arg);
+    return ok && emit_absent(ev, frame, node, marks.present, emit, arg);
 }
 
 static bool mark_windows(void *arg, const struct range_series *s)
 {
-    struct marks *m = arg;
-    size_t k = 0, h = 0;
-    for (size_t i = 0; i < m->f->n; i++) {
-        int64_t end = modified_time(m->f, m->place, i), start = end - m->range_ms;
-        while (k < s->n && s->t[k] <= start)
-            k++;
-        while (h < s->hn && s->ht[h] <= start)
-            h++;
-        if ((k < s->n && s->t[k] <= end) || (h < s->hn && s->ht[h] <= end))
-            m->any[i] = 1;
+    struct marks *marks = arg;
+    size_t next_float = 0, next_histogram = 0;
+    for (size_t i = 0; i < marks->frame->n; i++) {
+        int64_t end = modified_time(marks->frame, marks->modifiers, i);
+        int64_t start = end - marks->range_ms;
+        while (next_float < s->n && s->t[next_float] <= start)
+            next_float++;
+        while (next_histogram < s->hn && s->ht[next_histogram] <= start)
+            next_histogram++;
+        if ((next_float < s->n && s->t[next_float] <= end) ||
+            (next_histogram < s->hn && s->ht[next_histogram] <= end))
+            marks->present[i] = 1;
     }
     return true;
 }
 
-bool fn_absent_over_time(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_absent_over_time(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                          column_emit *emit, void *arg)
 {
-    const struct promql_node *r = promql_unparen(n->u.call.args[0]);
-    struct marks m = { f, eval_alloc(ev, f->n, 1), range_modifiers(r), range_length(r) };
-    return extended_check(ev, n->u.call.fn->name, m.place) && m.any &&
-           range_each(ev, f, r, mark_windows, &m) && emit_absent(ev, f, n, m.any, emit, arg);
+    const struct promql_node *range = promql_unparen(node->u.call.args[0]);
+    struct marks marks = { frame, eval_alloc(ev, frame->n, 1), range_modifiers(range),
+                           range_length(range) };
+    return extended_check(ev, node->u.call.fn->name, marks.modifiers) && marks.present &&
+           range_each(ev, frame, range, mark_windows, &marks) &&
+           emit_absent(ev, frame, node, marks.present, emit, arg);
 }
 
 /* ---- Count, sum, average and variance of histograms ---- */
@@ -467,52 +525,55 @@ static double histogram_statistic(const char *name, const struct float_histogram
         return h->sum;
     if (strcmp(name, "histogram_avg") == 0)
         return h->sum / h->count;
-    double v = native_variance(h);
+    double v = promql_native_variance(h);
     return strcmp(name, "histogram_stdvar") == 0 ? v : sqrt(v);
 }
 
-static bool apply_statistic(void *arg, struct column *c)
+static bool apply_statistic(void *arg, struct column *column)
 {
-    struct elements *m = arg;
-    struct eval *ev = m->ev;
-    size_t cells = 0, n = m->f->n;
-    const struct step_range extent = column_extent(c, n);
+    struct elements *call = arg;
+    struct eval *ev = call->ev;
+    size_t cells = 0, steps = call->frame->n;
+    const struct step_range extent = column_extent(column, steps);
     for (size_t i = extent.begin; i < extent.end; i++) {
-        bool is_histogram = c->kind[i] == CELL_HISTOGRAM;
-        if (is_histogram)
-            column_set(c, i, histogram_statistic(m->name, c->h[i]));
-        else
-            c->kind[i] = CELL_NONE;
-        cells += is_histogram;
+        if (column->kind[i] == CELL_HISTOGRAM) {
+            column_set(column, i, histogram_statistic(call->name, column->h[i]));
+            cells++;
+        } else {
+            column->kind[i] = CELL_NONE;
+        }
     }
 
     if (!cells)
         return true;
-    c->h = NULL;
-    if (ev->delayed)
-        c->drop_name = true;
+    column->h = NULL;
+    if (ev->delays_name_removal)
+        column->drop_name = true;
     else
-        c->labels = labels_drop(ev, c->labels, STR("__name__"));
-    return uniqueness_check(ev, &m->unique, c, n) && m->emit(m->arg, c);
+        column->labels = eval_labels_drop(ev, column->labels, STR("__name__"));
+    return uniqueness_check(ev, &call->unique, column, steps) && call->emit(call->arg, column);
 }
 
-bool fn_histogram_value(struct eval *ev, const struct frame *f, const struct promql_node *n,
+bool fn_histogram_value(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                         column_emit *emit, void *arg)
 {
-    struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg, .name = n->u.call.fn->name };
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_statistic, &e);
+    struct elements call = {
+        .ev = ev, .frame = frame, .emit = emit, .arg = arg, .name = node->u.call.fn->name
+    };
+    return eval_dropping_names(ev, frame, node->u.call.args[0], &call.unique, apply_statistic,
+                               &call);
 }
 
 /* ---- Quantiles and fractions of native and classic histograms ---- */
 
 struct bucket_series {
     double upper;
-    const struct column *c;
+    const struct column *column;
 };
 
 struct bucket_group {
-    struct labels labels;    /* Excludes `le`. */
-    struct bucket_series *v; /* Sorted by upper bound. */
+    struct labels labels;          /* Excludes `le`. */
+    struct bucket_series *buckets; /* Sorted by upper bound. */
     size_t n, capacity;
     const struct column *native; /* The native histogram with the same labels. */
     bool drop_name;
@@ -520,46 +581,49 @@ struct bucket_group {
 
 struct bucket_groups {
     struct eval *ev;
-    const struct frame *f;
+    const struct frame *frame;
     uint32_t at; /* Byte offset of the vector argument. */
-    struct vector in;
+    struct vector inputs;
     struct map by_labels;
     struct bucket_group **v;
     size_t n;
 };
 
-static struct bucket_group *bucket_group(struct bucket_groups *g, const struct column *c)
+static struct bucket_group *bucket_group(struct bucket_groups *groups, const struct column *column)
 {
-    struct labels ls = labels_drop(g->ev, c->labels, STR("le"));
-    struct str key = labels_bytes(g->ev, ls);
-    struct bucket_group *b = map_get(&g->by_labels, key);
-    if (!b) {
-        b = ARENA_NEW(g->ev->a, struct bucket_group);
-        b->labels = labels_copy_array(g->ev, ls);
-        g->v[g->n++] = b;
-        map_put(&g->by_labels, key, b);
+    struct labels ls = eval_labels_drop(groups->ev, column->labels, STR("le"));
+    struct str key = eval_labels_key(groups->ev, ls);
+    struct bucket_group *group = map_get(&groups->by_labels, key);
+    if (!group) {
+        group = ARENA_NEW(groups->ev->arena, struct bucket_group);
+        group->labels = eval_labels_copy_array(groups->ev, ls);
+        groups->v[groups->n++] = group;
+        map_put(&groups->by_labels, key, group);
     }
-    b->drop_name |= c->drop_name;
-    return b;
+    group->drop_name |= column->drop_name;
+    return group;
 }
 
-static bool add_bucket(struct bucket_groups *g, const struct column *c)
+/* Adds a classic bucket to its group, or warns if its `le` label is not a number. */
+static bool add_bucket(struct bucket_groups *groups, const struct column *column)
 {
-    struct eval *ev = g->ev;
-    struct str le = labels_get(c->labels, STR("le"));
+    struct eval *ev = groups->ev;
+    struct str le = labels_get(column->labels, STR("le"));
     double upper;
     if (!num_parse_f64(le, &upper, NULL)) {
-        struct str metric = ev->delayed ? metric_name(c->labels) : STR_EMPTY;
-        annotate_warning(ev, g->at,
+        struct str metric = ev->delays_name_removal ? eval_metric_name(column->labels) : STR_EMPTY;
+        annotate_warning(ev, groups->at,
                          "bucket label \"le\" is missing or has a malformed value of %s%.*s",
                          eval_quote(ev, le), STR_ARG(annotation_metric_suffix(ev, metric)));
         return true;
     }
 
-    struct bucket_group *b = bucket_group(g, c);
-    if (!(b->v = eval_grow(ev, b->v, b->n, &b->capacity, sizeof *b->v)))
+    struct bucket_group *group = bucket_group(groups, column);
+    group->buckets =
+        eval_grow(ev, group->buckets, group->n, &group->capacity, sizeof *group->buckets);
+    if (!group->buckets)
         return false;
-    b->v[b->n++] = (struct bucket_series){ upper, c };
+    group->buckets[group->n++] = (struct bucket_series){ upper, column };
     return true;
 }
 
@@ -567,58 +631,57 @@ static bool add_bucket(struct bucket_groups *g, const struct column *c)
 static int compare_bounds(const void *x, const void *y)
 {
     const struct bucket_series *a = x, *b = y;
-    if (isunordered(a->upper, b->upper))
-        return !isnan(a->upper) - !isnan(b->upper);
-    return (a->upper > b->upper) - (a->upper < b->upper);
+    return f64_compare(a->upper, b->upper);
 }
 
 /* Evaluates the operand and groups its series by their labels other than `le`. */
-static bool group_buckets(struct bucket_groups *g, const struct promql_node *operand)
+static bool group_buckets(struct bucket_groups *groups, const struct promql_node *operand)
 {
-    struct eval *ev = g->ev;
-    if (!eval_collect(ev, g->f, operand, &g->in))
+    struct eval *ev = groups->ev;
+    if (!eval_collect(ev, groups->frame, operand, &groups->inputs))
         return false;
-    g->v = eval_alloc(ev, 2 * g->in.n, sizeof(struct bucket_group *));
-    if (!g->v)
+    groups->v = eval_alloc(ev, 2 * groups->inputs.n, sizeof(struct bucket_group *));
+    if (!groups->v)
         return false;
 
-    for (size_t k = 0; k < g->in.n; k++) {
-        const struct column *c = g->in.v[k];
+    for (size_t k = 0; k < groups->inputs.n; k++) {
+        const struct column *column = groups->inputs.v[k];
         bool floats = false, histograms = false;
-        for (size_t i = 0; i < g->f->n; i++) {
-            floats |= c->kind[i] == CELL_FLOAT;
-            histograms |= c->kind[i] == CELL_HISTOGRAM;
+        for (size_t i = 0; i < groups->frame->n; i++) {
+            floats |= column->kind[i] == CELL_FLOAT;
+            histograms |= column->kind[i] == CELL_HISTOGRAM;
         }
-        if (!eval_next_series(ev) || (floats && !add_bucket(g, c)))
+        if (!eval_next_series(ev) || (floats && !add_bucket(groups, column)))
             return false;
         if (histograms)
-            bucket_group(g, c)->native = c;
+            bucket_group(groups, column)->native = column;
     }
 
-    for (size_t k = 0; k < g->n; k++)
-        mem_sort(g->v[k]->v, g->v[k]->n, sizeof(struct bucket_series), compare_bounds);
+    for (size_t k = 0; k < groups->n; k++)
+        mem_sort(groups->v[k]->buckets, groups->v[k]->n, sizeof(struct bucket_series),
+                 compare_bounds);
     return true;
 }
 
 /* Collects the classic buckets that a group has at step i, in ascending order. Series whose `le`
  * labels are different spellings of one number form one bucket. Returns the number of buckets. */
-static size_t buckets_at(const struct bucket_group *b, size_t i, struct classic_bucket *out)
+static size_t buckets_at(const struct bucket_group *group, size_t i, struct classic_bucket *out)
 {
-    size_t n = 0;
-    for (size_t k = 0; k < b->n; k++) {
-        const struct bucket_series *s = &b->v[k];
-        if (s->c->kind[i] != CELL_FLOAT)
+    size_t count = 0;
+    for (size_t k = 0; k < group->n; k++) {
+        const struct bucket_series *s = &group->buckets[k];
+        if (s->column->kind[i] != CELL_FLOAT)
             continue;
-        if (n > 0 && out[n - 1].upper == s->upper)
-            out[n - 1].cumulative += s->c->v[i];
+        if (count > 0 && out[count - 1].upper == s->upper)
+            out[count - 1].cumulative += s->column->v[i];
         else
-            out[n++] = (struct classic_bucket){ s->upper, s->c->v[i] };
+            out[count++] = (struct classic_bucket){ s->upper, s->column->v[i] };
     }
-    return n;
+    return count;
 }
 
 struct bucket_call {
-    struct bucket_groups g;
+    struct bucket_groups groups;
     const double *lower, *upper; /* The bounds of a fraction, per step. */
     const double *q;             /* The quantile per step, or NULL for a fraction. */
     struct classic_bucket *scratch;
@@ -627,116 +690,117 @@ struct bucket_call {
     void *arg;
 };
 
-static double classic_value(struct bucket_call *k, struct str metric, size_t i, size_t n)
+static double classic_value(struct bucket_call *call, struct str metric, size_t i, size_t buckets)
 {
-    if (!k->q)
-        return classic_fraction(k->lower[i], k->upper[i], k->scratch, n);
+    if (!call->q)
+        return promql_classic_fraction(call->lower[i], call->upper[i], call->scratch, buckets);
 
     struct classic_repair repair;
-    double v = classic_quantile(k->q[i], k->scratch, n, &repair);
+    double v = promql_classic_quantile(call->q[i], call->scratch, buckets, &repair);
     if (repair.buckets)
-        annotate_forced_monotonicity(k->g.ev, k->g.at, metric, repair.lowest_bound,
+        annotate_forced_monotonicity(call->groups.ev, call->groups.at, metric, repair.lowest_bound,
                                      repair.highest_bound, repair.largest_decrease,
-                                     frame_time(k->g.f, i));
+                                     frame_time(call->groups.frame, i));
     return v;
 }
 
-static double native_value(struct bucket_call *k, struct str metric, size_t i,
+static double native_value(struct bucket_call *call, struct str metric, size_t i,
                            const struct float_histogram *h)
 {
-    struct native_estimate e =
-        k->q ? native_quantile(k->q[i], h) : native_fraction(k->lower[i], k->upper[i], h);
+    struct native_estimate e = call->q ? promql_native_quantile(call->q[i], h)
+                                       : promql_native_fraction(call->lower[i], call->upper[i], h);
     if (e.info)
-        annotate_info(k->g.ev, k->g.at, "%s%.*s", e.info,
-                      STR_ARG(annotation_metric_suffix(k->g.ev, metric)));
+        annotate_info(call->groups.ev, call->groups.at, "%s%.*s", e.info,
+                      STR_ARG(annotation_metric_suffix(call->groups.ev, metric)));
     return e.value;
 }
 
 /* Computes and emits the result of one group. Sets label to value unless label is empty. */
-static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *b, struct str label,
-                              struct str value)
+static bool bucket_group_emit(struct bucket_call *call, const struct bucket_group *group,
+                              struct str label, struct str value)
 {
-    struct eval *ev = k->g.ev;
-    struct column *out = column_new(ev, k->g.f->n);
-    struct str metric = ev->delayed ? metric_name(b->labels) : STR_EMPTY;
+    struct eval *ev = call->groups.ev;
+    struct column *out = column_new(ev, call->groups.frame->n);
+    struct str metric = ev->delays_name_removal ? eval_metric_name(group->labels) : STR_EMPTY;
     size_t cells = 0;
     if (!out || !eval_next_series(ev))
         return false;
 
-    for (size_t i = 0; i < k->g.f->n; i++) {
+    for (size_t i = 0; i < call->groups.frame->n; i++) {
         const struct float_histogram *h =
-            b->native && b->native->kind[i] == CELL_HISTOGRAM ? b->native->h[i] : NULL;
-        size_t n = buckets_at(b, i, k->scratch);
-        if (h && n) {
-            annotate_warning(ev, k->g.at,
+            group->native && group->native->kind[i] == CELL_HISTOGRAM ? group->native->h[i] : NULL;
+        size_t buckets = buckets_at(group, i, call->scratch);
+        if (h && buckets) {
+            annotate_warning(ev, call->groups.at,
                              "vector contains a mix of classic and native histograms%.*s",
                              STR_ARG(annotation_metric_suffix(ev, metric)));
         } else if (h) {
-            column_set(out, i, native_value(k, metric, i, h));
+            column_set(out, i, native_value(call, metric, i, h));
             cells++;
-        } else if (n) {
-            column_set(out, i, classic_value(k, metric, i, n));
+        } else if (buckets) {
+            column_set(out, i, classic_value(call, metric, i, buckets));
             cells++;
         }
     }
 
     if (!cells)
         return true;
-    out->labels = b->labels;
-    out->drop_name = b->drop_name;
+    out->labels = group->labels;
+    out->drop_name = group->drop_name;
     if (label.n)
-        out->labels = labels_set(ev, out->labels, label, value);
+        out->labels = eval_labels_set(ev, out->labels, label, value);
     column_drop_name(ev, out);
-    return uniqueness_check(ev, &k->unique, out, k->g.f->n) && eval_count(ev, cells) &&
-           k->emit(k->arg, out);
+    return uniqueness_check(ev, &call->unique, out, call->groups.frame->n) &&
+           eval_count(ev, cells) && call->emit(call->arg, out);
 }
 
-static bool bucket_call_begin(struct bucket_call *k, const struct promql_node *operand)
+static bool bucket_call_begin(struct bucket_call *call, const struct promql_node *operand)
 {
-    size_t most = 0, before = k->g.ev->samples;
-    if (!group_buckets(&k->g, operand))
+    size_t most = 0, before = call->groups.ev->samples.held;
+    if (!group_buckets(&call->groups, operand))
         return false;
-    eval_uncount(k->g.ev, before);
+    eval_uncount(call->groups.ev, before);
 
-    for (size_t i = 0; i < k->g.n; i++)
-        most = k->g.v[i]->n > most ? k->g.v[i]->n : most;
-    k->unique.armed = !k->g.ev->delayed;
-    k->scratch = eval_alloc(k->g.ev, most, sizeof *k->scratch);
-    return k->scratch != NULL;
+    for (size_t i = 0; i < call->groups.n; i++)
+        most = max_size(call->groups.v[i]->n, most);
+    call->unique.armed = !call->groups.ev->delays_name_removal;
+    call->scratch = eval_alloc(call->groups.ev, most, sizeof *call->scratch);
+    return call->scratch != NULL;
 }
 
-static void bucket_call_end(struct bucket_call *k)
+static void bucket_call_end(struct bucket_call *call)
 {
-    uniqueness_deinit(&k->unique);
-    map_deinit(&k->g.by_labels);
+    uniqueness_deinit(&call->unique);
+    map_deinit(&call->groups.by_labels);
 }
 
-static void warn_quantile(struct eval *ev, const double *q, size_t n, uint32_t at)
+static void warn_quantile(struct eval *ev, const double *q, size_t steps, uint32_t at)
 {
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < steps; i++)
         annotate_bad_quantile(ev, at, q[i]);
 }
 
-static bool bucket_call_all(struct bucket_call *k, struct str label, struct str value)
+static bool emit_all_groups(struct bucket_call *call, struct str label, struct str value)
 {
     bool ok = true;
-    for (size_t i = 0; i < k->g.n && ok; i++)
-        ok = bucket_group_emit(k, k->g.v[i], label, value);
+    for (size_t i = 0; i < call->groups.n && ok; i++)
+        ok = bucket_group_emit(call, call->groups.v[i], label, value);
     return ok;
 }
 
-bool fn_histogram_quantile(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                           column_emit *emit, void *arg)
+bool fn_histogram_quantile(struct eval *ev, const struct frame *frame,
+                           const struct promql_node *node, column_emit *emit, void *arg)
 {
-    struct promql_node *const *args = n->u.call.args;
-    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[1]->start },
-                             .emit = emit,
-                             .arg = arg };
-    bool ok = (k.q = eval_scalar_new(ev, f, args[0])) != NULL && bucket_call_begin(&k, args[1]);
+    struct promql_node *const *args = node->u.call.args;
+    struct bucket_call call = { .groups = { .ev = ev, .frame = frame, .at = args[1]->start },
+                                .emit = emit,
+                                .arg = arg };
+    call.q = eval_scalar_new(ev, frame, args[0]);
+    bool ok = call.q && bucket_call_begin(&call, args[1]);
     if (ok)
-        warn_quantile(ev, k.q, f->n, args[0]->start);
-    ok = ok && bucket_call_all(&k, STR_EMPTY, STR_EMPTY);
-    bucket_call_end(&k);
+        warn_quantile(ev, call.q, frame->n, args[0]->start);
+    ok = ok && emit_all_groups(&call, STR_EMPTY, STR_EMPTY);
+    bucket_call_end(&call);
     return ok;
 }
 
@@ -749,91 +813,96 @@ static struct str quantile_label(struct eval *ev, double q)
     if (!isnan(q) && !isinf(q) && str_find_byte(s, '.') == STR_NPOS &&
         str_find_byte(s, 'e') == STR_NPOS)
         buf_c(&b, ".0");
-    return arena_str_take(ev->a, &b);
+    return arena_str_take(ev->arena, &b);
 }
 
 /* Returns a copy of the column that has only the samples of the steps [from, to). */
-static struct column *column_between(struct eval *ev, const struct column *whole, size_t n,
+static struct column *column_between(struct eval *ev, const struct column *whole, size_t steps,
                                      size_t from, size_t to)
 {
-    struct column *c = column_copy(ev, whole, n);
-    for (size_t i = 0; c && i < n; i++)
+    struct column *column = column_copy(ev, whole, steps);
+    for (size_t i = 0; column && i < steps; i++)
         if (i < from || i >= to)
-            c->kind[i] = CELL_NONE;
-    return c;
+            column->kind[i] = CELL_NONE;
+    return column;
 }
 
 /* Emits one quantile of group i. The quantile is also a label value, so each run of steps with the
  * same quantile becomes a separate series. Usually there is only one run. */
-static bool emit_labelled_quantile(struct bucket_call *k, struct str label, const double *q,
+static bool emit_labelled_quantile(struct bucket_call *call, struct str label, const double *q,
                                    size_t i)
 {
-    struct eval *ev = k->g.ev;
-    size_t n = k->g.f->n;
-    for (size_t from = 0; from < n;) {
+    struct eval *ev = call->groups.ev;
+    size_t steps = call->groups.frame->n;
+    for (size_t from = 0; from < steps;) {
         size_t to = from + 1;
-        while (to < n && (q[to] == q[from] || (isnan(q[to]) && isnan(q[from]))))
+        while (to < steps && (q[to] == q[from] || (isnan(q[to]) && isnan(q[from]))))
             to++;
-        if (from == 0 && to == n)
-            return bucket_group_emit(k, k->g.v[i], label, quantile_label(ev, q[0]));
+        if (from == 0 && to == steps)
+            return bucket_group_emit(call, call->groups.v[i], label, quantile_label(ev, q[0]));
 
-        struct bucket_group slice = *k->g.v[i];
-        struct bucket_series *v = eval_alloc(ev, slice.n, sizeof *v);
-        if (!v)
+        struct bucket_group slice = *call->groups.v[i];
+        struct bucket_series *buckets = eval_alloc(ev, slice.n, sizeof *buckets);
+        if (!buckets)
             return false;
-        for (size_t x = 0; x < slice.n; x++) {
-            v[x] = (struct bucket_series){ slice.v[x].upper,
-                                           column_between(ev, slice.v[x].c, n, from, to) };
-            if (!v[x].c)
+        for (size_t k = 0; k < slice.n; k++) {
+            buckets[k] = (struct bucket_series){
+                slice.buckets[k].upper, column_between(ev, slice.buckets[k].column, steps, from, to)
+            };
+            if (!buckets[k].column)
                 return false;
         }
-        slice.v = v;
-        if (slice.native && !(slice.native = column_between(ev, slice.native, n, from, to)))
-            return false;
+        slice.buckets = buckets;
+        if (slice.native) {
+            slice.native = column_between(ev, slice.native, steps, from, to);
+            if (!slice.native)
+                return false;
+        }
 
-        if (!bucket_group_emit(k, &slice, label, quantile_label(ev, q[from])))
+        if (!bucket_group_emit(call, &slice, label, quantile_label(ev, q[from])))
             return false;
         from = to;
     }
     return true;
 }
 
-bool fn_histogram_quantiles(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                            column_emit *emit, void *arg)
+bool fn_histogram_quantiles(struct eval *ev, const struct frame *frame,
+                            const struct promql_node *node, column_emit *emit, void *arg)
 {
-    struct promql_node *const *args = n->u.call.args;
-    struct str label = string_arg(n, 1);
-    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[0]->start },
-                             .emit = emit,
-                             .arg = arg };
-    bool ok = bucket_call_begin(&k, args[0]);
+    struct promql_node *const *args = node->u.call.args;
+    struct str label = eval_string_arg(node, 1);
+    struct bucket_call call = { .groups = { .ev = ev, .frame = frame, .at = args[0]->start },
+                                .emit = emit,
+                                .arg = arg };
+    bool ok = bucket_call_begin(&call, args[0]);
     if (ok && !label_name_is_utf8(label))
         ok = eval_fail(ev, "invalid label name \"%.*s\"", STR_ARG(label));
 
-    for (size_t i = 2; i < n->u.call.args_count && ok; i++) {
-        double *q = eval_scalar_new(ev, f, args[i]);
+    for (size_t i = 2; i < node->u.call.args_count && ok; i++) {
+        double *q = eval_scalar_new(ev, frame, args[i]);
         ok = q != NULL;
-        k.q = q;
+        call.q = q;
         if (ok)
-            warn_quantile(ev, q, f->n, args[i]->start);
-        for (size_t g = 0; g < k.g.n && ok; g++)
-            ok = emit_labelled_quantile(&k, label, q, g);
+            warn_quantile(ev, q, frame->n, args[i]->start);
+        for (size_t g = 0; g < call.groups.n && ok; g++)
+            ok = emit_labelled_quantile(&call, label, q, g);
     }
 
-    bucket_call_end(&k);
+    bucket_call_end(&call);
     return ok;
 }
 
-bool fn_histogram_fraction(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                           column_emit *emit, void *arg)
+bool fn_histogram_fraction(struct eval *ev, const struct frame *frame,
+                           const struct promql_node *node, column_emit *emit, void *arg)
 {
-    struct promql_node *const *args = n->u.call.args;
-    struct bucket_call k = { .g = { .ev = ev, .f = f, .at = args[2]->start },
-                             .emit = emit,
-                             .arg = arg };
-    bool ok = (k.lower = eval_scalar_new(ev, f, args[0])) != NULL &&
-              (k.upper = eval_scalar_new(ev, f, args[1])) != NULL &&
-              bucket_call_begin(&k, args[2]) && bucket_call_all(&k, STR_EMPTY, STR_EMPTY);
-    bucket_call_end(&k);
+    struct promql_node *const *args = node->u.call.args;
+    struct bucket_call call = { .groups = { .ev = ev, .frame = frame, .at = args[2]->start },
+                                .emit = emit,
+                                .arg = arg };
+    call.lower = eval_scalar_new(ev, frame, args[0]);
+    call.upper = call.lower ? eval_scalar_new(ev, frame, args[1]) : NULL;
+    bool ok = call.upper && bucket_call_begin(&call, args[2]) &&
+              emit_all_groups(&call, STR_EMPTY, STR_EMPTY);
+    bucket_call_end(&call);
     return ok;
 }

@@ -1,9 +1,10 @@
-/* Implements xincrease(), xrate() and xdelta(), which Thanos offers with --query.enable-x-functions.
+/* Implements xincrease(), xrate() and xdelta(), which Thanos offers with
+ * --query.enable-x-functions.
  *
- * Unlike increase(), rate() and delta(), they do not extrapolate. They measure from the baseline, which
- * is the newest sample at or before the start of the range, so adjacent ranges share a sample and no
- * change falls between them. window.c makes the baseline the first sample of the window if it is at
- * most an hour older than the range.
+ * Unlike increase(), rate() and delta(), they do not extrapolate. They measure from the baseline,
+ * which is the newest sample at or before the start of the range, so adjacent ranges share a sample
+ * and no change falls between them. window.c makes the baseline the first sample of the window if
+ * it is at most an hour older than the range.
  *
  * - xincrease() is the exact increase over the window. A counter that appeared within the range and
  *   has not changed since is taken to have started at zero.
@@ -14,12 +15,14 @@
  * A window with one sample has no change. Native histograms are not supported. */
 #include "promql/eval_int.h"
 
-static bool require_floats(struct range_call *c, const struct window *w)
+static bool require_floats(struct range_call *call, const struct window *w)
 {
-    return w->hn == 0 || eval_fail(c->ev, "%s() does not support native histograms", c->fn->name);
+    return w->hn == 0 ||
+           eval_fail(call->ev, "%s() does not support native histograms", call->fn->name);
 }
 
-/* Returns the change from sample `from` to the last one. A counter that falls has restarted at zero. */
+/* Returns the change from sample `from` to the last one. A counter that falls has restarted at
+ * zero. */
 static double change_since(const struct window *w, size_t from, bool is_counter)
 {
     double before_resets = 0;
@@ -53,34 +56,34 @@ static bool is_constant(const struct window *w)
     return i == w->n;
 }
 
-static bool xincrease_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool xincrease_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (!require_floats(c, w))
+    if (!require_floats(call, w))
         return false;
 
-    const bool is_new = c->series->t[0] >= w->start;
+    const bool is_new = call->series->t[0] >= w->start;
     *out = (struct point){ CELL_FLOAT,
                            is_new && is_constant(w) ? w->v[0] : change_since(w, 0, true), NULL };
     return true;
 }
 
-static bool xrate_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool xrate_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (!require_floats(c, w))
+    if (!require_floats(call, w))
         return false;
-    *out = (struct point){ CELL_FLOAT, change_over_range(w, true) / ((double)c->range_ms / 1000),
+    *out = (struct point){ CELL_FLOAT, change_over_range(w, true) / ((double)call->range_ms / 1000),
                            NULL };
     return true;
 }
 
-static bool xdelta_eval(struct range_call *c, const struct window *w, struct point *out)
+static bool xdelta_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    if (!require_floats(c, w))
+    if (!require_floats(call, w))
         return false;
     *out = (struct point){ CELL_FLOAT, change_over_range(w, false), NULL };
     return true;
 }
 
-const struct range_function range_xincrease = { .eval = xincrease_eval },
-                            range_xrate = { .eval = xrate_eval },
-                            range_xdelta = { .eval = xdelta_eval };
+const struct range_function range_xincrease = { .eval = xincrease_eval };
+const struct range_function range_xrate = { .eval = xrate_eval };
+const struct range_function range_xdelta = { .eval = xdelta_eval };

@@ -16,7 +16,7 @@ static struct eval begin(void)
     arena_init(&arena, ARENA_NO_LIMIT);
     arena_deinit(&scratch.series);
     arena_init(&scratch.series, ARENA_NO_LIMIT);
-    return (struct eval){ .scratch = &scratch, .a = &arena, .text = STR("ab\ncd") };
+    return (struct eval){ .scratch = &scratch, .arena = &arena, .text = STR("ab\ncd") };
 }
 
 static void end(struct eval *ev)

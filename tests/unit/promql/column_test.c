@@ -19,7 +19,7 @@ static struct eval begin(size_t memory_max)
     arena_deinit(&scratch.series);
     arena_init(&scratch.series, ARENA_NO_LIMIT);
     return (struct eval){
-        .scratch = &scratch, .run = &run, .a = &arena, .err = &err, .memory_max = memory_max
+        .scratch = &scratch, .run = &run, .arena = &arena, .err = &err, .memory_max = memory_max
     };
 }
 
@@ -33,10 +33,10 @@ static void promql_grouping_key_terminates_each_label_name_and_value(void **stat
     struct eval ev = begin(SIZE_MAX);
     struct buf b = { 0 };
     (void)state;
-    const struct str key = labels_bytes(&ev, ls);
+    const struct str key = eval_labels_key(&ev, ls);
     assert_true(str_eq(key, STR("__name__\377x\377ab\377cde\377f\377g\377")));
-    assert_string_equal(labels_project_bytes(&b, ls, &names, false).p, "ab\377cde\377");
-    assert_string_equal(labels_project_bytes(&b, ls, &names, true).p, "f\377g\377");
+    assert_string_equal(eval_projected_key(&b, ls, &names, false).p, "ab\377cde\377");
+    assert_string_equal(eval_projected_key(&b, ls, &names, true).p, "f\377g\377");
     buf_deinit(&b);
     arena_deinit(&arena);
 }
@@ -63,13 +63,14 @@ static void promql_label_set_and_drop_work_on_every_subset(void **state)
     (void)state;
     for (unsigned bits = 0; bits < 1u << n; bits++) {
         const struct labels ls = subset(all, n, bits);
-        assert_true(labels_eq(labels_without_name(&ev, ls), subset(all, n, bits & ~of_the_name)));
-        assert_true(str_eq(metric_name(ls), bits & 2 ? STR("2") : STR_EMPTY));
+        assert_true(
+            labels_eq(eval_labels_without_name(&ev, ls), subset(all, n, bits & ~of_the_name)));
+        assert_true(str_eq(eval_metric_name(ls), bits & 2 ? STR("2") : STR_EMPTY));
         for (size_t i = 0; i < n; i++) {
-            assert_true(labels_eq(labels_set(&ev, ls, all[i].name, all[i].value),
+            assert_true(labels_eq(eval_labels_set(&ev, ls, all[i].name, all[i].value),
                                   subset(all, n, bits | 1u << i)));
-            assert_true(
-                labels_eq(labels_drop(&ev, ls, all[i].name), subset(all, n, bits & ~(1u << i))));
+            assert_true(labels_eq(eval_labels_drop(&ev, ls, all[i].name),
+                                  subset(all, n, bits & ~(1u << i))));
         }
     }
     arena_deinit(&arena);
@@ -98,7 +99,7 @@ static void promql_vector_growth_preserves_series(void **state)
     struct eval ev = begin(SIZE_MAX);
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(columns); i++) {
-        assert_true(vector_add(&ev, &vec, &columns[i]));
+        assert_true(eval_vector_add(&ev, &vec, &columns[i]));
         assert_int_equal(vec.capacity, i < 16 ? 16 : i < 32 ? 32 : i < 64 ? 64 : 128);
     }
     for (size_t i = 0; i < ARRAY_LEN(columns); i++)

@@ -89,12 +89,12 @@ static void promql_quantile_is_correct_for_adversarial_order(void **state)
 
 static void average_keeps_kahan_compensation_after_overflow(void **state)
 {
-    struct average a = { .k = { 0x1p1023, 24 }, .n = 3 };
+    struct average a = { .total = { 0x1p1023, 24 }, .n = 3 };
     (void)state;
-    average_add(&a, 0x1p1023);
-    assert_true(a.k.sum == 0x1p1022 && a.k.c == 6);
-    a = (struct average){ .k = { 8, 0.5 }, .n = 2, .running = true };
-    assert_true(average_value(&a) == 8.5);
+    math_average_add(&a, 0x1p1023);
+    assert_true(a.total.sum == 0x1p1022 && a.total.error == 6);
+    a = (struct average){ .total = { 8, 0.5 }, .n = 2, .running = true };
+    assert_true(math_average_value(&a) == 8.5);
 }
 
 int main(void)
