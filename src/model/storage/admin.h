@@ -42,47 +42,47 @@ struct storage_admin_ops {
 
 /* Deletes the samples in [mint, maxt] of the series that match any of the sets. It writes
  * tombstones, and the data is removed when blocks are rewritten. */
-static inline MUST_CHECK bool storage_delete(struct storage *st, const struct matchers *sets,
+static inline MUST_CHECK bool storage_delete(struct storage *storage, const struct matchers *sets,
                                              size_t sets_count, int64_t mint, int64_t maxt,
                                              struct err *err)
 {
-    return st->ops->admin->delete_series(st, sets, sets_count, mint, maxt, err);
+    return storage->ops->admin->delete_series(storage, sets, sets_count, mint, maxt, err);
 }
 /* Rewrites blocks that have tombstones. */
-static inline MUST_CHECK bool storage_clean_tombstones(struct storage *st, wall_ms now,
+static inline MUST_CHECK bool storage_clean_tombstones(struct storage *storage, wall_ms now,
                                                        struct err *err)
 {
-    return st->ops->admin->clean(st, now, err);
+    return storage->ops->admin->clean(storage, now, err);
 }
 
 /* Creates <dir>/snapshots/<name> and appends the generated name to `name`. */
-static inline MUST_CHECK bool storage_snapshot(struct storage *st, wall_ms now, bool skip_head,
+static inline MUST_CHECK bool storage_snapshot(struct storage *storage, wall_ms now, bool skip_head,
                                                struct buf *name, struct err *err)
 {
-    return st->ops->admin->snapshot(st, now, skip_head, name, err);
+    return storage->ops->admin->snapshot(storage, now, skip_head, name, err);
 }
 
 /* Creates a snapshot that includes the in-memory data, in a directory that the next start of the
- * store would remove. On success, *fs and the empty buffer `dir` receive its location, and the caller
- * must remove it. On failure, no directory remains. The caller always frees `dir`. */
-static inline MUST_CHECK bool storage_temporary_snapshot(struct storage *st, wall_ms now,
+ * store would remove. On success, *fs and the empty buffer `dir` receive its location, and the
+ * caller must remove it. On failure, no directory remains. The caller always frees `dir`. */
+static inline MUST_CHECK bool storage_temporary_snapshot(struct storage *storage, wall_ms now,
                                                          struct fs **fs, struct buf *dir,
                                                          struct err *err)
 {
-    return st->ops->admin->temporary_snapshot(st, now, fs, dir, err);
+    return storage->ops->admin->temporary_snapshot(storage, now, fs, dir, err);
 }
 
 /* Computes the statistics of the in-memory data. The lists are allocated in the arena. */
-static inline void storage_status(struct storage *st, size_t limit, struct arena *a,
+static inline void storage_status(struct storage *storage, size_t limit, struct arena *arena,
                                   struct storage_status *out)
 {
-    st->ops->admin->status(st, limit, a, out);
+    storage->ops->admin->status(storage, limit, arena, out);
 }
 
 /* Returns the meta.json of each block, oldest first, in the arena. */
-static inline struct strs storage_block_metas(struct storage *st, struct arena *a)
+static inline struct strs storage_block_metas(struct storage *storage, struct arena *arena)
 {
-    return st->ops->admin->block_metas(st, a);
+    return storage->ops->admin->block_metas(storage, arena);
 }
 
 #endif

@@ -1,11 +1,12 @@
 /* Implements the change log as a stack whose versions and timestamps both ascend. A modification
- * that reaches further back than earlier ones replaces them, because every reader who is affected
+ * that reaches further back than earlier ones replaces them, because every reader that is affected
  * by those is also affected by this one. */
 #include "model/storage/change_log.h"
 
 void change_log_init(struct change_log *log)
 {
-    log->version = log->n = 0;
+    log->version = 0;
+    log->n = 0;
     mutex_init(&log->lock);
 }
 
@@ -37,7 +38,8 @@ void change_log_record(struct change_log *log, int64_t from_ms)
         log->n--;
     if (log->n == CHANGE_LOG_ENTRIES)
         make_room(log);
-    log->entries[log->n++] = (struct change){ ++log->version, from_ms };
+    log->version++;
+    log->entries[log->n++] = (struct change){ log->version, from_ms };
     mutex_unlock(&log->lock);
 }
 

@@ -28,7 +28,8 @@ void columns_reset(struct columns *c)
 {
     c->n = 0;
     c->hn = 0;
-    c->st = c->hst = NULL;
+    c->st = NULL;
+    c->hst = NULL;
     if (c->memory_ready)
         arena_reset(&c->memory);
 }

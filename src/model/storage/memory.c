@@ -9,6 +9,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "model/storage/merge.h"
 
 /* The start timestamps of the first n floats or histograms of a series. Later samples have none. */
@@ -53,12 +54,14 @@ struct pending_sample {
 };
 struct memory_appender {
     struct appender base;
-    struct memory_storage *st;
-    struct pending_sample *v;
+    struct memory_storage *store;
+    struct pending_sample *pending;
     size_t n, capacity;
 };
 
-/* Returns the counter reset hint with which the TSDB would read h back: RESET_GAUGE for a gauge, RESET_NO if h continues `prev`, and RESET_UNKNOWN otherwise. `prev` is NULL if the previous histogram is absent, stale or a gauge. */
+/* Returns the counter reset hint with which the TSDB would read h back: RESET_GAUGE for a gauge,
+ * RESET_NO if h continues `prev`, and RESET_UNKNOWN otherwise. `prev` is NULL if the previous
+ * histogram is absent, stale or a gauge. */
 static enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
                                                      const struct float_histogram *h,
                                                      const struct float_histogram *prev)
@@ -78,33 +81,33 @@ static enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
     return same && !float_histogram_is_reset(scratch, &now, prev) ? RESET_NO : RESET_UNKNOWN;
 }
 
-/* Looks up a series and leaves its map key in st->key. */
-static struct memory_series *series_find(struct memory_storage *st, struct labels ls)
+/* Looks up a series and leaves its map key in store->key. */
+static struct memory_series *series_find(struct memory_storage *store, struct labels ls)
 {
-    buf_reset(&st->key);
+    buf_reset(&store->key);
     for (size_t i = 0; i < ls.n; i++) {
-        buf_str(&st->key, ls.v[i].name);
-        buf_byte(&st->key, '\xff');
-        buf_str(&st->key, ls.v[i].value);
-        buf_byte(&st->key, '\xff');
+        buf_str(&store->key, ls.v[i].name);
+        buf_byte(&store->key, '\xff');
+        buf_str(&store->key, ls.v[i].value);
+        buf_byte(&store->key, '\xff');
     }
-    return map_get(&st->by_key, buf_view(&st->key));
+    return map_get(&store->by_key, buf_view(&store->key));
 }
 
 /* Finds or creates a series and sets *ref. */
-static struct memory_series *series_get(struct memory_storage *st, struct labels ls,
+static struct memory_series *series_get(struct memory_storage *store, struct labels ls,
                                         series_ref *ref)
 {
-    struct memory_series *s = series_find(st, ls);
+    struct memory_series *s = series_find(store, ls);
     if (!s) {
-        s = ARENA_NEW(&st->arena, struct memory_series);
-        s->labels = labels_copy(&st->arena, ls);
-        map_put(&st->by_key, arena_str(&st->arena, buf_view(&st->key)), s);
-        MEM_RESERVE(st->series, st->capacity, st->n + 1);
-        s->number = st->n;
-        st->series[st->n++] = s;
-        mem_free(st->sorted);
-        st->sorted = NULL;
+        s = ARENA_NEW(&store->arena, struct memory_series);
+        s->labels = labels_copy(&store->arena, ls);
+        map_put(&store->by_key, arena_str(&store->arena, buf_view(&store->key)), s);
+        MEM_RESERVE(store->series, store->capacity, store->n + 1);
+        s->number = store->n;
+        store->series[store->n++] = s;
+        mem_free(store->sorted);
+        store->sorted = NULL;
     }
 
     *ref = s->number + 1;
@@ -117,53 +120,54 @@ static int series_order(const void *a, const void *b)
     return labels_cmp_prometheus((*x)->labels, (*y)->labels);
 }
 
-static void sort_series(struct memory_storage *st)
+static void sort_series(struct memory_storage *store)
 {
-    if (st->sorted)
+    if (store->sorted)
         return;
-    st->sorted = mem_alloc_array(st->n, sizeof(struct memory_series *));
-    for (size_t i = 0; i < st->n; i++)
-        st->sorted[i] = st->series[i];
-    mem_sort(st->sorted, st->n, sizeof(struct memory_series *), series_order);
+    store->sorted = mem_alloc_array(store->n, sizeof(struct memory_series *));
+    for (size_t i = 0; i < store->n; i++)
+        store->sorted[i] = store->series[i];
+    mem_sort(store->sorted, store->n, sizeof(struct memory_series *), series_order);
 }
 
 /* ---- writing ---- */
 
-static struct memory_appender *appender_of(struct appender *a)
+static struct memory_appender *appender_of(struct appender *appender)
 {
-    return container_of(a, struct memory_appender, base);
+    return container_of(appender, struct memory_appender, base);
 }
 
-static enum append_status reject(struct appender *a, enum append_status s)
+static enum append_status reject(struct appender *appender, enum append_status status)
 {
-    struct str text = append_status_text(s);
-    err_set(&a->detail, ERR_INVALID, "%.*s", STR_ARG(text));
-    return s;
+    struct str text = append_status_text(status);
+    err_set(&appender->detail, ERR_INVALID, "%.*s", STR_ARG(text));
+    return status;
 }
 
-/* Resolves the series from the reference or the labels. On failure, returns NULL and sets *s. */
-static struct memory_series *resolve_series(struct appender *a, series_ref *ref,
-                                            const struct labels *ls, enum append_status *s)
+/* Resolves the series from the reference or the labels. On failure, returns NULL and sets
+ * *status. */
+static struct memory_series *resolve_series(struct appender *appender, series_ref *ref,
+                                            const struct labels *ls, enum append_status *status)
 {
-    struct memory_storage *st = appender_of(a)->st;
-    *s = APPEND_OK;
+    struct memory_storage *store = appender_of(appender)->store;
+    *status = APPEND_OK;
 
-    if (*ref && *ref <= st->n)
-        return st->series[*ref - 1];
+    if (*ref && *ref <= store->n)
+        return store->series[*ref - 1];
     if (ls && ls->n)
-        return series_get(st, *ls, ref);
-    *s = reject(a, ls ? APPEND_BAD_LABELS : APPEND_UNKNOWN_SERIES);
+        return series_get(store, *ls, ref);
+    *status = reject(appender, ls ? APPEND_BAD_LABELS : APPEND_UNKNOWN_SERIES);
     return NULL;
 }
 
-static enum append_status check_order(struct appender *a, struct memory_series *s, int64_t t,
+static enum append_status check_order(struct appender *appender, struct memory_series *s, int64_t t,
                                       bool histogram, double v)
 {
     if (s->has_last && t < s->last_t)
-        return reject(a, APPEND_OUT_OF_ORDER);
+        return reject(appender, APPEND_OUT_OF_ORDER);
     if (s->has_last && t == s->last_t &&
         (histogram || s->last_is_histogram || f64_bits(v) != f64_bits(s->last_v)))
-        return reject(a, APPEND_DUPLICATE);
+        return reject(appender, APPEND_DUPLICATE);
     return APPEND_OK;
 }
 
@@ -177,25 +181,29 @@ static void set_last_sample(struct memory_series *s, int64_t t, double v,
     s->last_h = h && h->hint != RESET_GAUGE && !float_histogram_is_stale(h) ? h : NULL;
 }
 
-static void add_pending(struct memory_appender *a, struct memory_series *s, int64_t t, double v,
-                        struct float_histogram *h)
+static void add_pending(struct memory_appender *appender, struct memory_series *s, int64_t t,
+                        double v, struct float_histogram *h)
 {
     if (s->has_last && s->last_t == t)
         return; /* The sample is an exact duplicate. */
 
-    MEM_RESERVE(a->v, a->capacity, a->n + 1);
-    a->v[a->n++] = (struct pending_sample){ .series = s, .t = t, .v = v, .h = h };
+    MEM_RESERVE(appender->pending, appender->capacity, appender->n + 1);
+    appender->pending[appender->n++] =
+        (struct pending_sample){ .series = s, .t = t, .v = v, .h = h };
 
     set_last_sample(s, t, v, h);
 }
 
-static enum append_status append_float(struct appender *a, series_ref *ref, const struct labels *ls,
-                                       int64_t t, double v)
+static enum append_status memory_float(struct appender *appender, series_ref *ref,
+                                       const struct labels *ls, int64_t t, double v)
 {
     enum append_status status;
-    struct memory_series *s = resolve_series(a, ref, ls, &status);
-    if (s && (status = check_order(a, s, t, false, v)) == APPEND_OK)
-        add_pending(appender_of(a), s, t, v, NULL);
+    struct memory_series *s = resolve_series(appender, ref, ls, &status);
+    if (!s)
+        return status;
+    status = check_order(appender, s, t, false, v);
+    if (status == APPEND_OK)
+        add_pending(appender_of(appender), s, t, v, NULL);
     return status;
 }
 
@@ -214,76 +222,81 @@ static struct float_histogram *copy_histogram(struct memory_series *s,
     return copy;
 }
 
-static enum append_status memory_histogram(struct appender *a, series_ref *ref,
+static enum append_status memory_histogram(struct appender *appender, series_ref *ref,
                                            const struct labels *ls, int64_t t,
                                            const struct int_histogram *h,
                                            const struct float_histogram *fh)
 {
     enum append_status status;
-    struct memory_series *s = resolve_series(a, ref, ls, &status);
-    if (!s || (status = check_order(a, s, t, true, 0)) != APPEND_OK)
+    struct memory_series *s = resolve_series(appender, ref, ls, &status);
+    if (!s)
+        return status;
+    status = check_order(appender, s, t, true, 0);
+    if (status != APPEND_OK)
         return status;
 
-    add_pending(appender_of(a), s, t, 0, copy_histogram(s, h, fh));
+    add_pending(appender_of(appender), s, t, 0, copy_histogram(s, h, fh));
     return APPEND_OK;
 }
 
-static enum append_status memory_exemplar(struct appender *a, series_ref ref,
+static enum append_status memory_exemplar(struct appender *appender, series_ref ref,
                                           const struct exemplar *e)
 {
-    struct memory_storage *st = appender_of(a)->st;
-    if (ref == 0 || ref > st->n)
-        return reject(a, APPEND_UNKNOWN_SERIES);
-    struct memory_series *s = st->series[ref - 1];
+    struct memory_storage *store = appender_of(appender)->store;
+    if (ref == 0 || ref > store->n)
+        return reject(appender, APPEND_UNKNOWN_SERIES);
+    struct memory_series *s = store->series[ref - 1];
     MEM_RESERVE(s->exemplars, s->exemplars_capacity, s->exemplars_count + 1);
     struct exemplar *copy = &s->exemplars[s->exemplars_count++];
     *copy = *e;
-    copy->labels = labels_copy(&st->arena, e->labels);
+    copy->labels = labels_copy(&store->arena, e->labels);
     return APPEND_OK;
 }
 
-static enum append_status memory_metadata(struct appender *a, series_ref ref,
+static enum append_status memory_metadata(struct appender *appender, series_ref ref,
                                           const struct series_metadata *m)
 {
-    struct memory_storage *st = appender_of(a)->st;
-    if (ref == 0 || ref > st->n)
-        return reject(a, APPEND_UNKNOWN_SERIES);
-    st->series[ref - 1]->metadata = (struct series_metadata){
+    struct memory_storage *store = appender_of(appender)->store;
+    if (ref == 0 || ref > store->n)
+        return reject(appender, APPEND_UNKNOWN_SERIES);
+    store->series[ref - 1]->metadata = (struct series_metadata){
         .type = m->type,
-        .unit = arena_str(&st->arena, m->unit),
-        .help = arena_str(&st->arena, m->help),
+        .unit = arena_str(&store->arena, m->unit),
+        .help = arena_str(&store->arena, m->help),
     };
-    st->series[ref - 1]->has_metadata = true;
+    store->series[ref - 1]->has_metadata = true;
     return APPEND_OK;
 }
 
-static void appender_free(struct memory_appender *a)
+static void appender_free(struct memory_appender *appender)
 {
-    mem_free(a->v);
-    mem_free(a);
+    mem_free(appender->pending);
+    mem_free(appender);
 }
 
 static bool memory_commit(struct appender *base, struct err *err)
 {
     (void)err;
-    struct memory_appender *a = appender_of(base);
-    for (size_t i = 0; i < a->n; i++) {
-        struct pending_sample *p = &a->v[i];
+    struct memory_appender *appender = appender_of(base);
+    for (size_t i = 0; i < appender->n; i++) {
+        struct pending_sample *p = &appender->pending[i];
         if (p->h)
             columns_push_histogram(&p->series->samples, p->t, p->h);
         else
             columns_push(&p->series->samples, p->t, p->v);
     }
 
-    appender_free(a);
+    appender_free(appender);
     return true;
 }
 
+/* Discards the pending samples, and restores the last sample of their series from the committed
+ * ones. */
 static void memory_rollback(struct appender *base)
 {
-    struct memory_appender *a = appender_of(base);
-    for (size_t i = 0; i < a->n; i++) {
-        struct memory_series *s = a->v[i].series;
+    struct memory_appender *appender = appender_of(base);
+    for (size_t i = 0; i < appender->n; i++) {
+        struct memory_series *s = appender->pending[i].series;
         const struct columns *c = &s->samples;
         s->has_last = c->n || c->hn;
         s->last_is_histogram = c->hn && (c->n == 0 || c->ht[c->hn - 1] > c->t[c->n - 1]);
@@ -293,17 +306,17 @@ static void memory_rollback(struct appender *base)
         }
     }
 
-    appender_free(a);
+    appender_free(appender);
 }
 
 static series_ref memory_find(struct appender *base, const struct labels *ls)
 {
-    const struct memory_series *s = series_find(appender_of(base)->st, *ls);
+    const struct memory_series *s = series_find(appender_of(base)->store, *ls);
     return s ? s->number + 1 : 0;
 }
 
 static const struct appender_ops memory_appender_ops = {
-    .sample = append_float,
+    .sample = memory_float,
     .histogram = memory_histogram,
     .exemplar = memory_exemplar,
     .find = memory_find,
@@ -312,15 +325,15 @@ static const struct appender_ops memory_appender_ops = {
     .rollback = memory_rollback,
 };
 
-static bool memory_appender(struct storage *st, const struct append_options *o,
+static bool memory_appender(struct storage *storage, const struct append_options *options,
                             struct appender **out, struct err *err)
 {
-    (void)o;
+    (void)options;
     (void)err;
-    struct memory_appender *a = MEM_NEW(struct memory_appender);
-    a->base.ops = &memory_appender_ops;
-    a->st = container_of(st, struct memory_storage, base);
-    *out = &a->base;
+    struct memory_appender *appender = MEM_NEW(struct memory_appender);
+    appender->base.ops = &memory_appender_ops;
+    appender->store = container_of(storage, struct memory_storage, base);
+    *out = &appender->base;
     return true;
 }
 
@@ -360,7 +373,7 @@ bool memory_storage_load(struct storage *storage, struct labels labels,
 
 struct view_series {
     struct series base;
-    const struct memory_series *s;
+    const struct memory_series *stored;
 };
 struct memory_set {
     struct series_set base;
@@ -369,10 +382,11 @@ struct memory_set {
 };
 struct memory_querier {
     struct querier base;
-    struct memory_storage *st;
+    struct memory_storage *store;
 };
 
-/* Returns an array of `end` start timestamps. The elements from `begin` on belong to the stored samples from index `first` on, and the others are 0. */
+/* Returns an array of `end` start timestamps. The elements from `begin` on belong to the stored
+ * samples from index `first` on, and the others are 0. */
 static const int64_t *read_starts(struct arena *arena, const struct start_times *starts,
                                   size_t first, size_t begin, size_t end)
 {
@@ -386,10 +400,10 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
                       struct err *err)
 {
     (void)err;
-    const struct memory_series *s = container_of(base, struct view_series, base)->s;
+    const struct memory_series *s = container_of(base, struct view_series, base)->stored;
     const struct columns *c = &s->samples;
-    const size_t first_float = times_find_from(c->t, 0, c->n, mint);
-    const size_t first_histogram = times_find_from(c->ht, 0, c->hn, mint);
+    const size_t first_float = merge_find_time(c->t, 0, c->n, mint);
+    const size_t first_histogram = merge_find_time(c->ht, 0, c->hn, mint);
     const size_t floats_before = out->n, histograms_before = out->hn;
 
     for (size_t i = first_float; i < c->n && c->t[i] <= maxt; i++)
@@ -413,7 +427,11 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
 static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                         void *arg, struct err *err)
 {
-    (void)base, (void)mint, (void)maxt, (void)visit, (void)arg;
+    (void)base;
+    (void)mint;
+    (void)maxt;
+    (void)visit;
+    (void)arg;
     return err_set(err, ERR_UNAVAILABLE, "the in-memory store does not support chunks");
 }
 
@@ -432,29 +450,31 @@ static const struct series_set_ops set_ops = { .next = set_next };
 static bool has_sample(const struct memory_series *s, int64_t mint, int64_t maxt)
 {
     const struct columns *c = &s->samples;
-    size_t i = times_find_from(c->t, 0, c->n, mint), k = times_find_from(c->ht, 0, c->hn, mint);
+    size_t i = merge_find_time(c->t, 0, c->n, mint);
+    size_t k = merge_find_time(c->ht, 0, c->hn, mint);
     return (i < c->n && c->t[i] <= maxt) || (k < c->hn && c->ht[k] <= maxt);
 }
 
-static bool memory_select(struct querier *q, const struct matchers *ms,
+static bool memory_select(struct querier *q, const struct matchers *matchers,
                           const struct select_hints *hints, struct series_set **out,
                           struct err *err)
 {
     (void)err;
-    struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
-    sort_series(st);
+    struct memory_storage *store = container_of(q, struct memory_querier, base)->store;
+    sort_series(store);
 
     struct memory_set *set = ARENA_NEW(q->arena, struct memory_set);
     set->base.ops = &set_ops;
-    set->v = arena_alloc_array(q->arena, st->n, sizeof *set->v);
+    set->v = arena_alloc_array(q->arena, store->n, sizeof *set->v);
 
-    for (size_t i = 0; i < st->n; i++) {
-        const struct memory_series *s = st->sorted[i];
+    for (size_t i = 0; i < store->n; i++) {
+        const struct memory_series *s = store->sorted[i];
         if (hints && hints->limit && set->n == hints->limit)
             break;
-        if (matchers_match(ms, s->labels) && has_sample(s, q->mint, q->maxt))
+        if (matchers_match(matchers, s->labels) && has_sample(s, q->mint, q->maxt))
             set->v[set->n++] =
-                (struct view_series){ .base = { .ops = &view_ops, .labels = s->labels }, .s = s };
+                (struct view_series){ .base = { .ops = &view_ops, .labels = s->labels },
+                                      .stored = s };
     }
 
     *out = &set->base;
@@ -462,16 +482,16 @@ static bool memory_select(struct querier *q, const struct matchers *ms,
 }
 
 /* Returns the sorted values of the label *name, or the label names if name is NULL. */
-static struct strs list_labels(struct querier *q, const struct str *name, const struct matchers *ms,
-                               size_t limit)
+static struct strs list_labels(struct querier *q, const struct str *name,
+                               const struct matchers *matchers, size_t limit)
 {
-    const struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
+    const struct memory_storage *store = container_of(q, struct memory_querier, base)->store;
     struct strs all = { 0 };
     size_t capacity = 0;
 
-    for (size_t i = 0; i < st->n; i++) {
-        const struct labels ls = st->series[i]->labels;
-        if (ms && !matchers_match(ms, ls))
+    for (size_t i = 0; i < store->n; i++) {
+        const struct labels ls = store->series[i]->labels;
+        if (matchers && !matchers_match(matchers, ls))
             continue;
         ARENA_RESERVE(q->arena, all.v, capacity, all.n + ls.n);
         for (size_t k = 0; k < ls.n; k++)
@@ -482,19 +502,19 @@ static struct strs list_labels(struct querier *q, const struct str *name, const 
     return (struct strs){ all.v, str_sort_unique(all.v, all.n, limit) };
 }
 
-static bool memory_label_values(struct querier *q, struct str name, const struct matchers *ms,
+static bool memory_label_values(struct querier *q, struct str name, const struct matchers *matchers,
                                 size_t limit, struct strs *out, struct err *err)
 {
     (void)err;
-    *out = list_labels(q, &name, ms, limit);
+    *out = list_labels(q, &name, matchers, limit);
     return true;
 }
 
-static bool memory_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+static bool memory_label_names(struct querier *q, const struct matchers *matchers, size_t limit,
                                struct strs *out, struct err *err)
 {
     (void)err;
-    *out = list_labels(q, NULL, ms, limit);
+    *out = list_labels(q, NULL, matchers, limit);
     return true;
 }
 
@@ -502,14 +522,14 @@ static bool memory_exemplars(struct querier *q, const struct matchers *sets, siz
                              struct exemplar_series **out, size_t *n, struct err *err)
 {
     (void)err;
-    struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
-    sort_series(st);
+    struct memory_storage *store = container_of(q, struct memory_querier, base)->store;
+    sort_series(store);
 
-    *out = arena_alloc_array(q->arena, st->n, sizeof **out);
+    *out = arena_alloc_array(q->arena, store->n, sizeof **out);
     *n = 0;
 
-    for (size_t i = 0; i < st->n; i++) {
-        const struct memory_series *s = st->sorted[i];
+    for (size_t i = 0; i < store->n; i++) {
+        const struct memory_series *s = store->sorted[i];
         bool wanted = false;
         for (size_t k = 0; !wanted && k < sets_count; k++)
             wanted = matchers_match(&sets[k], s->labels);
@@ -532,7 +552,7 @@ static bool memory_querier_metadata(struct querier *q, struct labels series,
                                     struct series_metadata *out)
 {
     const struct memory_series *s =
-        series_find(container_of(q, struct memory_querier, base)->st, series);
+        series_find(container_of(q, struct memory_querier, base)->store, series);
     if (!s || !s->has_metadata)
         return false;
     *out = s->metadata;
@@ -553,26 +573,28 @@ static const struct querier_ops memory_querier_ops = {
     .close = memory_close,
 };
 
-static bool memory_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+static bool memory_querier(struct storage *storage, struct arena *arena, int64_t mint, int64_t maxt,
                            struct querier **out, struct err *err)
 {
     (void)err;
-    struct memory_querier *q = ARENA_NEW(a, struct memory_querier);
+    struct memory_querier *q = ARENA_NEW(arena, struct memory_querier);
     q->base =
-        (struct querier){ .ops = &memory_querier_ops, .arena = a, .mint = mint, .maxt = maxt };
-    q->st = container_of(st, struct memory_storage, base);
+        (struct querier){ .ops = &memory_querier_ops, .arena = arena, .mint = mint, .maxt = maxt };
+    q->store = container_of(storage, struct memory_storage, base);
     *out = &q->base;
     return true;
 }
 
 static bool memory_start_time(struct storage *base, int64_t *t)
 {
-    struct memory_storage *st = container_of(base, struct memory_storage, base);
+    struct memory_storage *store = container_of(base, struct memory_storage, base);
     *t = INT64_MAX;
-    for (size_t i = 0; i < st->n; i++) {
-        const struct columns *c = &st->series[i]->samples;
-        *t = c->n && c->t[0] < *t ? c->t[0] : *t;
-        *t = c->hn && c->ht[0] < *t ? c->ht[0] : *t;
+    for (size_t i = 0; i < store->n; i++) {
+        const struct columns *c = &store->series[i]->samples;
+        if (c->n)
+            *t = min_i64(*t, c->t[0]);
+        if (c->hn)
+            *t = min_i64(*t, c->ht[0]);
     }
     return *t != INT64_MAX;
 }
@@ -585,28 +607,28 @@ static const struct storage_ops memory_ops = {
 
 struct storage *memory_storage_new(void)
 {
-    struct memory_storage *st = MEM_NEW(struct memory_storage);
-    st->base.ops = &memory_ops;
-    arena_init(&st->arena, ARENA_NO_LIMIT);
-    return &st->base;
+    struct memory_storage *store = MEM_NEW(struct memory_storage);
+    store->base.ops = &memory_ops;
+    arena_init(&store->arena, ARENA_NO_LIMIT);
+    return &store->base;
 }
 
 void memory_storage_free(struct storage *base)
 {
     if (!base)
         return;
-    struct memory_storage *st = container_of(base, struct memory_storage, base);
-    for (size_t i = 0; i < st->n; i++) {
-        columns_deinit(&st->series[i]->samples);
-        mem_free(st->series[i]->exemplars);
-        mem_free(st->series[i]->float_starts.v);
-        mem_free(st->series[i]->histogram_starts.v);
+    struct memory_storage *store = container_of(base, struct memory_storage, base);
+    for (size_t i = 0; i < store->n; i++) {
+        columns_deinit(&store->series[i]->samples);
+        mem_free(store->series[i]->exemplars);
+        mem_free(store->series[i]->float_starts.v);
+        mem_free(store->series[i]->histogram_starts.v);
     }
 
-    mem_free(st->series);
-    mem_free(st->sorted);
-    map_deinit(&st->by_key);
-    buf_deinit(&st->key);
-    arena_deinit(&st->arena);
-    mem_free(st);
+    mem_free(store->series);
+    mem_free(store->sorted);
+    map_deinit(&store->by_key);
+    buf_deinit(&store->key);
+    arena_deinit(&store->arena);
+    mem_free(store);
 }

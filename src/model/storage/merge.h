@@ -22,22 +22,24 @@ struct merge_source {
 
 /* Creates a merged querier in the arena and takes ownership of the sources. If there is only one
  * source and it is not optional, returns that source. */
-struct querier *merge_querier(struct arena *a, const struct merge_source *sources, size_t n,
+struct querier *merge_querier(struct arena *arena, const struct merge_source *sources, size_t n,
                               int64_t mint, int64_t maxt);
 
 /* Merges sets that are in label order. The sets are read lazily and must outlive the result. */
-struct series_set *merge_series_sets(struct arena *a, struct series_set **v, size_t n);
+struct series_set *merge_series_sets(struct arena *arena, struct series_set **v, size_t n);
 
 /* Merges series that have the same labels. */
-struct series *merge_series(struct arena *a, struct series **v, size_t n);
+struct series *merge_series(struct arena *arena, struct series **v, size_t n);
 
-/* c holds two runs of samples, each ascending: [n0, n1) and [n1, n) of the floats, [hn0, hn1) and [hn1, hn) of the
- * histograms. Merges them. At equal times the first run's sample is kept, whatever the sample types. Runs that
- * do not interleave cost nothing. */
-void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1);
+/* Merges two ascending runs of samples at the end of c. The runs start at the indexes first_run and
+ * second_run of the floats, and at first_h_run and second_h_run of the histograms. At equal times
+ * the first run's sample is kept, whatever the sample types. Runs that do not interleave cost
+ * nothing. */
+void columns_join_runs(struct columns *c, size_t first_run, size_t first_h_run, size_t second_run,
+                       size_t second_h_run);
 
 /* Returns the first index in [low, high) whose time is at least t, or high if there is none. The
  * times must be ascending. */
-size_t times_find_from(const int64_t *times, size_t low, size_t high, int64_t t);
+size_t merge_find_time(const int64_t *times, size_t low, size_t high, int64_t t);
 
 #endif

@@ -9,7 +9,8 @@
  * 0 means unknown. Call this before appending the sample at t. If h or fh is given, the zero is an
  * empty histogram of the same type. Every sample repeats its start time, so rejection is normal and
  * is not counted. */
-void append_start(struct appender *a, series_ref *ref, const struct labels *ls, int64_t start,
-                  int64_t t, const struct int_histogram *h, const struct float_histogram *fh);
+void append_start(struct appender *appender, series_ref *ref, const struct labels *ls,
+                  int64_t start, int64_t t, const struct int_histogram *h,
+                  const struct float_histogram *fh);
 
 #endif

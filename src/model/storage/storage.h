@@ -50,10 +50,9 @@ struct columns {
     int64_t *ht;                /* Histogram samples, converted to float counts. */
     struct float_histogram **h; /* Allocated in `memory`; valid until columns_reset(). */
     size_t hn, h_capacity;
-    const int64_t *st,
-        /* Start times, parallel to t and ht and allocated in `memory`. A value of 0 means unknown.
-         * The pointers are NULL if the source has no start times. */
-        *hst;
+    /* Start times, parallel to t and ht and allocated in `memory`. A value of 0 means unknown. The
+     * pointers are NULL if the source has no start times. */
+    const int64_t *st, *hst;
     struct arena memory; /* Holds the histograms and start times. */
     bool memory_ready;
 };
@@ -221,28 +220,29 @@ struct querier_ops {
 
 /* Selects the series that match all matchers. hints may be NULL. Fails with ERR_LIMIT if the arena
  * is full. */
-static inline MUST_CHECK bool querier_select(struct querier *q, const struct matchers *ms,
+static inline MUST_CHECK bool querier_select(struct querier *q, const struct matchers *matchers,
                                              const struct select_hints *hints,
                                              struct series_set **set, struct err *err)
 {
-    return q->ops->select(q, ms, hints, set, err);
+    return q->ops->select(q, matchers, hints, set, err);
 }
 
-/* Returns the sorted, unique values of a label among the matching series. If ms is NULL or empty,
- * all series match. A limit of 0 means no limit. A source whose time range overlaps the querier's
- * may return values that have no sample in that range. */
+/* Returns the sorted, unique values of a label among the matching series. If matchers is NULL or
+ * empty, all series match. A limit of 0 means no limit. A source whose time range overlaps the
+ * querier's may return values that have no sample in that range. */
 static inline MUST_CHECK bool querier_label_values(struct querier *q, struct str name,
-                                                   const struct matchers *ms, size_t limit,
+                                                   const struct matchers *matchers, size_t limit,
                                                    struct strs *out, struct err *err)
 {
-    return q->ops->label_values(q, name, ms, limit, out, err);
+    return q->ops->label_values(q, name, matchers, limit, out, err);
 }
 
 /* Like querier_label_values(), but returns label names. */
-static inline MUST_CHECK bool querier_label_names(struct querier *q, const struct matchers *ms,
-                                                  size_t limit, struct strs *out, struct err *err)
+static inline MUST_CHECK bool querier_label_names(struct querier *q,
+                                                  const struct matchers *matchers, size_t limit,
+                                                  struct strs *out, struct err *err)
 {
-    return q->ops->label_names(q, ms, limit, out, err);
+    return q->ops->label_names(q, matchers, limit, out, err);
 }
 
 /* Returns the exemplars in [q->mint, q->maxt] of the series that match any of the sets, sorted by
@@ -263,8 +263,8 @@ static inline bool querier_metadata(struct querier *q, struct labels series,
     return q->ops->metadata && q->ops->metadata(q, series, out);
 }
 
-/* Returns the error messages of the sources that are missing from the results so far, in the arena.
- */
+/* Returns the error messages of the sources that are missing from the results so far, in the
+ * arena. */
 static inline struct strs querier_warnings(const struct querier *q)
 {
     return q->ops->warnings ? q->ops->warnings(q) : (struct strs){ 0 };
@@ -301,8 +301,8 @@ enum append_status {
 };
 
 struct append_options {
-    /* Rejects out-of-order samples even if there is a window. Rules and staleness markers use this.
-     */
+    /* Rejects out-of-order samples even if there is a window. Rules and staleness markers use
+     * this. */
     bool discard_out_of_order;
     bool may_be_rejected; /* Rejections are expected and are not counted in metrics. */
 
@@ -339,48 +339,48 @@ struct appender_ops {
 /* Adds a sample. If *ref is valid, ls is ignored and may be NULL. Otherwise the store finds or
  * creates the series from ls, which must be normalized, and sets *ref. The store copies the data
  * that it keeps. */
-static inline enum append_status append_sample(struct appender *a, series_ref *ref,
+static inline enum append_status append_sample(struct appender *appender, series_ref *ref,
                                                const struct labels *ls, int64_t t, double v)
 {
-    return a->ops->sample(a, ref, ls, t, v);
+    return appender->ops->sample(appender, ref, ls, t, v);
 }
 
 /* Like append_sample(). Exactly one of h (integer counts) and fh (float counts) must be given. */
-static inline enum append_status append_histogram(struct appender *a, series_ref *ref,
+static inline enum append_status append_histogram(struct appender *appender, series_ref *ref,
                                                   const struct labels *ls, int64_t t,
                                                   const struct int_histogram *h,
                                                   const struct float_histogram *fh)
 {
-    return a->ops->histogram(a, ref, ls, t, h, fh);
+    return appender->ops->histogram(appender, ref, ls, t, h, fh);
 }
-static inline enum append_status append_exemplar(struct appender *a, series_ref ref,
+static inline enum append_status append_exemplar(struct appender *appender, series_ref ref,
                                                  const struct exemplar *e)
 {
-    return a->ops->exemplar(a, ref, e);
+    return appender->ops->exemplar(appender, ref, e);
 }
 
 /* Returns the reference of an existing series, or 0 if the series does not exist. */
-static inline series_ref append_find(struct appender *a, const struct labels *ls)
+static inline series_ref append_find(struct appender *appender, const struct labels *ls)
 {
-    return a->ops->find(a, ls);
+    return appender->ops->find(appender, ls);
 }
-static inline enum append_status append_metadata(struct appender *a, series_ref ref,
+static inline enum append_status append_metadata(struct appender *appender, series_ref ref,
                                                  const struct series_metadata *m)
 {
-    return a->ops->metadata(a, ref, m);
+    return appender->ops->metadata(appender, ref, m);
 }
 
 /* Makes the batch visible and writes it to the WAL, so that it survives a process crash. Fails with
  * ERR_LIMIT or ERR_IO, in which case nothing is stored. The appender is freed in both cases. */
-static inline MUST_CHECK bool append_commit(struct appender *a, struct err *err)
+static inline MUST_CHECK bool append_commit(struct appender *appender, struct err *err)
 {
-    return a->ops->commit(a, err);
+    return appender->ops->commit(appender, err);
 }
 
 /* Discards the batch and frees the appender. */
-static inline void append_rollback(struct appender *a)
+static inline void append_rollback(struct appender *appender)
 {
-    a->ops->rollback(a);
+    appender->ops->rollback(appender);
 }
 
 /* Returns the error message for a status, which is Prometheus's where it has one. */
@@ -402,24 +402,26 @@ struct storage_ops {
 };
 
 /* Opens a snapshot of [mint, maxt]. The arena must outlive the querier. */
-static inline MUST_CHECK bool storage_querier(struct storage *st, struct arena *a, int64_t mint,
-                                              int64_t maxt, struct querier **q, struct err *err)
+static inline MUST_CHECK bool storage_querier(struct storage *storage, struct arena *arena,
+                                              int64_t mint, int64_t maxt, struct querier **q,
+                                              struct err *err)
 {
-    return st->ops->querier(st, a, mint, maxt, q, err);
+    return storage->ops->querier(storage, arena, mint, maxt, q, err);
 }
 
-/* Starts a batch. o may be NULL. Fails with ERR_UNAVAILABLE if the store is read-only or not ready.
- */
-static inline MUST_CHECK bool storage_appender(struct storage *st, const struct append_options *o,
-                                               struct appender **a, struct err *err)
+/* Starts a batch. options may be NULL. Fails with ERR_UNAVAILABLE if the store is read-only or not
+ * ready. */
+static inline MUST_CHECK bool storage_appender(struct storage *storage,
+                                               const struct append_options *options,
+                                               struct appender **appender, struct err *err)
 {
-    return st->ops->appender(st, o, a, err);
+    return storage->ops->appender(storage, options, appender, err);
 }
 
 /* Stores the timestamp of the oldest sample in *t. Returns false if the store is empty. */
-static inline bool storage_start_time(struct storage *st, int64_t *t)
+static inline bool storage_start_time(struct storage *storage, int64_t *t)
 {
-    return st->ops->start_time(st, t);
+    return storage->ops->start_time(storage, t);
 }
 
 #endif

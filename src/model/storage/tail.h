@@ -21,7 +21,9 @@ static inline int tail_position_cmp(struct tail_position a, struct tail_position
 {
     if (a.segment != b.segment)
         return a.segment < b.segment ? -1 : 1;
-    return a.offset < b.offset ? -1 : a.offset > b.offset;
+    if (a.offset != b.offset)
+        return a.offset < b.offset ? -1 : 1;
+    return 0;
 }
 
 struct tail_series {
@@ -85,20 +87,20 @@ struct tail_ops {
 /* Reads the next record. If none is available, sets *got to false and out->next to the end of the
  * WAL; call again after the next commit. A batch may be empty if much irrelevant data was skipped.
  * After an error, the caller closes the tail; a new one may succeed at the same position. */
-static inline MUST_CHECK bool tail_next(struct tail *t, struct tail_batch *out, bool *got,
+static inline MUST_CHECK bool tail_next(struct tail *tail, struct tail_batch *out, bool *got,
                                         struct err *err)
 {
-    return t->ops->next(t, out, got, err);
+    return tail->ops->next(tail, out, got, err);
 }
 
 /* Returns the number of WAL bytes that the tail has not read yet. */
-static inline uint64_t tail_behind_bytes(struct tail *t)
+static inline uint64_t tail_behind_bytes(struct tail *tail)
 {
-    return t->ops->behind_bytes(t);
+    return tail->ops->behind_bytes(tail);
 }
-static inline void tail_close(struct tail *t)
+static inline void tail_close(struct tail *tail)
 {
-    t->ops->close(t);
+    tail->ops->close(tail);
 }
 
 #endif
